@@ -239,19 +239,53 @@ pub(super) fn absent(
     hosts.sort_by_key(|host| !drained.contains(host));
     hosts.into_iter().map(move |host| {
         let word = shell_word(host);
-        let (what, remedy) = match election.unfit.get(host) {
-            why if drained.contains(host) || why.is_some_and(|why| Reported::Drained.is_in(why)) => {
-                return Ready.because(code::NO_STANDBY, format!("{host} is drained"), format!("to end that: vip-elector resume {word}"));
-            }
-            Some(why) => (format!("cannot lead: {why}"), format!("mend that on {host}")),
-            None if members.iter().any(|member| member.value == *host) => ("cannot lead".to_owned(), "vip-elector status says why".to_owned()),
-            None if facts.own == Some(host) => ("is missing".to_owned(), "start vip-elector on this host, or see its log".to_owned()),
-            None if facts.server_on(host, &Reports::new()).is_some_and(|server| server.is_up == Some(true)) => {
-                ("is missing".to_owned(), format!("{host} is on, so start vip-elector there; if it is not to return: vip-elector retire {word}"))
-            }
-            None => ("is missing".to_owned(), format!("switch on {host}, or start vip-elector there; if it is gone for good: vip-elector retire {word}")),
+        let server = facts.server_on(host, &Reports::new());
+        // A member of the private etcd is part of the quorum, and is replaced instead.
+        let or_retire = |when| match wording::store().is_private && server.is_some() {
+            true => String::new(),
+            false => format!("; if it {when}: vip-elector retire {word}"),
         };
-        postpone(Ready.because(code::NO_STANDBY, format!("{host} {what}"), remedy), facts.daemon)
+        let (what, remedy) = match election.unfit.get(host) {
+            why if drained.contains(host)
+                || why.is_some_and(|why| Reported::Drained.is_in(why)) =>
+            {
+                return Ready.because(
+                    code::NO_STANDBY,
+                    format!("{host} is drained"),
+                    format!("to end that: vip-elector resume {word}"),
+                );
+            }
+            Some(why) => (
+                format!("cannot lead: {why}"),
+                format!("mend that on {host}"),
+            ),
+            None if members.iter().any(|member| member.value == *host) => (
+                "cannot lead".to_owned(),
+                "vip-elector status says why".to_owned(),
+            ),
+            None if facts.own == Some(host) => (
+                "is missing".to_owned(),
+                "start vip-elector on this host, or see its log".to_owned(),
+            ),
+            None if server.is_some_and(|server| server.is_up == Some(true)) => (
+                "is missing".to_owned(),
+                format!(
+                    "{host} is on, so start vip-elector there{}",
+                    or_retire("is not to return")
+                ),
+            ),
+            None => (
+                "is missing".to_owned(),
+                format!(
+                    "switch on {host}, or start vip-elector there{}",
+                    or_retire("is gone for good")
+                ),
+            ),
+        };
+        postpone(
+            Ready.because(code::NO_STANDBY, format!("{host} {what}"), remedy),
+            facts.daemon,
+        )
     })
 }
 

@@ -482,3 +482,15 @@ fn an_address_that_misses_one_standby_is_down_only_if_it_answers_no_other() {
         assert_eq!(verdict.state == Down, is_down, "{verdict:?}");
     }
 }
+
+#[test]
+fn a_worse_group_does_not_hide_an_address_that_is_served_by_hand() {
+    let down = Verdict::of(State::Down.because(code::NO_LEADER, "nobody leads", "switch on lb1"));
+    let mut served = down.clone();
+    served.add_hand_made("192.0.2.10", None, true);
+    let (line, status) = check_line(&[("vip".to_owned(), served), ("api".to_owned(), down)]);
+    assert!(
+        status == 2 && line.contains("BEFORE another host"),
+        "{line}"
+    );
+}

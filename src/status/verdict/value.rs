@@ -278,7 +278,7 @@ pub(crate) fn check_line(all: &[(String, Verdict)]) -> (String, u8) {
         (_, all) if worst.state == State::Ready => format!("{all} groups: "),
         (some, all) => format!("{some} of {all} groups: {group}: "),
     };
-    let what = match &worst.reasons[..] {
+    let mut what = match &worst.reasons[..] {
         [] if worst.unchecked.is_empty() => worst.summary(),
         [] => format!(
             "{} (not checked: {})",
@@ -288,6 +288,12 @@ pub(crate) fn check_line(all: &[(String, Verdict)]) -> (String, u8) {
         [only] => only.to_string(),
         [first, more @ ..] => format!("{first} (and {} more: vip-elector status)", more.len()),
     };
+    // The advice for the worst group may be to switch a host on, which must wait until no address is served by hand.
+    let others = all.iter().filter(|(other, _)| other != group);
+    let mut reasons = others.flat_map(|(_, verdict)| &verdict.reasons);
+    if let Some(by_hand) = reasons.find(|reason| reason.code == code::BY_HAND) {
+        what += &format!("; also, {by_hand}");
+    }
     // What follows a bar would be taken for performance data.
     let text = format!("{}: {subject}{what}", worst.state.name().to_uppercase()).replace('|', "/");
     (printable(&text), worst.state.number())
