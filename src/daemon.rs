@@ -13,6 +13,7 @@ mod groups;
 mod history;
 mod host;
 mod knock;
+mod leftovers;
 mod links;
 mod moves;
 mod network_checks;
@@ -276,6 +277,7 @@ async fn supervise(
         move || Some(admin.clone()),
         reach,
     ));
+    let reservations = AddressReservations::new();
     let common = ProcessContext {
         config: config.clone(),
         directory,
@@ -291,8 +293,8 @@ async fn supervise(
         checks: checks.clone(),
         hooks: settings.hooks.subscribe(),
         histories: Arc::clone(&history.histories),
-        reservations: AddressReservations::new(),
-        presence,
+        reservations: reservations.clone(),
+        presence: presence.clone(),
         socket: StatusSocket::new(board.clone()),
         scale: Mutex::new(Scale::of(&config, &config.groups)),
         turns: Arc::new(Semaphore::new(common::HANDOVERS)),
@@ -309,6 +311,7 @@ async fn supervise(
     });
     let mut groups = Groups::new(Arc::new(common), failing, services.snapshots.clone());
     groups.take(&config.groups).await?;
+    leftovers::start(&mut beside, kernel.as_ref(), presence, reservations);
     if network.is_some() {
         beside.spawn(threads::trim_heap());
     } else {

@@ -22,7 +22,7 @@ use super::reservations::AddressReservations;
 use super::services::Services;
 use super::stop::Stop;
 use super::threads::WorkerThreads;
-use super::{Error, checks, open_kernel, presence, settle, setup, store};
+use super::{Error, checks, leftovers, open_kernel, presence, settle, setup, store};
 use crate::config::{Config, Follow, Group, KernelLease};
 use crate::follow::answers::Answers;
 use crate::follow::memory::Memory;
@@ -67,10 +67,11 @@ pub(super) async fn supervise(
         &StatusSocket::new(services.board.clone()),
         &name,
     )?;
-    let mut reservation = AddressReservations::new().wait(&group.addresses()).await;
-    if let Some(presence) = presence() {
-        beside.spawn(Arc::clone(&presence).answer());
-        reservation.hold(&presence, &group, &config.access).await?;
+    let (reservations, presence) = (AddressReservations::new(), presence());
+    let mut reservation = reservations.wait(&group.addresses()).await;
+    if let Some(presence) = &presence {
+        beside.spawn(Arc::clone(presence).answer());
+        reservation.hold(presence, &group, &config.access).await?;
     }
     let source = Arc::new(store::source(&config)?);
     let disk = Disk::start().map_err(Error::Threads)?;
@@ -95,6 +96,7 @@ pub(super) async fn supervise(
         KernelLease::Auto
     };
     let kernel = open_kernel(&config, kernel_lease, threads.addresses).await?;
+    leftovers::start(&mut beside, kernel.as_ref(), presence, reservations);
     let clients = kernel.as_ref().and_then(|kernel| kernel.clients.clone());
     match &kernel {
         Some(kernel) => {

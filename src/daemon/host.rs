@@ -132,6 +132,21 @@ impl HostLocks {
         held.map_err(|Other(process)| Taken { address, process })
     }
 
+    /// Returns whether no other process of any user has locked an address. For a link-local one, that depends on the interface.
+    pub(super) fn is_free(&self, address: IpAddr) -> bool {
+        let mut other = part(libc::F_WRLCK, start_of(&address.to_string()), RANGE_SIZE);
+        !matches!(address, IpAddr::V6(v6) if v6.is_unicast_link_local())
+            && fcntl(&self.namespace, FcntlArg::F_GETLK(&mut other)).is_ok()
+            && other.l_type == kind(libc::F_UNLCK)
+    }
+
+    /// Locks an address if it [is free](Self::is_free).
+    pub(super) async fn take_free(self: &Arc<Self>, address: IpAddr) -> Option<HostLockGuard> {
+        let name = address.to_string();
+        let held = self.hold(&name, &name).await;
+        held.ok().filter(|_| self.is_free(address))
+    }
+
     /// Locks this host's place as a candidate, unless another process has it.
     pub(super) async fn lock_candidate(
         self: &Arc<Self>,

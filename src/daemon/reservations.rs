@@ -31,6 +31,10 @@ impl AddressReservations {
         Self(Arc::new(watch::channel(BTreeSet::new()).0))
     }
 
+    pub(super) fn has(&self, address: IpAddr) -> bool {
+        self.0.borrow().contains(&address)
+    }
+
     /// Reserves all of these addresses, unless another group has one of them.
     pub(super) fn take(&self, addresses: &[IpAddr]) -> Option<AddressReservation> {
         let free = self.0.send_if_modified(|taken| {

@@ -124,6 +124,11 @@ impl AddressFence {
         Self::start(Fence::open)
     }
 
+    /// Returns whether an address is known to be in the fence, whichever process has put it there.
+    pub(crate) fn has(&self, address: IpAddr) -> bool {
+        self.kernel.has(address).unwrap_or(false)
+    }
+
     /// Returns whether the lease of an address that an earlier process has left may be over.
     pub(crate) fn mutes(&self, address: IpAddr) -> bool {
         self.kernel.mutes(address).unwrap_or(true)
@@ -347,7 +352,7 @@ impl<K: KernelFence> AddressFence<K> {
     }
 
     /// Does the same, but returns only when the kernel has taken the address out, so that a copy of it answers again.
-    pub(super) async fn unmute(&self, address: IpAddr) {
+    pub(crate) async fn unmute(&self, address: IpAddr) {
         let is_exempt = self.leases().exempt.contains(&address);
         self.exempt(address);
         if !is_exempt {

@@ -28,7 +28,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         .output()
         .is_err();
     // Each with its lock-delay, and whether it needs nft.
-    let tests: [(&str, &str, bool, Test); 7] = [
+    let tests: [(&str, &str, bool, Test); 8] = [
         ("a_healthy_leader_stays", "2s", false, stays),
         (
             "a_healthy_leader_with_a_long_lease_stays",
@@ -59,6 +59,12 @@ pub(crate) fn trials() -> Vec<Trial> {
             "3s",
             true,
             dead,
+        ),
+        (
+            "an_address_that_has_left_the_file_is_mute_only_until_it_is_gone",
+            "3s",
+            true,
+            taken_out,
         ),
         (
             "the_chosen_lifetime_goes_and_returns_with_the_fence",
@@ -184,6 +190,19 @@ fn dead(cluster: &mut Cluster, leader: &str) -> Tried {
     wait("an empty fence", || {
         Ok(!is_in_fence(cluster.host(leader)?)?)
     })
+}
+
+fn taken_out(cluster: &mut Cluster, leader: &str) -> Tried {
+    until_renewed(cluster.host(leader)?)?;
+    cluster.kill_daemon(leader)?;
+    let file = cluster.host(leader)?.directory().join("vip-manager.yml");
+    let text = std::fs::read_to_string(&file)?.replace(&VIP.to_string(), "10.77.0.222");
+    std::fs::write(file, text.replace("trigger-key: ", "trigger-key: other/"))?;
+    cluster.start_daemon(leader)?;
+    let host = cluster.host(leader)?;
+    wait("an empty fence", || Ok(!is_in_fence(host)?))?;
+    assert_eq!(lifetime(host)?, None);
+    Ok(())
 }
 
 fn lost_fence(cluster: &mut Cluster, leader: &str) -> Tried {

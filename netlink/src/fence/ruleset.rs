@@ -212,6 +212,19 @@ impl Ruleset {
     }
 }
 
+/// Returns the addresses that are in the fence, mute or not.
+///
+/// # Errors
+///
+/// Returns [`Error::Permission`] or [`Error::Refused`].
+pub fn fenced_addresses(ruleset: &Ruleset) -> Result<BTreeSet<IpAddr>, Error> {
+    let mut held = ruleset.held()?;
+    // The address with which a daemon has tried the fence at its start stays for some seconds.
+    let is_stand_in = |address: &IpAddr| matches!(address, IpAddr::V4(v4) if v4.octets()[0] == 0);
+    held.retain(|address| !is_stand_in(address));
+    Ok(held)
+}
+
 /// Deletes the fence's tables, unless an address is in them. Returns whether they are gone.
 ///
 /// Call it only while no daemon runs. To one that fences an address between the look and the change, this is a `flush ruleset`.
@@ -231,9 +244,7 @@ pub fn delete_empty_fence(ruleset: &Ruleset) -> Result<bool, Error> {
     if deletions.is_empty() {
         return Ok(true);
     }
-    // The address with which a daemon has tried the fence at its start stays for some seconds.
-    let is_stand_in = |address: &IpAddr| matches!(address, IpAddr::V4(v4) if v4.octets()[0] == 0);
-    if !ruleset.held()?.iter().all(is_stand_in) {
+    if !fenced_addresses(ruleset)?.is_empty() {
         return Ok(false);
     }
     ruleset

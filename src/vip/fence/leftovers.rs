@@ -1,9 +1,10 @@
 //! Applier: what a process that was killed has left in the fence. That mutes the address on this host, whoever adds it.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use vip_netlink::fence::Ruleset;
-use vip_netlink::internal::delete_empty_fence;
+use vip_netlink::internal::{delete_empty_fence, fenced_addresses};
 use vip_netlink::{Error, Netlink, Tables};
 
 /// An address that is mute, although no daemon's copy of it is here.
@@ -26,6 +27,13 @@ pub(crate) async fn find() -> Result<Vec<Leftover>, Error> {
         }))
     };
     Netlink::open()?.look(read).await
+}
+
+/// Returns the addresses that are known to be in the fence, also those whose lease still lasts.
+pub(crate) fn fenced() -> BTreeSet<IpAddr> {
+    Ruleset::open()
+        .and_then(|ruleset| fenced_addresses(&ruleset))
+        .unwrap_or_default()
 }
 
 /// Returns whether an address is known to be mute, without opening the fence.
