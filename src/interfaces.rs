@@ -1,10 +1,10 @@
 //! Applier: reads this host's interfaces without waiting for rtnl, as `getifaddrs` does.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 
-use nix::ifaddrs::getifaddrs;
+use nix::ifaddrs::{InterfaceAddress, getifaddrs};
 use nix::net::if_::InterfaceFlags;
 use tokio::net::TcpSocket;
 use vip_netlink::{Link, Netlink, Tables};
@@ -56,4 +56,21 @@ pub(crate) fn flags(name: &str) -> nix::Result<Option<InterfaceFlags>> {
                 .map(|one| one.flags),
         },
     )
+}
+
+/// Returns whether the kernel says that this host does not have an address.
+pub(crate) fn lacks_address(address: IpAddr) -> bool {
+    finds(address) == Some(false)
+}
+
+/// Returns whether this host has an address, if the kernel tells.
+pub(crate) fn finds(address: IpAddr) -> Option<bool> {
+    glance(|tables| tables.count(address) > 0)
+        .or_else(|| Some(getifaddrs().ok()?.any(|one| ip(&one) == Some(address))))
+}
+
+pub(crate) fn ip(one: &InterfaceAddress) -> Option<IpAddr> {
+    let own = one.address.as_ref()?;
+    let v4 = own.as_sockaddr_in().map(|own| own.ip().into());
+    v4.or_else(|| own.as_sockaddr_in6().map(|own| own.ip().into()))
 }

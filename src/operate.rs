@@ -8,7 +8,7 @@
 
 mod consent;
 mod drain;
-mod failover;
+pub(crate) mod failover;
 mod group;
 mod handovers;
 mod history;

@@ -14,7 +14,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 pub(crate) use self::diagnosis::{Effect, MAKE_ROOM, RENEW, Trouble};
-pub(crate) use self::gather::has_log;
+pub(crate) use self::gather::{address_in, has_log};
 use crate::system::disk::Disk;
 
 /// The name of etcd's unit, of its user, and of the group that may read the key.

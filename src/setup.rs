@@ -2,25 +2,34 @@
 //! `import` reads keepalived's configuration. The daemon uses nothing of this.
 
 mod certificates;
+mod change;
 mod checks;
+mod compare;
+mod edit;
 mod etcd;
 mod etcd_stop;
 mod files;
 mod fitness;
 mod group;
 mod init;
+mod init_changes;
 mod init_groups;
+mod init_steps;
 mod join;
 mod keepalived;
 mod leave;
 mod member;
 mod membership;
+mod pending;
+mod progress;
+mod renumber;
 mod repair;
 mod retry;
 mod series;
 mod services;
 mod site;
 mod system;
+mod verdict;
 
 use std::ffi::OsString;
 use std::io::{self, Write};

@@ -28,6 +28,8 @@ pub fn lay_out(release: &Release, daemon: &Path, tree: &Path) -> anyhow::Result<
     let program = fs::read(daemon).with_context(|| format!("cannot read {}", daemon.display()))?;
     put(tree, "usr/bin/vip-elector", &program)?;
     put(tree, CONFIGURATION, include_bytes!("../vip.yml"))?;
+    let playbook = format!("{DOC}/examples/ansible/site.yml");
+    put(tree, &playbook, include_bytes!("../ansible/site.yml"))?;
     let followers = tree.join("etc/vip-elector/follow");
     fs::create_dir(&followers).with_context(|| format!("cannot create {}", followers.display()))?;
     fs::set_permissions(followers, fs::Permissions::from_mode(0o755))?;

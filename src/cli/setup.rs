@@ -43,7 +43,8 @@ const EXAMPLES: &str = "\
 Examples:
   vip-elector init --ip 192.0.2.10/24 --health-unit haproxy \\
     --host lb1=192.0.2.11 --host lb2=192.0.2.12 --witness arb=192.0.2.13
-  vip-elector init --update ca --output renewed";
+  vip-elector init --update ca --output renewed
+  vip-elector init --update ca --output changed --change-ip 192.0.2.10=192.0.2.20/24";
 
 #[derive(Debug, Args)]
 pub(crate) struct Init {
@@ -65,6 +66,12 @@ pub(crate) struct Init {
     /// With --update: forget a host of --add-host that has left
     #[arg(long, value_name = "NAME", requires = "update")]
     pub(crate) remove_host: Vec<String>,
+    /// With --update: give a virtual IP up
+    #[arg(long, value_name = "ADDRESS", requires = "update")]
+    pub(crate) remove_ip: Vec<String>,
+    /// With --update: replace a virtual IP, as in 192.0.2.10=192.0.2.20/24
+    #[arg(long, value_name = "OLD=NEW", requires = "update")]
+    pub(crate) change_ip: Vec<String>,
     /// The interface for the virtual IP [default: each host's in that network]
     #[arg(long, value_name = "NAME")]
     pub(crate) interface: Option<String>,
@@ -74,7 +81,7 @@ pub(crate) struct Init {
     /// How long a silent leader keeps the lead; above 2s, a takeover is no longer fast [default: 2s; --update keeps the site's]
     #[arg(long, value_name = "TIME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub(crate) lock_delay: Option<String>,
-    /// The folder ca of an earlier init: renew its certificates, add an --ip, or change a machine's address
+    /// The folder ca of an earlier init: renew its certificates, change its virtual IPs, or renumber a --host or --witness
     #[arg(long, value_name = "DIR")]
     pub(crate) update: Option<PathBuf>,
     /// Where to write the files

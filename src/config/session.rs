@@ -60,7 +60,7 @@ impl Session {
     }
 
     /// Returns the lock-delay as one would write it: the chosen one, or the default.
-    pub(super) fn shown_lock_delay(&self) -> Duration {
+    pub(crate) fn shown_lock_delay(&self) -> Duration {
         match self.chose_lock_delay || self.lock_delay == LOCK_DELAY_MANAGED {
             true => self.direct_lock_delay,
             false => self.lock_delay,

@@ -37,6 +37,20 @@ pub(super) async fn is_unanswered(vips: &[Vip]) -> bool {
     addresses::refusals(&Vec::from_iter(&vips)).await.is_empty()
 }
 
+/// Says where an address is, if a machine is known to have it.
+pub(crate) async fn place_of(vip: &Vip) -> Option<String> {
+    let asked = VirtualIp {
+        address: vip.address,
+        interface: Some(vip.interface.clone()),
+    };
+    let Refusal::AddressAnswers(_, place) =
+        addresses::refusals(&[&asked]).await.remove(&vip.address)?
+    else {
+        return None;
+    };
+    Some(place)
+}
+
 impl<S: Admin> Operator<'_, S> {
     /// Ends the wait of those groups that have one, or only explains that without `force`.
     pub(super) async fn fail_over(&self, groups: &[Arc<Group>], force: bool) -> Result<(), Error> {

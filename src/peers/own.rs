@@ -9,7 +9,7 @@ use thiserror::Error;
 use vip_core::election::candidate::Secret;
 use vip_core::election::voters::MachineId;
 
-use crate::interfaces::glance;
+use crate::interfaces::{finds, glance, ip};
 
 /// The kernel provided no random numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -67,22 +67,6 @@ pub fn goes_through(interface: &str, address: IpAddr) -> bool {
 /// Returns whether this host has an address.
 pub fn has_address(address: IpAddr) -> bool {
     finds(address) == Some(true)
-}
-
-/// Returns whether the kernel says that this host does not have an address.
-pub(crate) fn lacks_address(address: IpAddr) -> bool {
-    finds(address) == Some(false)
-}
-
-fn finds(address: IpAddr) -> Option<bool> {
-    glance(|tables| tables.count(address) > 0)
-        .or_else(|| Some(getifaddrs().ok()?.any(|one| ip(&one) == Some(address))))
-}
-
-fn ip(one: &InterfaceAddress) -> Option<IpAddr> {
-    let own = one.address.as_ref()?;
-    let v4 = own.as_sockaddr_in().map(|own| own.ip().into());
-    v4.or_else(|| own.as_sockaddr_in6().map(|own| own.ip().into()))
 }
 
 /// Destinations outside this host, for asking the kernel which route it would take. They are

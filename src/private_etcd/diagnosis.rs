@@ -1,5 +1,6 @@
 //! Pure: names each trouble of a machine for an owner who knows no etcd, with the command that mends it.
 
+use std::net::IpAddr;
 use std::time::{Duration, SystemTime};
 
 use vip_base::calendar::{rfc3339, whole_seconds};
@@ -37,7 +38,7 @@ pub(crate) struct Trouble {
 /// What follows from a trouble, and so which symptoms it explains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
-    /// No new connection to any member succeeds.
+    /// The machine's certificate does not fit its clock or its address.
     LockedOut,
     MemberDown,
     DaemonDown,
@@ -48,6 +49,8 @@ pub(crate) enum Effect {
 pub(super) struct Facts {
     pub(super) now: SystemTime,
     pub(super) certificates: Vec<Validity>,
+    /// The address at which the machine has joined, if no interface has it now.
+    pub(super) lost_address: Option<IpAddr>,
     /// `None` on a host that runs none.
     pub(super) member: Option<Member>,
     pub(super) daemon: Option<Unit>,
@@ -144,6 +147,10 @@ impl Unit {
 
 /// Returns the troubles in the order in which they have to be mended.
 pub(super) fn troubles(facts: &Facts) -> Vec<Trouble> {
+    // Its member cannot start then, and no repair would help.
+    if let Some(address) = facts.lost_address {
+        return vec![of_lost_address(address, facts.member.is_some())];
+    }
     let clock = facts
         .certificates
         .iter()
@@ -154,6 +161,20 @@ pub(super) fn troubles(facts: &Facts) -> Vec<Trouble> {
         .as_ref()
         .and_then(|unit| unit.trouble(Effect::DaemonDown));
     clock.into_iter().chain(member).chain(daemon).collect()
+}
+
+fn of_lost_address(address: IpAddr, has_member: bool) -> Trouble {
+    let effect = if has_member {
+        Effect::MemberDown
+    } else {
+        Effect::LockedOut
+    };
+    effect.because(
+        format!("this machine has joined at the IP address {address}, which it no longer has"),
+        "give it that address again; or, to renumber it, run `vip-elector init --update ca --output renumbered --host \
+         NAME=NEW-ADDRESS` (for a witness: --witness) where you keep the folder ca, and then first here and afterwards on each \
+         other machine, with its new file: sudo vip-elector join FILE",
+    )
 }
 
 fn of_clock(now: SystemTime, Validity { from, until }: Validity) -> Option<Trouble> {

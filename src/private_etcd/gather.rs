@@ -2,18 +2,21 @@
 
 use std::fs;
 use std::io::{self, ErrorKind};
+use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, SystemTime};
 
 use nix::time::ClockId;
+use openssl::x509::X509;
 use vip_store::access::Tls;
 use vip_store::validity::Validity;
 
 use super::diagnosis::{Data, Facts, Member, Run, Unit};
 use super::last_words::{self, LastWords};
 use super::{CA, CERTIFICATE, DATA, ETCD, SETTINGS};
+use crate::interfaces::lacks_address;
 use crate::system::disk::Disk;
 use crate::system::{self, etcd};
 
@@ -23,11 +26,27 @@ pub(super) fn facts(daemon: Option<&str>) -> Facts {
     Facts {
         now: SystemTime::now(),
         certificates: [CERTIFICATE, CA].into_iter().filter_map(validity).collect(),
+        lost_address: lost_address(),
         member: (Path::new(SETTINGS).exists() || has_log().unwrap_or_default())
             .then(member)
             .flatten(),
         daemon: daemon.and_then(unit),
     }
+}
+
+fn lost_address() -> Option<IpAddr> {
+    let certificate = X509::from_pem(&fs::read(CERTIFICATE).ok()?).ok()?;
+    address_in(&certificate).filter(|address| lacks_address(*address))
+}
+
+/// Returns the address to which a machine's certificate was issued.
+pub(crate) fn address_in(certificate: &X509) -> Option<IpAddr> {
+    certificate.subject_alt_names()?.iter().find_map(|name| {
+        let bytes = name.ipaddress()?;
+        let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
+        v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from))
+            .ok()
+    })
 }
 
 fn validity(path: &str) -> Option<Validity> {

@@ -37,6 +37,7 @@ fn machine(today: u64, change: impl FnOnce(&mut Member)) -> Facts {
             from: day(10),
             until: day(20),
         }],
+        lost_address: None,
         member: Some(member),
         daemon: None,
     }

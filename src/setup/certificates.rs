@@ -16,6 +16,7 @@ use openssl::x509::extension::{
 use openssl::x509::{X509, X509Builder, X509Name, X509NameRef};
 
 use super::site::JoinFile;
+use crate::private_etcd::address_in;
 use crate::status::checks::backdated_start;
 
 /// etcd reads its CA only at the start, so it is made to outlast the site.
@@ -112,18 +113,17 @@ impl KeyPair {
 #[derive(PartialEq, Eq)]
 pub(super) struct Holder {
     pub(super) name: String,
-    site: String,
-    address: Option<Vec<u8>>,
+    pub(super) site: String,
+    pub(super) address: Option<IpAddr>,
 }
 
 impl Holder {
     pub(super) fn of(certificate: &str) -> anyhow::Result<Self> {
         let certificate = X509::from_pem(certificate.as_bytes())?;
-        let mut names = certificate.subject_alt_names().into_iter().flatten();
         Ok(Self {
             name: common_name(certificate.subject_name())?,
             site: common_name(certificate.issuer_name())?,
-            address: names.find_map(|name| name.ipaddress().map(Vec::from)),
+            address: address_in(&certificate),
         })
     }
 }

@@ -8,20 +8,16 @@ use vip_netlink::{Netlink, Tables, is_covered};
 use super::certificates::Holder;
 use super::group::Group;
 use super::site::JoinFile;
-use super::{files, fitness, keepalived, system};
+use super::{files, fitness, keepalived, renumber, system};
 use crate::config::{FenceNeed, Vip};
 use crate::health::script;
-use crate::operate;
 use crate::system::unit::{Unit, has_systemd};
 use crate::vip::fence;
 
 pub(super) const KEEPALIVED_CONF: &str = "/etc/keepalived/keepalived.conf";
 
 /// Checks that this is the named machine, and chooses the interface of each of the `new` groups.
-pub(super) async fn network(
-    join: &JoinFile,
-    new: &mut [(usize, Group)],
-) -> anyhow::Result<Vec<String>> {
+pub(super) async fn network(join: &JoinFile, new: &mut [Group]) -> anyhow::Result<Vec<String>> {
     let (name, address) = (&join.machine.name, join.machine.address);
     let look = |tables: &Tables| {
         if tables.count(address) == 0 {
@@ -37,7 +33,7 @@ pub(super) async fn network(
             )];
         }
         let mut problems = Vec::from_iter(wrong_source(join));
-        for (_, group) in new {
+        for group in new {
             problems.extend(
                 choose_interface(join, group, tables)
                     .err()
@@ -48,6 +44,22 @@ pub(super) async fn network(
         problems
     };
     Ok(Netlink::open()?.look(look).await?)
+}
+
+/// Checks that a changed address does not leave the networks of its interface, as a mistyped one would.
+pub(super) async fn interface(old: &Vip, new: &Vip) -> anyhow::Result<()> {
+    let leaves = |tables: &Tables| {
+        let link = tables.link(&new.interface)?;
+        let is_near = |vip: &Vip| is_covered(vip.address, tables.networks(link.index));
+        Some(is_near(old) && !is_near(new))
+    };
+    anyhow::ensure!(
+        Netlink::open()?.look(leaves).await? != Some(true),
+        "{} is in no network of {}; if that is no mistake, write the address and its interface into the file yourself, and repeat this command",
+        new.address,
+        new.interface
+    );
+    Ok(())
 }
 
 /// etcd refuses a peer that connects from an address that its certificate does not name.
@@ -113,7 +125,7 @@ fn vips(join: &JoinFile, group: &Group) -> Result<Vec<Vip>, Vec<String>> {
 }
 
 /// Checks systemd, and that nothing that belongs to something else would be replaced.
-pub(super) fn installation(join: &JoinFile, new: &[(usize, Group)]) -> Vec<String> {
+pub(super) fn installation(join: &JoinFile, new: &[Group]) -> Vec<String> {
     let mut problems = Vec::new();
     if !nix::unistd::geteuid().is_root() {
         problems.push("join installs services, so run it with sudo".to_owned());
@@ -123,11 +135,21 @@ pub(super) fn installation(join: &JoinFile, new: &[(usize, Group)]) -> Vec<Strin
     } else if system::systemctl(&["cat", files::ETCD, &files::unit("vip")]).is_err() {
         problems.push("the units of vip-elector are missing; install its package".to_owned());
     }
+    let old_address = renumber::old_address(join);
+    let mut addresses = join.machine.groups.iter().flat_map(Group::addresses);
+    if let Some(old) = addresses.find(|address| Some(*address) == old_address) {
+        problems.push(format!("this machine has joined at {old}, which the file makes a virtual IP; first renumber it with a file that does not"));
+    }
     let is_others = match system::read(Path::new(files::SETTINGS)) {
         Ok(_) if !join.is_member() => true,
-        Ok(text) => !files::identity(join)
-            .lines()
-            .all(|line| text.lines().any(|written| written == line)),
+        Ok(text) => {
+            let text =
+                old_address.map_or_else(|| text.clone(), |old| renumber::edit(join, old, &text));
+            !files::identity(join)
+                .lines()
+                .all(|line| text.lines().any(|written| written == line))
+        }
+        Err(_) if old_address.is_some() => false,
         Err(_) => match system::holder() {
             Ok(installed) => Holder::of(&join.certificate).is_ok_and(|new| new != installed),
             Err(_) => system::has_data(),
@@ -153,15 +175,13 @@ pub(super) fn installation(join: &JoinFile, new: &[(usize, Group)]) -> Vec<Strin
             ));
         }
     }
-    for (position, group) in new {
+    let installed = system::installed_groups();
+    for group in new {
         let (path, socket) = (
             files::configuration(&group.name),
-            files::heartbeats(join, *position),
+            files::heartbeats(join, group),
         );
-        if operate::installed_files()
-            .iter()
-            .any(|file| file == Path::new(&path))
-        {
+        if system::has_configuration(&group.name) && !installed.contains_key(&group.name) {
             problems.push(format!("{path} is for another store; stop its service and move it away, or give init another --name"));
         }
         problems.extend(missing_units(group));
@@ -181,8 +201,8 @@ pub(super) fn installation(join: &JoinFile, new: &[(usize, Group)]) -> Vec<Strin
 }
 
 /// Warns of a lock-delay that is less safe than the default on this machine, because its kernel has no fence.
-pub(super) fn kernel(join: &JoinFile, new: &[(usize, Group)]) -> Option<String> {
-    let configs = new.iter().flat_map(|(_, group)| files::load(join, group));
+pub(super) fn kernel(join: &JoinFile, new: &[Group]) -> Option<String> {
+    let configs = new.iter().flat_map(|group| files::load(join, group));
     let need = configs.map(|config| FenceNeed::of(&config)).max()?;
     let why = (need > FenceNeed::Optional).then(fence::check)??.err()?;
     Some(format!(

@@ -20,7 +20,7 @@ use super::series::Running;
 use super::site::{JoinFile, Machine};
 use crate::system::etcd::Version;
 
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 const MAX_BODY: usize = 4 << 20;
 
 /// The names of hosts, by the name of their group.
@@ -74,6 +74,19 @@ impl<'a> Etcd<'a> {
         .await
     }
 
+    /// Returns the members that have been part of a quorum, as often as the other machines list them.
+    pub(super) async fn served(&self) -> Vec<Member> {
+        let lists = self
+            .survey()
+            .await
+            .into_iter()
+            .filter_map(|answer| match answer {
+                Answer::Members(members) => Some(members),
+                Answer::Closed | Answer::Unknown(_) => None,
+            });
+        lists.flatten().filter(Member::has_served).collect()
+    }
+
     /// A member answers this without a quorum, too.
     pub(super) async fn members(&self, peer_url: &str) -> anyhow::Result<Vec<Member>> {
         send(self.client.get(format!("{peer_url}/members"))).await
@@ -117,6 +130,36 @@ impl<'a> Etcd<'a> {
     /// Reads a key, which fails without a quorum.
     pub(super) async fn check_quorum(&self) -> anyhow::Result<()> {
         self.post("kv/range", json!({"key": "AA=="}))
+            .await
+            .map(drop)
+    }
+
+    /// Returns the JSON in the keys of a folder, by the keys' names.
+    pub(super) async fn values<T: DeserializeOwned>(
+        &self,
+        folder: &str,
+    ) -> anyhow::Result<BTreeMap<String, T>> {
+        let [key, end] = ['/', '0'].map(|last| BASE64_STANDARD.encode(format!("{folder}{last}")));
+        let answer = self
+            .post("kv/range", json!({"key": key, "range_end": end}))
+            .await?;
+        let text =
+            |field: &Value| String::from_utf8(BASE64_STANDARD.decode(field.as_str()?).ok()?).ok();
+        let read = |entry: &Value| {
+            let name = text(&entry["key"])?.rsplit('/').next()?.to_owned();
+            Some((name, serde_json::from_str(&text(&entry["value"])?).ok()?))
+        };
+        Ok(answer["kvs"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(read)
+            .collect())
+    }
+
+    pub(super) async fn put(&self, key: &str, value: &str) -> anyhow::Result<()> {
+        let [key, value] = [key, value].map(|text| BASE64_STANDARD.encode(text));
+        self.post("kv/put", json!({"key": key, "value": value}))
             .await
             .map(drop)
     }

@@ -15,8 +15,7 @@ use vip_store::admin::{Admin, Freshness};
 use vip_store::servers::Server;
 
 use super::{files, say, system};
-use crate::cli;
-use crate::config::{self, Config, Group, Sources};
+use crate::config::Group;
 use crate::daemon::store;
 
 /// How long a shutdown is held up at most. A leader needs 2 s to miss its last voter, and up to 1 s to change its list.
@@ -43,7 +42,7 @@ pub(super) async fn run() {
 }
 
 async fn warn_leaders(name: &str) -> anyhow::Result<()> {
-    let config = load(name)?;
+    let config = system::load_installed(name)?;
     let store = store::client(&config)?;
     let servers = store
         .servers(REQUEST_TIMEOUT)
@@ -107,22 +106,6 @@ async fn take_step(
         "etcd has no quorum without this machine: {leader:?} keeps the address of {key} {how}"
     ));
     Ok(true)
-}
-
-/// Loads a group without the environment, which is etcd's.
-pub(super) fn load(name: &str) -> anyhow::Result<Config> {
-    let typed =
-        cli::parse(["vip-elector", "--config", &files::configuration(name)].map(Into::into))?;
-    let host_name = nix::unistd::gethostname()?;
-    let sources = Sources {
-        environment: &|_| None,
-        read: &|path| std::fs::read(path),
-        list: &config::list_directory,
-        interface_exists: &|_| true,
-        networks: &config::networks(),
-        host_name: &host_name.to_string_lossy(),
-    };
-    Ok(config::load(&typed, &sources)?)
 }
 
 #[cfg(test)]

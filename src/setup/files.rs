@@ -6,7 +6,8 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use super::group::{self, Group, heartbeat_port};
+use super::change::Change;
+use super::group::{self, Group};
 use super::site::JoinFile;
 use crate::cli;
 use crate::config::{self, Config, Sources};
@@ -15,6 +16,8 @@ pub(super) use crate::private_etcd::{CA, CERTIFICATE, DATA, ETCD, KEY, SETTINGS}
 pub(super) const FOLDER: &str = "/etc/vip-elector/etcd";
 /// The groups that `join` has started here, one on each line. It is in [`FOLDER`], so `leave` and a purge delete it.
 pub(super) const STARTED: &str = "/etc/vip-elector/etcd/started";
+/// The changes of virtual IPs that `join` has made here.
+pub(super) const CHANGES: &str = "/etc/vip-elector/etcd/changes.json";
 /// With a number. It is below [`DATA`], which may be a disk of its own, and which `leave` and a purge delete.
 pub(super) const SET_ASIDE: &str = "/var/lib/vip-elector-etcd/set-aside-";
 pub(super) const USER: &str = "/etc/sysusers.d/vip-elector-etcd.conf";
@@ -41,6 +44,13 @@ pub(super) fn user() -> File {
     (
         USER.to_owned(),
         format!("u {ETCD} - \"The etcd of vip-elector\"\n"),
+    )
+}
+
+pub(super) fn changes(made: &[Change]) -> File {
+    (
+        CHANGES.to_owned(),
+        format!("{:#}\n", serde_json::json!(made)),
     )
 }
 
@@ -116,7 +126,7 @@ ETCD_LOG_LEVEL=error
 }
 
 /// Returns a group's files. The configuration comes last, because it marks the group as installed.
-pub(super) fn of_group(join: &JoinFile, position: usize, group: &Group) -> Vec<File> {
+pub(super) fn of_group(join: &JoinFile, group: &Group) -> Vec<File> {
     let top = [
         ("trigger-value", join.machine.name.as_str().into()),
         ("dcs-type", "etcd".into()),
@@ -126,11 +136,11 @@ pub(super) fn of_group(join: &JoinFile, position: usize, group: &Group) -> Vec<F
         ("etcd-ca-file", CA.into()),
         ("etcd-cert-file", CERTIFICATE.into()),
         ("etcd-key-file", KEY.into()),
-        ("peer-listen", heartbeats(join, position).to_string().into()),
+        ("peer-listen", heartbeats(join, group).to_string().into()),
     ];
     own.extend(join.machine.is_witness.then(|| ("witness", true.into())));
     let text = format!(
-        "# After a change: sudo systemctl reload {}\n# `vip-elector join` only rewrites the line with the endpoints.\n{}",
+        "# After a change: sudo systemctl reload {}\n# `vip-elector join` keeps your edits, and only updates IP addresses.\n{}",
         unit(&group.name),
         group.file(&top, &own)
     );
@@ -144,9 +154,8 @@ pub(super) fn of_group(join: &JoinFile, position: usize, group: &Group) -> Vec<F
         .collect()
 }
 
-pub(super) fn heartbeats(join: &JoinFile, position: usize) -> SocketAddr {
-    let port = heartbeat_port(position).try_into().unwrap_or(u16::MAX);
-    SocketAddr::new(join.machine.address, port)
+pub(super) const fn heartbeats(join: &JoinFile, group: &Group) -> SocketAddr {
+    SocketAddr::new(join.machine.address, group.port)
 }
 
 /// Returns an installed configuration with the present endpoints, unless somebody has given them another form.
@@ -168,7 +177,7 @@ fn endpoints(join: &JoinFile) -> Value {
 pub(super) fn load(join: &JoinFile, group: &Group) -> Result<Config, Vec<String>> {
     let mut group = group.clone();
     group.interface.get_or_insert_with(|| "eth0".to_owned());
-    let files = Vec::from_iter(access(join).into_iter().chain(of_group(join, 0, &group)));
+    let files = Vec::from_iter(access(join).into_iter().chain(of_group(join, &group)));
     let read = |path: &Path| {
         let found = files.iter().find(|(name, _)| Path::new(name) == path);
         found

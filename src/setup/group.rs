@@ -1,5 +1,7 @@
 //! Pure: a group that is to be set up, and the text of its configuration file.
 
+use std::net::IpAddr;
+
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -26,6 +28,9 @@ pub(super) struct Group {
     pub(super) ip: String,
     /// Without one, `join` looks for the interface in the address's network.
     pub(super) interface: Option<String>,
+    /// The UDP port of its heartbeats. It is 0 until [`give_ports`], as in the files of 0.5 and earlier.
+    #[serde(default)]
+    pub(super) port: u16,
     /// What stands below `vip-elector:`, other than `manage-vip`, `peer-listen` and the store's options.
     pub(super) options: Keys,
     /// Whether its commands need the drop-in `scripts.conf`.
@@ -39,6 +44,17 @@ impl Group {
     pub(super) fn option(&self, name: &str) -> Option<&Value> {
         let found = self.options.iter().find(|(key, _)| key == name);
         found.map(|(_, value)| value)
+    }
+
+    /// Returns all its addresses as they are written, usually with a prefix length.
+    pub(super) fn ips(&self) -> impl Iterator<Item = &str> {
+        let more = self.option("addresses").and_then(Value::as_array);
+        let more = more.into_iter().flatten().filter_map(ip_of);
+        [self.ip.as_str()].into_iter().chain(more)
+    }
+
+    pub(super) fn addresses(&self) -> impl Iterator<Item = IpAddr> {
+        self.ips().filter_map(address_of)
     }
 
     pub(super) fn trigger_key(&self) -> String {
@@ -78,9 +94,32 @@ pub(super) fn is_name(text: &str) -> bool {
             .all(|letter| letter.is_ascii_alphanumeric() || "-_.".contains(letter))
 }
 
+/// Returns the address of an item of `addresses`, as it is written.
+pub(super) fn ip_of(item: &Value) -> Option<&str> {
+    item.as_str().or_else(|| item["ip"].as_str())
+}
+
+/// Reads an address that may have a prefix length.
+pub(super) fn address_of(ip: &str) -> Option<IpAddr> {
+    ip.split('/').next()?.parse().ok()
+}
+
 /// Returns the UDP port of a host's group at this position. The manual keeps 8548 for the status page.
 pub(super) const fn heartbeat_port(position: usize) -> usize {
     if position == 0 { 8547 } else { 8548 + position }
+}
+
+/// Gives each group without a port the next one, or else the one that a `removed` group of its name had.
+pub(super) fn give_ports(groups: &mut [Group], removed: &[(&str, u16)]) {
+    let used = groups.iter().map(|group| group.port);
+    let used = Vec::from_iter(used.chain(removed.iter().map(|(_, port)| *port)));
+    let all = (0..).map_while(|position| u16::try_from(heartbeat_port(position)).ok());
+    let mut free = all.filter(|port| !used.contains(port));
+    for group in groups.iter_mut().filter(|group| group.port == 0) {
+        let earlier = removed.iter().find(|(name, _)| *name == group.name);
+        let port = earlier.map(|(_, port)| *port).or_else(|| free.next());
+        group.port = port.unwrap_or(u16::MAX);
+    }
 }
 
 /// Returns one line of YAML.

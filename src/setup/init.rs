@@ -9,9 +9,8 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 
 use super::certificates::KeyPair;
-use super::group::heartbeat_port;
 use super::site::{FORMAT, JoinFile, Machine, Site};
-use super::{files, init_groups, refuse, say, system};
+use super::{files, init_changes, init_groups, init_steps, refuse, say, system};
 use crate::cli::setup::Init;
 
 const CA_KEY: &str = "ca-key.pem";
@@ -24,6 +23,7 @@ pub(super) fn run(flags: &Init) -> anyhow::Result<()> {
         }
         None => new_site(flags.etcd_port)?,
     };
+    let before = site.clone();
     let mut problems = add_machines(&mut site, flags);
     // A machine that was mistyped is not missing.
     let can_count = problems.is_empty();
@@ -35,7 +35,10 @@ pub(super) fn run(flags: &Init) -> anyhow::Result<()> {
     if !site.excess().is_empty() {
         return refuse(&[problems, site.excess()].concat());
     }
+    // These come before the changes, which would hide that a new address repeats an old one.
     problems.extend(site.problems());
+    site.give_ports();
+    problems.extend(init_changes::make_all(&mut site, flags));
 
     let mut written = vec![
         (flags.output.join("ca").join(CA_KEY), ca.to_pem()?.1),
@@ -55,7 +58,7 @@ pub(super) fn run(flags: &Init) -> anyhow::Result<()> {
             certificate,
             key,
         };
-        problems.extend(configuration_problems(&join));
+        problems.extend(configuration_problems(&join, &before));
         let path = flags.output.join(format!("{}.join", machine.name));
         written.push((path, serde_json::to_string_pretty(&join)? + "\n"));
     }
@@ -81,16 +84,7 @@ pub(super) fn run(flags: &Init) -> anyhow::Result<()> {
     if !warnings.is_empty() {
         say(warnings.join("\n") + "\n");
     }
-    let changes_hosts = !flags.add_host.is_empty() || !flags.remove_host.is_empty();
-    let changes_more = !(flags.ip.is_empty()
-        && flags.from.is_empty()
-        && flags.host.is_empty()
-        && flags.witness.is_empty());
-    say(if changes_hosts && !changes_more {
-        steps_for_further_hosts(&site, flags)
-    } else {
-        next_steps(&site, flags)
-    });
+    say(init_steps::text(&before, &site, flags));
     Ok(())
 }
 
@@ -105,6 +99,7 @@ fn new_site(etcd_port: u16) -> anyhow::Result<(Site, KeyPair)> {
         etcd_port,
         machines: Vec::new(),
         further_hosts: Vec::new(),
+        changes: Vec::new(),
         ca: ca.to_pem()?.0,
     };
     Ok((site, ca))
@@ -184,8 +179,14 @@ fn name_and_address<'a>(
     parsed
 }
 
-fn configuration_problems(join: &JoinFile) -> Vec<String> {
-    let mut taken = BTreeSet::from_iter(join.site.all().map(|machine| machine.address));
+/// A machine that is renumbered still has its address from `before`.
+fn configuration_problems(join: &JoinFile, before: &Site) -> Vec<String> {
+    let mut taken = BTreeSet::from_iter(
+        join.site
+            .all()
+            .chain(before.all())
+            .map(|machine| machine.address),
+    );
     let mut problems = Vec::new();
     for group in &join.machine.groups {
         match files::load(join, group) {
@@ -221,73 +222,4 @@ fn create_all(folder: &Path, files: &[(PathBuf, String)]) -> anyhow::Result<()> 
         }
     }
     Ok(())
-}
-
-fn udp_ports(site: &Site) -> String {
-    let groups = site
-        .machines
-        .first()
-        .map_or(0, |machine| machine.groups.len());
-    Vec::from_iter((0..groups).map(|position| heartbeat_port(position).to_string())).join(", ")
-}
-
-fn steps_for_further_hosts(site: &Site, flags: &Init) -> String {
-    let folder = flags.output.components().as_path().display();
-    let mut text = format!(
-        "Wrote the files into {folder}/. Keep {folder}/ca/ in place of the old one. The other machines need not join again."
-    );
-    for name in &flags.remove_host {
-        text += &format!(
-            "\n\nIf {name} has not left yet:\n     {name}$ sudo vip-elector leave --force\nIf it is gone, on another host: sudo vip-elector retire {name}"
-        );
-    }
-    for (name, _) in flags
-        .add_host
-        .iter()
-        .filter_map(|typed| typed.split_once('='))
-    {
-        text += &format!(
-            "\n\n{name} needs vip-elector, and no etcd. Open TCP {}, {} and UDP {} between it and the others.\n\
-             Copy its file there and join. Delete all .join files afterwards: they hold private keys.\n     \
-             {name}$ sudo vip-elector join {name}.join\n\
-             Then repeat there what you have edited in /etc/vip-elector on the other hosts.",
-            site.etcd_port,
-            site.peer_port(),
-            udp_ports(site)
-        );
-    }
-    text
-}
-
-fn next_steps(site: &Site, flags: &Init) -> String {
-    let udp = udp_ports(site);
-    let commands = site
-        .all()
-        .map(|machine| format!("     {}$ sudo vip-elector join {0}.join\n", machine.name));
-    let order = match flags.from.is_empty() {
-        true => "   The order does not matter.",
-        false => {
-            "   First, where the address is not: sudo systemctl disable --now keepalived\n   \
-             Join the host with the address last; join says when to stop keepalived there."
-        }
-    };
-    let alone = match site.machines.len() {
-        1 => "\n\nOne machine is only for a trial: nothing can take over from it.",
-        _ => "",
-    };
-    let delay = init_groups::explain_lock_delay(site, flags);
-    let delay = delay.map_or_else(String::new, |line| line + "\n\n");
-    format!(
-        "{delay}Wrote a file for each machine into {folder}/. Next:
-
-1. Each machine needs vip-elector, and etcd of the same series, at least 3.4 (Debian: apt install etcd-server).
-2. Open TCP {}, {} and UDP {udp} between the machines.
-3. Copy each file to its machine and join. Delete it afterwards: it holds a private key.
-{}{order}
-4. Keep {folder}/ca/ in a safe place, away from these machines. You need it for `init --update`.{alone}",
-        site.etcd_port,
-        site.peer_port(),
-        String::from_iter(commands),
-        folder = flags.output.components().as_path().display(),
-    )
 }

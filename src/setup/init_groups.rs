@@ -173,15 +173,9 @@ fn typed(flags: &Init, problems: &mut Vec<String>) -> Option<Group> {
 
 /// Returns each imported address with the name of its group. Their order, interfaces and labels may differ between hosts.
 fn addresses(groups: &[Group]) -> BTreeSet<(&str, &str)> {
-    let all = groups.iter().flat_map(|group| {
-        let more = group.option("addresses").and_then(|list| list.as_array());
-        let more = more
-            .into_iter()
-            .flatten()
-            .filter_map(|address| address["ip"].as_str());
-        more.chain([group.ip.as_str()])
-            .map(|ip| (group.name.as_str(), ip))
-    });
+    let all = groups
+        .iter()
+        .flat_map(|group| group.ips().map(|ip| (group.name.as_str(), ip)));
     all.collect()
 }
 

@@ -1,24 +1,26 @@
 //! Driver: `join`. Each step looks at what is there, so the command can be interrupted and run again.
 
 use std::path::Path;
-use std::process::Command;
 
 use anyhow::{Context, anyhow, ensure};
 
 use super::etcd::Etcd;
-use super::files::{self, ETCD, File};
-use super::group::Group;
+use super::group::{Group, give_ports};
 use super::membership::{self, Answer};
+use super::pending::Pending;
 use super::retry::{retry, retry_briefly};
 use super::services::{self, Services};
 use super::site::JoinFile;
-use super::system::{self, systemctl};
-use super::{certificates, checks, fitness, member, refuse, say, try_again};
+use super::system::{self, put, systemctl};
+use super::verdict::verdict;
+use super::{
+    certificates, checks, compare, files, fitness, member, progress, refuse, renumber, say,
+    try_again,
+};
 use crate::cli::setup::Join;
 
 pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
-    let mut join: JoinFile = system::read_json(file)?;
-    refuse(&join.problems())?;
+    let mut join = read(file)?;
     certificates::check(&join)?;
 
     join.has_cluster |= services::has_started_any();
@@ -29,19 +31,27 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
         return write_below(root, &join, &all);
     }
     let etcd = Etcd::new(&join)?;
-    let mut services = Services::find(&join, &etcd).await;
-    let installed = system::installed_groups();
+    let pending = Pending::find(&join)?;
+    let mut services = Services::find(&join, &etcd, &pending).await;
+    let mut installed = system::installed_groups();
+    installed.retain(|name, _| !pending.removes(name));
     let is_new = |name: &str| !installed.contains_key(name) && !services.is_left_off(name);
     let (new, mut problems) = prepare(&join, flags, is_new).await?;
     if join.is_member() {
         problems.extend(fitness::version(&join, &etcd, false).await);
     }
     problems.extend(checks::installation(&join, &new));
+    let (of_changes, of_others) = tokio::join!(
+        pending.problems(&etcd),
+        renumber::contradiction(&join, &etcd)
+    );
+    problems.extend(of_changes.into_iter().chain(of_others));
     let groups = join.machine.groups.iter();
     let wanted = groups.filter(|group| !services.is_left_off(&group.name));
     let of_keepalived = checks::keepalived(&join, wanted, &mut problems).await?;
     refuse(&problems)?;
     let _lock = system::lock()?;
+    member::wait_for_first_start().await;
     if !join.is_member() {
         retry_briefly(async || etcd.check_quorum().await).await.map_err(|why| {
             anyhow!("nothing has changed: the site's etcd does not serve this host ({why}); open TCP port {} to it, and ask `sudo vip-elector status` on the others", join.site.etcd_port)
@@ -52,42 +62,55 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
             .context("nothing has changed")?;
     }
 
+    let is_first_time = flags.first_time && !system::has_data();
+    if let Some(old) = renumber::old_address(&join) {
+        renumber::leave_address(&join, &etcd, old).await?;
+    }
     warn_of(&join, &new);
     services.name_those_left_off();
     services.note().map_err(try_again)?;
+    pending.apply().await.map_err(try_again)?;
     install(&join, &new).map_err(try_again)?;
     if join.is_member() && system::has_data() {
         member::resume(&join, &etcd).await?;
     } else if join.is_member() {
-        member::start_anew(&join, &etcd, flags.first_time)
+        member::start_anew(&join, &etcd, is_first_time)
             .await
             .map_err(try_again)?;
     }
-    services.start().map_err(try_again)?;
-    report(&join, &etcd, &services, &of_keepalived).await
+    services.start(&join).map_err(try_again)?;
+    progress::publish(&join, &etcd, |group| services.is_left_off(group)).await;
+    report(&join, &etcd, &services, &new, &of_keepalived).await
 }
 
-/// Returns the groups whose files are to be written, each with its position and its interface, and their problems.
+fn read(file: &Path) -> anyhow::Result<JoinFile> {
+    let mut join: JoinFile = system::read_json(file)?;
+    refuse(&join.problems())?;
+    give_ports(&mut join.machine.groups, &[]);
+    Ok(join)
+}
+
+/// Returns the groups whose files are to be written, each with its interface, and their problems.
 async fn prepare(
     join: &JoinFile,
     flags: &Join,
     is_new: impl Fn(&str) -> bool,
-) -> anyhow::Result<(Vec<(usize, Group)>, Vec<String>)> {
-    let mut new = Vec::from_iter(join.machine.groups.iter().cloned().enumerate());
-    new.retain(|(_, group)| is_new(&group.name));
-    for (_, group) in &mut new {
+) -> anyhow::Result<(Vec<Group>, Vec<String>)> {
+    let mut new = join.machine.groups.clone();
+    new.retain(|group| is_new(&group.name));
+    for group in &mut new {
         group.interface = flags.interface.clone().or_else(|| group.interface.take());
     }
     let mut problems = checks::network(join, &mut new).await?;
-    problems.extend(new.iter().flat_map(|(_, group)| checks::scripts(group)));
+    problems.extend(new.iter().flat_map(checks::scripts));
     Ok((new, problems))
 }
 
-fn warn_of(join: &JoinFile, groups: &[(usize, Group)]) {
+fn warn_of(join: &JoinFile, groups: &[Group]) {
     if let Some(warning) = checks::kernel(join, groups) {
         say(warning);
     }
-    for (_, group) in groups {
+    for group in groups {
         for warning in &group.warnings {
             say(format!("warning: {}", vip_store::text::printable(warning)));
         }
@@ -101,19 +124,17 @@ fn warn_of(join: &JoinFile, groups: &[(usize, Group)]) {
     }
 }
 
-fn write_below(root: &Path, join: &JoinFile, groups: &[(usize, Group)]) -> anyhow::Result<()> {
+fn write_below(root: &Path, join: &JoinFile, groups: &[Group]) -> anyhow::Result<()> {
     let first_start =
         (!join.has_cluster).then(|| (files::FIRST_START.to_owned(), membership::new_cluster(join)));
+    let changes = &join.site.changes;
     let all = [files::user()]
         .into_iter()
         .chain(join.is_member().then(|| files::settings(join)))
         .chain(first_start)
+        .chain((!changes.is_empty()).then(|| files::changes(changes)))
         .chain(files::access(join));
-    for (path, text) in all.chain(
-        groups
-            .iter()
-            .flat_map(|(at, group)| files::of_group(join, *at, group)),
-    ) {
+    for (path, text) in all.chain(groups.iter().flat_map(|group| files::of_group(join, group))) {
         let mode = if path == files::KEY { 0o600 } else { 0o644 };
         let path = root.join(path.trim_start_matches('/'));
         system::write(&path, &text, mode, None)?;
@@ -122,7 +143,7 @@ fn write_below(root: &Path, join: &JoinFile, groups: &[(usize, Group)]) -> anyho
     Ok(())
 }
 
-fn install(join: &JoinFile, new: &[(usize, Group)]) -> anyhow::Result<()> {
+fn install(join: &JoinFile, new: &[Group]) -> anyhow::Result<()> {
     put(&files::user())?;
     system::run("systemd-sysusers", &[files::USER])?;
     if join.is_member() && !Path::new(files::SETTINGS).exists() {
@@ -138,28 +159,10 @@ fn install(join: &JoinFile, new: &[(usize, Group)]) -> anyhow::Result<()> {
             )),
         }
     }
-    for (position, group) in new {
-        files::of_group(join, *position, group)
-            .iter()
-            .try_for_each(put)?;
+    for group in new {
+        files::of_group(join, group).iter().try_for_each(put)?;
     }
     systemctl(&["daemon-reload"])
-}
-
-/// Writes a file, unless it has that text.
-fn put((path, text): &File) -> anyhow::Result<()> {
-    if system::read(path.as_ref()).is_ok_and(|written| written == *text) {
-        return Ok(());
-    }
-    if path == files::KEY {
-        let group = nix::unistd::Group::from_name(ETCD)?
-            .with_context(|| format!("there is no group {ETCD}"))?;
-        system::write(path.as_ref(), text, 0o640, Some(group.gid.into()))?;
-    } else {
-        system::write(path.as_ref(), text, 0o644, None)?;
-    }
-    say(format!("wrote {path}"));
-    Ok(())
 }
 
 /// Says what is left to do, or else the verdict. That of half a site would only alarm.
@@ -167,6 +170,7 @@ async fn report(
     join: &JoinFile,
     etcd: &Etcd<'_>,
     services: &Services,
+    new: &[Group],
     of_keepalived: &[&Group],
 ) -> anyhow::Result<()> {
     let absent =
@@ -188,13 +192,21 @@ async fn report(
                 "If keepalived still has the address on another host, force nothing, and repeat `join` there.",
             );
         }
-        if services.can_be_ready() {
+        let differences = compare::addresses(join, services).await;
+        if !differences.is_empty() {
+            differences.iter().for_each(say);
+        } else if compare::is_ahead(join, etcd, new).await {
+            say(
+                "This machine is set up for the new address, and waits for the others to join with their new files.",
+            );
+        } else if services.can_be_ready() {
             say("all machines have joined; waiting for the verdict");
             say(verdict(join).await);
         } else {
             say("all machines have joined; an address is left off here, as the note above says");
         }
-        compare_groups(join, etcd, services).await;
+        compare::groups(join, etcd, services).await;
+        compare::lock_delays(new).await;
     } else {
         say(format!(
             "This machine is set up, and waits for {} to join.",
@@ -205,44 +217,6 @@ async fn report(
         say("Leave keepalived running here, and repeat this command when they have.");
     }
     Ok(())
-}
-
-/// Waits for the best verdict that the site can have, and returns the last one.
-pub(super) async fn verdict(join: &JoinFile) -> String {
-    let line = retry(async || {
-        let asked = Command::new(std::env::current_exe()?)
-            .args(["status", "--check"])
-            .output()?;
-        let line = String::from_utf8_lossy(&asked.stdout).trim().to_owned();
-        // One machine never gets beyond `at risk`.
-        let best = i32::from(join.site.machines.len() == 1);
-        ensure!(asked.status.code() == Some(best), "{line}");
-        Ok(line)
-    });
-    line.await.unwrap_or_else(|worse| worse.to_string())
-}
-
-/// Says which machine lacks a group that another one runs, because its file is older.
-async fn compare_groups(join: &JoinFile, etcd: &Etcd<'_>, services: &Services) {
-    let installed = system::installed_groups();
-    for (group, hosts) in etcd.running().await.unwrap_or_default() {
-        if services.is_left_off(&group) {
-            continue;
-        }
-        let lacking = join
-            .neighbours()
-            .filter(|machine| !hosts.contains(&machine.name));
-        let lacking = Vec::from_iter(lacking.map(|machine| machine.name.as_str())).join(" and ");
-        if !installed.contains_key(&group) {
-            say(format!(
-                "warning: the others also run {group:?}, which this file lacks; make a new one with `init --update` from the newest folder ca"
-            ));
-        } else if !lacking.is_empty() {
-            say(format!(
-                "{group} does not run on {lacking} yet; join there with the newest file."
-            ));
-        }
-    }
 }
 
 /// Names this host as the first leader. Each other host must run the group, because its `join` has then seen that keepalived is off there.

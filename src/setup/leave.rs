@@ -1,17 +1,16 @@
 //! Applier: `leave` undoes `join` on this machine. To the others, a member is then a machine that has died; a further host is forgotten.
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context, anyhow, ensure};
+use anyhow::{anyhow, ensure};
 use vip_store::admin::Admin;
 
 use super::certificates::Holder;
 use super::files::{self, ETCD};
 use super::retry::retry_briefly;
+use super::say;
 use super::system::{self, systemctl};
-use super::{etcd_stop, say};
 use crate::daemon::store;
 use crate::system::unit::{DAEMONS, Unit, show};
 use crate::vip::fence::leftovers;
@@ -70,10 +69,7 @@ pub(super) async fn run(is_forced: bool) -> anyhow::Result<()> {
             "warning: cannot tell the others that this host leaves: {why:#}\nif they miss this host, run there: sudo vip-elector retire {name}"
         ));
     }
-    // A daemon that stops leaves none, but one may have been killed. A kernel that cannot be asked has no fence.
-    for leftover in leftovers::find().await.unwrap_or_default() {
-        leftovers::remove(leftover.address)?;
-    }
+    system::unmute(|_| true).await?;
     if let Err(why) = delete_fence() {
         say(format!(
             "warning: the nftables tables vip-elector stay until the next reboot: {why:#}"
@@ -90,32 +86,7 @@ pub(super) async fn run(is_forced: bool) -> anyhow::Result<()> {
     {
         say(format!("warning: the group {ETCD} stays: {why:#}"));
     }
-    for path in paths.into_iter().map(PathBuf::from) {
-        let removed = if path.is_dir() {
-            fs::remove_dir_all(&path)
-        } else {
-            fs::remove_file(&path)
-        };
-        removed.with_context(|| format!("removing {}", path.display()))?;
-        say(format!("removed {}", path.display()));
-        if let Some(drop_ins) = path
-            .parent()
-            .filter(|folder| folder.starts_with("/etc/systemd"))
-        {
-            // Fails unless it is empty.
-            let _ = fs::remove_dir(drop_ins);
-        }
-    }
-    if groups.iter().any(|group| group == "vip") {
-        let as_packaged = include_str!("../../packaging/vip.yml");
-        system::write(
-            files::configuration("vip").as_ref(),
-            as_packaged,
-            0o644,
-            None,
-        )?;
-        say("put the package's example back as vip.yml");
-    }
+    paths.iter().try_for_each(|path| system::remove(path))?;
     systemctl(&["daemon-reload"])
 }
 
@@ -132,7 +103,7 @@ fn delete_fence() -> anyhow::Result<()> {
 /// Has the others forget this host and its drain, while it still has its key. It does no harm to repeat that.
 async fn retire(groups: &[String]) -> anyhow::Result<()> {
     for name in groups {
-        let config = etcd_stop::load(name)?;
+        let config = system::load_installed(name)?;
         let store = store::client(&config)?;
         for group in &config.groups {
             let (key, host) = (group.name(), &group.trigger_value);

@@ -5,11 +5,18 @@ use anyhow::{Context, anyhow, bail, ensure};
 use super::etcd::Etcd;
 use super::files::{self, ETCD};
 use super::membership::{self, Step};
-use super::retry::retry;
+use super::retry::{retry, retry_briefly};
 use super::site::JoinFile;
 use super::system::{self, systemctl};
 use super::{fitness, say};
 use crate::private_etcd::local_trouble;
+
+/// Gives a member the time to write its first data. An interrupted `join` may have just started it.
+pub(super) async fn wait_for_first_start() {
+    let is_settled = || system::has_data() || !system::is_active(ETCD);
+    let _ =
+        retry_briefly(async || is_settled().then_some(()).context("etcd has no data yet")).await;
+}
 
 /// Checks that a machine without data can become a member.
 pub(super) async fn check_cluster(

@@ -26,7 +26,8 @@ use super::membership::{Answer, Member};
 use super::retry::{retry, retry_briefly};
 use super::site::JoinFile;
 use super::system::{self, systemctl};
-use super::{fitness, join, member, refuse, say, try_again};
+use super::verdict::verdict;
+use super::{fitness, member, refuse, say, try_again};
 
 pub(super) async fn run() -> anyhow::Result<()> {
     ensure!(
@@ -68,7 +69,7 @@ pub(super) async fn run() -> anyhow::Result<()> {
         replaced?;
         say("etcd works on this machine again, with the data of the others");
     }
-    say(join::verdict(&join).await);
+    say(verdict(&join).await);
     Ok(())
 }
 
@@ -76,19 +77,28 @@ async fn works(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<()> {
     Proof::ask(join, etcd).await?.with_this_machine()
 }
 
-async fn replace(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<()> {
+/// Stops the member for good, once the others have shown that they do without it. It stays on their list.
+pub(super) async fn set_member_aside(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<()> {
+    turn::take(join, etcd).await?;
+    let stopped = stop(join, etcd).await;
+    turn::give_back(join, etcd).await;
+    stopped.and_then(|_| member::stop_for_good())
+}
+
+/// Stops the member if a majority commits without it, before and afterwards. Returns the site with only that majority.
+async fn stop(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<JoinFile> {
     let prove = async || Proof::ask(join, etcd).await?.without_this_machine();
     retry_briefly(prove).await.map_err(no_quorum)?;
     systemctl(&["stop", ETCD])?;
-    let proven = match retry_briefly(prove).await {
-        Ok(proven) => proven,
-        Err(why) => {
-            if system::has_data() {
-                member::try_to_start()?;
-            }
-            return Err(no_quorum(why));
-        }
-    };
+    let proven = retry_briefly(prove).await;
+    if proven.is_err() && system::has_data() {
+        member::try_to_start()?;
+    }
+    proven.map_err(no_quorum)
+}
+
+async fn replace(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<()> {
+    let proven = stop(join, etcd).await?;
     let replaced = async {
         let majority = Etcd::new(&proven)?;
         retry(async || remove(&proven, &majority).await).await?;

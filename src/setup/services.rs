@@ -1,6 +1,6 @@
 //! Applier: starts the daemons of this machine, but none that the owner has disabled or removed.
 //!
-//! A file of `init` lists every address that the site ever had, and one that was given up may be another server's by now. systemd
+//! A file of `init` still lists an address that the owner has given up by hand, and that may be another server's by now. systemd
 //! cannot tell a service that was disabled from one that was never enabled, so [`STARTED`] lists the groups that `join` is done with.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,6 +9,7 @@ use std::path::Path;
 use super::etcd::Etcd;
 use super::files::{self, STARTED};
 use super::membership::Member;
+use super::pending::Pending;
 use super::retry::retry_briefly;
 use super::say;
 use super::site::JoinFile;
@@ -31,16 +32,18 @@ pub(super) fn has_started_any() -> bool {
 
 impl Services {
     /// Changes nothing.
-    pub(super) async fn find(join: &JoinFile, etcd: &Etcd<'_>) -> Self {
-        let installed = system::installed_groups();
+    pub(super) async fn find(join: &JoinFile, etcd: &Etcd<'_>, pending: &Pending<'_>) -> Self {
+        let mut installed = system::installed_groups();
         let listed = BTreeSet::from_iter(join.machine.groups.iter().map(|group| &group.name));
-        let (started, is_guess) = match noted() {
+        let (mut started, is_guess) = match noted() {
             Some(started) => (started, false),
             None if installed.is_empty() && !Path::new(files::CERTIFICATE).exists() => {
                 (BTreeSet::new(), false)
             }
             None => started_by_earlier_version(join, etcd).await,
         };
+        started.retain(|name| !pending.removes(name));
+        installed.retain(|name, _| !pending.removes(name));
         let mut left_off = BTreeMap::new();
         for &name in &BTreeSet::from_iter(installed.keys().chain(listed.iter().copied())) {
             let unit = files::unit(name);
@@ -106,8 +109,17 @@ impl Services {
         system::write(STARTED.as_ref(), &lines, 0o644, None)
     }
 
-    pub(super) fn start(&mut self) -> anyhow::Result<()> {
-        for name in system::installed_groups().into_keys() {
+    pub(super) fn start(&mut self, join: &JoinFile) -> anyhow::Result<()> {
+        // A daemon has to give an address up before another one of this machine can have it.
+        let mut names = Vec::from_iter(system::installed_groups().into_keys());
+        let last_change = |name: &String| {
+            join.site
+                .changes
+                .iter()
+                .rposition(|change| change.group == *name)
+        };
+        names.sort_by_key(|name| last_change(name).unwrap_or(usize::MAX));
+        for name in names {
             let (unit, is_left_off) = (files::unit(&name), self.is_left_off(&name));
             if !is_left_off {
                 systemctl(&["enable", &unit])?;
@@ -133,7 +145,7 @@ fn noted() -> Option<BTreeSet<String>> {
 }
 
 fn is_enabled(group: &str) -> bool {
-    systemctl(&["is-enabled", &files::unit(group)]).is_ok()
+    system::is_enabled(&files::unit(group))
 }
 
 /// Versions up to 0.5 kept no list, so this looks for the traces of each group's daemon. If etcd cannot be asked, all groups count

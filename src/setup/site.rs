@@ -4,13 +4,17 @@ use std::net::{IpAddr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
-use super::group::{Group, is_name};
+use super::change::Change;
+use super::group::{Group, give_ports, is_name};
 
 /// The format of `ca/site.json` and `NAME.join`.
 pub(super) const FORMAT: u32 = 1;
 
 /// The format of a file that 0.4 has to refuse: it would make a member of a further host, or drop it from `ca`.
 const FORMAT_WITH_FURTHER_HOSTS: u32 = 2;
+
+/// The format of a file that 0.5 has to refuse: it would keep an address that was removed or changed.
+const FORMAT_WITH_CHANGES: u32 = 3;
 
 /// etcd's advice: each further member slows every write.
 const MOST_MACHINES: usize = 7;
@@ -31,6 +35,9 @@ pub(super) struct Site {
     /// Those that were added later, and run none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) further_hosts: Vec<Machine>,
+    /// All changes of virtual IPs since the first `init`, oldest first. The machines' groups already show their result.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) changes: Vec<Change>,
     pub(super) ca: String,
 }
 
@@ -87,9 +94,19 @@ impl Site {
             .any(|member| member.name == machine.name)
     }
 
+    pub(super) fn give_ports(&mut self) {
+        let changes = self.changes.clone();
+        let removed = Vec::from_iter(changes.iter().filter_map(Change::removed_group));
+        for machine in self.all_mut() {
+            give_ports(&mut machine.groups, &removed);
+        }
+    }
+
     /// Returns the site for a file, which 0.4 may use if it only sets up members.
     pub(super) fn to_write(&self, is_only_for_members: bool) -> Self {
-        let format = if is_only_for_members {
+        let format = if !self.changes.is_empty() {
+            FORMAT_WITH_CHANGES
+        } else if is_only_for_members {
             FORMAT
         } else {
             FORMAT_WITH_FURTHER_HOSTS
@@ -139,11 +156,14 @@ impl Site {
 
     pub(super) fn problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
-        if ![FORMAT, FORMAT_WITH_FURTHER_HOSTS].contains(&self.format) || !is_name(&self.token) {
+        if !(FORMAT..=FORMAT_WITH_CHANGES).contains(&self.format) || !is_name(&self.token) {
             problems.push(
                 "this version cannot use the file; install the version that has written it"
                     .to_owned(),
             );
+        }
+        if !self.changes.iter().all(Change::is_valid) {
+            problems.push("the list of changes is not as `vip-elector init` has written it; copy the file again".to_owned());
         }
         if !(1024..u16::MAX).contains(&self.etcd_port) {
             problems.push("--etcd-port must be from 1024 to 65534".to_owned());

@@ -3,19 +3,24 @@
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
 use std::io::{Read, Write};
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, fchown};
+use std::net::IpAddr;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 
 use anyhow::{Context, anyhow, bail, ensure};
 use nix::sys::stat::{Mode, umask};
 use serde::de::DeserializeOwned;
 
 use super::certificates::Holder;
-use super::files;
-use crate::config::list_directory;
+use super::files::{self, ETCD, File};
+use super::say;
+use crate::config::{self, Config, Sources, list_directory};
 use crate::private_etcd::has_log;
 use crate::system::PATH;
+use crate::vip::fence::leftovers;
+use crate::{cli, operate};
 
 const LOCK: &str = "/run/vip-elector-setup.lock";
 pub(super) const MAX_FILE: usize = 4 << 20;
@@ -45,6 +50,21 @@ pub(super) fn systemctl(arguments: &[&str]) -> anyhow::Result<()> {
 
 pub(super) fn is_active(unit: &str) -> bool {
     systemctl(&["is-active", unit]).is_ok()
+}
+
+pub(super) fn is_enabled(unit: &str) -> bool {
+    systemctl(&["is-enabled", unit]).is_ok()
+}
+
+/// Takes addresses out of the fence whose daemons have stopped. A daemon leaves none there, unless it was killed.
+pub(super) async fn unmute(is_meant: impl Fn(IpAddr) -> bool) -> anyhow::Result<()> {
+    // A kernel that cannot be asked has no fence.
+    for leftover in leftovers::find().await.unwrap_or_default() {
+        if is_meant(leftover.address) {
+            leftovers::remove(leftover.address)?;
+        }
+    }
+    Ok(())
 }
 
 pub(super) fn has_data() -> bool {
@@ -105,6 +125,41 @@ pub(super) fn installed_groups() -> BTreeMap<String, String> {
     groups.collect()
 }
 
+/// Returns whether a group has a file, for any store. The package's example is none.
+pub(super) fn has_configuration(group: &str) -> bool {
+    operate::installed_files().contains(&files::configuration(group).into())
+}
+
+pub(super) fn load_group(name: &str, text: &str) -> anyhow::Result<Arc<config::Group>> {
+    load(name, text)?
+        .groups
+        .pop()
+        .context("it describes no address")
+}
+
+pub(super) fn load_installed(name: &str) -> anyhow::Result<Config> {
+    load(name, &read(files::configuration(name).as_ref())?)
+}
+
+/// Loads a group as its daemon would if its file had this text. This command's environment is not the daemon's.
+fn load(name: &str, text: &str) -> anyhow::Result<Config> {
+    let own = files::configuration(name);
+    let typed = cli::parse(["vip-elector", "--config", &own].map(Into::into))?;
+    let host_name = nix::unistd::gethostname()?;
+    let sources = Sources {
+        environment: &|_| None,
+        read: &|path| match *path == *own {
+            true => Ok(text.into()),
+            false => fs::read(path),
+        },
+        list: &list_directory,
+        interface_exists: &|_| true,
+        networks: &config::networks(),
+        host_name: &host_name.to_string_lossy(),
+    };
+    Ok(config::load(&typed, &sources)?)
+}
+
 pub(super) fn read(path: &Path) -> anyhow::Result<String> {
     let mut bytes = Vec::new();
     fs::File::open(path)
@@ -130,6 +185,51 @@ pub(super) fn read_json<T: DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
             error.line()
         )
     })
+}
+
+/// Writes a file, unless it has that text.
+pub(super) fn put((path, text): &File) -> anyhow::Result<()> {
+    if read(path.as_ref()).is_ok_and(|written| written == *text) {
+        return Ok(());
+    }
+    if path == files::KEY {
+        let group = nix::unistd::Group::from_name(ETCD)?
+            .with_context(|| format!("there is no group {ETCD}"))?;
+        write(path.as_ref(), text, 0o640, Some(group.gid.into()))?;
+    } else if let Ok(old) = fs::metadata(path) {
+        // Its owner may have closed it to others.
+        write(path.as_ref(), text, old.mode(), Some(old.gid()))?;
+    } else {
+        write(path.as_ref(), text, 0o644, None)?;
+    }
+    say(format!("wrote {path}"));
+    Ok(())
+}
+
+/// Removes a file or folder that `join` has installed, if it is there.
+pub(super) fn remove(path: &str) -> anyhow::Result<()> {
+    let place = Path::new(path);
+    if !place.exists() {
+        return Ok(());
+    }
+    let removed = match place.is_dir() {
+        true => fs::remove_dir_all(place),
+        false => fs::remove_file(place),
+    };
+    removed.with_context(|| format!("removing {path}"))?;
+    say(format!("removed {path}"));
+    if let Some(drop_ins) = place
+        .parent()
+        .filter(|folder| folder.starts_with("/etc/systemd"))
+    {
+        // Fails unless it is empty.
+        let _ = fs::remove_dir(drop_ins);
+    }
+    if path == files::configuration("vip") {
+        write(place, include_str!("../../packaging/vip.yml"), 0o644, None)?;
+        say("put the package's example back as vip.yml");
+    }
+    Ok(())
 }
 
 /// Replaces a file in one step, so that an interruption or a loss of power leaves the old one or the new one.

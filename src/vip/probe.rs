@@ -14,7 +14,7 @@ use vip_core::election::status::Occupant;
 use vip_netlink::{Error, Mac};
 
 use crate::config::Group;
-use crate::peers::own::lacks_address;
+use crate::interfaces::lacks_address;
 use crate::vip::ask::Manner;
 use crate::vip::shared_kernel::SharedKernel;
 

@@ -69,6 +69,9 @@ fn all_problems_are_named_and_nothing_is_written() {
         " --update ca --health-unit nginx",
         " --ip 192.0.2.10/24 --host a=192.0.2.11 --host b=192.0.2,12 --witness c=192.0.2.13",
         " --update ca --add-host LB1=192.0.2.14 --add-host lb2=192.0.2.15 --add-host lb4=192.0.2.12 --add-host lb5=192.0.2.10 --remove-host arb",
+        " --update ca --remove-ip 192.0.2.10 --remove-ip vip --change-ip 192.0.2.10=x --change-ip 192.0.2.10=192.0.2.20",
+        " --update ca --change-ip 192.0.2.10=192.0.2.11",
+        " --update ca --remove-ip 192.0.2.10 --ip 192.0.2.10/24 --name again",
     ];
     let said = lines.map(|it| {
         format!(
@@ -78,6 +81,41 @@ fn all_problems_are_named_and_nothing_is_written() {
     });
     insta::assert_snapshot!(said.join("\n"));
     assert!(!folder.path().join("new").exists());
+}
+
+#[test]
+fn addresses_keep_their_ports_through_all_changes() {
+    let folder = tempfile::tempdir().unwrap();
+    run(folder.path(), &format!("{THREE} --output 0")).unwrap();
+    let updates = [
+        "--name api --ip 192.0.2.20/24 --ip 192.0.2.21/24 --ip 192.0.2.22/24",
+        "--remove-ip 192.0.2.10 --remove-ip 192.0.2.21 --change-ip 192.0.2.22=192.0.2.23",
+        "--name web --ip 192.0.2.30/24",
+        "--ip 192.0.2.10/24",
+    ];
+    for (last, flags) in updates.iter().enumerate() {
+        let line = format!("init --update {last}/ca --output {} {flags}", last + 1);
+        run(folder.path(), &line).unwrap();
+    }
+    let file: Value =
+        serde_json::from_slice(&fs::read(folder.path().join("4/lb1.join")).unwrap()).unwrap();
+    let groups = file["machine"]["groups"].as_array().unwrap();
+    let ports = Value::from_iter(groups.iter().map(|it| json!([it["name"], it["port"]])));
+    assert_eq!(ports, json!([["api", 8549], ["web", 8550], ["vip", 8547]]));
+    assert_eq!(
+        groups[0]["options"][0],
+        json!(["addresses", ["192.0.2.23/24"]])
+    );
+    // Later versions have to read this, and 0.5 has to refuse it.
+    assert_eq!(file["site"]["format"], 3);
+    assert_eq!(
+        file["site"]["changes"],
+        json!([
+            {"group": "vip", "hosts": ["lb1", "lb2"], "kind": "remove_group", "addresses": ["192.0.2.10"], "port": 8547},
+            {"group": "api", "hosts": ["lb1", "lb2"], "kind": "remove", "address": "192.0.2.21"},
+            {"group": "api", "hosts": ["lb1", "lb2"], "kind": "replace", "old": "192.0.2.22/24", "new": "192.0.2.23"},
+        ])
+    );
 }
 
 /// Also pins the format of the file, which later versions have to read.

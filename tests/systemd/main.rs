@@ -4,6 +4,8 @@
 //! The assertions rely on what systemd, the journal, Consul and the kernel report.
 
 mod advice;
+mod ansible;
+mod changes;
 mod companion;
 mod diagnosis;
 mod etcd_series;
@@ -44,6 +46,8 @@ fn main() -> ExitCode {
         .flatten()
         .map(|trial| trial.with_kind(runner::ALONE))
         .chain(setup::trials())
+        .chain(changes::trials())
+        .chain(ansible::trials())
         .chain(service::trials())
         .chain(etcd_series::trials())
         .chain(etcd_unit::trials())

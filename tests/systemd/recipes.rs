@@ -284,7 +284,7 @@ impl Hosts {
             .collect())
     }
 
-    fn script(&self, script: &str) -> Outcome {
+    pub(crate) fn script(&self, script: &str) -> Outcome {
         match script.lines().next() {
             Some("# on both hosts") => self
                 .names
@@ -303,7 +303,7 @@ impl Hosts {
         }
     }
 
-    fn session(&self, lines: &str) -> Outcome {
+    pub(crate) fn session(&self, lines: &str) -> Outcome {
         let mut rest = lines.lines().peekable();
         while let Some(line) = rest.next() {
             let (host, command) = line.split_once("$ ").ok_or("no prompt")?;

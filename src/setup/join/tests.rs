@@ -7,16 +7,15 @@ use super::*;
 const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/597231f5/setup");
 
 fn released(machine: &str) -> JoinFile {
-    system::read_json(format!("{SAMPLES}/{machine}.join").as_ref()).unwrap()
+    read(format!("{SAMPLES}/{machine}.join").as_ref()).unwrap()
 }
 
 #[test]
 fn a_released_file_installs_what_it_did() {
     for machine in ["lb1", "arb"] {
         let join = released(machine);
-        refuse(&join.problems()).unwrap();
-        let mut groups = Vec::from_iter(join.machine.groups.iter().cloned().enumerate());
-        if let Some((_, db)) = groups.get_mut(1) {
+        let mut groups = join.machine.groups.clone();
+        if let Some(db) = groups.get_mut(1) {
             // The check of the machine has chosen it.
             assert_eq!(db.interface.replace("eth0".to_owned()), None);
         }
@@ -32,9 +31,8 @@ fn a_released_file_installs_what_it_did() {
 fn a_file_of_0_5_installs_what_it_did_on_a_member_and_on_a_further_host() {
     let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/280bdfea/setup");
     for machine in ["lb1", "lb3"] {
-        let join: JoinFile = system::read_json(&samples.join(format!("{machine}.join"))).unwrap();
-        refuse(&join.problems()).unwrap();
-        let groups = Vec::from_iter(join.machine.groups.iter().cloned().enumerate());
+        let join: JoinFile = read(&samples.join(format!("{machine}.join"))).unwrap();
+        let groups = join.machine.groups.clone();
         let root = tempfile::tempdir().unwrap();
         write_below(root.path(), &join, &groups).unwrap();
         assert_installed(root.path(), &samples.join(machine));

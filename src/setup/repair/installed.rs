@@ -30,7 +30,7 @@ pub(super) async fn read() -> anyhow::Result<(JoinFile, Vec<Member>)> {
         let others = Vec::from_iter(listed.filter(|(address, _)| *address != join.machine.address));
         ensure!(
             others.iter().all(|(_, name)| *name != join.machine.name),
-            "a machine with another address has replaced this one; run `sudo vip-elector leave --force` here"
+            "etcd lists this machine at another address; if you are renumbering it, repeat `join` with its new file; if another machine has replaced this one, run `sudo vip-elector leave --force` here"
         );
         join.site.machines = machines(&join.machine, others.into_iter());
     }
@@ -81,6 +81,7 @@ fn from_files() -> anyhow::Result<JoinFile> {
             etcd_port,
             machines: machines(&own, endpoints.map(|endpoint| (endpoint.ip(), ""))),
             further_hosts: Vec::new(),
+            changes: Vec::new(),
             ca: read(files::CA)?,
         },
         machine: own,

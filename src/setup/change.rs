@@ -1,0 +1,122 @@
+//! Pure: the removal or change of a virtual IP. `init` makes it in the site, and `join` repeats it in the owner's files.
+
+use std::fmt;
+use std::net::IpAddr;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::edit;
+use super::group::{Group, address_of, ip_of, is_name};
+use crate::status::mistakes::list;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Change {
+    pub(super) group: String,
+    /// The hosts that the site had then, and that may have the old address until they join.
+    pub(super) hosts: Vec<String>,
+    #[serde(flatten)]
+    pub(super) kind: Kind,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub(super) enum Kind {
+    /// All addresses go, and the group's service with them.
+    RemoveGroup { addresses: Vec<IpAddr>, port: u16 },
+    /// One of the addresses that move with the first one goes.
+    Remove { address: IpAddr },
+    /// Both may have a prefix length.
+    Replace { old: String, new: String },
+}
+
+impl Change {
+    /// Returns whether its texts can go into a path and a configuration as they are.
+    pub(super) fn is_valid(&self) -> bool {
+        is_name(&self.group)
+            && match &self.kind {
+                Kind::Replace { old, new } => is_ip(old) && is_ip(new),
+                Kind::RemoveGroup { .. } | Kind::Remove { .. } => true,
+            }
+    }
+
+    /// Returns the name and the port of the group, if the whole group goes.
+    pub(super) fn removed_group(&self) -> Option<(&str, u16)> {
+        match self.kind {
+            Kind::RemoveGroup { port, .. } => Some((&self.group, port)),
+            Kind::Remove { .. } | Kind::Replace { .. } => None,
+        }
+    }
+
+    /// Returns the addresses that the group no longer has afterwards.
+    pub(super) fn given_up(&self) -> Vec<IpAddr> {
+        match &self.kind {
+            Kind::RemoveGroup { addresses, .. } => addresses.clone(),
+            Kind::Remove { address } => vec![*address],
+            Kind::Replace { old, new } => {
+                Vec::from_iter(address_of(old).filter(|old| Some(*old) != address_of(new)))
+            }
+        }
+    }
+
+    /// Returns the group's configuration afterwards, if it has one.
+    pub(super) fn edit(&self, text: &str) -> Option<String> {
+        match &self.kind {
+            Kind::RemoveGroup { .. } => None,
+            Kind::Remove { address } => Some(edit::without_item(text, *address)),
+            Kind::Replace { old, new } => Some(edit::replace(text, old, new)),
+        }
+    }
+
+    /// Changes a group of the site, and returns whether it stays.
+    pub(super) fn apply(&self, group: &mut Group) -> bool {
+        match &self.kind {
+            Kind::RemoveGroup { .. } => return false,
+            Kind::Remove { address } => {
+                let lists = group
+                    .options
+                    .iter_mut()
+                    .filter(|(key, _)| key == "addresses");
+                for list in lists.filter_map(|(_, list)| list.as_array_mut()) {
+                    list.retain(|item| ip_of(item).and_then(address_of) != Some(*address));
+                }
+            }
+            Kind::Replace { old, new } => {
+                group.ip = edit::replace(&group.ip, old, new);
+                for (_, value) in &mut group.options {
+                    replace_in(value, old, new);
+                }
+            }
+        }
+        true
+    }
+}
+
+impl fmt::Display for Change {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let group = &self.group;
+        match &self.kind {
+            Kind::RemoveGroup { addresses, .. } => {
+                write!(out, "the address {group} ({}) is removed", list(addresses))
+            }
+            Kind::Remove { address } => write!(out, "{address} is removed from {group}"),
+            Kind::Replace { old, new } => write!(out, "{group} has {new} in place of {old}"),
+        }
+    }
+}
+
+fn replace_in(value: &mut Value, old: &str, new: &str) {
+    match value {
+        Value::String(text) => *text = edit::replace(text, old, new),
+        Value::Array(all) => all.iter_mut().for_each(|one| replace_in(one, old, new)),
+        Value::Object(all) => all.values_mut().for_each(|one| replace_in(one, old, new)),
+        Value::Null | Value::Bool(_) | Value::Number(_) => {}
+    }
+}
+
+pub(super) fn is_ip(text: &str) -> bool {
+    address_of(text).is_some()
+        && text
+            .split_once('/')
+            .is_none_or(|(_, prefix)| prefix.parse::<u8>().is_ok())
+}

@@ -1,0 +1,149 @@
+//! Applier: tells a machine that has joined how it differs from those that run. `init` does not know their owner's edits.
+
+use std::collections::BTreeSet;
+
+use anyhow::ensure;
+use vip_core::election::candidate::GroupRead;
+use vip_store::admin::Admin;
+use vip_store::text::printable;
+
+use super::change::Change;
+use super::etcd::{Etcd, REQUEST_TIMEOUT};
+use super::group::Group;
+use super::retry::retry_briefly;
+use super::services::Services;
+use super::site::JoinFile;
+use super::{files, say, system};
+use crate::config::{self, duration::Go};
+use crate::daemon::store;
+use crate::status::mistakes::list;
+
+/// Says which machine lacks a group that another one runs, because its file is older.
+pub(super) async fn groups(join: &JoinFile, etcd: &Etcd<'_>, services: &Services) {
+    let installed = system::installed_groups();
+    for (group, hosts) in etcd.running().await.unwrap_or_default() {
+        if services.is_left_off(&group) {
+            continue;
+        }
+        let lacking = join
+            .neighbours()
+            .filter(|machine| !hosts.contains(&machine.name));
+        let lacking = Vec::from_iter(lacking.map(|machine| machine.name.as_str())).join(" and ");
+        let mut removed = join.site.changes.iter().filter_map(Change::removed_group);
+        if !installed.contains_key(&group) && removed.any(|(name, _)| name == group) {
+            let late = join.neighbours().map(|machine| machine.name.as_str());
+            let late = Vec::from_iter(late.filter(|name| hosts.contains(*name))).join(" and ");
+            if !late.is_empty() {
+                say(format!(
+                    "{group} still runs on {late}; join there with the newest file."
+                ));
+            }
+        } else if !installed.contains_key(&group) {
+            say(format!(
+                "warning: the others also run {group:?}, which this file lacks; make a new one with `init --update` from the newest folder ca"
+            ));
+        } else if !lacking.is_empty() {
+            say(format!(
+                "{group} does not run on {lacking} yet; join there with the newest file."
+            ));
+        }
+    }
+}
+
+/// Returns whether an address is being added, and a machine that runs the earlier ones lacks it so far.
+pub(super) async fn is_ahead(join: &JoinFile, etcd: &Etcd<'_>, new: &[Group]) -> bool {
+    if new.is_empty() || new.len() == join.machine.groups.len() {
+        return false;
+    }
+    let running = etcd.running().await.unwrap_or_default();
+    let mut others = running
+        .values()
+        .flatten()
+        .filter(|name| **name != join.machine.name);
+    others.any(|name| {
+        new.iter().any(|group| {
+            running
+                .get(&group.name)
+                .is_none_or(|hosts| !hosts.contains(name))
+        })
+    })
+}
+
+/// Returns a warning for each group in which another host has other addresses.
+pub(super) async fn addresses(join: &JoinFile, services: &Services) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for name in system::installed_groups().into_keys() {
+        if services.is_left_off(&name) {
+            continue;
+        }
+        let Some((own, read)) = read(&name).await else {
+            break;
+        };
+        let ours = own.addresses();
+        let others = read
+            .candidates
+            .iter()
+            .filter(|other| other.value != own.trigger_value);
+        let mut others = others.map(|other| (&other.value, read.vips.of(&other.session)));
+        let differing = others.find(|(_, theirs)| {
+            !theirs.is_empty() && BTreeSet::from_iter(&**theirs) != BTreeSet::from_iter(&ours)
+        });
+        // A witness holds no address, so the owner need not edit its file.
+        if let Some((host, theirs)) = differing.filter(|_| !join.machine.is_witness) {
+            warnings.push(printable(&format!(
+                "warning: {name} has {} here, but {} on {host}; join {host} if it has not had its new file yet, or else {}",
+                list(&ours),
+                list(&theirs),
+                correct(&name)
+            )));
+        }
+    }
+    warnings
+}
+
+/// Warns of each `new` group whose leader has another lock-delay.
+pub(super) async fn lock_delays(new: &[Group]) {
+    // Every leader uses the long lock-delay for a moment when a host comes, so only a difference that stays counts.
+    let compared = retry_briefly(async || {
+        let mut warnings = Vec::new();
+        for Group { name, .. } in new {
+            let Some((own, read)) = read(name).await else {
+                break;
+            };
+            let ours = own.session.shown_lock_delay();
+            let theirs = read.voters.map(|read| read.voters.lock_delay);
+            if let Some(theirs) =
+                theirs.filter(|theirs| ![ours, own.session.lock_delay].contains(theirs))
+            {
+                warnings.push(format!(
+                    "warning: {name} has a lock-delay of {} here, but its leader uses {}; compare the leader's file, then {}",
+                    Go(ours),
+                    Go(theirs),
+                    correct(name)
+                ));
+            }
+        }
+        ensure!(warnings.is_empty(), warnings.join("\n"));
+        Ok(())
+    });
+    compared.await.unwrap_or_else(say);
+}
+
+fn correct(group: &str) -> String {
+    format!(
+        "correct {} here and run: sudo systemctl reload {}",
+        files::configuration(group),
+        files::unit(group)
+    )
+}
+
+/// Returns this machine's settings of a group, and what etcd has of it. The verdict says why that fails.
+async fn read(name: &str) -> Option<(config::Group, GroupRead)> {
+    let config = system::load_installed(name).ok()?;
+    let own = config.groups.first()?;
+    let entries = store::client(&config)
+        .ok()?
+        .read_entries(own.name(), REQUEST_TIMEOUT)
+        .await;
+    Some((config::Group::clone(own), entries.ok()?.read))
+}

@@ -1,0 +1,117 @@
+//! Pure: turns `--remove-ip` and `--change-ip` into changes of the site.
+
+use std::net::IpAddr;
+
+use super::change::{Change, Kind, is_ip};
+use super::edit;
+use super::group::{Group, address_of};
+use super::site::Site;
+use crate::cli::setup::Init;
+
+/// Makes the changes in the site, and returns the problems.
+pub(super) fn make_all(site: &mut Site, flags: &Init) -> Vec<String> {
+    let groups = site
+        .machines
+        .first()
+        .map(|machine| machine.groups.clone())
+        .unwrap_or_default();
+    let removals = flags.remove_ip.iter().map(|typed| {
+        removal(&groups, typed, &flags.remove_ip)
+            .map_err(|why| format!("--remove-ip {typed}: {why}"))
+    });
+    let replacements = flags.change_ip.iter().map(|typed| {
+        replacement(&groups, typed).map_err(|why| format!("--change-ip {typed}: {why}"))
+    });
+    let (mut changes, mut problems) = (Vec::new(), Vec::new());
+    for planned in removals.chain(replacements) {
+        let hosts = site.all().filter(|machine| !machine.is_witness);
+        let hosts = hosts.map(|host| host.name.clone()).collect();
+        match planned.map(|(group, kind)| Change { group, hosts, kind }) {
+            Ok(change) if changes.contains(&change) => {}
+            Ok(change) => changes.push(change),
+            Err(problem) => problems.push(problem),
+        }
+    }
+    for machine in site.all_mut() {
+        for change in &changes {
+            machine
+                .groups
+                .retain_mut(|group| group.name != change.group || change.apply(group));
+        }
+    }
+    let left = Vec::from_iter(
+        site.all()
+            .flat_map(|machine| &machine.groups)
+            .flat_map(Group::addresses),
+    );
+    if left.is_empty() && !changes.is_empty() {
+        problems.push("the site would have no virtual IP left; use --change-ip, or run `vip-elector leave` on all machines".to_owned());
+    }
+    let given_up = Vec::from_iter(changes.iter().flat_map(Change::given_up));
+    for (position, address) in given_up.iter().enumerate() {
+        if given_up[..position].contains(address) {
+            problems.push(format!(
+                "{address} is named twice; remove it, or give it one new value"
+            ));
+        } else if left.contains(address) || site.all().any(|machine| machine.address == *address) {
+            problems.push(format!("{address} cannot be given up and used again at once, because two machines could have it; join all machines in between"));
+        }
+    }
+    site.changes.extend(changes);
+    problems
+}
+
+fn removal(groups: &[Group], typed: &str, all_typed: &[String]) -> Result<(String, Kind), String> {
+    let (group, ip, address) = find(groups, typed)?;
+    let goes = |address| {
+        all_typed
+            .iter()
+            .any(|typed| address_of(typed) == Some(address))
+    };
+    let kind = if group.addresses().all(goes) {
+        Kind::RemoveGroup {
+            addresses: group.addresses().collect(),
+            port: group.port,
+        }
+    } else if ip == group.ip {
+        return Err(format!(
+            "the other addresses of {} move with this first one; remove them too, or replace this one with --change-ip",
+            group.name
+        ));
+    } else {
+        Kind::Remove { address }
+    };
+    Ok((group.name.clone(), kind))
+}
+
+fn replacement(groups: &[Group], typed: &str) -> Result<(String, Kind), String> {
+    let (old, new) = typed
+        .split_once('=')
+        .filter(|(_, new)| is_ip(new))
+        .ok_or("write the old and the new address, such as 192.0.2.10=192.0.2.20/24")?;
+    let (group, old, _) = find(groups, old)?;
+    if edit::replace(old, old, new) == old {
+        return Err("the site has that address already; name another one".to_owned());
+    }
+    let (old, new) = (old.to_owned(), new.to_owned());
+    Ok((group.name.clone(), Kind::Replace { old, new }))
+}
+
+/// Returns the group that has a typed address, how it writes that address, and the address.
+fn find<'a>(groups: &'a [Group], typed: &str) -> Result<(&'a Group, &'a str, IpAddr), String> {
+    let all = || {
+        groups
+            .iter()
+            .flat_map(|group| group.ips().map(move |ip| (group, ip)))
+    };
+    let found = address_of(typed).and_then(|address| {
+        let (group, ip) = all().find(|(_, ip)| address_of(ip) == Some(address))?;
+        Some((group, ip, address))
+    });
+    found.ok_or_else(|| {
+        format!(
+            "this folder ca has only {}; name one of those, or use the newest folder; an address that you wrote into /etc/vip-elector yourself has to be edited there",
+            Vec::from_iter(all().map(|(_, ip)| ip)).join(", ")
+        )
+    })
+}

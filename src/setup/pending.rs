@@ -1,0 +1,226 @@
+//! Applier: makes those changes of the site's virtual IPs that this machine has not made yet.
+//!
+//! [`CHANGES`] lists the ones that it has made, and gets each as soon as it is done. So an interrupted `join` repeats at most one
+//! change, which does no harm, and a file from before a change cannot bring the old address back.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::path::Path;
+
+use anyhow::{Context, bail, ensure};
+
+use super::change::{Change, Kind};
+use super::etcd::Etcd;
+use super::files::{self, CHANGES};
+use super::group::{Group, address_of};
+use super::progress::Progress;
+use super::site::JoinFile;
+use super::system::{self, systemctl};
+use super::{checks, say};
+use crate::operate::failover::place_of;
+
+pub(super) struct Pending<'a> {
+    join: &'a JoinFile,
+    done: usize,
+}
+
+impl<'a> Pending<'a> {
+    pub(super) fn find(join: &'a JoinFile) -> anyhow::Result<Self> {
+        let done: Vec<Change> = match Path::new(CHANGES).exists() {
+            true => system::read_json(CHANGES.as_ref())?,
+            false => Vec::new(),
+        };
+        for (position, change) in done.iter().enumerate() {
+            ensure!(
+                join.site.changes.get(position) == Some(change),
+                "nothing has changed: the file lacks a change that this machine has made ({change}); make a new one with \
+                 `init --update` from the newest folder ca, or see \"Files that do not fit\" in setup.md"
+            );
+        }
+        Ok(Self {
+            join,
+            done: done.len(),
+        })
+    }
+
+    fn changes(&self) -> &'a [Change] {
+        &self.join.site.changes[self.done..]
+    }
+
+    /// Returns whether a group is about to be removed here. The file may list a new one of that name.
+    pub(super) fn removes(&self, group: &str) -> bool {
+        let mut removed = self.changes().iter().filter_map(Change::removed_group);
+        removed.any(|(name, _)| name == group)
+    }
+
+    /// Finds out whether the file's addresses are safe to use, and tries the changes on copies of the installed files.
+    pub(super) async fn problems(&self, etcd: &Etcd<'_>) -> Vec<String> {
+        let mut texts = system::installed_groups();
+        let mut problems = Vec::new();
+        if !texts.is_empty() && self.join.site.changes.is_empty() {
+            return Vec::new();
+        }
+        let progress = Progress::read(self.join, etcd).await;
+        problems.extend(progress.check_file(texts.is_empty()).err());
+        for (position, change) in self.join.site.changes.iter().enumerate() {
+            if let Some(address) = self.taken_over(change, &texts) {
+                let checked = progress.check_hosts(position, change, etcd).await;
+                problems.extend(
+                    checked
+                        .with_context(|| format!("{address} has belonged to {}", change.group))
+                        .err(),
+                );
+            }
+        }
+        for (position, change) in (self.done..).zip(self.changes()) {
+            let Some(text) = texts.remove(&change.group) else {
+                continue;
+            };
+            let (path, checked) = (
+                files::configuration(&change.group),
+                self.check(change, &text, &texts, progress.has_begun(position))
+                    .await,
+            );
+            problems.extend(
+                checked
+                    .with_context(|| format!("cannot change {path} so that {change}"))
+                    .err(),
+            );
+            texts.extend(change.edit(&text).map(|text| (change.group.clone(), text)));
+        }
+        problems.iter().map(|why| format!("{why:#}")).collect()
+    }
+
+    /// Checks that a change does to a file what it says, and nothing else. `others` are the files of the other groups.
+    async fn check(
+        &self,
+        change: &Change,
+        text: &str,
+        others: &BTreeMap<String, String>,
+        has_begun: bool,
+    ) -> anyhow::Result<()> {
+        let (given_up, before) = (change.given_up(), system::load_group(&change.group, text)?);
+        let Some(edited) = change.edit(text) else {
+            for address in before.addresses() {
+                ensure!(
+                    given_up.contains(&address),
+                    "it has {address}, which would go too; if you want that, delete the file yourself"
+                );
+            }
+            return Ok(());
+        };
+        let after = system::load_group(&change.group, &edited)?;
+        ensure!(
+            (&after.trigger_key, &after.trigger_value)
+                == (&before.trigger_key, &before.trigger_value)
+                && !after.vips.iter().any(|vip| given_up.contains(&vip.address)),
+            "join does not understand its layout; make that change yourself"
+        );
+        if let Kind::Replace { new, .. } = &change.kind
+            && !self.join.machine.is_witness
+        {
+            let vip = after
+                .vips
+                .iter()
+                .find(|vip| Some(vip.address) == address_of(new));
+            let vip = vip.context("it has neither address; write one of them into it")?;
+            for (name, text) in others {
+                ensure!(
+                    !has(name, text, vip.address),
+                    "{} has the new address, too; first take it out there on all hosts",
+                    files::configuration(name)
+                );
+            }
+            let mut wanted = self.join.machine.groups.iter().flat_map(Group::addresses);
+            let old = before
+                .vips
+                .iter()
+                .find(|old| given_up.contains(&old.address));
+            // The owner may have made the change by hand, and a later change may correct this one.
+            if let Some(old) = old
+                && wanted.any(|address| address == vip.address)
+            {
+                checks::interface(old, vip).await?;
+                // Once another host has made the change, that host may have the new address.
+                if !has_begun && let Some(place) = place_of(vip).await {
+                    bail!(
+                        "{} is in use {place}; free it, or make files with another address",
+                        vip.address
+                    );
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns an address that a change has given up, and that this `join` would give to another group.
+    fn taken_over(&self, change: &Change, installed: &BTreeMap<String, String>) -> Option<IpAddr> {
+        let (groups, given_up) = (self.join.machine.groups.iter(), change.given_up());
+        groups
+            .filter(|group| group.name != change.group)
+            .find_map(|group| {
+                let is_new = |address: &IpAddr| {
+                    !installed
+                        .get(&group.name)
+                        .is_some_and(|text| has(&group.name, text, *address))
+                };
+                group
+                    .addresses()
+                    .find(|address| given_up.contains(address) && is_new(address))
+            })
+    }
+
+    /// Edits and removes the files. The daemons that stay have to be reloaded afterwards.
+    pub(super) async fn apply(&self) -> anyhow::Result<()> {
+        ensure!(
+            Self::find(self.join)?.done == self.done,
+            "another join has changed this machine meanwhile"
+        );
+        for (count, change) in (self.done + 1..).zip(self.changes()) {
+            let text = system::installed_groups().remove(&change.group);
+            match text.as_deref().and_then(|text| change.edit(text)) {
+                Some(edited) => system::put(&(files::configuration(&change.group), edited))?,
+                None if change.removed_group().is_some() => remove(change, text).await?,
+                None => {}
+            }
+            let (path, made) = files::changes(&self.join.site.changes[..count]);
+            system::write(path.as_ref(), &made, 0o644, None)?;
+        }
+        Ok(())
+    }
+}
+
+fn has(group: &str, text: &str, address: IpAddr) -> bool {
+    system::load_group(group, text).is_ok_and(|group| group.addresses().contains(&address))
+}
+
+/// Stops a group's daemon for good, and sets its configuration aside.
+async fn remove(change: &Change, text: Option<String>) -> anyhow::Result<()> {
+    let (name, unit) = (&change.group, files::unit(&change.group));
+    // A daemon outlives its file. But with a file for another store, it is not this site's.
+    if text.is_none() && system::has_configuration(name) {
+        return Ok(());
+    }
+    if system::is_active(&unit) || system::is_enabled(&unit) || text.is_some() {
+        systemctl(&["disable", "--now", &unit])?;
+    }
+    system::unmute(|address| change.given_up().contains(&address)).await?;
+    if let Some(text) = text {
+        let copy = format!("{}/removed-{name}.yml", files::FOLDER);
+        system::write(copy.as_ref(), &text, 0o600, None)?;
+        if let Ok(drop_in) = system::read(files::scripts_drop_in(name).as_ref()) {
+            system::write(
+                &Path::new(&copy).with_extension("conf"),
+                &drop_in,
+                0o600,
+                None,
+            )?;
+        }
+        system::remove(&files::scripts_drop_in(name))?;
+        system::remove(&files::configuration(name))?;
+        say(format!(
+            "{change} from this machine; {copy} keeps its settings"
+        ));
+    }
+    Ok(())
+}

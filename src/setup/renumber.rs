@@ -1,0 +1,112 @@
+//! Applier: lets a machine that has joined go on at another IP address.
+//!
+//! Its member of etcd is replaced as in a [repair](super::repair), under the same proof. If the member kept its id, a copy of the
+//! machine at the old address could vote in its name.
+//!
+//! The installed certificate names the old address until all other files have the new one. So an interrupted `join` begins here again.
+
+use std::net::IpAddr;
+
+use anyhow::{Context, anyhow, ensure};
+
+use super::certificates::Holder;
+use super::etcd::{Etcd, cause};
+use super::files::{self, SETTINGS};
+use super::retry::retry_briefly;
+use super::site::JoinFile;
+use super::system::{self, systemctl};
+use super::{edit, fitness, repair, say, try_again};
+
+/// Returns the address at which this machine has joined, if the file only gives it another one.
+pub(super) fn old_address(join: &JoinFile) -> Option<IpAddr> {
+    let (old, new) = (system::holder().ok()?, Holder::of(&join.certificate).ok()?);
+    old.address
+        .filter(|_| old != new && (&old.name, &old.site) == (&new.name, &new.site))
+}
+
+/// Says which other machine runs its member at another address than the file has. This machine would lose its way to it.
+pub(super) async fn contradiction(join: &JoinFile, etcd: &Etcd<'_>) -> Option<String> {
+    for member in etcd.served().await {
+        if let Some(other) = join.others().find(|other| other.name == member.name)
+            && let [url] = &member.peer_urls[..]
+            && *url != join.site.peer_url(other)
+            && etcd.members(url).await.is_ok()
+        {
+            return Some(format!(
+                "the file has {0} at {1}, but {0} runs at {url}; if you are giving it another address, join {0} first; otherwise make a \
+                 new file with `init --update` from the newest folder ca",
+                other.name, other.address
+            ));
+        }
+    }
+    None
+}
+
+/// Stops the daemons and the member, and gives their settings the new address. `join` then goes on as on a machine without data.
+pub(super) async fn leave_address(
+    join: &JoinFile,
+    etcd: &Etcd<'_>,
+    old: IpAddr,
+) -> anyhow::Result<()> {
+    if join.is_member() && system::has_data() {
+        check(join, etcd, old)
+            .await
+            .context("nothing has changed")?;
+        repair::set_member_aside(join, etcd).await?;
+    }
+    rewrite(join, old).map_err(try_again)?;
+    say(format!(
+        "{} moves from {old} to {}",
+        join.machine.name, join.machine.address
+    ));
+    Ok(())
+}
+
+async fn check(join: &JoinFile, etcd: &Etcd<'_>, old: IpAddr) -> anyhow::Result<()> {
+    ensure!(
+        join.others().next().is_some(),
+        "the only machine of a trial cannot be renumbered; run `vip-elector leave --force`, and begin again with init"
+    );
+    for other in join.others() {
+        retry_briefly(async || etcd.read(other, "any").await).await.map_err(|why| {
+            anyhow!(
+                "a machine is renumbered only while etcd works on all others, and {} does not answer at {} ({}); start it, open \
+                 the ports to this machine's new address, and give each `init --update` only one new address",
+                other.name,
+                other.address,
+                cause(&why)
+            )
+        })?;
+    }
+    let url = edit::replace(
+        &join.peer_url(),
+        &join.machine.address.to_string(),
+        &old.to_string(),
+    );
+    ensure!(
+        crate::peers::own::has_address(old) || etcd.members(&url).await.is_err(),
+        "another machine still runs {} at {old}; if this one is its copy, switch that one off first",
+        join.machine.name
+    );
+    let problem = fitness::version(join, etcd, true)
+        .await
+        .or_else(fitness::disk);
+    problem.map_or(Ok(()), |problem| Err(anyhow::Error::msg(problem)))
+}
+
+/// Returns a file's text with the machine's new address.
+pub(super) fn edit(join: &JoinFile, old: IpAddr, text: &str) -> String {
+    edit::replace(text, &old.to_string(), &join.machine.address.to_string())
+}
+
+fn rewrite(join: &JoinFile, old: IpAddr) -> anyhow::Result<()> {
+    for (name, text) in system::installed_groups() {
+        // A reload does not move the heartbeats to another address.
+        systemctl(&["stop", &files::unit(&name)])?;
+        system::put(&(files::configuration(&name), edit(join, old, &text)))?;
+    }
+    match system::read(SETTINGS.as_ref()) {
+        Ok(text) => system::put(&(SETTINGS.to_owned(), edit(join, old, &text))),
+        Err(_) => Ok(()),
+    }
+}

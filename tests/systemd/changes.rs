@@ -1,0 +1,241 @@
+//! Changes and removes an address, and renumbers a machine, with the commands of docs/setup.md.
+
+use std::fs;
+
+use libtest_mimic::Trial;
+use vip_lab::observer::measure;
+use vip_lab::parts::Part;
+
+use crate::hosts::{Hosts, VIP};
+use crate::setup::{HAPROXY, NAMES, is_refused, lead, trial, until_ready, watch};
+use crate::site::Outcome;
+
+/// The variable with the path of a released version's deb.
+const RELEASED: &str = "VIP_RELEASED_DEB";
+
+/// Kills the command that starts, stops or reloads a service, once for each such step.
+const INTERRUPTER: &str = r#"#!/bin/sh
+/usr/bin/systemctl "$@" || exit
+case $1 in stop|disable|daemon-reload|restart) mkdir "/run/interrupted $*" 2>/dev/null && kill -KILL $PPID ;; esac
+true
+"#;
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let of = |name, etcd, test| trial(name, ("setup.md", NAMES), etcd, HAPROXY, test);
+    vec![
+        of(
+            "changes::a_running_site_follows_the_page",
+            Part::Etcd,
+            |hosts| {
+                set_up(hosts, "")?;
+                follow_the_page(hosts)
+            },
+        ),
+        of(
+            "changes::a_released_site_follows_the_page_after_its_upgrade",
+            Part::Etcd,
+            upgraded,
+        )
+        .with_ignored_flag(std::env::var_os(RELEASED).is_none()),
+        of(
+            "changes::each_is_refused_when_unsafe_and_can_be_interrupted",
+            Part::Etcd34,
+            obstacles,
+        ),
+    ]
+}
+
+/// Makes the site with two addresses, of which the folder `second/ca` knows. `prelude` may choose another `init`.
+fn set_up(hosts: &Hosts, prelude: &str) -> Outcome {
+    hosts.run("client", "ln -s . renewed")?;
+    for section in ["Three machines", "Add an address"] {
+        let block = &hosts.blocks(section)?[0];
+        hosts.run("client", &block.replacen("sh", prelude, 1))?;
+        hosts.everywhere("vip-elector join $(hostname).join")?;
+    }
+    hosts.everywhere("echo '  health-fall: 4 # mine' | tee -a /etc/vip-elector/{vip,api}.yml; systemctl reload vip-elector@{vip,api}")
+}
+
+fn upgraded(hosts: &mut Hosts) -> Outcome {
+    fs::copy(std::env::var(RELEASED)?, "/run/released.deb")?;
+    for machine in &hosts.machines {
+        fs::copy("/run/released.deb", machine.path("/srv/released.deb"))?;
+    }
+    let install = "dpkg --force-depends --force-confold --install";
+    hosts.everywhere(&format!(
+        "dpkg --purge vip-elector; {install} /srv/released.deb"
+    ))?;
+    hosts.run(
+        "client",
+        "dpkg-deb --extract /run/released.deb /run/released",
+    )?;
+    set_up(hosts, "DAEMON=/run/released/usr/bin/vip-elector")?;
+    for name in NAMES {
+        hosts.run(name, &format!("{install} /srv/packages/*.deb"))?;
+        hosts.shows(name, "vip-elector status --check", "READY...")?;
+    }
+    follow_the_page(hosts)
+}
+
+fn follow_the_page(hosts: &Hosts) -> Outcome {
+    let is_ready = || {
+        NAMES
+            .iter()
+            .try_for_each(|name| hosts.shows(name, "vip-elector status --check", "READY..."))
+    };
+    hosts.shows(
+        "lb1",
+        "vip-elector switchover lb1 --daemon=vip/vip || true; ip -brief address",
+        "...227.200/32...",
+    )?;
+    let addresses = watch(hosts)?;
+    let files = "cat /etc/vip-elector/{vip,api}.yml";
+    let before = hosts.run("lb2", files)?;
+    hosts.follow("Change an address")?;
+    is_ready()?;
+    assert_eq!(
+        hosts.run("lb2", files)?,
+        before.replace("227.201", "227.202")
+    );
+    assert_eq!([holders(hosts, 201)?, holders(hosts, 202)?], [0, 1]);
+
+    hosts.follow("Remove an address")?;
+    is_ready()?;
+    assert_eq!(holders(hosts, 202)?, 0);
+    hosts.everywhere(
+        "grep mine /etc/vip-elector/etcd/removed-api.yml; ! systemctl is-enabled vip-elector@api",
+    )?;
+    hosts.run(
+        "client",
+        "scp second/lb1.join lb1:; rm -r ca; mv removed/ca .",
+    )?;
+    is_refused(hosts, "lb1", "lb1.join", &["newest folder ca"])?;
+
+    let files = "cat /etc/vip-elector/{vip.yml,etcd/etcd.env}";
+    let before = hosts.run("lb2", files)?;
+    let blocks = hosts.blocks("Renumber a machine")?;
+    hosts.script(blocks[0].trim_start_matches("sh\n"))?;
+    hosts.session(blocks[1].trim_start_matches("console\n"))?;
+    renumber(hosts, "lb2", 22)?;
+    hosts.shows(
+        "lb2",
+        "! vip-elector doctor",
+        "...no longer has...vip-elector init --update...",
+    )?;
+    hosts.session(blocks[2].trim_start_matches("console\n"))?;
+    is_ready()?;
+    assert_eq!(hosts.run("lb2", files)?, before.replace("227.12", "227.22"));
+    assert_eq!(measure::tenures(&addresses.events()?, VIP).len(), 1);
+
+    // The renumbered machine counts for the quorum, and takes over.
+    hosts
+        .machine("lb1")?
+        .network()
+        .ip(&["link", "set", "eth0", "down"])?;
+    hosts.shows("lb2", "ip -brief address", "...227.200/32...")
+}
+
+fn obstacles(hosts: &mut Hosts) -> Outcome {
+    set_up(hosts, "")?;
+    lead(hosts, "lb1")?;
+    hosts.run("client", "rm -r ca; cp -r second/ca .")?;
+
+    for (mistake, why) in [
+        ("192.168.227.1", "is in use on the machine"),
+        ("192.169.227.9", "in no network of eth0"),
+    ] {
+        stray_file(
+            hosts,
+            "lb2",
+            &format!("--change-ip 192.168.227.200={mistake}"),
+        )?;
+        is_refused(hosts, "lb2", "stray.join", &[why])?;
+    }
+
+    // lb2 misses the removal, so nobody may have the address under another name.
+    update(hosts, "--remove-ip 192.168.227.201")?;
+    join_with_interruptions(hosts, "lb1")?;
+    stray_file(hosts, "lb2", "--remove-ip 192.168.227.200")?;
+    is_refused(hosts, "lb2", "stray.join", &["a change that lb1 has made"])?;
+    update(hosts, "--name web --ip 192.168.227.201/24")?;
+    is_refused(hosts, "lb1", "lb1.join", &["lb2 may still hold it"])?;
+    for name in ["lb2", "lb1", "arb"] {
+        hosts.run(name, "vip-elector join $(hostname).join")?;
+    }
+    until_ready(hosts)?;
+    assert_eq!(holders(hosts, 201)?, 1);
+
+    update(hosts, "--host lb2=192.168.227.22")?;
+    is_refused(hosts, "lb1", "lb1.join", &["join lb2 first"])?;
+    hosts.run("arb", "systemctl stop vip-elector-etcd")?;
+    renumber(hosts, "lb2", 22)?;
+    is_refused(hosts, "lb2", "lb2.join", &["etcd works on all others"])?;
+    hosts.run("arb", "systemctl start vip-elector-etcd")?;
+    join_with_interruptions(hosts, "lb2")?;
+    hosts.everywhere("vip-elector join $(hostname).join")?;
+    until_ready(hosts)?;
+
+    // A replaced host lacks the owner's edits.
+    hosts.run("lb2", "vip-elector leave --force")?;
+    stray_file(hosts, "lb2", "--host lb2=192.168.227.22")?;
+    is_refused(hosts, "lb2", "stray.join", &["lacks a change"])?;
+    hosts.run(
+        "lb1",
+        "cd /etc/vip-elector; sed -i 's/lock-delay: 2s/lock-delay: 3s/' vip.yml; echo '  addresses: [192.168.227.209]' >>web.yml
+        systemctl reload vip-elector@{vip,web}",
+    )?;
+    hosts.shows(
+        "lb2",
+        "vip-elector join lb2.join",
+        "...warning: web has...227.209 on lb1...warning: vip has a lock-delay of 2s here, but its leader uses 3s...",
+    )
+}
+
+fn update(hosts: &Hosts, flags: &str) -> Outcome {
+    let script = format!(
+        "vip-elector init --update ca --output new {flags}
+        for machine in lb1 lb2 arb; do scp new/$machine.join $machine:; done; rm -r ca; mv new/ca .; rm -r new"
+    );
+    hosts.run("client", &script).map(drop)
+}
+
+/// Gives a machine a file that knows nothing of the updates.
+fn stray_file(hosts: &Hosts, name: &str, flags: &str) -> Outcome {
+    let script = format!(
+        "vip-elector init --update second/ca --output stray {flags}; scp stray/{name}.join {name}:stray.join; rm -r stray"
+    );
+    hosts.run("client", &script).map(drop)
+}
+
+fn join_with_interruptions(hosts: &Hosts, name: &str) -> Outcome {
+    let path = "/usr/local/sbin/systemctl";
+    let script = format!(
+        "cat >{path} <<'END'\n{INTERRUPTER}END
+        chmod +x {path}
+        for try in $(seq 9); do vip-elector join {name}.join && break || test $? = 137; done
+        rm {path}; test $try -gt 2 -a $try -lt 9"
+    );
+    hosts.run(name, &script).map(drop)
+}
+
+fn renumber(hosts: &Hosts, name: &str, last: u8) -> Outcome {
+    let network = hosts.machine(name)?.network();
+    network.ip(&["-4", "address", "flush", "dev", "eth0"])?;
+    network.ip(&[
+        "address",
+        "add",
+        &format!("192.168.227.{last}/24"),
+        "dev",
+        "eth0",
+    ])?;
+    Ok(())
+}
+
+/// Counts the machines that have the address with this last number.
+fn holders(hosts: &Hosts, last: u8) -> Result<usize, Box<dyn std::error::Error>> {
+    let lists: Result<String, _> = NAMES
+        .iter()
+        .map(|name| hosts.run(name, "ip -brief address"))
+        .collect();
+    Ok(lists?.matches(&format!("192.168.227.{last}/")).count())
+}
