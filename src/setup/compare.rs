@@ -91,7 +91,7 @@ pub(super) async fn addresses(join: &JoinFile, services: &Services) -> Vec<Strin
         // A witness holds no address, so the owner need not edit its file.
         if let Some((host, theirs)) = differing.filter(|_| !join.machine.is_witness) {
             warnings.push(printable(&format!(
-                "warning: {name} has {} here, but {} on {host}; join {host} if it has not had its new file yet, or else {}",
+                "warning: {name} has {} here, but {} on {host}; if you are changing the address, that ends some seconds after {host} has joined; otherwise {}",
                 list(&ours),
                 list(&theirs),
                 correct(&name)

@@ -66,6 +66,9 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
     if let Some(old) = renumber::old_address(&join) {
         renumber::leave_address(&join, &etcd, old).await?;
     }
+    if installed.is_empty() {
+        progress::forget(&join, &etcd).await;
+    }
     warn_of(&join, &new);
     services.name_those_left_off();
     services.note().map_err(try_again)?;
@@ -200,7 +203,7 @@ async fn report(
                 "This machine is set up for the new address, and waits for the others to join with their new files.",
             );
         } else if services.can_be_ready() {
-            say("all machines have joined; waiting for the verdict");
+            say("this machine is set up, and etcd runs on the others; waiting for the verdict");
             say(verdict(join).await);
         } else {
             say("all machines have joined; an address is left off here, as the note above says");

@@ -34,7 +34,7 @@ impl<'a> Pending<'a> {
             ensure!(
                 join.site.changes.get(position) == Some(change),
                 "nothing has changed: the file lacks a change that this machine has made ({change}); make a new one with \
-                 `init --update` from the newest folder ca, or see \"Files that do not fit\" in setup.md"
+                 `init --update` from the folder ca that came with this machine's last file, or see \"Files that do not fit\" in setup.md"
             );
         }
         Ok(Self {
@@ -78,8 +78,7 @@ impl<'a> Pending<'a> {
             };
             let (path, checked) = (
                 files::configuration(&change.group),
-                self.check(change, &text, &texts, progress.has_begun(position))
-                    .await,
+                self.check(position, &text, &texts, &progress).await,
             );
             problems.extend(
                 checked
@@ -94,11 +93,15 @@ impl<'a> Pending<'a> {
     /// Checks that a change does to a file what it says, and nothing else. `others` are the files of the other groups.
     async fn check(
         &self,
-        change: &Change,
+        position: usize,
         text: &str,
         others: &BTreeMap<String, String>,
-        has_begun: bool,
+        progress: &Progress<'_>,
     ) -> anyhow::Result<()> {
+        let (earlier, change) = (
+            &self.join.site.changes[..position],
+            &self.join.site.changes[position],
+        );
         let (given_up, before) = (change.given_up(), system::load_group(&change.group, text)?);
         let Some(edited) = change.edit(text) else {
             for address in before.addresses() {
@@ -141,8 +144,13 @@ impl<'a> Pending<'a> {
                 && wanted.any(|address| address == vip.address)
             {
                 checks::interface(old, vip).await?;
-                // Once another host has made the change, that host may have the new address.
-                if !has_begun && let Some(place) = place_of(vip).await {
+                // The group's own leader may answer, as when a change is taken back half way.
+                let given_up_at = earlier.iter().rposition(|it| {
+                    it.group == change.group && it.given_up().contains(&vip.address)
+                });
+                let may_be_ours =
+                    given_up_at >= Some(self.done) || progress.expects(position, given_up_at);
+                if !may_be_ours && let Some(place) = place_of(vip).await {
                     bail!(
                         "{} is in use {place}; free it, or make files with another address",
                         vip.address

@@ -18,25 +18,25 @@ const FOLDER: &str = "vip-elector-changes";
 
 pub(super) struct Progress<'a> {
     join: &'a JoinFile,
-    /// The changes of each other machine. Without an answer of etcd, none has made any.
+    /// The changes of each machine. Without an answer of etcd, none has made any.
     made: BTreeMap<String, Vec<Change>>,
 }
 
 impl<'a> Progress<'a> {
     pub(super) async fn read(join: &'a JoinFile, etcd: &Etcd<'_>) -> Self {
         // Before there is a cluster, the read would only wait for its timeout.
-        let mut made = match etcd.served().await.is_empty() {
+        let made = match etcd.served().await.is_empty() {
             true => BTreeMap::new(),
             false => etcd.values(FOLDER).await.unwrap_or_default(),
         };
-        made.retain(|name, _| join.neighbours().any(|other| other.name == *name));
         Self { join, made }
     }
 
     /// Checks that the file comes from the same line of `init --update` as those of the others. A machine that runs may be
     /// behind them, but a new one must not start an address that they have given up.
     pub(super) fn check_file(&self, is_new_machine: bool) -> anyhow::Result<()> {
-        for (machine, made) in &self.made {
+        let is_other = |name: &str| self.join.neighbours().any(|other| other.name == name);
+        for (machine, made) in self.made.iter().filter(|(name, _)| is_other(name)) {
             for (position, change) in made.iter().enumerate() {
                 ensure!(
                     self.join
@@ -52,11 +52,13 @@ impl<'a> Progress<'a> {
         Ok(())
     }
 
-    /// Returns whether another host has made the change at this position.
-    pub(super) fn has_begun(&self, position: usize) -> bool {
-        self.join
-            .neighbours()
-            .any(|other| !other.is_witness && self.has_made(&other.name, position))
+    /// Returns whether another host may have the address that the change at this position brings: it has made that change, or
+    /// has not made an earlier one that gave the address up.
+    pub(super) fn expects(&self, position: usize, given_up_at: Option<usize>) -> bool {
+        let mut hosts = self.join.neighbours().filter(|other| !other.is_witness);
+        hosts.any(|Machine { name, .. }| {
+            self.has_made(name, position) || given_up_at.is_some_and(|at| !self.has_made(name, at))
+        })
     }
 
     /// Checks that all other hosts have made a change.
@@ -68,17 +70,12 @@ impl<'a> Progress<'a> {
     ) -> anyhow::Result<()> {
         let (known, running) = tokio::try_join!(etcd.known(), etcd.running())
             .context("asking etcd whether all hosts have given it up")?;
-        // etcd forgets a host that was retired, and the site forgets one that was removed. Either may still run.
-        let seen = [&known, &running]
-            .into_iter()
-            .filter_map(|all| all.get(&change.group))
-            .flatten();
-        for host in change
-            .hosts
-            .iter()
-            .filter(|host| self.machine(host).is_some())
-            .chain(seen)
-        {
+        // A host that the site no longer lists may still run, until it has left or was retired. Neither reaches a removed group.
+        let groups = self.join.machine.groups.iter();
+        let known = Vec::from_iter(groups.filter_map(|group| known.get(&group.name)).flatten());
+        let stays = |host: &&String| self.machine(host).is_some() || known.contains(host);
+        let running = running.get(&change.group).into_iter().flatten();
+        for host in change.hosts.iter().filter(stays).chain(running) {
             ensure!(
                 *host == self.join.machine.name
                     || self.machine(host).is_some_and(|machine| machine.is_witness)
@@ -100,6 +97,18 @@ impl<'a> Progress<'a> {
     }
 }
 
+/// Takes back what an earlier machine of this name has said. It may have made changes that this file lacks.
+pub(super) async fn forget(join: &JoinFile, etcd: &Etcd<'_>) {
+    // A new machine gets this far without a quorum only at the first set-up, when nobody has said anything.
+    if !etcd.served().await.is_empty() {
+        let _ = retry_briefly(async || etcd.put(&key(join), "[]").await).await;
+    }
+}
+
+fn key(join: &JoinFile) -> String {
+    format!("{FOLDER}/{}", join.machine.name)
+}
+
 /// Tells the other machines that this one's daemons run with all changes.
 pub(super) async fn publish(join: &JoinFile, etcd: &Etcd<'_>, is_left_off: impl Fn(&str) -> bool) {
     let changes = &join.site.changes;
@@ -110,11 +119,8 @@ pub(super) async fn publish(join: &JoinFile, etcd: &Etcd<'_>, is_left_off: impl 
     if changes.is_empty() || changes.iter().any(may_be_behind) {
         return;
     }
-    let (key, (_, made)) = (
-        format!("{FOLDER}/{}", join.machine.name),
-        files::changes(changes),
-    );
-    if let Err(why) = retry_briefly(async || etcd.put(&key, &made).await).await {
+    let (_, made) = files::changes(changes);
+    if let Err(why) = retry_briefly(async || etcd.put(&key(join), &made).await).await {
         say(format!(
             "warning: cannot tell etcd that this machine has made all changes ({why}); repeat this command when etcd works"
         ));

@@ -109,7 +109,7 @@ fn follow_the_page(hosts: &Hosts) -> Outcome {
         "client",
         "scp second/lb1.join lb1:; rm -r ca; mv removed/ca .",
     )?;
-    is_refused(hosts, "lb1", "lb1.join", &["newest folder ca"])?;
+    is_refused(hosts, "lb1", "lb1.join", &["lacks a change"])?;
 
     let files = "cat /etc/vip-elector/{vip.yml,etcd/etcd.env}";
     let before = hosts.run("lb2", files)?;
@@ -152,6 +152,13 @@ fn obstacles(hosts: &mut Hosts) -> Outcome {
         is_refused(hosts, "lb2", "stray.join", &[why])?;
     }
 
+    // lb2 makes a change alone, and is replaced. Nothing of that change may count afterwards.
+    stray_file(hosts, "lb2", "--remove-ip 192.168.227.201")?;
+    hosts.run(
+        "lb2",
+        "vip-elector join stray.join; vip-elector leave --force; vip-elector join lb2.join",
+    )?;
+
     // lb2 misses the removal, so nobody may have the address under another name.
     update(hosts, "--remove-ip 192.168.227.201")?;
     join_with_interruptions(hosts, "lb1")?;
@@ -172,6 +179,14 @@ fn obstacles(hosts: &mut Hosts) -> Outcome {
     is_refused(hosts, "lb2", "lb2.join", &["etcd works on all others"])?;
     hosts.run("arb", "systemctl start vip-elector-etcd")?;
     join_with_interruptions(hosts, "lb2")?;
+    hosts.everywhere("vip-elector join $(hostname).join")?;
+    until_ready(hosts)?;
+
+    // A change is taken back while the leader still has the old address.
+    lead(hosts, "lb1")?;
+    update(hosts, "--change-ip 192.168.227.200=192.168.227.205")?;
+    hosts.run("lb2", "vip-elector join lb2.join")?;
+    update(hosts, "--change-ip 192.168.227.205=192.168.227.200")?;
     hosts.everywhere("vip-elector join $(hostname).join")?;
     until_ready(hosts)?;
 
