@@ -112,6 +112,11 @@ impl AnnouncementQueue {
         })
     }
 
+    /// Returns whether the lease of an address is over, so that the fence mutes it.
+    pub(super) fn is_mute(&self, address: IpAddr) -> bool {
+        self.shared.is_mute(address)
+    }
+
     /// Announces an address on an interface, at once if the queue is empty and the rate limit
     /// allows it. Otherwise the announcement is queued.
     ///

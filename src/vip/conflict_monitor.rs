@@ -230,9 +230,12 @@ impl Shared {
             debug!(%address, %mac, "ignoring the answer of a machine that answers for every address");
             return;
         }
+        let is_mute = self.announcements.is_mute(address);
         let verdict = match self.monitored().get_mut(&key) {
             // An announcement would take the clients to an address that is about to go.
             Some((group, _)) if !is_answer && self.gives_way_to(&group.group, claim) => return,
+            // A leader that wakes up from a pause hears its successor before it has removed its own, mute copy.
+            Some(_) if is_mute => return,
             Some((group, guard)) => {
                 let verdict = guard.hear(clock::now(), is_answer);
                 if verdict != Verdict::Ignore {

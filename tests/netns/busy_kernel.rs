@@ -28,7 +28,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         .output()
         .is_err();
     // Each with its lock-delay, and whether it needs nft.
-    let tests: [(&str, &str, bool, Test); 8] = [
+    let tests: [(&str, &str, bool, Test); 9] = [
         ("a_healthy_leader_stays", "2s", false, stays),
         (
             "a_healthy_leader_with_a_long_lease_stays",
@@ -65,6 +65,12 @@ pub(crate) fn trials() -> Vec<Trial> {
             "3s",
             true,
             taken_out,
+        ),
+        (
+            "a_leader_that_wakes_up_mute_takes_its_successor_for_no_conflict",
+            "2s",
+            false,
+            wakes_up,
         ),
         (
             "the_chosen_lifetime_goes_and_returns_with_the_fence",
@@ -202,6 +208,25 @@ fn taken_out(cluster: &mut Cluster, leader: &str) -> Tried {
     let host = cluster.host(leader)?;
     wait("an empty fence", || Ok(!is_in_fence(host)?))?;
     assert_eq!(lifetime(host)?, None);
+    Ok(())
+}
+
+/// Whether it first hears the successor or removes its own copy is a race, so this tries several times.
+fn wakes_up(cluster: &mut Cluster, leader: &str) -> Tried {
+    let mut leader = leader.to_owned();
+    for _ in 0..3 {
+        until_renewed(cluster.host(&leader)?)?;
+        // The first second of a tenure knows no conflicts.
+        sleep(WHILE / 2);
+        let start = Instant::now();
+        cluster.freeze_daemon(&leader)?;
+        let next = cluster.wait_for_successor(start, &leader, LIMIT)?;
+        cluster.thaw_daemon(&leader)?;
+        cluster.wait_for_removal(&leader, LIMIT)?;
+        let log = cluster.host(&leader)?.log().tail(200);
+        assert!(!log.contains("another machine says"), "{log}");
+        leader = next.by.to_string();
+    }
     Ok(())
 }
 
