@@ -1,5 +1,9 @@
 //! What a daemon does on every store if its endpoints belong to different clusters.
 
+use std::time::Duration;
+
+use vip_lab::time::until;
+
 use crate::daemon::Site;
 
 const LEADS: &str = "LOCK ACQUIRED";
@@ -22,12 +26,10 @@ pub(crate) fn most_endpoints_count(ours: [&str; 2], stranger: &str) {
     ];
     let first = sites[0].start();
     first.says(LEADS, 1);
-    let (code, said) = run(&sites[1], "status");
-    assert!(code == 0 && said.contains("web1 leads"), "{said}");
+    until_says(&sites[1], "status", true, "web1 leads");
     let second = sites[1].start();
     second.says(DIFFER, 1);
-    let (code, said) = run(&sites[1], "doctor");
-    assert!(code != 0 && said.contains("one cluster only"), "{said}");
+    let said = until_says(&sites[1], "doctor", false, "one cluster only");
     assert_names(&said, [ours[0], stranger]);
     assert_names(&second.said(), [ours[0], stranger]);
     assert!(!second.said().contains(LEADS), "{}", second.said());
@@ -39,8 +41,7 @@ pub(crate) fn most_endpoints_count(ours: [&str; 2], stranger: &str) {
 
 pub(crate) fn none_counts_in_a_tie(endpoints: [&str; 2]) {
     let site = site("web1", &endpoints);
-    let (code, said) = run(&site, "status");
-    assert_ne!(code, 0);
+    let said = until_says(&site, "status", false, DIFFER);
     assert_names(&said, endpoints);
     let daemon = site.start();
     daemon.says("none of them is used", 2);
@@ -50,6 +51,15 @@ pub(crate) fn none_counts_in_a_tie(endpoints: [&str; 2]) {
 fn assert_names(said: &str, endpoints: [&str; 2]) {
     let names = |line: &str| line.contains(DIFFER) && endpoints.iter().all(|it| line.contains(it));
     assert!(said.lines().any(names), "{said}");
+}
+
+/// A command compares only the endpoints that answer within 0.2 s, and a server on a busy disk can take longer.
+fn until_says(site: &Site, command: &str, succeeds: bool, words: &str) -> String {
+    let look = || match run(site, command) {
+        (code, said) if (code == 0) == succeeds && said.contains(words) => Ok(said),
+        (code, said) => Err(format!("exit code {code}: {said}")),
+    };
+    until(words, Duration::from_secs(5), look).unwrap_or_else(|why| panic!("{why}"))
 }
 
 fn run(site: &Site, command: &str) -> (i32, String) {
