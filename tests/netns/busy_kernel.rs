@@ -9,6 +9,7 @@ use libtest_mimic::{Failed, Trial};
 use serde_json::Value;
 use vip_lab::busy::StalledAddresses;
 use vip_lab::cluster::{Cluster, Host, Program, Setup, VIP};
+use vip_lab::process::{Log, Process};
 use vip_lab::time::until;
 
 use crate::DAEMON;
@@ -28,7 +29,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         .output()
         .is_err();
     // Each with its lock-delay, and whether it needs nft.
-    let tests: [(&str, &str, bool, Test); 9] = [
+    let tests: [(&str, &str, bool, Test); 10] = [
         ("a_healthy_leader_stays", "2s", false, stays),
         (
             "a_healthy_leader_with_a_long_lease_stays",
@@ -65,6 +66,12 @@ pub(crate) fn trials() -> Vec<Trial> {
             "3s",
             true,
             taken_out,
+        ),
+        (
+            "another_daemon_leaves_the_address_of_a_frozen_one_mute",
+            "3s",
+            true,
+            neighbour,
         ),
         (
             "a_leader_that_wakes_up_mute_takes_its_successor_for_no_conflict",
@@ -201,13 +208,30 @@ fn dead(cluster: &mut Cluster, leader: &str) -> Tried {
 fn taken_out(cluster: &mut Cluster, leader: &str) -> Tried {
     until_renewed(cluster.host(leader)?)?;
     cluster.kill_daemon(leader)?;
-    let file = cluster.host(leader)?.directory().join("vip-manager.yml");
-    let text = std::fs::read_to_string(&file)?.replace(&VIP.to_string(), "10.77.0.222");
-    std::fs::write(file, text.replace("trigger-key: ", "trigger-key: other/"))?;
+    let host = cluster.host(leader)?;
+    std::fs::write(host.directory().join("vip-manager.yml"), other_group(host)?)?;
     cluster.start_daemon(leader)?;
     let host = cluster.host(leader)?;
     wait("an empty fence", || Ok(!is_in_fence(host)?))?;
     assert_eq!(lifetime(host)?, None);
+    Ok(())
+}
+
+/// The frozen daemon could be about to add the address again.
+fn neighbour(cluster: &mut Cluster, leader: &str) -> Tried {
+    until_renewed(cluster.host(leader)?)?;
+    cluster.freeze_daemon(leader)?;
+    cluster.wait_for_removal(leader, LIMIT)?;
+    let (host, log) = (cluster.host(leader)?, Log::default());
+    let mut command = host.command(DAEMON);
+    let file = host.directory().join("other.yml");
+    std::fs::write(&file, other_group(host)?)?;
+    command.args(["--manage-vip", "--config"]).arg(file);
+    let _other = Process::start(command, &log, &host.directory().join("other.log"))?;
+    log.wait_for("LOCK ACQUIRED", 0, LIMIT)
+        .map_err(|_| log.tail(50))?;
+    sleep(WHILE);
+    assert!(is_in_fence(host)?, "{}", log.tail(50));
     Ok(())
 }
 
@@ -254,6 +278,14 @@ fn stall(leader: &Host) -> Tried<StalledAddresses> {
     Ok(StalledAddresses::of(
         leader.daemon().id().ok_or("no daemon")?,
     )?)
+}
+
+/// Returns a host's configuration with another address and another key.
+fn other_group(host: &Host) -> Tried<String> {
+    let text = std::fs::read_to_string(host.directory().join("vip-manager.yml"))?;
+    Ok(text
+        .replace(&VIP.to_string(), "10.77.0.222")
+        .replace("trigger-key: ", "trigger-key: other/"))
 }
 
 fn until_renewed(host: &Host) -> Tried {
