@@ -87,7 +87,8 @@ pub(super) async fn run(is_forced: bool) -> anyhow::Result<()> {
         say(format!("warning: the group {ETCD} stays: {why:#}"));
     }
     paths.iter().try_for_each(|path| system::remove(path))?;
-    systemctl(&["daemon-reload"])
+    systemctl(&["daemon-reload"])?;
+    system::clear_runtime_files()
 }
 
 /// Deletes the fence's tables, unless a service that `join` has not set up still uses them.

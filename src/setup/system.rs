@@ -104,6 +104,22 @@ pub(super) fn lock() -> anyhow::Result<fs::File> {
     }
 }
 
+/// Removes the links that systemd keeps to the runtime directories of stopped services, and at last the file of the [`lock`].
+pub(super) fn clear_runtime_files() -> anyhow::Result<()> {
+    let paths = fs::read_dir("/run")
+        .context("listing /run")?
+        .flatten()
+        .map(|entry| entry.path());
+    let dead_links = paths.filter(|path| {
+        path.to_string_lossy().starts_with("/run/vip-elector@")
+            && path.is_symlink()
+            && !path.exists()
+    });
+    dead_links.chain([LOCK.into()]).try_for_each(|path| {
+        fs::remove_file(&path).with_context(|| format!("removing {}", path.display()))
+    })
+}
+
 /// Returns who this machine has joined as.
 pub(super) fn holder() -> anyhow::Result<Holder> {
     Holder::of(&read(files::CERTIFICATE.as_ref())?)

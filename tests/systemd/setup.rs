@@ -199,6 +199,7 @@ fn whole_life(hosts: &mut Hosts) -> Outcome {
     hosts.run("lb2", "systemctl is-active vip-elector-etcd")?;
     hosts.follow("Remove everything")?;
     assert_eq!(hosts.run("lb2", STATE)?, before);
+    hosts.everywhere("! ls -l /run/ /run/private | grep vip-elector | grep -v is-active.sock")?;
     hosts.everywhere("! pgrep -x 'etcd|vip-elector' && ! ip address | grep 192.168.227.20")
 }
 
