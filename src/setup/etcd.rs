@@ -24,7 +24,7 @@ pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 const MAX_BODY: usize = 4 << 20;
 
 /// The names of hosts, by the name of their group.
-type Hosts = BTreeMap<String, BTreeSet<String>>;
+pub(super) type Hosts = BTreeMap<String, BTreeSet<String>>;
 
 pub(super) struct Etcd<'a> {
     join: &'a JoinFile,

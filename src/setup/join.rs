@@ -52,12 +52,19 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
     refuse(&problems)?;
     let _lock = system::lock()?;
     member::wait_for_first_start().await;
-    if !join.is_member() {
+    let needs_quorum = if !join.is_member() {
         retry_briefly(async || etcd.check_quorum().await).await.map_err(|why| {
             anyhow!("nothing has changed: the site's etcd does not serve this host ({why}); open TCP port {} to it, and ask `sudo vip-elector status` on the others", join.site.etcd_port)
         })?;
-    } else if !system::has_data() {
-        member::check_cluster(&join, &etcd, flags.first_time)
+        true
+    } else {
+        !system::has_data()
+            && member::check_cluster(&join, &etcd, flags.first_time)
+                .await
+                .context("nothing has changed")?
+    };
+    if installed.is_empty() && !system::has_data() {
+        progress::start_anew(&join, &etcd, needs_quorum)
             .await
             .context("nothing has changed")?;
     }
@@ -65,9 +72,6 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
     let is_first_time = flags.first_time && !system::has_data();
     if let Some(old) = renumber::old_address(&join) {
         renumber::leave_address(&join, &etcd, old).await?;
-    }
-    if installed.is_empty() {
-        progress::forget(&join, &etcd).await;
     }
     warn_of(&join, &new);
     services.name_those_left_off();

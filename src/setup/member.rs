@@ -19,11 +19,12 @@ pub(super) async fn wait_for_first_start() {
 }
 
 /// Checks that a machine without data can become a member.
+/// Returns whether a quorum has to admit it, which is not so for a member that has never started.
 pub(super) async fn check_cluster(
     join: &JoinFile,
     etcd: &Etcd<'_>,
     is_first_time: bool,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<bool> {
     // It still votes, and only a repair proves that the others can do without that.
     ensure!(
         !(join.has_cluster && system::is_active(ETCD)),
@@ -64,7 +65,7 @@ pub(super) async fn check_cluster(
              `vip-elector leave` on the rest and begin again with init"
         );
     }
-    Ok(())
+    Ok(is_added)
 }
 
 /// Enables the unit. Its start fails if a damaged member ends soon enough, which the caller finds out by asking it.

@@ -64,7 +64,7 @@ impl<'a> Pending<'a> {
         problems.extend(progress.check_file(texts.is_empty()).err());
         for (position, change) in self.join.site.changes.iter().enumerate() {
             if let Some(address) = self.taken_over(change, &texts) {
-                let checked = progress.check_hosts(position, change, etcd).await;
+                let checked = progress.check_hosts(position, etcd).await;
                 problems.extend(
                     checked
                         .with_context(|| format!("{address} has belonged to {}", change.group))

@@ -5,16 +5,20 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, anyhow, bail, ensure};
+use vip_store::text::shell_word;
 
 use super::change::Change;
-use super::etcd::Etcd;
+use super::etcd::{Etcd, Hosts};
 use super::retry::retry_briefly;
 use super::site::{JoinFile, Machine};
 use super::{files, say, system};
 
 /// It has a key for each machine.
 const FOLDER: &str = "vip-elector-changes";
+
+const ASK_STATUS: &str =
+    "do what `sudo vip-elector status` advises on another machine, and repeat this command";
 
 pub(super) struct Progress<'a> {
     join: &'a JoinFile,
@@ -23,11 +27,17 @@ pub(super) struct Progress<'a> {
 }
 
 impl<'a> Progress<'a> {
+    /// A failure is only a warning, because etcd may need this `join` to get its quorum back.
     pub(super) async fn read(join: &'a JoinFile, etcd: &Etcd<'_>) -> Self {
         // Before there is a cluster, the read would only wait for its timeout.
         let made = match etcd.served().await.is_empty() {
             true => BTreeMap::new(),
-            false => etcd.values(FOLDER).await.unwrap_or_default(),
+            false => etcd.values(FOLDER).await.unwrap_or_else(|why| {
+                if !join.site.changes.is_empty() {
+                    say(format!("warning: cannot compare the file with the changes that the other machines have made ({why}); repeat this command when etcd works"));
+                }
+                BTreeMap::new()
+            }),
         };
         Self { join, made }
     }
@@ -62,28 +72,44 @@ impl<'a> Progress<'a> {
     }
 
     /// Checks that all other hosts have made a change.
-    pub(super) async fn check_hosts(
-        &self,
-        position: usize,
-        change: &Change,
-        etcd: &Etcd<'_>,
-    ) -> anyhow::Result<()> {
+    pub(super) async fn check_hosts(&self, position: usize, etcd: &Etcd<'_>) -> anyhow::Result<()> {
         let (known, running) = tokio::try_join!(etcd.known(), etcd.running())
             .context("asking etcd whether all hosts have given it up")?;
+        let Some(host) = self.host_behind(position, &known, &running) else {
+            return Ok(());
+        };
+        let remedy = match self.machine(&host) {
+            Some(_) => "first join all hosts with files that do not have this address".to_owned(),
+            None => format!(
+                "run `vip-elector leave --force` there, or if it is gone for good, `vip-elector retire {}` here",
+                shell_word(&host)
+            ),
+        };
+        bail!("{host} may still hold it; {remedy}")
+    }
+
+    /// Returns another host that may not have made the change at this position.
+    fn host_behind(&self, position: usize, known: &Hosts, running: &Hosts) -> Option<String> {
+        let change = &self.join.site.changes[position];
         // A host that the site no longer lists may still run, until it has left or was retired. Neither reaches a removed group.
         let groups = self.join.machine.groups.iter();
-        let known = Vec::from_iter(groups.filter_map(|group| known.get(&group.name)).flatten());
-        let stays = |host: &&String| self.machine(host).is_some() || known.contains(host);
-        let running = running.get(&change.group).into_iter().flatten();
-        for host in change.hosts.iter().filter(stays).chain(running) {
-            ensure!(
-                *host == self.join.machine.name
-                    || self.machine(host).is_some_and(|machine| machine.is_witness)
-                    || self.has_made(host, position),
-                "{host} may still hold it; first join all hosts with files that do not have this address"
-            );
-        }
-        Ok(())
+        let unretired = Vec::from_iter(groups.filter_map(|group| known.get(&group.name)).flatten());
+        let stays = |host: &&String| self.machine(host).is_some() || unretired.contains(host);
+        let [known, running] =
+            [known, running].map(|hosts| hosts.get(&change.group).into_iter().flatten());
+        let mut hosts = change
+            .hosts
+            .iter()
+            .chain(known)
+            .filter(stays)
+            .chain(running);
+        hosts
+            .find(|host| {
+                **host != self.join.machine.name
+                    && !self.machine(host).is_some_and(|machine| machine.is_witness)
+                    && !self.has_made(host, position)
+            })
+            .cloned()
     }
 
     fn machine(&self, name: &str) -> Option<&Machine> {
@@ -93,16 +119,38 @@ impl<'a> Progress<'a> {
     fn has_made(&self, machine: &str, position: usize) -> bool {
         self.made
             .get(machine)
-            .is_some_and(|made| made.len() > position)
+            .is_some_and(|made| made.starts_with(&self.join.site.changes[..=position]))
     }
 }
 
-/// Takes back what an earlier machine of this name has said. It may have made changes that this file lacks.
-pub(super) async fn forget(join: &JoinFile, etcd: &Etcd<'_>) {
-    // A new machine gets this far without a quorum only at the first set-up, when nobody has said anything.
-    if !etcd.served().await.is_empty() {
-        let _ = retry_briefly(async || etcd.put(&key(join), "[]").await).await;
+/// Checks the file of a new machine, and takes back what an earlier machine of its name has said. That one may have made changes
+/// which this file lacks.
+pub(super) async fn start_anew(
+    join: &JoinFile,
+    etcd: &Etcd<'_>,
+    needs_quorum: bool,
+) -> anyhow::Result<()> {
+    // A member that has never started may be the one that the others need for their quorum.
+    if !needs_quorum && (etcd.served().await.is_empty() || etcd.check_quorum().await.is_err()) {
+        return Ok(());
     }
+    let made = retry_briefly(async || etcd.values(FOLDER).await)
+        .await
+        .map_err(|why| {
+            anyhow!("cannot ask etcd which addresses the others have changed ({why}); {ASK_STATUS}")
+        })?;
+    let (progress, name) = (Progress { join, made }, &join.machine.name);
+    progress.check_file(true)?;
+    if progress.made.get(name).is_some_and(|made| !made.is_empty()) {
+        retry_briefly(async || etcd.put(&key(join), "[]").await)
+            .await
+            .map_err(|why| {
+                anyhow!(
+                    "cannot take the changes of an earlier {name} out of etcd ({why}); {ASK_STATUS}"
+                )
+            })?;
+    }
+    Ok(())
 }
 
 fn key(join: &JoinFile) -> String {
@@ -124,5 +172,45 @@ pub(super) async fn publish(join: &JoinFile, etcd: &Etcd<'_>, is_left_off: impl 
         say(format!(
             "warning: cannot tell etcd that this machine has made all changes ({why}); repeat this command when etcd works"
         ));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn removal(address: &str) -> Value {
+        json!([{"group": "api", "hosts": ["lb1"], "kind": "remove", "address": address}])
+    }
+
+    /// The site has dropped lb3, and then an address of `api`. Takes the groups that still know lb3, and lb3's own changes.
+    fn waits_for_lb3(known_in: &[&str], made: &Value) -> bool {
+        let file = include_str!("../../tests/released/280bdfea/setup/lb1.join");
+        let mut join: JoinFile = serde_json::from_str(file).unwrap();
+        join.site.changes = serde_json::from_value(removal("10.0.0.1")).unwrap();
+        let progress = Progress {
+            join: &join,
+            made: serde_json::from_value(json!({"lb3": made})).unwrap(),
+        };
+        let known = known_in
+            .iter()
+            .map(|&group| (group.to_owned(), ["lb3".to_owned()].into()));
+        progress
+            .host_behind(0, &known.collect(), &Hosts::new())
+            .is_some()
+    }
+
+    #[test]
+    fn a_dropped_host_counts_until_it_is_retired() {
+        assert!(waits_for_lb3(&["api", "vip"], &json!([])));
+        assert!(!waits_for_lb3(&["api"], &json!([])));
+    }
+
+    #[test]
+    fn another_change_at_the_same_position_does_not_count() {
+        assert!(waits_for_lb3(&["api", "vip"], &removal("10.0.0.2")));
+        assert!(!waits_for_lb3(&["api", "vip"], &removal("10.0.0.1")));
     }
 }

@@ -7,6 +7,7 @@ use vip_lab::observer::measure;
 use vip_lab::parts::Part;
 
 use crate::hosts::{Hosts, VIP};
+use crate::repair::TOOLS;
 use crate::setup::{HAPROXY, NAMES, is_refused, lead, trial, until_ready, watch};
 use crate::site::Outcome;
 
@@ -156,8 +157,12 @@ fn obstacles(hosts: &mut Hosts) -> Outcome {
     stray_file(hosts, "lb2", "--remove-ip 192.168.227.201")?;
     hosts.run(
         "lb2",
-        "vip-elector join stray.join; vip-elector leave --force; vip-elector join lb2.join",
+        "vip-elector join stray.join; vip-elector leave --force",
     )?;
+    block_writes(hosts, "ACTIVATE")?;
+    is_refused(hosts, "lb2", "lb2.join", &["an earlier lb2"])?;
+    block_writes(hosts, "DEACTIVATE")?;
+    hosts.run("lb2", "vip-elector join lb2.join")?;
 
     // lb2 misses the removal, so nobody may have the address under another name.
     update(hosts, "--remove-ip 192.168.227.201")?;
@@ -203,6 +208,16 @@ fn obstacles(hosts: &mut Hosts) -> Outcome {
         "lb2",
         "vip-elector join lb2.join",
         "...warning: web has...227.209 on lb1...warning: vip has a lock-delay of 2s here, but its leader uses 3s...",
+    )
+}
+
+/// Under this alarm, etcd still answers reads and admits members.
+fn block_writes(hosts: &Hosts, action: &str) -> Outcome {
+    let alarm = format!(r#"{{"action":"{action}","alarm":"NOSPACE","memberID":"'$(id arb)'"}}"#);
+    hosts.shows(
+        "lb1",
+        &format!("{TOOLS}ask maintenance/alarm '{alarm}'"),
+        "...NOSPACE...",
     )
 }
 

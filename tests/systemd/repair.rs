@@ -15,7 +15,7 @@ yes | dd of=$(ls /var/lib/vip-elector-etcd/member/wal/*.wal) bs=512 seek=1 count
 systemctl start vip-elector-etcd || true";
 
 /// Defines `ask CALL BODY`, which asks lb1's member, and `id NAME`.
-const TOOLS: &str = r#"cd /etc/vip-elector/etcd
+pub(crate) const TOOLS: &str = r#"cd /etc/vip-elector/etcd
 ask() { curl -sS --noproxy '*' --cacert ca.pem --cert cert.pem --key key.pem https://192.168.227.11:8579/v3/$1 -d "$2"; }
 id() { ask cluster/member/list {} | grep -oP '\d+(?=", ?"name":"'$1'")'; }
 "#;
