@@ -3,6 +3,7 @@
 use std::fs;
 
 use super::*;
+use crate::setup::change::Change;
 
 const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/597231f5/setup");
 
@@ -39,6 +40,22 @@ fn a_file_of_0_5_installs_what_it_did_on_a_member_and_on_a_further_host() {
         let runs_a_member = root.path().join(&files::SETTINGS[1..]).exists();
         assert_eq!(runs_a_member, machine == "lb1");
     }
+}
+
+#[test]
+fn a_file_of_0_6_has_the_changes_that_its_machine_has_recorded() {
+    let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/0.6.0");
+    let (join, then) = (
+        read(&samples.join("lb1.join")).unwrap(),
+        samples.join("lb1"),
+    );
+    let mut groups = join.machine.groups.clone();
+    groups[0].interface = Some("eth0".to_owned());
+    let root = tempfile::tempdir().unwrap();
+    write_below(root.path(), &join, &groups).unwrap();
+    assert_installed(root.path(), &then);
+    let recorded: Vec<Change> = system::read_json(&then.join(&files::CHANGES[1..])).unwrap();
+    assert_eq!(recorded, join.site.changes);
 }
 
 #[test]
