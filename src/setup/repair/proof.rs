@@ -22,12 +22,9 @@ impl<'a> Proof<'a> {
         let mut random = [0; 16];
         openssl::rand::rand_bytes(&mut random)?;
         let name = format!("vip-elector-repair/proof/{}", join.machine.name);
-        let (key, value) = (
-            BASE64_STANDARD.encode(&name),
-            BASE64_STANDARD.encode(random),
-        );
-        etcd.post("kv/put", json!({"key": key, "value": value}))
-            .await?;
+        let text = BASE64_STANDARD.encode(random);
+        etcd.put(&name, &text).await?;
+        let [key, value] = [&name, &text].map(|text| BASE64_STANDARD.encode(text));
         let read = async |machine| {
             let answer = etcd
                 .read(machine, &name)
