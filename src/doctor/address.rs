@@ -216,7 +216,7 @@ fn judge_carried(facts: &Facts, findings: &mut Findings) {
         ),
         (Some(true), Ok(None)) => findings.warning(
             "address",
-            format!("{address} is on {place}, left by a vip-elector that runs no more"),
+            format!("{address} is on {place}, left by a vip-elector that no longer runs"),
             "the kernel takes it off within seconds, unless --kernel-lease=off",
         ),
         (Some(true), Err(why)) => findings.unknown(

@@ -116,7 +116,7 @@ pub(super) async fn lock_delays(new: &[Group]) {
                 theirs.filter(|theirs| ![ours, own.session.lock_delay].contains(theirs))
             {
                 warnings.push(format!(
-                    "warning: {name} has a lock-delay of {} here, but its leader uses {}; compare the leader's file, then {}",
+                    "warning: {name} has a lock-delay of {} here, but its leader uses {}; if the leader's file has another value than this one, {}",
                     Go(ours),
                     Go(theirs),
                     correct(name)

@@ -202,7 +202,7 @@ fn what_is_wrong_and_how_much() {
             },
             warning,
             "address",
-            "runs no more",
+            "no longer runs",
         ),
         (
             Facts {

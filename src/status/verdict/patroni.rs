@@ -56,7 +56,7 @@ pub(super) fn judge(
             ),
             (false, _) => (
                 Unknown,
-                "no follower answers on this host, and only one knows whether the address is held",
+                "no follower answers on this host, and only a follower knows whether the address is held",
             ),
         };
         reasons.push(state.because(
