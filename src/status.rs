@@ -280,8 +280,7 @@ impl UnansweredAddress {
         };
         (
             format!("{who} no answer from {}{or_another}", self.address),
-            "see the leader's switch port, VLAN and firewall, and the service at --service-port; \
-             `vip-elector switchover` moves the address",
+            mistakes::IF_UNANSWERED,
         )
     }
 }

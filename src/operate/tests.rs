@@ -452,6 +452,32 @@ fn an_address_that_does_not_answer_is_said_by_the_leader_and_by_a_standby() {
 }
 
 #[test]
+fn a_standby_that_waits_for_a_dead_leader_advises_the_way_out_and_no_switchover() {
+    let mut group = usual();
+    edit(&mut group.services)[0].alive = false;
+    group.lock = LockState::Abandoned {
+        index: 42,
+        value: "web1".to_owned(),
+        list: Some(ListNumber(1.try_into().unwrap())),
+    };
+    group.daemon = Some(GroupReport {
+        leader: None,
+        unlisted_wait_left_ms: Some(594_000),
+        unanswered: Some(UnansweredAddress {
+            address: [192, 0, 2, 10].into(),
+            is_one_of_several: false,
+            silent: None,
+            asking: None,
+            since: "2026-11-22T12:04:05.678Z".to_owned(),
+        }),
+        ..daemon("web2", Own::Standby, None)
+    });
+    let faults = seen("web2", group).faults;
+    assert!(faults[0].contains("failover --force"), "{faults:?}");
+    assert!(!faults.concat().contains("switchover"), "{faults:?}");
+}
+
+#[test]
 fn a_host_whose_daemon_does_not_lead_is_no_leader() {
     let mut dead = usual();
     edit(&mut dead.services)[0].alive = false;

@@ -17,6 +17,10 @@ pub(crate) const IF_STILL_HELD: &str = "it does once the address has been silent
 pub(crate) const CUT_OFF: &str = "nobody answers this host on the network of the address";
 pub(crate) const IF_CUT_OFF: &str = "see its cable, its switch port and its VLAN";
 
+/// What to do if standbys get no answer from their leader's address.
+pub(crate) const IF_UNANSWERED: &str = "see the leader's switch port, VLAN and firewall, and the service at --service-port; \
+    `vip-elector switchover` moves the address";
+
 /// What to do if hosts have different addresses.
 pub(crate) const IF_MISMATCHED: &str = "compare `ip` and `addresses` in the files of the hosts";
 

@@ -26,6 +26,7 @@ pub(crate) use self::facts::{Election, Facts, Patroni};
 pub(crate) use self::host::{reasons as of_host, reasons_to_share};
 pub use self::value::{Reason, State, Verdict};
 pub(crate) use self::value::{check_line, code, line};
+use super::mistakes::IF_UNANSWERED;
 
 /// Returns the verdict of a group.
 pub(crate) fn judge(facts: &Facts<'_>) -> Verdict {
@@ -63,7 +64,14 @@ fn judge_at_once(facts: &Facts<'_>) -> Verdict {
                 standbys::judge(facts, election, leader, &reports, &mut verdict)
             }
             (None, Some(election), None) => {
-                verdict.reasons.push(leader::nobody(facts, election));
+                let nobody = leader::nobody(facts, election);
+                // That explains why the address does not answer, and there is no leader to switch over from.
+                if nobody.state == State::Down {
+                    verdict
+                        .reasons
+                        .retain(|reason| reason.remedy != IF_UNANSWERED);
+                }
+                verdict.reasons.push(nobody);
                 None
             }
             (None, None, _) => {
