@@ -3,6 +3,7 @@
 use std::io::{self, Read};
 use std::process::{Command, Stdio};
 use std::sync::RwLock;
+use std::time::Instant;
 
 use libtest_mimic::{Failed, Trial};
 use nix::sys::signal::Signal;
@@ -14,13 +15,19 @@ use crate::netns::before_exec;
 /// Tests share it, except those of the kind [`ALONE`].
 static MACHINE: RwLock<()> = RwLock::new(());
 
-/// Returns a trial that starts this binary again, for this `trial` only.
+/// Returns a trial that starts this binary again, for this `trial` only, and prints how long it ran.
+#[expect(clippy::print_stderr, reason = "the harness prints no times")]
 pub(super) fn trial(trial: &Trial) -> Trial {
     let (name, is_alone) = (trial.name().to_owned(), trial.kind() == ALONE);
     instead(trial, move || {
         let _whole = is_alone.then(|| MACHINE.write());
         let _share = (!is_alone).then(|| MACHINE.read());
-        run(&name)
+        let start = Instant::now();
+        let result = run(&name);
+        // In one write, so that the harness cannot print into the line.
+        let line = format!("took {:.1} s: {name}\n", start.elapsed().as_secs_f64());
+        eprint!("{line}");
+        result
     })
 }
 
