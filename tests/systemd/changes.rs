@@ -47,7 +47,7 @@ pub(crate) fn trials() -> Vec<Trial> {
 }
 
 /// Makes the site with two addresses, of which the folder `second/ca` knows. `prelude` may choose another `init`.
-fn set_up(hosts: &Hosts, prelude: &str) -> Outcome {
+pub(crate) fn set_up(hosts: &Hosts, prelude: &str) -> Outcome {
     hosts.run("client", "ln -s . renewed")?;
     for section in ["Three machines", "Add an address"] {
         let block = &hosts.blocks(section)?[0];

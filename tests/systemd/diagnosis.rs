@@ -14,8 +14,13 @@ use crate::site::Outcome;
 const STATUS: &str = "vip-elector status || true";
 const CHECK: &str = "timeout 5 vip-elector status --check || true";
 
+/// What the verdict and the lines about etcd advise without a quorum. Beside an address added by hand, it makes two holders.
+const BRING_BACK: [&str; 2] = ["switch on ", "which machines are missing"];
+
+/// The lab's own questions pass, or a leader would seem mute, and could be a second holder unnoticed.
 const DROP_PINGS: &str =
     "nft 'add table inet own; add chain inet own in { type filter hook input priority 0; }
+add rule inet own in ip saddr 10.77.0.99 accept; add rule inet own in ip6 saddr fd00:77::99 accept
 add rule inet own in meta l4proto icmp drop; add rule inet own in icmpv6 type echo-request drop'";
 
 /// The hosts have no address in the networks of the further addresses.
@@ -92,6 +97,13 @@ fn last_machine(hosts: &mut Hosts) -> Outcome {
     hosts.machines[1].power_on()?;
     hosts.run("lb2", DROP_PINGS)?;
     hosts.shows("lb2", STATUS, "...sudo ip address add...")?;
+    for advice in BRING_BACK {
+        hosts.shows(
+            "lb2",
+            "vip-elector doctor || true",
+            &format!("...{advice}..."),
+        )?;
+    }
     let (addresses, since) = (watch(hosts)?, Instant::now());
     let network = "ip -brief address; ip route; ip -6 route";
     let (before, said) = (hosts.run("lb2", network)?, hosts.run("lb2", STATUS)?);
@@ -124,7 +136,7 @@ fn last_machine(hosts: &mut Hosts) -> Outcome {
     let said = hosts.run("lb2", "vip-elector doctor || true")?;
     assert!(!said.contains("stop what adds it"), "{said}");
     assert!(
-        said.contains("BEFORE") && !said.contains("switch that machine on"),
+        said.contains("BEFORE") && !BRING_BACK.iter().any(|it| said.contains(it)),
         "{said}"
     );
 

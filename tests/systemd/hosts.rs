@@ -5,9 +5,14 @@ use std::fs;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::time::Instant;
 
+use libtest_mimic::Failed;
+use vip_lab::history::History;
 use vip_lab::machine::Machine;
 use vip_lab::netns::{Namespace, Switch};
+use vip_lab::observer::Promise;
+use vip_lab::observer::measure::Span;
 use vip_lab::parts;
 use vip_lab::process::{Log, Process};
 use vip_lab::time::until;
@@ -46,6 +51,8 @@ pub(crate) struct Hosts {
     pub(crate) names: Vec<&'static str>,
     pub(crate) machines: Vec<Machine>,
     pub(crate) client: Namespace,
+    promise: Promise,
+    provoked: History<(IpAddr, Span)>,
     _consul: Option<Process>,
     _switch: Switch,
 }
@@ -90,10 +97,11 @@ impl Hosts {
         let switch = Switch::new("switch")?;
         let client = Namespace::new("client")?;
         switch.plug(&client, CLIENT)?;
-        let mut machines = Vec::new();
+        let (mut machines, mut cables) = (Vec::new(), Vec::new());
         for (name, address) in names.iter().zip(HOSTS) {
             let machine = Machine::boot(name, programs)?;
-            switch.plug(machine.network(), address)?;
+            let port = switch.plug(machine.network(), address)?;
+            cables.push((machine.network().clone(), port));
             let gateway = CLIENT.to_string();
             machine
                 .network()
@@ -105,9 +113,43 @@ impl Hosts {
             names: names.to_vec(),
             machines,
             client,
+            promise: Promise::watch(&cables)?,
+            provoked: History::default(),
             _consul: None,
             _switch: switch,
         })
+    }
+
+    /// Runs a test. Whatever it returns, it fails if two running hosts have answered for one address.
+    pub(crate) fn judge(&mut self, test: impl FnOnce(&mut Self) -> Outcome) -> Result<(), Failed> {
+        let outcome = test(self);
+        let provoked = self.provoked.read(<[_]>::to_vec);
+        let promise = self.promise.check(|address| {
+            let provoked = provoked.iter().filter(|(its, _)| *its == address);
+            let off = self.machines.iter().flat_map(Machine::times_off);
+            off.chain(provoked.map(|(_, span)| span)).cloned().collect()
+        });
+        let errors = [outcome.err(), promise.err().map(Into::into)];
+        let errors = Vec::from_iter(errors.iter().flatten().map(|it| vip_lab::chain(&**it)));
+        if errors.is_empty() {
+            return Ok(());
+        }
+        Err(format!("{}\n\n{}", errors.join("\n"), self.journals()).into())
+    }
+
+    /// Runs `steps`, during which the test or another program, such as keepalived, may give `host` an address that another
+    /// host has. Any other two holders still fail the test.
+    pub(crate) fn provoke_overlap(
+        &self,
+        host: &str,
+        address: IpAddr,
+        steps: impl FnOnce() -> Outcome,
+    ) -> Outcome {
+        let (host, from) = (host.into(), Instant::now());
+        let outcome = steps();
+        let until = Some(Instant::now());
+        self.provoked.push((address, Span { host, from, until }));
+        outcome
     }
 
     /// Returns a host by its name.

@@ -3,7 +3,7 @@
 use libtest_mimic::Trial;
 use vip_lab::parts::Part;
 
-use crate::hosts::Hosts;
+use crate::hosts::{Hosts, VIP};
 use crate::recipes::trial_of;
 use crate::setup;
 use crate::site::Outcome;
@@ -30,7 +30,15 @@ ip link set eth1 up; ip link set wan up
 systemctl start haproxy
 mkdir -p /etc/keepalived";
 
+/// Two that start together may both be the master until they hear each other.
 fn start_keepalived(hosts: &Hosts) -> Outcome {
+    hosts.provoke_overlap("web2", VIP, || {
+        start_both(hosts)?;
+        hosts.shows("web2", "ip -brief address show to 192.168.227.200", "")
+    })
+}
+
+fn start_both(hosts: &Hosts) -> Outcome {
     let blocks = hosts.blocks("The example")?;
     let file = blocks
         .iter()

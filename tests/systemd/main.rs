@@ -18,6 +18,7 @@ mod keepalived;
 mod kubeadm;
 mod no_root;
 mod patroni;
+mod promise;
 mod reboot;
 mod recipes;
 mod renewal;
@@ -39,15 +40,15 @@ use vip_lab::runner;
 const DAEMON: &str = env!("CARGO_BIN_EXE_vip-elector");
 
 fn main() -> ExitCode {
-    // In these, a lease of 0.85 s must not run out once in minutes.
-    let without_a_gap = [repair::trials(), further_host::trials(), reboot::trials()];
-    let trials = without_a_gap
+    // The long tests come first, so that none of them is left over at the end.
+    let trials = repair::trials()
         .into_iter()
-        .flatten()
-        .map(|trial| trial.with_kind(runner::ALONE))
+        .chain(further_host::trials())
+        .chain(reboot::trials())
         .chain(setup::trials())
         .chain(changes::trials())
         .chain(ansible::trials())
+        .chain(promise::trials())
         .chain(service::trials())
         .chain(etcd_series::trials())
         .chain(etcd_unit::trials())

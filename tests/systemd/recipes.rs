@@ -155,11 +155,7 @@ pub(crate) fn trial_of(
     needs: Option<&str>,
     test: impl FnOnce(&Hosts) -> Outcome + Send + 'static,
 ) -> Trial {
-    let run = move || {
-        let hosts = Hosts::boot(page, names)?;
-        test(&hosts).map_err(|error| format!("{error}\n\n{}", hosts.journals()))?;
-        Ok(())
-    };
+    let run = move || Hosts::boot(page, names)?.judge(|hosts| test(hosts));
     let trial = Trial::test(name, run);
     match needs {
         Some(program) => trial

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, ExitCode};
 use std::time::{Duration, Instant};
 
-use libtest_mimic::Trial;
+use libtest_mimic::{Failed, Trial};
 use vip_lab::observer::{Addresses, measure};
 use vip_lab::parts::Part;
 
@@ -58,33 +58,39 @@ pub(crate) fn trials() -> Vec<Trial> {
 
 pub(crate) fn trial<const N: usize>(
     name: &str,
-    (page, names): (&'static str, [&'static str; N]),
+    site: (&'static str, [&'static str; N]),
     etcd: Part,
     needs: &str,
     test: fn(&mut Hosts) -> Outcome,
 ) -> Trial {
-    let run = move || {
-        assert!(
-            Command::new("strip")
-                .args(["-o", "/run/stripped", DAEMON])
-                .status()?
-                .success()
-        );
-        let pack = "pack deb --daemon /run/stripped --compression 0 --out /run/packages";
-        assert_eq!(
-            vip_pack::command::main(pack.split(' ').map(Into::into)),
-            ExitCode::SUCCESS
-        );
-        let mut hosts = Hosts::bare(page, &names, &[(&etcd.path()?, "etcd")])?;
-        for name in names {
-            install(&hosts, name)?;
-        }
-        Ok(test(&mut hosts).map_err(|error| format!("{error}\n\n{}", hosts.journals()))?)
-    };
     let is_there = [HAPROXY, needs].iter().all(|it| Path::new(it).exists());
-    Trial::test(name, run)
+    Trial::test(name, move || run(site, etcd, test))
         .with_kind(format!("needs {needs}"))
         .with_ignored_flag(!is_there)
+}
+
+/// Boots machines with the package, and [judges](Hosts::judge) a test on them.
+pub(crate) fn run<const N: usize>(
+    (page, names): (&'static str, [&'static str; N]),
+    etcd: Part,
+    test: fn(&mut Hosts) -> Outcome,
+) -> Result<(), Failed> {
+    assert!(
+        Command::new("strip")
+            .args(["-o", "/run/stripped", DAEMON])
+            .status()?
+            .success()
+    );
+    let pack = "pack deb --daemon /run/stripped --compression 0 --out /run/packages";
+    assert_eq!(
+        vip_pack::command::main(pack.split(' ').map(Into::into)),
+        ExitCode::SUCCESS
+    );
+    let mut hosts = Hosts::bare(page, &names, &[(&etcd.path()?, "etcd")])?;
+    for name in names {
+        install(&hosts, name)?;
+    }
+    hosts.judge(test)
 }
 
 pub(crate) fn install(hosts: &Hosts, name: &str) -> Outcome {

@@ -11,7 +11,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
@@ -19,6 +19,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, getuid};
 
 use crate::netns::{self, Namespace, before_exec};
+use crate::observer::measure::Span;
 use crate::process::{Log, Process};
 use crate::time::{Timeout, until};
 
@@ -104,6 +105,7 @@ pub struct Machine {
     console: Log,
     nspawn: Option<Process>,
     init: Pid,
+    off: Vec<Span>,
 }
 
 impl Machine {
@@ -126,6 +128,7 @@ impl Machine {
             console: Log::default(),
             nspawn: None,
             init: Pid::from_raw(0),
+            off: Vec::new(),
         };
         machine.furnish().map_err(failed("furnish the machine"))?;
         machine.power_on()?;
@@ -139,6 +142,11 @@ impl Machine {
             // When process 1 ends, the kernel ends everything inside.
             let _ = kill(init, Signal::SIGKILL);
         }
+        self.off.push(Span {
+            host: self.network.name().into(),
+            from: Instant::now(),
+            until: None,
+        });
         self.nspawn = None;
         let _ = until("the control groups to be empty", END_LIMIT, || {
             remove_groups(&self.cgroup).map_err(|error| error.to_string())
@@ -179,6 +187,11 @@ impl Machine {
     /// Returns its network namespace.
     pub fn network(&self) -> &Namespace {
         &self.network
+    }
+
+    /// Returns the times during which it was switched off.
+    pub fn times_off(&self) -> &[Span] {
+        &self.off
     }
 
     /// Returns what it printed on its console.
@@ -287,6 +300,9 @@ impl Machine {
 
     /// Boots it from the files that it has.
     pub fn power_on(&mut self) -> Result<(), Error> {
+        for span in &mut self.off {
+            span.until.get_or_insert_with(Instant::now);
+        }
         let name = self.network.name();
         self.cgroup = control_group(name)?;
         let mut command = self.network.command("systemd-nspawn");

@@ -13,7 +13,8 @@ use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicI32, Ordering};
+use std::sync::{Arc, OnceLock};
 
 pub use line::Losses;
 use nix::errno::Errno;
@@ -59,6 +60,7 @@ struct Inner {
     bound: PathBuf,
     net: File,
     uts: File,
+    number: OnceLock<i32>,
 }
 
 impl Namespace {
@@ -91,6 +93,7 @@ impl Namespace {
             bound,
             net,
             uts,
+            number: OnceLock::new(),
         }));
         namespace.ip(&["link", "set", "lo", "up"])?;
         Ok(namespace)
@@ -162,6 +165,17 @@ impl Namespace {
             .metadata()
             .map_err(|cause| self.failed("look at", cause))?;
         Ok(data.ino())
+    }
+
+    /// Returns the number by which the sandbox knows the namespace. The kernel lets it be given only once.
+    pub(crate) fn number(&self) -> Result<i32, Error> {
+        static NEXT: AtomicI32 = AtomicI32::new(1);
+        if let Some(number) = self.0.number.get() {
+            return Ok(*number);
+        }
+        let number = NEXT.fetch_add(1, Ordering::Relaxed);
+        ip(&["netns", "set", self.name(), &number.to_string()])?;
+        Ok(*self.0.number.get_or_init(|| number))
     }
 
     fn move_this_thread(&self) -> Result<(), Error> {

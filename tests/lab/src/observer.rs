@@ -5,7 +5,7 @@
 //! virtual IP every few milliseconds which host has it, and [`Clients`] keep TCP connections to it.
 //! [`RollCall`] asks each host separately whether it answers for the virtual IP, and [`Stalls`]
 //! notices when the machine itself stands still. [`Writer`] writes to PostgreSQL.
-//! The functions of [`measure`] turn these records into numbers.
+//! The functions of [`measure`] turn these records into numbers, and [`Promise`] looks for two holders of any address.
 
 mod addresses;
 mod clients;
@@ -13,6 +13,7 @@ mod echo;
 mod greeter;
 mod message;
 mod probe;
+mod promise;
 mod responder;
 mod roll_call;
 mod stalls;
@@ -27,6 +28,7 @@ pub use addresses::{AddressEvent, Addresses, Change};
 pub use clients::{Clients, Contact};
 pub use greeter::Greeter;
 pub use probe::{Answer, Probe};
+pub use promise::Promise;
 pub use responder::Responder;
 pub use roll_call::RollCall;
 pub(crate) use roll_call::introduce;

@@ -70,11 +70,8 @@ impl Cluster {
             let provoked = self.provoked.iter().filter(|(its, _)| *its == address);
             let mut left_out = self.dead.clone();
             left_out.extend(provoked.map(|(_, span)| span.clone()));
-            let answering = self.roll_call.answering(address);
-            let answered = measure::overlap(&answering, &left_out, window.clone());
-            left_out.extend(self.roll_call.mute(address, tenures));
-            // The two times are not added up, because most of the time both observers see the same.
-            answered.max(measure::overlap(tenures, &left_out, window.clone()))
+            self.roll_call
+                .breach(address, tenures, left_out, window.clone())
         })
     }
 
@@ -94,21 +91,8 @@ impl Cluster {
         let Some(&(address, time)) = self.breaches(window)?.first() else {
             return Ok(());
         };
-        let seconds = |at| format!("{:.3}", since_start(at).as_secs_f64());
-        let line = |tenure: &Span| {
-            let until = tenure.until.map_or_else(|| "the end".to_owned(), seconds);
-            format!(
-                "\n  {} from {} to {until}",
-                tenure.host,
-                seconds(tenure.from)
-            )
-        };
         let tenures = measure::tenures(&self.addresses.events()?, address);
-        Err(Error::TwoHolders {
-            address,
-            time,
-            tenures: tenures.iter().map(line).collect(),
-        })
+        Err(Error::two_holders(address, time, &tenures))
     }
 
     /// Returns for how long, within `window`, more than one living host answered for the same
@@ -155,6 +139,25 @@ impl Cluster {
             (address, judge(address, &measure::tenures(events, address)))
         });
         Ok(judged.filter(|(_, time)| !time.is_zero()).collect())
+    }
+}
+
+impl Error {
+    pub(crate) fn two_holders(address: IpAddr, time: Duration, tenures: &[Span]) -> Self {
+        let seconds = |at| format!("{:.3}", since_start(at).as_secs_f64());
+        let line = |tenure: &Span| {
+            let until = tenure.until.map_or_else(|| "the end".to_owned(), seconds);
+            format!(
+                "\n  {} from {} to {until}",
+                tenure.host,
+                seconds(tenure.from)
+            )
+        };
+        Self::TwoHolders {
+            address,
+            time,
+            tenures: tenures.iter().map(line).collect(),
+        }
     }
 }
 

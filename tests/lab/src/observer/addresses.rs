@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::io::{self, IoSliceMut};
 use std::net::IpAddr;
 use std::os::fd::{AsRawFd, OwnedFd};
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
@@ -138,14 +138,10 @@ pub(crate) fn holders(events: &[AddressEvent], address: IpAddr) -> Vec<Arc<str>>
     holders
 }
 
-/// Gives a host's namespace a number. The kernel passes on events only of namespaces that have a
-/// number in the listening namespace.
+/// The kernel passes on events only of namespaces that have a number in the listening namespace.
 fn number(host: &Namespace) -> Result<Source, Error> {
-    static NEXT: AtomicU32 = AtomicU32::new(1);
-    let id = NEXT.fetch_add(1, Ordering::Relaxed);
-    crate::netns::ip(&["netns", "set", host.name(), &id.to_string()])?;
     Ok(Source {
-        id: id.cast_signed(),
+        id: host.number()?,
         name: host.name().into(),
     })
 }

@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
+use std::ops::Range;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -111,6 +112,21 @@ impl RollCall {
         })
     }
 
+    /// Returns for how long, within `window`, more than one host answered for `address`. A host counts as answering during
+    /// its `tenures`, unless it is known to have been [mute](Self::mute), and never during its spans in `left_out`.
+    pub fn breach(
+        &self,
+        address: IpAddr,
+        tenures: &[Span],
+        mut left_out: Vec<Span>,
+        window: Range<Instant>,
+    ) -> Duration {
+        let answered = measure::overlap(&self.answering(address), &left_out, window.clone());
+        left_out.extend(self.mute(address, tenures));
+        // The two times are not added up, because most of the time both observers see the same.
+        answered.max(measure::overlap(tenures, &left_out, window))
+    }
+
     fn read<T>(&self, address: IpAddr, look: impl FnOnce(&[Series], &[Instant]) -> T) -> T {
         let answers = lock(&self.answers);
         let series = answers.get(&address).map_or(&[][..], Vec::as_slice);
@@ -129,6 +145,18 @@ pub(crate) fn introduce(host: &Namespace, interface: &str) -> Result<(), netns::
     for address in [echo::SENDER_V4.to_string(), echo::SENDER_V6.to_string()] {
         let entry = ["neighbour", "replace", &address, "lladdr", &receiver];
         host.ip(&[&entry[..], &["dev", interface, "nud", "permanent"]].concat())?;
+    }
+    Ok(())
+}
+
+/// Does the same for a host in another network than the questions' sender, which would answer through its gateway. The
+/// routes stay out of the main table, which tests compare.
+pub(super) fn show_way_back(host: &Namespace) -> Result<(), netns::Error> {
+    introduce(host, INTERFACE)?;
+    for address in [echo::SENDER_V4.to_string(), echo::SENDER_V6.to_string()] {
+        host.ip(&[
+            "route", "replace", &address, "dev", INTERFACE, "table", "local",
+        ])?;
     }
     Ok(())
 }

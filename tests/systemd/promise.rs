@@ -1,0 +1,66 @@
+//! Tests the check that ends every test of a site: two holders of any address fail it, whatever it returns.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::Path;
+
+use libtest_mimic::{Failed, Trial};
+use vip_lab::parts::Part;
+
+use crate::hosts::Hosts;
+use crate::setup::{self, HAPROXY, NAMES};
+use crate::site::Outcome;
+
+const SECOND: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 168, 227, 201));
+
+pub(crate) fn trials() -> Vec<Trial> {
+    vec![
+        Trial::test(
+            "promise::two_holders_of_a_sites_second_address_fail_a_test",
+            || is_breach(setup::run(("setup.md", NAMES), Part::Etcd, second_holder)),
+        )
+        .with_kind(format!("needs {HAPROXY}"))
+        .with_ignored_flag(!Path::new(HAPROXY).exists()),
+        Trial::test(
+            "promise::a_host_is_excused_only_while_it_is_announced_or_off",
+            excuses,
+        ),
+    ]
+}
+
+fn second_holder(hosts: &mut Hosts) -> Outcome {
+    crate::changes::set_up(hosts, "")?;
+    hosts.run("lb2", "systemctl stop vip-elector@api")?;
+    hosts.shows("lb1", "ip -brief address", &format!("...{SECOND}/..."))?;
+    change(hosts, "lb2", "add")?;
+    change(hosts, "lb2", "del")
+}
+
+fn excuses() -> Result<(), Failed> {
+    let mut hosts = Hosts::bare("setup.md", &["lb1", "lb2"], &[])?;
+    hosts.judge(|hosts| {
+        change(hosts, "lb1", "add")?;
+        hosts.provoke_overlap("lb2", SECOND, || {
+            change(hosts, "lb2", "add")?;
+            change(hosts, "lb2", "del")
+        })?;
+        hosts.machines[0].power_off();
+        change(hosts, "lb2", "add")
+    })?;
+    // Its network has kept the address.
+    is_breach(hosts.judge(|hosts| Ok(hosts.machines[0].power_on()?)))
+}
+
+fn change(hosts: &Hosts, host: &str, verb: &str) -> Outcome {
+    hosts
+        .run(host, &format!("ip address {verb} {SECOND}/32 dev eth0"))
+        .map(drop)
+}
+
+fn is_breach(result: Result<(), Failed>) -> Result<(), Failed> {
+    let failure = result.err().ok_or("two holders have passed")?;
+    let expected = format!("two hosts answered for {SECOND} ");
+    match failure.message() {
+        Some(message) if message.starts_with(&expected) => Ok(()),
+        Some(_) | None => Err(failure),
+    }
+}
