@@ -43,7 +43,9 @@ pub fn main_with_priority(parts: &[Part], trials: Vec<Trial>) -> ExitCode {
     run(parts, trials, take_priority_of_units)
 }
 
-fn run(parts: &[Part], trials: Vec<Trial>, in_sandbox: fn()) -> ExitCode {
+fn run(parts: &[Part], mut trials: Vec<Trial>, in_sandbox: fn()) -> ExitCode {
+    // Anywhere else, such a test would leave the sandboxes empty until the longest one before it has ended.
+    trials.sort_by_key(|trial| trial.kind() != ALONE);
     let mut arguments = Arguments::from_args();
     let selected = trials
         .iter()

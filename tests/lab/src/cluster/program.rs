@@ -46,6 +46,15 @@ impl Program {
         self
     }
 
+    /// Gives the daemon the times that `init` writes, which bear a busy machine. Later arguments override them.
+    pub fn with_site_times(self) -> Self {
+        self.args([
+            "--lock-delay=2s",
+            "--peer-interval=150ms",
+            "--liveness-ttl=4s",
+        ])
+    }
+
     /// Makes the program print to a file whose writes the lab can make hang: see
     /// [`Disk`](crate::process::Disk).
     pub fn logging_to_disk(mut self) -> Self {
