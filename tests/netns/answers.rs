@@ -11,12 +11,12 @@ use libtest_mimic::{Failed, Trial};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use vip_elector::status::{Report, Role};
-use vip_lab::cluster::{Cluster, Fault, Host, Program, Setup};
+use vip_lab::cluster::{Cluster, Fault, Host, Setup};
 use vip_lab::time::until;
 use vip_lab::{drill, parts};
 
-use crate::DAEMON;
 use crate::alone::{self, LIMIT, lead};
+use crate::site_daemon;
 
 type Tried<T> = Result<T, Box<dyn Error>>;
 
@@ -29,7 +29,7 @@ const GROWTH: u64 = 1024;
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
         Trial::test("who_leads_is_answered_over_http_while_it_moves", || {
-            let program = Program::manager(DAEMON).args(["--listen=0.0.0.0:8548"]);
+            let program = site_daemon().args(["--listen=0.0.0.0:8548"]);
             Setup::new()
                 .daemon(program)
                 .run(moves)

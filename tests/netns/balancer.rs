@@ -6,20 +6,20 @@ use std::path::Path;
 
 use libtest_mimic::{Failed, Trial};
 use vip_elector::status::Report;
-use vip_lab::cluster::{Cluster, Fault, Program, Setup};
+use vip_lab::cluster::{Cluster, Fault, Setup};
 use vip_lab::parts::Part;
 use vip_lab::process::{Log, Process};
 use vip_lab::time::until;
 use vip_lab::{drill, parts};
 
-use crate::DAEMON;
 use crate::alone::LIMIT;
 use crate::answers::curl;
+use crate::site_daemon;
 
 /// Where HAProxy is not installed, the test is listed as ignored, with the reason as its kind.
 pub(crate) fn trials() -> Vec<Trial> {
     let follows = Trial::test("clients_of_haproxy_follow_the_leader", || {
-        let program = Program::manager(DAEMON).args(["--listen=0.0.0.0:8548"]);
+        let program = site_daemon().args(["--listen=0.0.0.0:8548"]);
         Setup::new()
             .daemon(program)
             .run(follows)

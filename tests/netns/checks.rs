@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 
 use libtest_mimic::{Failed, Trial};
 use serde_json::{Value, json};
-use vip_lab::cluster::{Cluster, LOCAL_URL, Program, Setup};
+use vip_lab::cluster::{Cluster, LOCAL_URL, Setup};
 use vip_lab::time::until;
 
-use crate::DAEMON;
+use crate::site_daemon;
 use crate::takeover::until_all_stand;
 
 type Outcome = Result<(), Box<dyn Error>>;
@@ -69,7 +69,7 @@ pub(crate) fn trials() -> Vec<Trial> {
 }
 
 fn setup(mode: &str) -> Setup {
-    let program = Program::manager(DAEMON).args([
+    let program = site_daemon().args([
         format!("--check-mode={mode}"),
         format!("--health-url={LOCAL_URL}"),
         "--health-interval=300ms".to_owned(),

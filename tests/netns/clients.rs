@@ -8,10 +8,10 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use libtest_mimic::{Failed, Trial};
-use vip_lab::cluster::{Cluster, Fault, Program, Setup};
+use vip_lab::cluster::{Cluster, Fault, Setup};
 use vip_lab::netns::Namespace;
 
-use crate::DAEMON;
+use crate::site_daemon;
 use crate::takeover::until_all_stand;
 
 const LIMIT: Duration = Duration::from_secs(30);
@@ -22,7 +22,7 @@ const SOON: Duration = Duration::from_secs(5);
 
 pub(crate) fn trials() -> Vec<Trial> {
     let follow = Trial::test("clients_follow_the_address_at_once", || {
-        let program = Program::manager(DAEMON);
+        let program = site_daemon();
         Setup::new()
             .daemon(program)
             .run(follow)
@@ -31,19 +31,19 @@ pub(crate) fn trials() -> Vec<Trial> {
     let stay = Trial::test(
         "connections_stay_where_a_host_has_the_address_elsewhere_too",
         || {
-            let program = Program::manager(DAEMON);
+            let program = site_daemon();
             Setup::new().daemon(program).run(stay).map_err(Failed::from)
         },
     );
     let forwarded = Trial::test("clients_of_a_published_port_are_told_too", || {
-        let program = Program::manager(DAEMON);
+        let program = site_daemon();
         Setup::new()
             .daemon(program)
             .run(published)
             .map_err(Failed::from)
     });
     let newest = Trial::test("a_living_leader_passes_on_its_newest_clients", || {
-        let program = Program::manager(DAEMON);
+        let program = site_daemon();
         Setup::new()
             .daemon(program)
             .run(newest)

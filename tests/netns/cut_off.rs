@@ -5,12 +5,12 @@ use std::error::Error;
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use libtest_mimic::{Failed, Trial};
-use vip_lab::cluster::{Cluster, Host, Network, Program, Setup, Trouble};
+use libtest_mimic::Trial;
+use vip_lab::cluster::{Cluster, Host, Network, Program, Setup, Store, Trouble};
 use vip_lab::time::until;
 
-use crate::DAEMON;
 use crate::takeover::{until_all_stand, until_voter};
+use crate::{DAEMON, site_daemon};
 
 type Test = fn(&mut Cluster, &str) -> Result<(), Box<dyn Error>>;
 
@@ -23,51 +23,68 @@ const WHILE: Duration = Duration::from_secs(5);
 const SILENT: &str = "the leader is silent";
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let tests: [(&str, &'static [&str], Test); 9] = [
-        ("a_standby_that_is_cut_off_takes_nothing", &[], cut_off),
-        ("a_standby_that_is_cut_off_is_given_nothing", &[], asked_for),
+    let with = |daemon: Program| Setup::new().store_apart().daemon(daemon.proxied());
+    let site = || with(site_daemon());
+    // A longer lease would hide what these short disturbances do.
+    let short = || with(Program::manager(DAEMON));
+    let tests: [(&str, Setup, Test); 11] = [
+        (
+            "on_etcd_a_standby_that_is_cut_off_takes_nothing",
+            site().store(Store::Etcd),
+            cut_off,
+        ),
+        (
+            "on_etcd_a_leader_that_is_cut_off_gives_way",
+            site().store(Store::Etcd),
+            |cluster, leader| {
+                until_all_stand(cluster, leader)?;
+                cluster.cut_off(leader, Network::Clients)?;
+                Ok(cluster
+                    .wait_for_successor(Instant::now(), leader, LIMIT)
+                    .map(drop)?)
+            },
+        ),
+        ("a_standby_that_is_cut_off_takes_nothing", site(), cut_off),
+        (
+            "a_standby_that_is_cut_off_is_given_nothing",
+            site(),
+            asked_for,
+        ),
         (
             "a_standby_with_another_address_goes_on_hearing_the_leader",
-            &[],
+            site(),
             renumbered,
         ),
         (
             "a_leader_whose_carrier_flickers_keeps_the_address",
-            &[],
+            short(),
             flickers,
         ),
         (
             "a_leader_that_is_cut_off_gives_way_although_it_was_never_heard",
-            &[],
+            site(),
             never_heard,
         ),
         (
             "a_leader_that_is_cut_off_gives_way_although_it_is_heard_on_another_network",
-            &[],
+            site(),
             heard_elsewhere,
         ),
         (
             "a_client_that_looks_for_the_address_is_the_third_machine_of_a_pair",
-            &[],
+            site(),
             pair,
         ),
-        ("of_two_hosts_one_replaces_the_other", &[], one_of_two),
+        ("of_two_hosts_one_replaces_the_other", site(), one_of_two),
         (
             "a_consul_that_is_always_late_costs_nobody_the_address",
-            &[],
+            short(),
             always_late,
         ),
     ];
     tests
-        .map(|(name, arguments, test)| Trial::test(name, move || run(arguments, test)))
+        .map(|(name, setup, test)| Trial::test(name, move || Ok(setup.run(test)?)))
         .into()
-}
-
-fn run(arguments: &[&str], test: Test) -> Result<(), Failed> {
-    let program = Program::manager(DAEMON).args(arguments.iter().copied());
-    let program = program.proxied();
-    let setup = Setup::new().store_apart().daemon(program);
-    setup.run(test).map_err(Failed::from)
 }
 
 fn another(cluster: &Cluster, leader: &str) -> Result<String, Box<dyn Error>> {
@@ -77,7 +94,7 @@ fn another(cluster: &Cluster, leader: &str) -> Result<String, Box<dyn Error>> {
 
 /// Checks that the leader has led all the time.
 fn it_led(cluster: &Cluster, leader: &str, since: Instant) -> Result<(), Box<dyn Error>> {
-    let key = cluster.host(leader)?.agent().key(cluster.key())?;
+    let key = cluster.host(leader)?.store_client().key(cluster.key())?;
     assert_eq!(key.and_then(|key| key.value).as_deref(), Some(leader));
     let missed = |host: &Host| host.log().tail(200).contains(SILENT);
     assert!(!cluster.others(leader).any(missed), "{}", cluster.logs());
@@ -172,7 +189,7 @@ fn heard_elsewhere(cluster: &mut Cluster, _: &str) -> Result<(), Box<dyn Error>>
         .map(|it| (it.name().to_owned(), it.store_address()));
     for (host, address) in Vec::from_iter(hosts) {
         let listen = format!("--peer-listen={address}:8547");
-        cluster.install_daemon(&host, Program::manager(DAEMON).args([listen]))?;
+        cluster.install_daemon(&host, site_daemon().args([listen]))?;
         cluster.stop_daemon(&host)?;
         cluster.start_daemon(&host)?;
     }

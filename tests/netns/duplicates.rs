@@ -25,7 +25,10 @@ vip-elector:
 pub(crate) fn trials() -> Vec<Trial> {
     let setup = |file: String| {
         let daemon = Program::new(DAEMON).args(["--config={directory}/group.yml"]);
-        let setup = Setup::new().servers(1).store_apart().daemon(daemon);
+        let setup = Setup::new()
+            .servers(1)
+            .store_apart()
+            .daemon(daemon.with_site_times());
         setup.file("group.yml", file)
     };
     vec![
@@ -81,7 +84,7 @@ fn beside_printer(cluster: &mut Cluster, first: &str) -> Outcome {
     for host in [first, second] {
         until_says(cluster, host, "--check", &named)?;
     }
-    until_says(cluster, first, "--json", "\"lock-delay-ms\": 850")?;
+    until_says(cluster, first, "--json", "\"lock-delay-ms\": 2000")?;
     // The printer has no such service, which the standby must not hold against the leader.
     until(|| {
         let key = format!("service/demo/leader/reports/{second}");

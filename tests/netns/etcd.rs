@@ -11,10 +11,10 @@ use vip_lab::runner::ALONE;
 use vip_lab::time::until;
 use vip_lab::{chain, drill, parts};
 
-use crate::DAEMON;
 use crate::adoption::{lock, restarted};
 use crate::pauses::until_direct;
 use crate::takeover::until_backed;
+use crate::{DAEMON, site_daemon};
 
 type Tried<T = ()> = Result<T, Box<dyn Error>>;
 type Test = fn(&mut Cluster, &str) -> Tried;
@@ -26,14 +26,14 @@ const WHILE: Duration = Duration::from_secs(6);
 
 pub(crate) fn trials() -> Vec<Trial> {
     let on_etcd = |program| Setup::new().store(Store::Etcd).daemon(program);
-    let plain = || on_etcd(Program::manager(DAEMON));
+    let plain = || on_etcd(site_daemon());
     // The kernel keeps the address, and the others wait, until a busy machine has started a process.
     let patient = Program::manager(DAEMON).args([
         "--log-level=debug",
         "--peer-interval=300ms",
         "--lock-delay=6s",
     ]);
-    let tests: [(&str, Setup, Test); 7] = [
+    let tests: [(&str, Setup, Test); 4] = [
         (
             "on_etcd_a_stop_and_a_switchover_are_handed_over",
             plain(),
@@ -54,33 +54,47 @@ pub(crate) fn trials() -> Vec<Trial> {
             on_etcd(patient).supervised(Duration::from_millis(200)),
             restarted,
         ),
+    ];
+    let short = || on_etcd(Program::manager(DAEMON));
+    let of_the_lease: [(&str, Setup, Test); 4] = [
+        (
+            "on_etcd_a_short_lease_ends_before_the_takeover_after_a_partition",
+            short(),
+            |cluster, leader| replaced(cluster, leader, Fault::Partition).map(drop),
+        ),
         (
             "on_etcd_members_that_restart_in_turn_move_nothing",
-            plain(),
+            short(),
             |cluster, leader| ridden_out(cluster, leader, restart_in_turn),
         ),
         (
             "on_etcd_members_that_are_silent_move_nothing",
-            plain(),
+            short(),
             |cluster, leader| ridden_out(cluster, leader, fall_silent),
         ),
         (
             "on_etcd_a_revoked_lease_moves_nothing",
-            plain(),
+            short(),
             |cluster, leader| ridden_out(cluster, leader, revoke),
         ),
     ];
     let trial = |(name, setup, test): (&str, Setup, Test)| {
-        // Three members need most of a core, and a leader gets no short lease while their answers are late.
-        Trial::test(name, move || setup.run(test).map_err(Failed::from)).with_kind(ALONE)
+        Trial::test(name, move || setup.run(test).map_err(Failed::from))
     };
+    // Three members need most of a core, and a leader gets no short lease while their answers are late.
+    let alone = of_the_lease.map(|test| trial(test).with_kind(ALONE));
     let beside = Trial::test("on_etcd_vip_manager_follows_the_elector", move || {
         let vip_manager = parts::vip_manager2().map_err(|error| chain(&error))?;
         let setup = on_etcd(Program::elector(DAEMON).args(["--lock-delay=2s"]))
             .companion(Program::new(vip_manager).args(["--config={config}"]));
         setup.run(followed).map_err(Failed::from)
     });
-    tests.map(trial).into_iter().chain([beside]).collect()
+    tests
+        .map(trial)
+        .into_iter()
+        .chain(alone)
+        .chain([beside])
+        .collect()
 }
 
 fn handed_over(cluster: &mut Cluster, leader: &str) -> Tried {

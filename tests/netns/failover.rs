@@ -9,9 +9,9 @@ use libtest_mimic::Trial;
 use vip_lab::cluster::{Cluster, Program, Setup, Trouble};
 use vip_lab::time::until;
 
-use crate::DAEMON;
 use crate::doctor::run_doctor;
 use crate::mistakes::{start_with_key, wait_until_added};
+use crate::{DAEMON, site_daemon};
 
 pub(crate) type Outcome<T = ()> = Result<T, Box<dyn Error>>;
 type Test = fn(&mut Cluster, &str, &str) -> Outcome;
@@ -26,7 +26,7 @@ pub(crate) fn trials() -> Vec<Trial> {
             .hosts(2)
             .servers(1)
             .store_apart()
-            .daemon(Program::manager(DAEMON).proxied())
+            .daemon(site_daemon().proxied())
     };
     let tests: [(&str, Setup, Test); 10] = [
         (
@@ -311,7 +311,8 @@ fn replace(cluster: &mut Cluster, hosts: &[&str]) -> Outcome {
         let script = r#"mount --bind {directory}/machine-id /etc/machine-id && exec "$0" "$@""#;
         let program = Program::new("unshare")
             .args(["--mount", "sh", "-c", script, DAEMON])
-            .args(["--vip-manager-config={config}", "--manage-vip"]);
+            .args(["--vip-manager-config={config}", "--manage-vip"])
+            .with_site_times();
         cluster.install_daemon(host, program)?;
         cluster.reboot(host)?;
     }

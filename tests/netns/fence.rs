@@ -4,23 +4,26 @@ use std::error::Error;
 use std::net::UdpSocket;
 use std::time::Duration;
 
-use libtest_mimic::{Failed, Trial};
-use vip_lab::cluster::{Cluster, Host, Program, Setup, VIP};
+use libtest_mimic::Trial;
+use vip_lab::cluster::{Cluster, Host, Setup, Store, VIP};
 use vip_lab::netns::{Namespace, Switch};
 use vip_lab::time::until;
 
-use crate::DAEMON;
+use crate::site_daemon;
 
 type Tried<T> = Result<T, Box<dyn Error>>;
 
 const LIMIT: Duration = Duration::from_secs(20);
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let setup = || Setup::new().servers(1).daemon(Program::manager(DAEMON));
-    vec![Trial::test(
-        "a_second_interface_is_muted_and_costs_no_time",
-        move || setup().run(second_interface).map_err(Failed::from),
-    )]
+    let trial = |(on, store)| {
+        let setup = Setup::new().store(store).servers(1).daemon(site_daemon());
+        let name = format!("{on}a_second_interface_is_muted_and_costs_no_time");
+        Trial::test(name, move || Ok(setup.run(second_interface)?))
+    };
+    [("", Store::Consul), ("on_etcd_", Store::Etcd)]
+        .map(trial)
+        .into()
 }
 
 fn second_interface(cluster: &mut Cluster, leader: &str) -> Tried<()> {

@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 
 use libtest_mimic::{Failed, Trial};
 use vip_elector::status::verdict::{State, Verdict};
-use vip_lab::cluster::{Cluster, Network, Program, Setup, Store};
+use vip_lab::cluster::{Cluster, Network, Setup, Store};
 use vip_lab::time::until;
 
-use crate::DAEMON;
 use crate::answers::report;
+use crate::site_daemon;
 use crate::unanswered::silence_service;
 
 type Tried<T = ()> = Result<T, Box<dyn Error>>;
@@ -70,7 +70,7 @@ pub(crate) fn trials() -> Vec<Trial> {
 }
 
 fn run(arguments: &[&str], test: Test) -> Result<(), Failed> {
-    let setup = Setup::new().store_apart().daemon(Program::manager(DAEMON));
+    let setup = Setup::new().store_apart().daemon(site_daemon());
     let tried = setup.run(|cluster, _| {
         let mut hosts = Vec::from_iter(cluster.hosts().iter().map(|host| host.name().to_owned()));
         for name in &hosts {
@@ -80,7 +80,7 @@ fn run(arguments: &[&str], test: Test) -> Result<(), Failed> {
                 format!("--on-leader={}/hook", host.directory().display()),
             ];
             write_hook(cluster, name, "true", 0o755)?;
-            let program = Program::manager(DAEMON).args(own);
+            let program = site_daemon().args(own);
             cluster.install_daemon(name, program.args(arguments.iter().copied()))?;
             cluster.stop_daemon(name)?;
             cluster.start_daemon(name)?;
@@ -189,9 +189,7 @@ fn firewall(cluster: &mut Cluster, hosts @ [_, standby, _]: [&str; 3]) -> Tried 
 }
 
 fn link() -> Result<(), Failed> {
-    let setup = Setup::new()
-        .store(Store::Etcd)
-        .daemon(Program::manager(DAEMON));
+    let setup = Setup::new().store(Store::Etcd).daemon(site_daemon());
     let tried = setup.run(|cluster, _| {
         let hosts = Vec::from_iter(cluster.hosts().iter().map(|host| host.name()));
         let is_proven = |verdict: &Verdict| {

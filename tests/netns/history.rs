@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use libtest_mimic::Trial;
 use serde_json::Value;
-use vip_lab::cluster::{Cluster, Program, Setup, Store};
+use vip_lab::cluster::{Cluster, Setup, Store};
 use vip_lab::time::until;
 
-use crate::DAEMON;
 use crate::pauses::until_direct;
 use crate::roster::run;
+use crate::site_daemon;
 
 type Tried<T = ()> = Result<T, Box<dyn Error>>;
 type Test = fn(&mut Cluster, &str) -> Tried;
@@ -20,7 +20,7 @@ const LIMIT: Duration = Duration::from_secs(30);
 
 pub(crate) fn trials() -> Vec<Trial> {
     let two = |store, flags: &[&str]| {
-        let program = Program::manager(DAEMON).args(flags.iter().copied());
+        let program = site_daemon().args(flags.iter().copied());
         Setup::new()
             .hosts(2)
             .store(store)

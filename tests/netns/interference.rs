@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 
 use libtest_mimic::Trial;
 use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, recv, socket};
-use vip_lab::cluster::{Cluster, Host, Program, Setup};
+use vip_lab::cluster::{Cluster, Host, Setup};
 use vip_lab::time::until;
 
-use crate::DAEMON;
 use crate::failover::{LIMIT, Outcome, run};
+use crate::site_daemon;
 use crate::takeover::until_voter;
 
 /// A test gets the leader and the standby.
@@ -43,7 +43,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     let trial = |(name, test): (&str, Test)| {
         Trial::test(name, move || {
             // This leaves the test the time to give the host its own address back.
-            let daemon = Program::manager(DAEMON).args(["--carrier-delay=3s"]);
+            let daemon = site_daemon().args(["--carrier-delay=3s"]);
             let setup = Setup::new()
                 .hosts(2)
                 .servers(1)

@@ -65,6 +65,7 @@ mod verdicts;
 
 use std::process::ExitCode;
 
+use vip_lab::cluster::Program;
 use vip_lab::parts::Part;
 use vip_lab::runner;
 
@@ -74,13 +75,17 @@ const DAEMON: &str = env!("CARGO_BIN_EXE_vip-elector");
 /// `LockFlagValue` of Consul's `api/lock.go`.
 const LOCK_FLAG: u64 = 3_304_740_253_564_472_344;
 
+/// Returns the daemon for a test of several hosts whose subject is not the lease.
+fn site_daemon() -> Program {
+    Program::manager(DAEMON).with_site_times()
+}
+
 fn main() -> ExitCode {
     let trials = managed::trials()
         .into_iter()
         .chain(follow::trials())
         .chain(followers::trials())
         .chain(verdicts::trials())
-        // Before a test of the kind `alone`, all others have to end. So these stand together.
         .chain(many::trials())
         .chain(etcd::trials())
         .chain(procedures::trials())

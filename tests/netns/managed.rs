@@ -5,11 +5,11 @@ use std::error::Error;
 use std::time::{Duration, Instant};
 
 use libtest_mimic::{Failed, Trial};
-use vip_lab::cluster::{Cluster, Fault, Program, Setup};
+use vip_lab::cluster::{Cluster, Fault, Setup};
 use vip_lab::drill;
 use vip_lab::time::until;
 
-use crate::{DAEMON, LOCK_FLAG};
+use crate::{LOCK_FLAG, site_daemon};
 
 type Test = fn(&mut Cluster, &str) -> Result<(), Box<dyn Error>>;
 
@@ -45,7 +45,7 @@ pub(crate) fn trials() -> Vec<Trial> {
 }
 
 fn run(hosts: u8, test: Test) -> Result<(), Failed> {
-    let setup = Setup::new().hosts(hosts).daemon(Program::manager(DAEMON));
+    let setup = Setup::new().hosts(hosts).daemon(site_daemon());
     setup.run(test).map_err(Failed::from)
 }
 

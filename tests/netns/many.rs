@@ -16,7 +16,7 @@ use vip_lab::runner::ALONE;
 use vip_lab::time::until;
 use vip_lab::usage::{self, all_requests, connections};
 
-use crate::DAEMON;
+use crate::{DAEMON, site_daemon};
 
 /// How long it may take until a group has a leader, or has given it up cleanly.
 const LIMIT: Duration = Duration::from_secs(20);
@@ -120,7 +120,7 @@ fn borne(store: Store) -> Result<(), Box<dyn Error>> {
         (Kind::Drain, Target::Leader),
         (Kind::AgentRestart, Target::Other(0)),
     ];
-    let program = Program::manager(DAEMON).args([
+    let program = site_daemon().args([
         format!("--health-url={LOCAL_URL}"),
         "--health-interval=100ms".to_owned(),
     ]);
@@ -150,7 +150,7 @@ fn borne(store: Store) -> Result<(), Box<dyn Error>> {
 
 /// Adds a file to every daemon's directory and sends SIGHUP, then removes the file again.
 fn reloaded() -> Result<(), Box<dyn Error>> {
-    let setup = Setup::new().groups(4).daemon(Program::manager(DAEMON));
+    let setup = Setup::new().groups(4).daemon(site_daemon());
     Ok(setup.run(|cluster, _| {
         let news = Group::numbered(5);
         let holders = || cluster.addresses().holders(news.address());
@@ -219,22 +219,20 @@ fn costs_of(groups: u16) -> Result<Costs, Box<dyn Error>> {
     let counters = serde_json::from_str(usage::COUNTERS)?;
     let setup = Setup::new().groups(groups).consul(counters);
     let mut costs = None;
-    setup
-        .daemon(Program::manager(DAEMON))
-        .run(|cluster, leader| {
-            exodus::gather(cluster, leader)?;
-            let (start, before) = (Instant::now(), all_requests(cluster)?);
-            std::thread::sleep(REST);
-            let asked = (all_requests(cluster)? - before) / start.elapsed().as_secs_f64();
-            let connections = cluster.hosts().iter().map(connections);
-            let connections = connections.collect::<Result<Vec<_>, _>>()?;
-            let exodus = exodus::run(cluster, leader, Ending::Stop)?;
-            let all = usize::from(groups);
-            assert_eq!((exodus.moved, exodus.lost.len()), (all, 0), "{exodus:?}");
-            assert_eq!(exodus.overlap, Duration::ZERO);
-            let connections = connections.into_iter().max().unwrap_or_default();
-            costs = Some(Costs { connections, asked });
-            Ok(())
-        })?;
+    setup.daemon(site_daemon()).run(|cluster, leader| {
+        exodus::gather(cluster, leader)?;
+        let (start, before) = (Instant::now(), all_requests(cluster)?);
+        std::thread::sleep(REST);
+        let asked = (all_requests(cluster)? - before) / start.elapsed().as_secs_f64();
+        let connections = cluster.hosts().iter().map(connections);
+        let connections = connections.collect::<Result<Vec<_>, _>>()?;
+        let exodus = exodus::run(cluster, leader, Ending::Stop)?;
+        let all = usize::from(groups);
+        assert_eq!((exodus.moved, exodus.lost.len()), (all, 0), "{exodus:?}");
+        assert_eq!(exodus.overlap, Duration::ZERO);
+        let connections = connections.into_iter().max().unwrap_or_default();
+        costs = Some(Costs { connections, asked });
+        Ok(())
+    })?;
     costs.ok_or_else(|| "nothing was measured".into())
 }

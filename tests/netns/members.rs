@@ -10,8 +10,8 @@ use serde_json::Value;
 use vip_lab::cluster::{Cluster, Program, Setup};
 use vip_lab::time::until;
 
-use crate::DAEMON;
 use crate::takeover::{until_all_stand, until_backed};
+use crate::{DAEMON, site_daemon};
 
 type Tried<T = ()> = Result<T, Box<dyn Error>>;
 type Test = fn(&mut Cluster) -> Tried;
@@ -45,7 +45,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         (
             "a_dead_leader_is_replaced_although_its_only_voter_is_ill",
             3,
-            Program::manager(DAEMON),
+            site_daemon(),
             only_voter_is_ill,
         ),
         (
@@ -147,7 +147,9 @@ fn promoted(cluster: &mut Cluster) -> Tried {
 
 /// Returns a daemon whose host is always healthy.
 fn unchecked() -> Program {
-    Program::new(DAEMON).args(["--vip-manager-config={config}", "--manage-vip"])
+    Program::new(DAEMON)
+        .args(["--vip-manager-config={config}", "--manage-vip"])
+        .with_site_times()
 }
 
 /// Returns such a daemon with another name than its host's.

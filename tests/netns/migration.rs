@@ -3,12 +3,12 @@
 use std::time::{Duration, Instant};
 
 use libtest_mimic::Trial;
-use vip_lab::cluster::{Cluster, Program, Setup, Store};
+use vip_lab::cluster::{Cluster, Setup, Store};
 use vip_lab::time::until;
 
-use crate::DAEMON;
 use crate::failover::{FORCE, LIMIT, Outcome, set_address};
 use crate::roster::run;
+use crate::site_daemon;
 
 pub(crate) fn trials() -> Vec<Trial> {
     let trial = |(on, store)| {
@@ -100,7 +100,7 @@ fn give_way(cluster: &mut Cluster) -> Outcome {
 }
 
 fn start(cluster: &mut Cluster, host: &str, flag: &str) -> Outcome {
-    cluster.install_daemon(host, Program::manager(DAEMON).args([flag]))?;
+    cluster.install_daemon(host, site_daemon().args([flag]))?;
     cluster.start_daemon(host)?;
     until("the daemon to take part", LIMIT, || {
         let said = run(cluster, host, &["status", "--json"]).unwrap_or_else(|said| said);

@@ -8,9 +8,9 @@ use libtest_mimic::Trial;
 use vip_lab::cluster::{Cluster, Network, Program, Setup};
 use vip_lab::time::until;
 
-use crate::DAEMON;
 use crate::failover::{FORCE, LIMIT, Outcome, run, set_address};
 use crate::takeover::{until_agent_syncs, until_voter};
+use crate::{DAEMON, site_daemon};
 
 /// A test gets the leader, the host with the mistake, and the third one.
 type Test = fn(&mut Cluster, [&str; 3]) -> Outcome;
@@ -18,11 +18,9 @@ type Test = fn(&mut Cluster, [&str; 3]) -> Outcome;
 const IN_USE: &str = "its address is in use";
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let three = |arguments: &[&str]| {
-        let daemon = Program::manager(DAEMON).args(arguments.iter().copied());
-        Setup::new().servers(1).store_apart().daemon(daemon)
-    };
-    let slow = || three(&["--lock-delay=3s"]);
+    let of = |daemon| Setup::new().servers(1).store_apart().daemon(daemon);
+    let three = |arguments: &[&str]| of(site_daemon().args(arguments.iter().copied()));
+    let slow = || Program::manager(DAEMON).args(["--lock-delay=3s"]);
     let tests: [(&str, Setup, Test); 6] = [
         (
             "a_host_with_a_wrong_address_leads_last",
@@ -31,17 +29,17 @@ pub(crate) fn trials() -> Vec<Trial> {
         ),
         (
             "a_host_with_a_wrong_key_does_not_slip_into_a_failover",
-            slow(),
+            of(slow()),
             wrong_key,
         ),
         (
             "a_host_with_a_wrong_key_that_starts_in_a_failover_waits",
-            slow().ipv6(),
+            of(slow()).ipv6(),
             starts_in_failover,
         ),
         (
             "a_wrong_key_waits_for_a_failover_that_needs_the_liveness_check",
-            three(&["--lock-delay=3s", "--peer-watch=off"]),
+            of(slow().args(["--peer-watch=off"])),
             starts_in_slow_failover,
         ),
         (
@@ -70,7 +68,7 @@ pub(crate) fn trials() -> Vec<Trial> {
 fn wrong_address(cluster: &mut Cluster, [leader, wrong, right]: [&str; 3]) -> Outcome {
     let (vip, typo) = (cluster.vip().to_string(), IpAddr::from([10, 77, 0, 222]));
     let began = Instant::now();
-    cluster.install_daemon(wrong, Program::manager(DAEMON).args(["--priority=200"]))?;
+    cluster.install_daemon(wrong, site_daemon().args(["--priority=200"]))?;
     start_with(cluster, wrong, &vip, &typo.to_string())?;
     let log = cluster.host(wrong)?.log();
     log.wait_for("other virtual IPs than the last leader", 0, LIMIT)?;

@@ -11,9 +11,9 @@ use nix::sys::socket::{
 };
 use vip_lab::cluster::{Cluster, Program, Setup};
 
-use crate::DAEMON;
 use crate::failover::{LIMIT, Outcome, run};
 use crate::takeover::until_voter;
+use crate::{DAEMON, site_daemon};
 
 /// A test gets the leader, the standby, and a machine at an address that the standby has never met.
 type Test = fn(&mut Cluster, [&str; 3]) -> Outcome;
@@ -21,12 +21,9 @@ type Test = fn(&mut Cluster, [&str; 3]) -> Outcome;
 const WAITS: &str = "the address is still in use";
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let with = |arguments: &[&str]| {
-        let daemon = Program::manager(DAEMON).args(arguments.iter().copied());
-        Setup::new().servers(1).store_apart().daemon(daemon)
-    };
+    let with = |daemon| Setup::new().servers(1).store_apart().daemon(daemon);
     // The address of a dead daemon then stays.
-    let lasting = || with(&["--kernel-lease=off"]);
+    let lasting = || with(Program::manager(DAEMON).args(["--kernel-lease=off"]));
     let tests: [(&str, Setup, Test); 5] = [
         (
             "a_host_waits_while_the_kernel_of_a_dead_leader_answers",
@@ -40,17 +37,17 @@ pub(crate) fn trials() -> Vec<Trial> {
         ),
         (
             "a_stranger_with_the_address_holds_up_a_new_process_but_no_failover",
-            with(&[]),
+            with(site_daemon()),
             stranger,
         ),
         (
             "a_switch_that_answers_from_its_cache_holds_up_no_failover",
-            with(&[]),
+            with(site_daemon()),
             cached,
         ),
         (
             "a_host_that_serves_behind_the_address_holds_nobody_up",
-            with(&[]),
+            with(site_daemon()),
             on_loopback,
         ),
     ];

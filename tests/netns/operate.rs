@@ -10,7 +10,7 @@ use serde_json::Value;
 use vip_lab::cluster::{Cluster, Fault, Host, Program, SETTLE_LIMIT, Setup};
 use vip_lab::time::until;
 
-use crate::{DAEMON, failover};
+use crate::{DAEMON, failover, site_daemon};
 
 type Test = fn(&mut Cluster, &str, [&str; 2]) -> Result<(), Box<dyn Error>>;
 
@@ -31,21 +31,17 @@ pub(crate) fn trials() -> Vec<Trial> {
         .into();
     trials.push(Trial::test(
         "a_leader_without_a_session_is_explained_on_a_standby",
-        || run(Program::manager(DAEMON), explained),
+        || run(site_daemon(), explained),
     ));
     trials.push(Trial::test(
         "a_command_that_moves_the_leader_ends_when_others_vouch_for_the_new_one",
-        || run(Program::manager(DAEMON), moved),
+        || run(site_daemon(), moved),
     ));
     trials.push(Trial::test(
         "of_hosts_that_are_drained_at_once_unless_last_one_is_left",
         || {
-            let setups = [1, 3].map(|groups| {
-                Setup::new()
-                    .servers(1)
-                    .groups(groups)
-                    .daemon(Program::manager(DAEMON))
-            });
+            let setups =
+                [1, 3].map(|groups| Setup::new().servers(1).groups(groups).daemon(site_daemon()));
             Ok(setups
                 .iter()
                 .try_for_each(|setup| setup.run(|cluster, _| drained_at_once(cluster)))?)
@@ -54,10 +50,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     trials.push(Trial::test(
         "commands_know_a_group_whose_file_is_gone_and_a_drained_host_that_is",
         || {
-            let setup = Setup::new()
-                .servers(1)
-                .groups(3)
-                .daemon(Program::manager(DAEMON));
+            let setup = Setup::new().servers(1).groups(3).daemon(site_daemon());
             Ok(setup.run(|cluster, _| gone(cluster))?)
         },
     ));

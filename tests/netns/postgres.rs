@@ -7,13 +7,13 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use libtest_mimic::{Failed, Trial};
-use vip_lab::cluster::{Cluster, Host, Program, Setup};
+use vip_lab::cluster::{Cluster, Host, Setup};
 use vip_lab::parts;
 use vip_lab::process::{Log, Process};
 use vip_lab::time::until;
 
-use crate::DAEMON;
 use crate::alone::LIMIT;
+use crate::site_daemon;
 
 /// How long a client may go on waiting for the old host after the new host's first answer.
 const AT_ONCE: Duration = Duration::from_secs(1);
@@ -26,7 +26,7 @@ const WHO: &str = "show cluster_name";
 pub(crate) fn trials() -> Vec<Trial> {
     let name = "a_query_that_waits_fails_at_once_when_the_address_moves";
     vec![Trial::test(name, || {
-        let setup = Setup::new().daemon(Program::manager(DAEMON));
+        let setup = Setup::new().daemon(site_daemon());
         setup.run(follows).map_err(Failed::from)
     })]
 }

@@ -8,10 +8,10 @@ use libtest_mimic::Trial;
 use vip_lab::cluster::{Cluster, Program, Setup, Store};
 use vip_lab::time::until;
 
-use crate::DAEMON;
 use crate::failover::{LIMIT, Outcome};
 use crate::history::moved;
 use crate::roster::run;
+use crate::{DAEMON, site_daemon};
 
 const FLAGS: [&str; 3] = [
     "--health-command=test -e {directory}/well",
@@ -22,7 +22,7 @@ const FLAGS: [&str; 3] = [
 pub(crate) fn trials() -> Vec<Trial> {
     let trial = |(on, store)| {
         let setup = Setup::new().hosts(2).store(store).servers(1).store_apart();
-        let setup = setup.daemon(Program::manager(DAEMON).args(FLAGS));
+        let setup = setup.daemon(site_daemon().args(FLAGS));
         let name = format!("{on}a_check_that_only_prefers_leaves_the_address_on_some_host");
         Trial::test(name, move || Ok(setup.run(prefers)?))
     };

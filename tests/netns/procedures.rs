@@ -8,7 +8,6 @@ use libtest_mimic::{Failed, Trial};
 use vip_lab::cluster::{Cluster, Host, Program, Setup, Store};
 use vip_lab::parts::Part;
 use vip_lab::process::{Log, Process};
-use vip_lab::runner::ALONE;
 use vip_lab::time::until;
 
 use crate::DAEMON;
@@ -31,9 +30,11 @@ pub(crate) fn trials() -> Vec<Trial> {
         ),
     ];
     let trial = |(name, store, test): (&str, Store, Test)| {
-        let daemon = Program::new(DAEMON).args(["--config={config}", "--manage-vip"]);
+        let daemon = Program::new(DAEMON)
+            .args(["--config={config}", "--manage-vip"])
+            .with_site_times();
         let setup = Setup::new().store(store).daemon(daemon);
-        Trial::test(name, move || setup.run(test).map_err(Failed::from)).with_kind(ALONE)
+        Trial::test(name, move || setup.run(test).map_err(Failed::from))
     };
     tests.map(trial).into()
 }
@@ -129,7 +130,7 @@ fn move_to_etcd(cluster: &mut Cluster, leader: &str) -> Tried {
     let config = format!("--config={}", file.display());
     for name in names(cluster) {
         let moved = Program::new(DAEMON).args([&config, "--hostname={host}", "--manage-vip"]);
-        cluster.install_daemon(&name, moved)?;
+        cluster.install_daemon(&name, moved.with_site_times())?;
     }
     start_all(cluster)?;
     let mut status = cluster.host(leader)?.command(DAEMON);

@@ -6,10 +6,10 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use libtest_mimic::Trial;
-use vip_lab::cluster::{Cluster, Fault, Program, Setup, Store};
+use vip_lab::cluster::{Cluster, Fault, Setup, Store};
 use vip_lab::time::until;
 
-use crate::DAEMON;
+use crate::{DAEMON, site_daemon};
 
 type Tried<T = ()> = Result<T, Box<dyn Error>>;
 type Test = fn(&mut Cluster, &str) -> Tried;
@@ -35,7 +35,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         ),
     ];
     let trials = tests.map(|(name, store, test)| {
-        let program = Program::manager(DAEMON).args(["--listen=127.0.0.1:8548"]);
+        let program = site_daemon().args(["--listen=127.0.0.1:8548"]);
         let setup = Setup::new().store(store).store_apart().daemon(program);
         Trial::test(name, move || Ok(setup.run(test)?))
     });

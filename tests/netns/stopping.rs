@@ -3,13 +3,13 @@
 use std::time::{Duration, Instant};
 
 use libtest_mimic::Trial;
-use vip_lab::cluster::{Cluster, Program, SETTLE_LIMIT, Setup, Trouble};
+use vip_lab::cluster::{Cluster, SETTLE_LIMIT, Setup, Trouble};
 
-use crate::DAEMON;
 use crate::failover::{LIMIT, Outcome, run};
+use crate::site_daemon;
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let daemon = Program::manager(DAEMON).proxied();
+    let daemon = site_daemon().proxied();
     let setup = Setup::new()
         .servers(1)
         .store_apart()
@@ -22,7 +22,7 @@ pub(crate) fn trials() -> Vec<Trial> {
 fn together(cluster: &mut Cluster, _: &str) -> Outcome {
     let pair = ["web1", "web2"];
     cluster.stop_daemon("web3")?;
-    cluster.install_daemon("web3", Program::manager(DAEMON).args(["--priority=-1"]))?;
+    cluster.install_daemon("web3", site_daemon().args(["--priority=-1"]))?;
     cluster.start_daemon("web3")?;
     for (number, host) in pair.into_iter().enumerate() {
         cluster.select_group(number);

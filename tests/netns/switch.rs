@@ -16,7 +16,7 @@ use vip_lab::runner::ALONE;
 use crate::alone::LIMIT;
 use crate::doctor::doctor;
 use crate::takeover::{until_all_stand, until_voter};
-use crate::{DAEMON, failover};
+use crate::{DAEMON, failover, site_daemon};
 
 type Tried<T> = Result<T, Box<dyn Error>>;
 
@@ -26,11 +26,13 @@ const DROP_PROBES: &str =
 const SILENT: &str = "the leader is silent";
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let setup = || Setup::new().daemon(Program::manager(DAEMON));
+    let setup = || Setup::new().daemon(site_daemon());
     let rate = Trial::test(
         "no_host_sends_more_than_ten_arp_frames_in_a_second",
         move || {
-            setup()
+            // The limit must hold with the default times, which are the shorter ones.
+            Setup::new()
+                .daemon(Program::manager(DAEMON))
                 .hosts(4)
                 .groups(16)
                 .without_roll_call()

@@ -72,11 +72,11 @@ fn run(arguments: &[&str], test: Test) -> Result<(), Failed> {
 
 /// Waits until every host except the leader is a candidate.
 pub(crate) fn until_all_stand(cluster: &Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
-    let agent = cluster.host(leader)?.agent();
+    let store = cluster.host(leader)?.store_client();
     Ok(until("all others to be candidates", LIMIT, || {
         for host in cluster.others(leader) {
             let key = format!("{}/candidates/{}", cluster.key(), host.name());
-            match agent.key(&key) {
+            match store.key(&key) {
                 Ok(Some(key)) if key.session.is_some() => {}
                 Ok(_) => return Err(format!("{} is none", host.name())),
                 Err(error) => return Err(error.to_string()),

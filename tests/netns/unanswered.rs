@@ -4,11 +4,11 @@ use std::error::Error;
 use std::time::{Duration, Instant};
 
 use libtest_mimic::{Failed, Trial};
-use vip_lab::cluster::{Cluster, Host, Program, Setup};
+use vip_lab::cluster::{Cluster, Host, Setup};
 use vip_lab::time::until;
 
-use crate::DAEMON;
 use crate::answers::{asked, report};
+use crate::site_daemon;
 use crate::takeover::until_all_stand;
 
 type Tried<T> = Result<T, Box<dyn Error>>;
@@ -28,7 +28,7 @@ const ARGUMENTS: [&str; 3] = [
 pub(crate) fn trials() -> Vec<Trial> {
     let name = "an_address_that_answers_nobody_is_reported_and_moves_once";
     let test = || {
-        let program = Program::manager(DAEMON).args(ARGUMENTS);
+        let program = site_daemon().args(ARGUMENTS);
         let setup = Setup::new().daemon(program);
         setup.run(moves_once).map_err(Failed::from)
     };
