@@ -17,6 +17,10 @@ jobs:
     if: github.event_name != 'schedule'
     runs-on: ubuntu-24.04
     timeout-minutes: 120
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [lints, netns, systemd, rest]
     # The tests need Debian, root and namespaces.
     container:
       image: rust:1-bookworm
@@ -24,7 +28,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: git config --global --add safe.directory "$PWD"
-      - run: .ci/run
+      - run: .ci/run ${{ matrix.part }}
 
   oldest-rust:
     if: github.event_name != 'schedule'
