@@ -5,6 +5,7 @@
 
 mod advice;
 mod ansible;
+mod boot;
 mod changes;
 mod companion;
 mod diagnosis;
@@ -55,6 +56,7 @@ fn main() -> ExitCode {
         .chain(trouble::trials())
         .chain(diagnosis::trials())
         .chain(walls::trials())
+        .chain(boot::trials())
         .chain(no_root::trials())
         .chain(health_unit::trials())
         .chain(journal::trials())
