@@ -37,7 +37,11 @@ pub(super) fn run(cli: &Cli, host_name: String) -> anyhow::Result<ExitCode> {
         "starting the thread that writes the log; let this process have more tasks (TasksMax=, ulimit -u)",
     )?;
     if let Some(Err(error)) = locked {
-        tracing::debug!(%error, "cannot lock the program in memory; the units allow that with LimitMEMLOCK=");
+        tracing::warn!(
+            %error,
+            "cannot lock the whole program in memory, so this host may lose the address when it is short of memory; give the \
+             unit LimitMEMLOCK=8M:128M, and give a container such a limit or the capability IPC_LOCK"
+        );
     }
     for warning in &config.warnings {
         tracing::warn!("{warning}");

@@ -11,6 +11,10 @@ use std::{fs, io};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use vip_netlink::internal::lock_in_memory;
 
+/// The kernel locks a range whole or not at all, and the code alone is above the usual limit of 8 MB. This is a multiple of
+/// each page size.
+const PIECE: usize = 64 << 10;
+
 /// Locks the files that this process has mapped. Call it before `CAP_IPC_LOCK` is given up.
 ///
 /// The units raise only the hard limit, and the soft one is put back, so that commands run with the usual one.
@@ -20,6 +24,7 @@ pub(crate) fn lock_program() -> io::Result<()> {
     // Under a low limit, what fits is locked.
     let lock_all = |maps: String| {
         mapped_files(&maps)
+            .flat_map(pieces)
             .map(lock_in_memory)
             .fold(Ok(()), Result::and)
     };
@@ -28,15 +33,23 @@ pub(crate) fn lock_program() -> io::Result<()> {
     locked
 }
 
-/// Returns the readable parts of files in the text of proc_pid_maps(5).
+fn pieces(Range { start, end }: Range<usize>) -> impl Iterator<Item = Range<usize>> {
+    let starts = (start..end).step_by(PIECE);
+    starts.map(move |start| start..end.min(start.saturating_add(PIECE)))
+}
+
+/// Returns the readable parts of files in the text of proc_pid_maps(5). Our own code is first, since no other process keeps it in use.
 fn mapped_files(maps: &str) -> impl Iterator<Item = Range<usize>> {
-    maps.lines().filter_map(|line| {
+    let mut parts = Vec::from_iter(maps.lines().filter_map(|line| {
         let mut fields = line.split_whitespace();
         let (start, end) = fields.next()?.split_once('-')?;
         let is_wanted = fields.next()?.starts_with('r') && fields.nth(3)?.starts_with('/');
         let address = |text| usize::from_str_radix(text, 16).ok();
         is_wanted.then_some(address(start)?..address(end)?)
-    })
+    }));
+    let own_code = (lock_program as *const ()).addr();
+    parts.sort_by_key(|part| !part.contains(&own_code));
+    parts.into_iter()
 }
 
 /// Returns whether the OOM killer spares this process, as the units ask. A child inherits that. The first call reads `/proc`.

@@ -17,6 +17,7 @@ mod hosts;
 mod journal;
 mod keepalived;
 mod kubeadm;
+mod memory;
 mod no_root;
 mod patroni;
 mod promise;
@@ -57,6 +58,7 @@ fn main() -> ExitCode {
         .chain(diagnosis::trials())
         .chain(walls::trials())
         .chain(boot::trials())
+        .chain(memory::trials())
         .chain(no_root::trials())
         .chain(health_unit::trials())
         .chain(journal::trials())

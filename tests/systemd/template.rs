@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use vip_lab::parts;
 use vip_lab::time::until;
 
-use crate::site::{KEY, Outcome, Site, UNIT, VIP, trial};
+use crate::site::{KEY, Outcome, Site, UNIT, VIP, message, trial};
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
@@ -201,9 +201,19 @@ fn side_by_side(site: &Site) -> Outcome {
         site.wait_for_address(address, true)?;
         site.wait_for_status(unit, &format!("{address} on vip0"))?;
         let said = site.journal(unit)?;
-        let none = said
+        let mut warnings = said
             .iter()
-            .find(|entry| entry["PRIORITY"] == "4" && entry["_COMM"] == "vip-elector");
+            .filter(|entry| entry["PRIORITY"] == "4" && entry["_COMM"] == "vip-elector");
+        // In a container, systemd may be unable to raise the limit as the unit asks.
+        let limits = format!("/proc/{}/limits", site.property(unit, "MainPID")?);
+        if !site
+            .run(&["grep", "locked memory", &limits])?
+            .contains("134217728")
+        {
+            let first = warnings.next().map(message).unwrap_or_default();
+            assert!(first.contains("LimitMEMLOCK"), "{first}");
+        }
+        let none = warnings.next();
         assert!(none.is_none(), "{none:?}");
         assert!(site.key(key)?.contains("host1"));
     }

@@ -310,6 +310,8 @@ impl Machine {
             .args(["--quiet", "--boot", "--register=no", "--keep-unit"])
             .args(["--console=pipe", "--link-journal=no", "--resolv-conf=off"])
             .args(["--timezone=off", "--capability=CAP_NET_ADMIN"])
+            // A real machine allows mlock, and nspawn does not by itself.
+            .arg("--system-call-filter=@memlock")
             .arg(format!("--machine={name}"))
             .arg(format!("--network-namespace-path=/run/netns/{name}"))
             .arg("--directory")

@@ -1,0 +1,39 @@
+//! Tests of what the units and the daemon do for a host that is short of memory.
+
+use libtest_mimic::Trial;
+
+use crate::site::{Outcome, Site, UNIT, trial};
+
+pub(crate) fn trials() -> Vec<Trial> {
+    vec![
+        trial(
+            "a_low_limit_of_locked_memory_goes_to_our_code_and_is_reported",
+            low_limit,
+        ),
+        trial(
+            "no_unit_is_set_to_stop_when_the_oom_killer_ends_a_hook",
+            oom_policy,
+        ),
+    ]
+}
+
+fn low_limit(site: &Site) -> Outcome {
+    site.hold_the_address(UNIT)?;
+    site.drop_in(UNIT, "[Service]\nLimitMEMLOCK=64K\n")?;
+    site.systemctl(&["start", UNIT])?;
+    let maps = format!("/proc/{}/smaps", site.property(UNIT, "MainPID")?);
+    let code = site.run(&["sed", "-n", "/ r-xp .*vip-elector$/,/^VmFlags/p", &maps])?;
+    assert!(code.contains(" lo "), "{code}");
+    let entry = site.wait_for_entry(UNIT, "LimitMEMLOCK", 1)?;
+    assert_eq!(entry["PRIORITY"], "4");
+    Ok(())
+}
+
+/// A real kill would need the controller for memory, which these machines do not have.
+fn oom_policy(site: &Site) -> Outcome {
+    site.install("vip-elector-follow@.service", "vip-elector-follow@.service")?;
+    for unit in [UNIT, "vip-elector@vip", "vip-elector-follow@pg"] {
+        assert_eq!(site.property(unit, "OOMPolicy")?, "continue", "{unit}");
+    }
+    Ok(())
+}
