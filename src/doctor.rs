@@ -53,7 +53,7 @@ use crate::daemon::store::{self, AccessError, AdminClient};
 use crate::daemon::{OpenFiles, checks, direct_terms, terms};
 use crate::follow::Source;
 use crate::operate::{self, CommandContext, Consent};
-use crate::private_etcd::Look;
+use crate::private_etcd::{self, Look};
 use crate::status::GroupReport;
 use crate::status::verdict::{Verdict, code};
 
@@ -279,6 +279,9 @@ pub(crate) fn run_with(
         }
         findings.extend(own);
     }
+    if config.wording().is_private {
+        troubles.extend(private_etcd::passed_over_program());
+    }
     Ok(Report {
         version: env!("CARGO_PKG_VERSION"),
         groups: facts.groups.len(),
@@ -307,7 +310,7 @@ pub(crate) fn judge_failed_starts(failures: &[String]) -> Vec<report::Finding> {
     let mut findings = Findings::of(None);
     for failure in failures {
         let starts = "correct that, and it starts by itself";
-        let remedy = if failure.contains(crate::private_etcd::KEY) {
+        let remedy = if failure.contains(private_etcd::KEY) {
             format!(
                 "{starts}; to let it read that key, {}",
                 service::open_private_key()

@@ -16,9 +16,9 @@ use std::time::{Duration, Instant};
 pub(crate) use self::diagnosis::{Effect, MAKE_ROOM, RENEW, Trouble};
 pub(crate) use self::gather::{address_in, has_log};
 use crate::system::disk::Disk;
+use crate::system::etcd;
+pub(crate) use crate::system::etcd::ETCD;
 
-/// The name of etcd's unit, of its user, and of the group that may read the key.
-pub(crate) const ETCD: &str = "vip-elector-etcd";
 pub(crate) const CA: &str = "/etc/vip-elector/etcd/ca.pem";
 pub(crate) const CERTIFICATE: &str = "/etc/vip-elector/etcd/cert.pem";
 pub(crate) const KEY: &str = "/etc/vip-elector/etcd/key.pem";
@@ -61,6 +61,16 @@ pub(crate) fn local_trouble() -> Option<String> {
         .iter()
         .find(|trouble| trouble.effect != Effect::Later)?;
     Some(format!("{}; {}", trouble.what, trouble.remedy))
+}
+
+/// Returns that this machine's member uses another program than its owner may think. That is no reason against a failover.
+pub(crate) fn passed_over_program() -> Option<Trouble> {
+    closed_program().filter(|_| Path::new(SETTINGS).exists() && etcd::program().is_some())
+}
+
+/// Returns that the unit's user may not run the first program etcd on its path.
+pub(crate) fn closed_program() -> Option<Trouble> {
+    etcd::closed_program().map(|path| diagnosis::of_closed_program(&path, Effect::Later))
 }
 
 /// Returns whether the member's disk is nearly full. The daemon can see that from its sandbox, too. May block.

@@ -1,6 +1,7 @@
 //! Pure: names each trouble of a machine for an owner who knows no etcd, with the command that mends it.
 
 use std::net::IpAddr;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use vip_base::calendar::{rfc3339, whole_seconds};
@@ -59,6 +60,8 @@ pub(super) struct Facts {
 pub(super) struct Member {
     pub(super) unit: Unit,
     pub(super) has_program: bool,
+    /// A program that the unit's user may not run.
+    pub(super) closed_program: Option<PathBuf>,
     /// The program is only asked after a crash that its version explains.
     pub(super) version: Option<Version>,
     pub(super) data: Data,
@@ -225,6 +228,9 @@ fn of_member(member: &Member) -> Vec<Trouble> {
         )
     });
     let program = (!member.has_program).then(|| {
+        if let Some(path) = &member.closed_program {
+            return of_closed_program(path, effect);
+        }
         effect.because(
             "the program etcd is missing on this machine",
             format!("install the series that `etcd --version` prints on the other machines (from Debian: sudo apt install --reinstall etcd-server){then}"),
@@ -252,6 +258,15 @@ fn of_member(member: &Member) -> Vec<Trouble> {
         .into_iter()
         .flatten()
         .collect()
+}
+
+pub(super) fn of_closed_program(path: &Path, effect: Effect) -> Trouble {
+    let path = path.display();
+    effect.because(
+        format!("the service {ETCD} does not use {path}, because its user may not run that program"),
+        // The site may have moved on to a series that refuses it.
+        format!("if it has the series that this machine is to run, open it with `sudo chmod 755 {path}`, and also the folders in `namei -l {path}`"),
+    )
 }
 
 fn of_crash(member: &Member) -> Trouble {

@@ -82,6 +82,7 @@ fn member() -> Option<Member> {
         .flatten();
     Some(Member {
         has_program: etcd::program().is_some(),
+        closed_program: etcd::closed_program(),
         version: (last_words == Some(LastWords::UnknownEntry))
             .then(etcd::installed_version)
             .and_then(Result::ok),

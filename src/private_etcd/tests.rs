@@ -24,6 +24,7 @@ fn machine(today: u64, change: impl FnOnce(&mut Member)) -> Facts {
     let mut member = Member {
         unit: unit("", 0),
         has_program: true,
+        closed_program: None,
         version: None,
         data: Data::Present,
         free_bytes: Some(1 << 30),

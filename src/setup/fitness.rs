@@ -6,6 +6,7 @@ use super::etcd::Etcd;
 use super::files::{DATA, SET_ASIDE};
 use super::site::JoinFile;
 use super::{series, system};
+use crate::private_etcd::{Trouble, closed_program};
 use crate::system::disk::Disk;
 use crate::system::etcd::installed_version;
 
@@ -43,5 +44,9 @@ pub(super) async fn version(join: &JoinFile, etcd: &Etcd<'_>, is_added: bool) ->
         is_added,
     };
     let release = system::read(Path::new("/etc/os-release")).unwrap_or_default();
-    series::misfit(installed_version(), &site, &release)
+    let misfit = series::misfit(installed_version(), &site, &release)?;
+    Some(match closed_program() {
+        Some(Trouble { what, remedy, .. }) => format!("{what}; {remedy}; without it, {misfit}"),
+        None => misfit,
+    })
 }

@@ -1,16 +1,46 @@
 //! Applier: finds this machine's program etcd, and reads a version of etcd wherever it was printed.
 
 use std::fmt;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// Returns the program that a unit would start.
+use nix::unistd::User;
+
+/// The name of etcd's unit, of its user, and of the group that may read the key.
+pub(crate) const ETCD: &str = "vip-elector-etcd";
+
+/// Returns the program that the unit would start. Its shell passes over those that its user may not run.
 pub(crate) fn program() -> Option<PathBuf> {
-    let mut paths = super::PATH.split(':').map(|it| Path::new(it).join("etcd"));
-    paths.find(|path| path.exists())
+    installed().find(|path| may_run(path))
 }
 
-/// Returns the version of that program, or why it is not known.
+/// Returns the program that root's shell finds, if the unit passes it over, as after a `cp` under a strict umask.
+pub(crate) fn closed_program() -> Option<PathBuf> {
+    installed().next().filter(|path| !may_run(path))
+}
+
+fn installed() -> impl Iterator<Item = PathBuf> {
+    let paths = super::PATH.split(':').map(|it| Path::new(it).join("etcd"));
+    paths.filter(|path| path.is_file())
+}
+
+/// Judges by the modes of the file and its folders. Only root could try it, and the user does not exist before the first `join`.
+fn may_run(path: &Path) -> bool {
+    let user = User::from_name(ETCD).ok().flatten();
+    let target = path.canonicalize().unwrap_or_default();
+    let parts = path.ancestors().chain(target.ancestors());
+    parts.flat_map(Path::metadata).all(|part| {
+        let bit = match &user {
+            Some(user) if user.uid.as_raw() == part.uid() => 0o100,
+            Some(user) if user.gid.as_raw() == part.gid() => 0o010,
+            Some(_) | None => 0o001,
+        };
+        part.mode() & bit != 0
+    })
+}
+
+/// Returns the version of the unit's program, or why it is not known.
 pub(crate) fn installed_version() -> Result<Version, String> {
     let mut command = Command::new(program().ok_or("it is not installed")?);
     let output = command.arg("--version").stdin(Stdio::null()).output();
@@ -56,7 +86,7 @@ impl Series {
     /// Says how to get this series on any system. systemd prefers that folder to the distribution's.
     pub(crate) fn how_to_install(self) -> String {
         format!(
-            "copy the program etcd from the etcd project's newest release {self}.x to /usr/local/bin"
+            "copy the program etcd from the etcd project's newest release {self}.x to /usr/local/bin with `sudo install`"
         )
     }
 }

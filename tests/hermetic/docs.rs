@@ -358,7 +358,7 @@ fn replaces_a_file(line: &str) -> bool {
         "systemd/*.service",
         "consul-token",
     ]);
-    (writes && !is_guarded) || (copies && !is_meant)
+    (writes && !is_guarded) || (copies && !is_meant && !line.contains("[ -e "))
 }
 
 #[test]

@@ -30,12 +30,13 @@ const HOSTS: [Ipv4Addr; 4] = [
 ];
 pub(crate) const VIP: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 168, 227, 200));
 
-/// What the shell has on a host with `sudo`.
-const SUDO: &str = "sudo() {
+/// What the shell has on a host with `sudo`. The manual's commands have to work under the strictest umask.
+const SUDO: &str = "sudo() (
+    umask 077
     if [ \"$1\" != -u ]; then \"$@\"; return; fi
     set -- \"--reuid=$2\" \"--regid=$2\" --init-groups \"${@:3}\"
     setpriv \"$@\"
-}
+)
 ";
 
 /// What the client has as an administrator's workstation.

@@ -16,6 +16,7 @@ mod health_unit;
 mod hosts;
 mod journal;
 mod keepalived;
+mod kept_etcd;
 mod kubeadm;
 mod memory;
 mod no_root;
@@ -58,6 +59,7 @@ fn main() -> ExitCode {
         .chain(diagnosis::trials())
         .chain(walls::trials())
         .chain(boot::trials())
+        .chain(kept_etcd::trials())
         .chain(memory::trials())
         .chain(no_root::trials())
         .chain(health_unit::trials())
