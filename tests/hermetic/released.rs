@@ -13,6 +13,7 @@ mod release;
 mod setup;
 mod stores;
 mod version_5;
+mod version_6;
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -12,6 +12,11 @@ mod version_4;
 #[path = "280bdfea/surface.rs"]
 mod version_5;
 
+#[rustfmt::skip]
+#[expect(unused, clippy::all, reason = "it is generated, and never runs")]
+#[path = "d5fe8649/surface.rs"]
+mod version_6;
+
 /// Compiles only for a reference to just this type. With `&T`, whatever dereferences to it would do.
 const fn exactly<T: ?Sized>(_: *const T) {}
 

@@ -14,6 +14,8 @@ pub(super) const V0_3: Release = Release("8e77146c");
 pub(super) const V0_4: Release = Release("597231f5");
 /// It has only the samples that differ from those of 0.4.
 pub(super) const V0_5: Release = Release("280bdfea");
+/// It has only the samples that differ from those of 0.5.
+pub(super) const V0_6: Release = Release("d5fe8649");
 
 impl Release {
     /// Returns this release and all later ones that have a full set of samples.
