@@ -59,12 +59,27 @@ impl Change {
         }
     }
 
+    /// Returns the prefix length of a new address, if the old one had another.
+    pub(super) fn new_prefix(&self) -> Option<u8> {
+        let Kind::Replace { old, new } = &self.kind else {
+            return None;
+        };
+        let prefix = |ip: &str| ip.split_once('/')?.1.parse::<u8>().ok();
+        prefix(new).filter(|new| Some(*new) != prefix(old))
+    }
+
     /// Returns the group's configuration afterwards, if it has one.
     pub(super) fn edit(&self, text: &str) -> Option<String> {
         match &self.kind {
             Kind::RemoveGroup { .. } => None,
             Kind::Remove { address } => Some(edit::without_item(text, *address)),
-            Kind::Replace { old, new } => Some(edit::replace(text, old, new)),
+            Kind::Replace { old, new } => {
+                let text = edit::replace(text, old, new);
+                Some(match address_of(new).zip(self.new_prefix()) {
+                    Some((address, prefix)) => edit::with_netmask(&text, address, prefix),
+                    None => text,
+                })
+            }
         }
     }
 

@@ -49,6 +49,47 @@ pub(super) fn replace(text: &str, old: &str, new: &str) -> String {
     edited
 }
 
+/// Sets the `netmask` that stands beside the `ip` with this address, if one does. The caller checks the result.
+pub(super) fn with_netmask(text: &str, address: IpAddr, prefix: u8) -> String {
+    let mut edited = text.to_owned();
+    let mut found = places(text, address).into_iter();
+    if let Some(digits) = found.find_map(|place| netmask_beside(text, place.start)) {
+        edited.replace_range(digits, &prefix.to_string());
+    }
+    edited
+}
+
+/// Returns where the number of that `netmask` is, if the value of an `ip` begins at `value`.
+fn netmask_beside(text: &str, value: usize) -> Option<Range<usize>> {
+    const PADDING: [char; 3] = [' ', '"', '\''];
+    let before_key = text[..value]
+        .trim_end_matches(PADDING)
+        .strip_suffix("ip:")?;
+    let own = mapping_at(text, before_key.len())?;
+    // `mask` is its older name.
+    let mut keys = text
+        .match_indices("netmask:")
+        .chain(text.match_indices("mask:"));
+    let (start, key) = keys.find(|(start, _)| mapping_at(text, *start) == Some(own))?;
+    let rest = text[start + key.len()..].trim_start_matches(PADDING);
+    let after = rest.trim_start_matches(|letter: char| letter.is_ascii_digit());
+    Some(text.len() - rest.len()..text.len() - after.len())
+}
+
+/// Returns where the mapping begins that has a key at this place: at its brace, at the dash of its item, or with the file.
+fn mapping_at(text: &str, key: usize) -> Option<usize> {
+    let line = text[..key].rsplit('\n').next()?;
+    if line.is_empty() {
+        Some(0)
+    } else if line.trim_matches([' ', '-']).is_empty() {
+        let mut starts = text[..key].rmatch_indices('\n').map(|(start, _)| start + 1);
+        starts.find(|start| text[*start..].trim_start_matches(' ').starts_with('-'))
+    } else {
+        let brace = line.rfind('{').filter(|_| !line.contains('#'))?;
+        Some(key - line.len() + brace)
+    }
+}
+
 /// Takes an address out of the list `addresses`, if its item is on one line. The caller checks the result.
 pub(super) fn without_item(text: &str, address: IpAddr) -> String {
     let edit = |line: &str| {
@@ -81,6 +122,7 @@ pub(super) fn without_item(text: &str, address: IpAddr) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::setup::change::{Change, Kind};
 
     #[test]
     fn only_the_whole_address_is_replaced() {
@@ -98,6 +140,31 @@ mod tests {
             ),
             "fd00::9/64 [fd00::9]:80 fd00::1:2"
         );
+    }
+
+    #[test]
+    fn only_the_netmask_of_the_changed_address_follows_it() {
+        let change = Change {
+            group: "vip".to_owned(),
+            hosts: Vec::new(),
+            kind: Kind::Replace {
+                old: "10.0.0.1/24".to_owned(),
+                new: "10.0.0.2/25".to_owned(),
+            },
+        };
+        for layout in [
+            "# ip: IP\n# netmask: 24\nip: IP\nnetmask: BITS # 24\n",
+            "mask: 'BITS'\r\nip: \"IP/BITS\"\r\n",
+            "ip: IP/BITS\nv:\n  addresses:\n  - ip: ::1\n    netmask: 24\n",
+            "netmask: 24\nv:\n  addresses: [{ip: ::1, netmask: 24}, {netmask: BITS, ip: IP}]",
+            "netmask: 24\nv:\n  addresses:\n  - netmask: 24\n    ip: ::1\n  - ip: IP\n    netmask: BITS\n",
+        ] {
+            let with = |ip, bits| layout.replace("IP", ip).replace("BITS", bits);
+            assert_eq!(
+                change.edit(&with("10.0.0.1", "24")),
+                Some(with("10.0.0.2", "25"))
+            );
+        }
     }
 
     #[test]

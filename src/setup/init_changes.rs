@@ -99,6 +99,12 @@ fn replacement(groups: &[Group], typed: &str) -> Result<(String, Kind), String> 
 
 /// Returns the group that has a typed address, how it writes that address, and the address.
 fn find<'a>(groups: &'a [Group], typed: &str) -> Result<(&'a Group, &'a str, IpAddr), String> {
+    if typed.contains(',') || address_of(typed).is_some() && !is_ip(typed) {
+        return Err(
+            "name one address, such as 192.0.2.10, and repeat the flag for each further one"
+                .to_owned(),
+        );
+    }
     let all = || {
         groups
             .iter()

@@ -84,6 +84,29 @@ fn all_problems_are_named_and_nothing_is_written() {
 }
 
 #[test]
+fn a_list_of_addresses_is_not_taken_for_its_first() {
+    let folder = tempfile::tempdir().unwrap();
+    run(
+        folder.path(),
+        &format!("{THREE} --ip 192.0.2.20/24 --ip 192.0.2.21/24"),
+    )
+    .unwrap();
+    for flag in [
+        "--remove-ip 192.0.2.20/24,192.0.2.21/24",
+        "--remove-ip 192.0.2.20/24=192.0.2.30/24",
+        "--change-ip 192.0.2.20/24,192.0.2.21/24=192.0.2.30",
+        "--change-ip 192.0.2.20=192.0.2.30/24,192.0.2.21=192.0.2.31/24",
+        "--name api --ip 192.0.2.30/24,192.0.2.31/24",
+    ] {
+        let said = run(
+            folder.path(),
+            &format!("init --update ca --output new {flag}"),
+        );
+        assert!(said.expect_err(flag).contains("nothing has changed"));
+    }
+}
+
+#[test]
 fn addresses_keep_their_ports_through_all_changes() {
     let folder = tempfile::tempdir().unwrap();
     run(folder.path(), &format!("{THREE} --output 0")).unwrap();
