@@ -55,7 +55,7 @@ use crate::follow::Source;
 use crate::operate::{self, CommandContext, Consent};
 use crate::private_etcd::{self, Look};
 use crate::status::GroupReport;
-use crate::status::verdict::{Verdict, code};
+use crate::status::verdict::{Verdict, code, removed};
 
 /// The process id of the daemon that runs for a group, `None` if none runs, or the reason why that
 /// cannot be determined.
@@ -265,9 +265,12 @@ pub(crate) fn run_with(
             verdict::judge(&rest, group.is_new(), &mut own);
             election::judge(group, &mut own);
         }
+        let removed = group.daemon.as_ref().map_or(&[][..], removed::addresses_of);
         // Such an address is no mistake, and must not be removed without the way back.
         for address in addresses.iter().filter(|_| !serves_by_hand) {
             match address {
+                // The verdict names it, and another machine may rightly have it.
+                Ok(address) if removed.contains(&address.vip.address) => {}
                 Ok(address) => address::judge(address, &mut own),
                 Err(why) => own.unknown("address", why, AS_ROOT),
             }

@@ -27,7 +27,7 @@ use vip_core::election::session::SessionId;
 use vip_core::election::status::{Occupant, Outcome, Phase, Status};
 use vip_core::election::target::{VipOrder, VipReport, VipTarget};
 use vip_core::election::time::Timestamp;
-use vip_core::internal::FenceNotes;
+use vip_core::internal::{FenceNotes, removed_addresses};
 use vip_store::Store;
 
 pub(crate) use self::actions::Probes;
@@ -447,6 +447,9 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         }
         self.runner.write_note();
         self.listen_for_claims();
+        if let Some(probes) = &self.runner.probes {
+            probes.note_removed(removed_addresses(&self.machine));
+        }
         // This comes last, so that a heartbeat is sent before the address is prolonged.
         if let (Some(link), Some(order)) = (&self.link, self.machine.vip_order()) {
             link.orders.send_if_modified(|last| {

@@ -18,6 +18,7 @@ mod init_steps;
 mod join;
 mod keepalived;
 mod leave;
+mod marks;
 mod member;
 mod membership;
 mod pending;

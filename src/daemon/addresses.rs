@@ -19,10 +19,9 @@ use crate::runtime::RuntimeDirectory;
 use crate::runtime::address::AddressFile;
 use crate::status::snapshot::Snapshot;
 use crate::vip::conflict_monitor::MonitoredGroup;
-use crate::vip::duplicates::DuplicateWatch;
 use crate::vip::kernel::LinkKernel;
 use crate::vip::shared_kernel::SharedKernel;
-use crate::vip::task;
+use crate::vip::task::{self, LeftOut};
 use crate::vip::watchdog::Watched;
 
 /// The addresses of one group, before their task runs.
@@ -54,7 +53,7 @@ impl GroupAddresses {
         self,
         first: VipOrder,
         listeners: Option<Listeners>,
-        duplicates: Option<Box<DuplicateWatch>>,
+        left_out: LeftOut,
         snapshot_tx: &watch::Sender<Snapshot>,
     ) -> (RunningAddresses, Option<Link>) {
         let Self {
@@ -117,7 +116,7 @@ impl GroupAddresses {
             let (fence, addresses) = (shared.fence.clone(), group.addresses());
             let task = async move {
                 let own = LinkKernel::own_address;
-                task::run_on_host(&name, kernels, turns, clock, ends, duplicates, own).await;
+                task::run_on_host(&name, kernels, turns, clock, ends, left_out, own).await;
                 if let Some(fence) = fence {
                     fence.hand_back(&addresses).await;
                 }

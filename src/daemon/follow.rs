@@ -41,6 +41,7 @@ use crate::status::snapshot::{About, Snapshot};
 use crate::status::socket::StatusSocket;
 use crate::status::takeover::Obstacles;
 use crate::systemd::Notification;
+use crate::vip::task::LeftOut;
 
 /// Runs until a signal stops the follower.
 pub(super) async fn supervise(
@@ -206,7 +207,7 @@ pub(super) async fn supervise(
     let (addresses, link) = addresses.start(
         machine.vip_order(),
         peers.as_ref().map(Peers::listeners),
-        None,
+        LeftOut::default(),
         &snapshot_tx,
     );
     let (stop_tx, stop) = oneshot::channel();

@@ -28,6 +28,7 @@ use crate::peers::wire::group_id;
 use crate::runtime::session::SessionWriter;
 use crate::status::snapshot::Snapshot;
 use crate::vip::probe::Prober;
+use crate::vip::task::LeftOut;
 use crate::wording;
 
 /// Returns a random number. No other process, and no other group of this process, has the same one.
@@ -108,11 +109,16 @@ impl GroupRuntime {
             prober,
             group,
             others,
+            marks_changed: Arc::default(),
             answers: peers.as_ref().and_then(GroupPeers::leader_watch),
         });
-        let duplicates = probes.duplicate_watch(params.terms.lock_delay());
+        let left_out = LeftOut {
+            others: Arc::clone(&probes.others),
+            marks_changed: Arc::clone(&probes.marks_changed),
+            duplicates: probes.duplicate_watch(params.terms.lock_delay()),
+        };
         let (addresses, link) =
-            addresses.start(params.first_order(), listeners, duplicates, &snapshot_tx);
+            addresses.start(params.first_order(), listeners, left_out, &snapshot_tx);
         let world = Environment {
             store: Arc::new(store),
             clock,

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinSet;
+use tracing::warn;
 use vip_base::clock;
 use vip_base::lock::lock;
 use vip_core::election::machine::Event;
@@ -25,6 +26,8 @@ pub(super) struct GroupProbes {
     pub(super) prober: Arc<Prober>,
     pub(super) group: Arc<Group>,
     pub(super) others: Arc<Mutex<OtherMachines>>,
+    /// Wakes the VIP task.
+    pub(super) marks_changed: Arc<Notify>,
     /// `None` where this host does not ask for the addresses of its leader.
     pub(super) answers: Option<Arc<Mutex<LeaderWatch>>>,
 }
@@ -51,8 +54,16 @@ impl GroupProbes {
 
 impl Probes for GroupProbes {
     fn occupant(&self, is_urgent: bool) -> BoxFuture<'static, Option<Occupant>> {
-        let (prober, group) = (Arc::clone(&self.prober), Arc::clone(&self.group));
-        Box::pin(async move { prober.occupant(&group, is_urgent).await })
+        let (prober, mut group) = (Arc::clone(&self.prober), Arc::clone(&self.group));
+        let others = Arc::clone(&self.others);
+        Box::pin(async move {
+            for removed in lock(&others).removed() {
+                Arc::make_mut(&mut group)
+                    .vips
+                    .retain(|vip| vip.address != *removed);
+            }
+            prober.occupant(&group, is_urgent).await
+        })
     }
 
     fn old_holder(
@@ -83,6 +94,20 @@ impl Probes for GroupProbes {
         Some(conflicts.pass_claims_on(self.group.name()))
     }
 
+    fn note_removed(&self, removed: Option<&[IpAddr]>) {
+        if !lock(&self.others).note_removed(removed) {
+            return;
+        }
+        self.marks_changed.notify_one();
+        for address in removed.into_iter().flatten() {
+            warn!(
+                group = self.group.name(),
+                %address,
+                "the group has given this address up, so this host will not add it; `vip-elector status` says how to update its file"
+            );
+        }
+    }
+
     fn hear_reports(&self, snapshot: &Snapshot) {
         let (reports, mut others) = (snapshot.network_reports(), lock(&self.others));
         let leader = snapshot.leader().and_then(|host| reports.get(host));
@@ -106,6 +131,7 @@ impl Probes for GroupProbes {
             report.reaches_neighbour = leader.reaches_neighbour;
         }
         report.left_out.extend(snapshot.unknown_to_leader());
+        report.left_out.extend(others.removed());
         let mut standbys = snapshot.ready.iter().filter_map(|it| reports.get(&it.0));
         if standbys.any(|standby| standby.answered_by == Answerer::Host) {
             report.reaches_neighbour.get_or_insert(true);

@@ -9,6 +9,7 @@ mod outcome;
 mod plan;
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use futures_util::{StreamExt, stream};
@@ -38,13 +39,10 @@ pub(super) async fn is_unanswered(vips: &[Vip]) -> bool {
 }
 
 /// Says where an address is, if a machine is known to have it.
-pub(crate) async fn place_of(vip: &Vip) -> Option<String> {
-    let asked = VirtualIp {
-        address: vip.address,
-        interface: Some(vip.interface.clone()),
-    };
+pub(crate) async fn place_of(address: IpAddr, interface: Option<String>) -> Option<String> {
+    let asked = VirtualIp { address, interface };
     let Refusal::AddressAnswers(_, place) =
-        addresses::refusals(&[&asked]).await.remove(&vip.address)?
+        addresses::refusals(&[&asked]).await.remove(&address)?
     else {
         return None;
     };

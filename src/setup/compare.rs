@@ -1,15 +1,18 @@
 //! Applier: tells a machine that has joined how it differs from those that run. `init` does not know their owner's edits.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::Arc;
 
 use anyhow::ensure;
 use vip_core::election::candidate::GroupRead;
 use vip_store::admin::Admin;
 use vip_store::text::printable;
 
-use super::change::Change;
+use super::change::{Change, Kind};
 use super::etcd::{Etcd, REQUEST_TIMEOUT};
 use super::group::Group;
+use super::progress::Progress;
 use super::retry::retry_briefly;
 use super::services::Services;
 use super::site::JoinFile;
@@ -70,7 +73,11 @@ pub(super) async fn is_ahead(join: &JoinFile, etcd: &Etcd<'_>, new: &[Group]) ->
 }
 
 /// Returns a warning for each group in which another host has other addresses.
-pub(super) async fn addresses(join: &JoinFile, services: &Services) -> Vec<String> {
+pub(super) async fn addresses(
+    join: &JoinFile,
+    etcd: &Etcd<'_>,
+    services: &Services,
+) -> Vec<String> {
     let mut warnings = Vec::new();
     for name in system::installed_groups().into_keys() {
         if services.is_left_off(&name) {
@@ -88,6 +95,10 @@ pub(super) async fn addresses(join: &JoinFile, services: &Services) -> Vec<Strin
         let differing = others.find(|(_, theirs)| {
             !theirs.is_empty() && BTreeSet::from_iter(&**theirs) != BTreeSet::from_iter(&ours)
         });
+        let differing = match differing {
+            None => left_behind(join, etcd, &name, &read).await,
+            found => found,
+        };
         // A witness holds no address, so the owner need not edit its file.
         if let Some((host, theirs)) = differing.filter(|_| !join.machine.is_witness) {
             warnings.push(printable(&format!(
@@ -99,6 +110,26 @@ pub(super) async fn addresses(join: &JoinFile, services: &Services) -> Vec<Strin
         }
     }
     warnings
+}
+
+/// Returns a host that has yet to replace an address, and that address. With no other one, it is no candidate any more.
+async fn left_behind<'a>(
+    join: &JoinFile,
+    etcd: &Etcd<'_>,
+    name: &str,
+    read: &'a GroupRead,
+) -> Option<(&'a String, Arc<[IpAddr]>)> {
+    let changes = &join.site.changes;
+    let position = changes.iter().rposition(|change| change.group == name)?;
+    let (change, old) = (&changes[position], changes[position].given_up());
+    (matches!(change.kind, Kind::Replace { .. }) && !old.is_empty()).then_some(())?;
+    let progress = Progress::read(join, etcd).await;
+    let host = read.known.iter().map(|host| &host.value).find(|host| {
+        change.hosts.contains(host)
+            && progress.is_behind(host, position)
+            && !read.candidates.iter().any(|it| it.value == **host)
+    })?;
+    Some((host, old.into()))
 }
 
 /// Warns of each `new` group whose leader has another lock-delay.

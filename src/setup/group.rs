@@ -57,8 +57,16 @@ impl Group {
         self.ips().filter_map(address_of)
     }
 
+    pub(super) fn interface_of(&self, address: IpAddr) -> Option<String> {
+        let more = self.option("addresses").and_then(Value::as_array);
+        let mut items = more.into_iter().flatten();
+        let item = items.find(|item| ip_of(item).and_then(address_of) == Some(address));
+        let own = item.and_then(|item| item["interface"].as_str());
+        own.or(self.interface.as_deref()).map(str::to_owned)
+    }
+
     pub(super) fn trigger_key(&self) -> String {
-        format!("vip/{}", self.name)
+        trigger_key(&self.name)
     }
 
     /// Returns its file, with further keys at the top and below `vip-elector:`.
@@ -82,6 +90,10 @@ impl Group {
         }
         text
     }
+}
+
+pub(super) fn trigger_key(name: &str) -> String {
+    format!("vip/{name}")
 }
 
 /// Returns whether a text can name a file, a unit, a key and a member of etcd as it is.

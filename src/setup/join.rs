@@ -14,7 +14,7 @@ use super::site::JoinFile;
 use super::system::{self, put, systemctl};
 use super::verdict::verdict;
 use super::{
-    certificates, checks, compare, files, fitness, member, progress, refuse, renumber, say,
+    certificates, checks, compare, files, fitness, marks, member, progress, refuse, renumber, say,
     try_again,
 };
 use crate::cli::setup::Join;
@@ -42,7 +42,7 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
     }
     problems.extend(checks::installation(&join, &new));
     let (of_changes, of_others) = tokio::join!(
-        pending.problems(&etcd),
+        pending.problems(&etcd, &new),
         renumber::contradiction(&join, &etcd)
     );
     problems.extend(of_changes.into_iter().chain(of_others));
@@ -85,9 +85,40 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
             .await
             .map_err(try_again)?;
     }
+    write_marks(&join, &etcd, &services, is_first_time)
+        .await
+        .map_err(try_again)?;
     services.start(&join).map_err(try_again)?;
     progress::publish(&join, &etcd, |group| services.is_left_off(group)).await;
     report(&join, &etcd, &services, &new, &of_keepalived).await
+}
+
+/// A failure is only a warning, because etcd may get its quorum from the next `join`. But no daemon may start on the keys of
+/// a removed group.
+async fn write_marks(
+    join: &JoinFile,
+    etcd: &Etcd<'_>,
+    services: &Services,
+    is_first_time: bool,
+) -> anyhow::Result<()> {
+    // A witness checks no new address, so the hosts may yet refuse its changes.
+    if join.machine.is_witness {
+        return Ok(());
+    }
+    let Err(why) = marks::write(join, etcd).await else {
+        return Ok(());
+    };
+    for Group { name, .. } in &join.machine.groups {
+        let starts = !services.is_left_off(name) && !system::is_active(&files::unit(name));
+        ensure!(
+            !starts || is_first_time || marks::last_removal(join, name).is_none(),
+            "cannot tell etcd that the name {name} is used again ({why}); `sudo vip-elector status` says what etcd lacks"
+        );
+    }
+    say(format!(
+        "warning: cannot tell etcd which addresses are removed ({why}); repeat this command when etcd works, and give no address to another server before that"
+    ));
+    Ok(())
 }
 
 fn read(file: &Path) -> anyhow::Result<JoinFile> {
@@ -199,7 +230,7 @@ async fn report(
                 "If keepalived still has the address on another host, force nothing, and repeat `join` there.",
             );
         }
-        let differences = compare::addresses(join, services).await;
+        let differences = compare::addresses(join, etcd, services).await;
         if !differences.is_empty() {
             differences.iter().for_each(say);
         } else if compare::is_ahead(join, etcd, new).await {

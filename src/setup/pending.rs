@@ -7,12 +7,13 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::Path;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 
 use super::change::{Change, Kind};
 use super::etcd::Etcd;
 use super::files::{self, CHANGES};
 use super::group::{Group, address_of};
+use super::marks::{self, Leader};
 use super::progress::Progress;
 use super::site::JoinFile;
 use super::system::{self, systemctl};
@@ -54,7 +55,7 @@ impl<'a> Pending<'a> {
     }
 
     /// Finds out whether the file's addresses are safe to use, and tries the changes on copies of the installed files.
-    pub(super) async fn problems(&self, etcd: &Etcd<'_>) -> Vec<String> {
+    pub(super) async fn problems(&self, etcd: &Etcd<'_>, new: &[Group]) -> Vec<String> {
         let mut texts = system::installed_groups();
         let mut problems = Vec::new();
         if !texts.is_empty() && self.join.site.changes.is_empty() {
@@ -72,13 +73,16 @@ impl<'a> Pending<'a> {
                 );
             }
         }
+        for group in new.iter().filter(|_| !self.join.machine.is_witness) {
+            problems.extend(self.check_return(group, &progress, etcd).await.err());
+        }
         for (position, change) in (self.done..).zip(self.changes()) {
             let Some(text) = texts.remove(&change.group) else {
                 continue;
             };
             let (path, checked) = (
                 files::configuration(&change.group),
-                self.check(position, &text, &texts, &progress).await,
+                self.check(position, &text, &texts, &progress, etcd).await,
             );
             problems.extend(
                 checked
@@ -97,6 +101,7 @@ impl<'a> Pending<'a> {
         text: &str,
         others: &BTreeMap<String, String>,
         progress: &Progress<'_>,
+        etcd: &Etcd<'_>,
     ) -> anyhow::Result<()> {
         let (earlier, change) = (
             &self.join.site.changes[..position],
@@ -127,6 +132,13 @@ impl<'a> Pending<'a> {
                 .iter()
                 .find(|vip| Some(vip.address) == address_of(new));
             let vip = vip.context("it has neither address; write one of them into it")?;
+            if let Some(prefix) = change.new_prefix() {
+                ensure!(
+                    vip.prefix == prefix,
+                    "its prefix length would stay {}; write the address there with /{prefix} yourself",
+                    vip.prefix
+                );
+            }
             for (name, text) in others {
                 ensure!(
                     !has(name, text, vip.address),
@@ -150,13 +162,50 @@ impl<'a> Pending<'a> {
                 });
                 let may_be_ours =
                     given_up_at >= Some(self.done) || progress.expects(position, given_up_at);
-                if !may_be_ours && let Some(place) = place_of(vip).await {
-                    bail!(
+                if let Some(place) = place_of(vip.address, Some(vip.interface.clone())).await {
+                    let leader = Leader::read(etcd, &change.group).await.ok();
+                    ensure!(
+                        may_be_ours && leader.is_none_or(|leader| leader.may_have(vip.address)),
                         "{} is in use {place}; free it, or make files with another address",
                         vip.address
                     );
                 }
             }
+        }
+        Ok(())
+    }
+
+    /// Checks the addresses of a group that was removed, or had given one up, unless its next leader will wait for them to be free.
+    async fn check_return(
+        &self,
+        group: &Group,
+        progress: &Progress<'_>,
+        etcd: &Etcd<'_>,
+    ) -> anyhow::Result<()> {
+        let name = &group.name;
+        let removal = marks::last_removal(self.join, name);
+        let is_taken_back = progress.taken_back().iter().any(|it| it.group == *name);
+        for address in group
+            .addresses()
+            .filter(|_| is_taken_back || removal.is_some())
+        {
+            let Some(place) = place_of(address, group.interface_of(address)).await else {
+                continue;
+            };
+            let is_safe = match tokio::try_join!(Leader::read(etcd, name), etcd.running()) {
+                // A daemon from before the removal remembers that the key has had a leader.
+                Ok((Leader::Nobody, running)) => removal.is_some_and(|position| {
+                    let mut hosts = running.get(name).into_iter().flatten();
+                    !is_taken_back && !hosts.any(|host| progress.is_behind(host, position))
+                }),
+                Ok((leader, _)) => leader.may_have(address),
+                // A site that is only being set up has no old keys.
+                Err(_) => !system::has_data() && etcd.served().await.is_empty(),
+            };
+            ensure!(
+                is_safe,
+                "cannot add {name} again: {address} is in use {place}; free it, or make files with another address"
+            );
         }
         Ok(())
     }

@@ -12,7 +12,7 @@ use super::change::Change;
 use super::etcd::{Etcd, Hosts};
 use super::retry::retry_briefly;
 use super::site::{JoinFile, Machine};
-use super::{files, say, system};
+use super::{files, marks, say, system};
 
 /// It has a key for each machine.
 const FOLDER: &str = "vip-elector-changes";
@@ -103,17 +103,26 @@ impl<'a> Progress<'a> {
             .chain(known)
             .filter(stays)
             .chain(running);
-        hosts
-            .find(|host| {
-                **host != self.join.machine.name
-                    && !self.machine(host).is_some_and(|machine| machine.is_witness)
-                    && !self.has_made(host, position)
-            })
-            .cloned()
+        hosts.find(|host| self.is_behind(host, position)).cloned()
     }
 
     fn machine(&self, name: &str) -> Option<&Machine> {
         self.join.site.all().find(|machine| machine.name == name)
+    }
+
+    /// Returns the changes that an earlier machine of this name has made, and that the file lacks.
+    pub(super) fn taken_back(&self) -> &[Change] {
+        let made = self.made.get(&self.join.machine.name);
+        let made = made.map_or(&[][..], Vec::as_slice);
+        let pairs = made.iter().zip(&self.join.site.changes);
+        &made[pairs.take_while(|(made, listed)| made == listed).count()..]
+    }
+
+    /// Returns whether another host, and no witness, has yet to make the change at this position.
+    pub(super) fn is_behind(&self, host: &str, position: usize) -> bool {
+        host != self.join.machine.name
+            && !self.machine(host).is_some_and(|machine| machine.is_witness)
+            && !self.has_made(host, position)
     }
 
     fn has_made(&self, machine: &str, position: usize) -> bool {
@@ -142,13 +151,17 @@ pub(super) async fn start_anew(
     let (progress, name) = (Progress { join, made }, &join.machine.name);
     progress.check_file(true)?;
     if progress.made.get(name).is_some_and(|made| !made.is_empty()) {
-        retry_briefly(async || etcd.put(&key(join), "[]").await)
-            .await
-            .map_err(|why| {
-                anyhow!(
-                    "cannot take the changes of an earlier {name} out of etcd ({why}); {ASK_STATUS}"
-                )
-            })?;
+        let taking_back = async {
+            if !join.machine.is_witness {
+                marks::take_back(etcd, progress.taken_back()).await?;
+            }
+            retry_briefly(async || etcd.put(&key(join), "[]").await).await
+        };
+        taking_back.await.map_err(|why| {
+            anyhow!(
+                "cannot take the changes of an earlier {name} out of etcd ({why}); {ASK_STATUS}"
+            )
+        })?;
     }
     Ok(())
 }

@@ -487,13 +487,17 @@ impl Snapshot {
             address: vip.address,
             prefix: vip.prefix,
             interface: vip.interface.clone(),
-            held: self.held && self.withholds(vip.address).is_none(),
+            held: self.holds(vip.address),
         })
+    }
+
+    pub(super) fn holds(&self, address: IpAddr) -> bool {
+        self.held && !lock(&self.others).leaves_out(address)
     }
 
     /// Returns the machine because of which this leader does not add an address.
     pub(super) fn withholds(&self, address: IpAddr) -> Option<Occupant> {
-        lock(&self.others).duplicates().withholds(address)
+        lock(&self.others).rival_for(address)
     }
 }
 

@@ -11,6 +11,7 @@ mod local;
 pub(crate) mod network;
 pub(crate) mod patience;
 mod patroni;
+pub(crate) mod removed;
 pub(crate) mod servers;
 pub(crate) mod shutdown;
 mod standbys;
@@ -64,6 +65,9 @@ fn judge_at_once(facts: &Facts<'_>) -> Verdict {
                 standbys::judge(facts, election, leader, &reports, &mut verdict)
             }
             (None, Some(election), None) => {
+                if let Some(reason) = removed::of_group(facts, election) {
+                    return Verdict::of(reason);
+                }
                 let nobody = leader::nobody(facts, election);
                 // That explains why the address does not answer, and there is no leader to switch over from.
                 if nobody.state == State::Down {

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::select_all;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use vip_base::clock::Clock;
 use vip_base::lock::lock;
 use vip_core::election::target::{VipOrder, VipReport, VipTarget};
@@ -63,6 +63,14 @@ pub struct Link {
     pub counters: Arc<AddressCounters>,
 }
 
+/// What keeps a leader from adding some of its addresses.
+#[derive(Default)]
+pub(crate) struct LeftOut {
+    pub(crate) others: Arc<Mutex<OtherMachines>>,
+    pub(crate) marks_changed: Arc<Notify>,
+    pub(crate) duplicates: Option<Box<DuplicateWatch>>,
+}
+
 /// Runs the VIP task of a group until its driver is gone. There is one kernel for each address.
 pub async fn run<K: Kernel, C: Clock>(
     group: &str,
@@ -72,7 +80,16 @@ pub async fn run<K: Kernel, C: Clock>(
     link: Link,
 ) {
     let unknown = |_: &K| OwnAddress::default();
-    run_on_host(group, kernels, turns, clock, link, None, unknown).await;
+    run_on_host(
+        group,
+        kernels,
+        turns,
+        clock,
+        link,
+        LeftOut::default(),
+        unknown,
+    )
+    .await;
 }
 
 /// Does the same, and leaves out the addresses that other machines have. `own_address` adds to a kernel's last look what
@@ -83,7 +100,11 @@ pub(crate) async fn run_on_host<K: Kernel, C: Clock>(
     turns: AddPermits,
     mut clock: C,
     mut link: Link,
-    duplicates: Option<Box<DuplicateWatch>>,
+    LeftOut {
+        others,
+        marks_changed,
+        duplicates,
+    }: LeftOut,
     own_address: fn(&K) -> OwnAddress,
 ) {
     let hands = kernels
@@ -101,10 +122,7 @@ pub(crate) async fn run_on_host<K: Kernel, C: Clock>(
         reports: vec![None; hands.len()],
         addresses: hands,
         turn: AddPermit::new(turns),
-        others: duplicates
-            .as_ref()
-            .map(|watch| Arc::clone(&watch.others))
-            .unwrap_or_default(),
+        others,
         duplicates,
     };
     while task
@@ -127,6 +145,7 @@ pub(crate) async fn run_on_host<K: Kernel, C: Clock>(
             changed = link.orders.changed() => if changed.is_err() { break },
             () = changed(&mut task.addresses) => {}
             () = task.turn.come() => {}
+            () = marks_changed.notified() => {}
             Some(replies) = async { task.duplicates.as_mut()?.replies().await } => {
                 task.duplicates.iter().for_each(|watch| watch.record(&replies, &task.reports));
             }
@@ -181,6 +200,7 @@ impl<K: Kernel> Task<K> {
             wake_at = self.round(clock, link, order).await;
         }
         self.turn.end_pass();
+        lock(&self.others).note_reports(&self.reports);
         let report = lock(&self.others).report(&order(), &self.reports);
         if let Some(report) = report {
             link.reports.send_if_modified(|last| {

@@ -6,6 +6,7 @@
 //! <trigger key>/history                      the last moves; see `history.rs`
 //! <trigger key>/hosts/<trigger value>        this host belongs to the group; has the time of the write
 //! <trigger key>/members/<trigger value>      a host that is no candidate now, as JSON; held by no session
+//! <trigger key>/removed/<IP address>         no host adds this address, whatever the key contains
 //! <trigger key>/reports/<trigger value>      what this host adds to the verdict, as JSON
 //! <trigger key>/switchover                   the trigger value of the host that should lead;
 //!                                            empty for the best candidate; or `store/quorum-ends`
@@ -28,6 +29,7 @@ use vip_core::election::candidate::{
 use vip_core::election::lease::MAX_LOCK_DELAY;
 use vip_core::election::session::SessionId;
 use vip_core::election::voters::{Host, ListNumber, MachineId, UNLISTED_WAIT, Voters, VotersRead};
+use vip_core::internal::REMOVED;
 
 use crate::text::{is_name, shorten};
 
@@ -94,6 +96,15 @@ pub(crate) fn describe_known() -> Vec<u8> {
 /// Returns the key of what a host adds to the verdict.
 pub(crate) fn report_key(trigger_key: &str, value: &str) -> String {
     format!("{trigger_key}/{REPORTS}{value}")
+}
+
+pub(crate) mod internal {
+    use super::{IpAddr, REMOVED};
+
+    /// Returns the key whose existence says that a group has given an address up.
+    pub fn removed_key(trigger_key: &str, address: IpAddr) -> String {
+        format!("{trigger_key}/{REMOVED}{address}")
+    }
 }
 
 /// Returns the key of the list of voters.
@@ -213,7 +224,7 @@ pub fn read(
         voters: None,
         vips: NamedVips::default(),
     };
-    let mut ignored = Vec::new();
+    let (mut ignored, mut marks) = (Vec::new(), Vec::new());
     for (key, entry) in entries {
         let Some(name) = key.strip_prefix(&prefix(trigger_key)) else {
             continue;
@@ -276,6 +287,10 @@ pub fn read(
                 group.reports.push((value.to_owned(), entry.value.into()));
             }
             Ok(())
+        } else if let Some(address) = name.strip_prefix(REMOVED) {
+            // As for drains, only the length of the answer limits their number: none may be overlooked.
+            let address = address.parse::<IpAddr>().map_err(|why| why.to_string());
+            address.map(|_| marks.push((name.to_owned(), Arc::default())))
         } else if let Some(value) = name.strip_prefix(DRAIN) {
             trigger_value(value).map(|value| group.drained.push(value.to_owned()))
         } else {
@@ -285,6 +300,7 @@ pub fn read(
             ignored.push(format!("'{}': {why}", shorten(key.as_bytes())));
         }
     }
+    group.reports.extend(marks);
     (group, ignored)
 }
 

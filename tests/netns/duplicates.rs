@@ -164,7 +164,7 @@ fn set(cluster: &Cluster, host: &str, verb: &str, digits: &str) -> Outcome {
 }
 
 /// Waits until a host has the addresses with these last digits. It must have no other meanwhile.
-fn until_has(cluster: &Cluster, host: &str, digits: &str) -> Outcome {
+pub(crate) fn until_has(cluster: &Cluster, host: &str, digits: &str) -> Outcome {
     until(|| {
         let shown = ip(cluster, host, "-brief address show eth0")?;
         let has = |digit: &char| shown.contains(&format!("10.77.0.20{digit}/"));

@@ -52,6 +52,7 @@ mod privileges;
 mod procedures;
 mod reload;
 mod remembered;
+mod removed;
 mod roster;
 mod routes;
 mod stopping;
@@ -114,6 +115,7 @@ fn main() -> ExitCode {
         .chain(imported::trials())
         .chain(mistakes::trials())
         .chain(duplicates::trials())
+        .chain(removed::trials())
         .chain(old_holder::trials())
         .chain(interference::trials())
         .chain(stopping::trials())

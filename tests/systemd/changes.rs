@@ -221,7 +221,7 @@ fn block_writes(hosts: &Hosts, action: &str) -> Outcome {
     )
 }
 
-fn update(hosts: &Hosts, flags: &str) -> Outcome {
+pub(crate) fn update(hosts: &Hosts, flags: &str) -> Outcome {
     let script = format!(
         "vip-elector init --update ca --output new {flags}
         for machine in lb1 lb2 arb; do scp new/$machine.join $machine:; done; rm -r ca; mv new/ca .; rm -r new"

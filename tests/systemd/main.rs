@@ -24,6 +24,7 @@ mod patroni;
 mod promise;
 mod reboot;
 mod recipes;
+mod removed;
 mod renewal;
 mod repair;
 mod scripts;
@@ -50,6 +51,7 @@ fn main() -> ExitCode {
         .chain(reboot::trials())
         .chain(setup::trials())
         .chain(changes::trials())
+        .chain(removed::trials())
         .chain(ansible::trials())
         .chain(promise::trials())
         .chain(service::trials())

@@ -109,6 +109,7 @@ pub struct GroupRead {
     /// The virtual IPs that these keys name.
     pub vips: NamedVips,
     /// The content of the keys `<trigger key>/reports/<trigger value>`, by trigger value. The election never looks at it.
+    /// A name with a slash is no host's, but marks a removed address.
     pub reports: Vec<(String, Arc<[u8]>)>,
 }
 

@@ -42,6 +42,7 @@ mod preference;
 mod preflight;
 mod question;
 mod reachability;
+pub(crate) mod removed;
 mod report;
 mod resigning;
 mod session;

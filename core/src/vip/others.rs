@@ -1,5 +1,5 @@
 //! Pure: what one group knows of the other machines on its network, and which of its addresses stay off because of them.
-//! [`duplicates`](super::duplicates) has the argument.
+//! [`duplicates`](super::duplicates) has the argument. An address that the group has removed stays off, too.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -15,8 +15,13 @@ use crate::election::target::{VipOrder, VipReport, VipTarget};
 /// The election asks this before a takeover, and the VIP task while it leads.
 #[derive(Debug, Default)]
 pub struct OtherMachines {
-    /// The group's addresses, if its leader may leave some of them out.
     addresses: Vec<IpAddr>,
+    may_withhold: bool,
+    /// Those that the group has removed, and whether that has yet to be read.
+    removed: Vec<IpAddr>,
+    lacks_marks: bool,
+    /// Those that are up on this host.
+    up: Vec<IpAddr>,
     duplicates: Duplicates,
     /// The own addresses that other hosts have reported on this network. In a VRF, a host answers for no other.
     host_addresses: BTreeSet<IpAddr>,
@@ -41,14 +46,51 @@ impl OtherMachines {
     pub fn new(addresses: Vec<IpAddr>, asks_before_adding: bool) -> Self {
         let may_withhold = asks_before_adding && addresses.len() > 1;
         Self {
-            addresses: if may_withhold { addresses } else { Vec::new() },
+            addresses,
+            may_withhold,
             ..Self::default()
         }
     }
 
     /// Returns whether a leader of this group asks for its addresses before it adds them.
     pub const fn may_withhold(&self) -> bool {
-        !self.addresses.is_empty()
+        self.may_withhold
+    }
+
+    /// Takes the election's `removed_addresses`. Returns whether that is news.
+    pub fn note_removed(&mut self, removed: Option<&[IpAddr]>) -> bool {
+        // Only an adopted session leads before the read. With a single address, it would not have the lock unless that was up.
+        let lacks_marks = removed.is_none() && self.addresses.len() > 1;
+        let removed = removed.unwrap_or_default();
+        let is_news = self.lacks_marks != lacks_marks || self.removed != removed;
+        if is_news {
+            (self.lacks_marks, self.removed) = (lacks_marks, removed.to_vec());
+        }
+        is_news
+    }
+
+    /// Returns the addresses that the group has removed.
+    pub fn removed(&self) -> &[IpAddr] {
+        &self.removed
+    }
+
+    /// Records the last report of each address, for [`leaves_out`](Self::leaves_out).
+    pub fn note_reports(&mut self, reports: &[Option<VipReport>]) {
+        let all = self.addresses.iter().zip(reports);
+        self.up.clear();
+        self.up.extend(all.filter(|it| is_up(it.1)).map(|it| *it.0));
+    }
+
+    /// Returns whether a leader goes without an address.
+    pub fn leaves_out(&self, address: IpAddr) -> bool {
+        self.duplicates.withholds(address).is_some()
+            || self.may_be_removed(address) && !self.up.contains(&address)
+    }
+
+    /// Returns the machine that should give an address up for this leader. Whoever has a removed address may keep it.
+    pub fn rival_for(&self, address: IpAddr) -> Option<Occupant> {
+        let found = self.duplicates.withholds(address);
+        found.filter(|it| !self.removed.contains(&address) && !self.removed.contains(&it.address))
     }
 
     /// Returns which addresses other machines have.
@@ -96,6 +138,8 @@ impl OtherMachines {
         question: &HolderQuestion,
         replies: &[(IpAddr, Reply)],
     ) -> Option<Occupant> {
+        let is_wanted = |(address, _): &(IpAddr, Reply)| !self.removed.contains(address);
+        let replies = &Vec::from_iter(replies.iter().copied().filter(is_wanted));
         match question.spares_others {
             true => self
                 .duplicates
@@ -140,7 +184,7 @@ impl OtherMachines {
         let all = self.addresses.iter().zip(reports);
         let lacking = Vec::from_iter(all.filter(|(_, report)| !is_up(report)).map(|it| *it.0));
         self.duplicates.while_leading(replies, &lacking);
-        let withheld = |address: &IpAddr| Some((*address, self.duplicates.withholds(*address)?));
+        let withheld = |address: &IpAddr| Some((*address, self.rival_for(*address)?));
         self.new.iter().filter_map(withheld).collect()
     }
 
@@ -163,9 +207,9 @@ impl OtherMachines {
     /// Returns the report for the whole group, once there is one.
     pub fn report(&self, order: &VipOrder, reports: &[Option<VipReport>]) -> Option<VipReport> {
         let mut report = aggregate::report(reports)?;
-        if self.may_withhold() && leads(order) {
+        if self.addresses.len() > 1 && leads(order) {
             // The order has not been carried out before that.
-            self.duplicates.has_asked().then_some(())?;
+            (!self.may_withhold || self.duplicates.has_asked()).then_some(())?;
             // An address that stays off needs no fence, and must not cost the others their fast takeover.
             let mut each = reports.iter().flatten().enumerate();
             report.is_fenced |= report.held
@@ -176,12 +220,17 @@ impl OtherMachines {
 
     /// Returns whether an address must not be added, because another machine has it or may have it.
     fn stays_off(&self, number: usize, reports: &[Option<VipReport>]) -> bool {
-        let address = self.addresses.get(number);
-        address.is_some_and(|address| !self.is_free(*address)) && !is_up(&reports[number])
+        let is_barred = |address: &IpAddr| !self.is_free(*address) || self.may_be_removed(*address);
+        self.addresses.get(number).is_some_and(is_barred) && !is_up(&reports[number])
+    }
+
+    fn may_be_removed(&self, address: IpAddr) -> bool {
+        self.lacks_marks || self.removed.contains(&address)
     }
 
     fn is_free(&self, address: IpAddr) -> bool {
-        self.duplicates.has_asked() && self.duplicates.withholds(address).is_none()
+        !self.may_withhold
+            || self.duplicates.has_asked() && self.duplicates.withholds(address).is_none()
     }
 }
 
@@ -223,6 +272,18 @@ mod tests {
         let mut others = OtherMachines::new(vec![address(0)], true);
         assert!(others.next_question().is_none());
         assert_eq!(ordered(&others, 1), [0]);
+    }
+
+    #[test]
+    fn of_several_addresses_none_is_added_that_is_or_may_be_removed() {
+        let mut others = OtherMachines::new(vec![address(0), address(1)], false);
+        others.note_removed(None);
+        assert_eq!(ordered(&others, 2), [0; 0]);
+        others.note_removed(Some(&[address(0)]));
+        assert_eq!(ordered(&others, 2), [1]);
+        let question = others.holder_question(None, None);
+        let replies = [(address(0), Reply::Host([2; 6]))];
+        assert_eq!(others.old_holder(&question, &replies), None);
     }
 
     #[test]

@@ -136,7 +136,7 @@ fn address(page: &mut Page, groups: &[Snapshot]) {
                 ("address", &vip.address.to_string()),
                 ("interface", &vip.interface),
             ];
-            let is_up = group.held && group.withholds(vip.address).is_none();
+            let is_up = group.holds(vip.address);
             page.sample(name, labels, u8::from(is_up));
         }
     }

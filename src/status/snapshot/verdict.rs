@@ -162,6 +162,7 @@ impl Snapshot {
         (report.longest_pause_ms, report.lasting) = (None, None);
         (report.reasons, report.address_answers) = (reasons, false);
         report.at = Some(checks.at);
+        report.removed.clear();
         loop {
             let content = serde_json::to_vec(&report).ok()?;
             if content.len() <= MAX_REPORT {
@@ -260,6 +261,7 @@ impl Snapshot {
                 .ok()
                 .filter(|ms| *ms > 0),
             network,
+            removed: lock(&self.others).removed().to_vec(),
         });
         report
     }

@@ -1,6 +1,7 @@
 //! Pure: what a verdict is made from.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -105,6 +106,9 @@ pub struct HostReport {
     pub(crate) longest_pause_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) network: Option<NetworkReport>,
+    /// The addresses in the host's file that the group has removed. Not kept in the store.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) removed: Vec<IpAddr>,
 }
 
 pub(super) type Reports<'a> = BTreeMap<&'a str, HostReport>;

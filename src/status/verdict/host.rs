@@ -3,6 +3,7 @@
 use vip_base::calendar::whole_seconds;
 
 use super::patience::is_new;
+use super::removed;
 use super::value::State::{AtRisk, Down, Unknown};
 use super::value::{Reason, State, code};
 use crate::status::mistakes::{CUT_OFF, IF_CUT_OFF, IF_MISMATCHED, IF_STILL_HELD, STILL_HELD};
@@ -30,7 +31,7 @@ pub(crate) fn reasons_to_share(daemon: &GroupReport) -> Vec<Reason> {
 
 pub(crate) fn reasons(daemon: &GroupReport) -> Vec<Reason> {
     let (host, leads) = (&daemon.value, daemon.role == Role::Leader);
-    let mut reasons = Vec::new();
+    let mut reasons = Vec::from_iter(removed::of_host(daemon));
     let mut add = |state: State, code, what: &str, remedy: &str| {
         reasons.push(state.because(code, format!("{host}: {what}"), remedy))
     };
@@ -86,6 +87,7 @@ pub(crate) fn reasons(daemon: &GroupReport) -> Vec<Reason> {
     if let Some(lacking) = daemon
         .addresses
         .iter()
+        .filter(|it| !removed::addresses_of(daemon).contains(&it.address))
         .find(|address| leads && !withholds && !address.held)
     {
         let what = format!(

@@ -31,6 +31,7 @@ pub(crate) mod code {
     pub(crate) const OTHER_ADDRESS: &str = "other-address";
     pub(crate) const PATRONI_PAUSED: &str = "patroni-paused";
     pub(crate) const PATRONI_PORT: &str = "patroni-port";
+    pub(crate) const REMOVED: &str = "removed-address";
     pub(crate) const ROUTE: &str = "route";
     pub(crate) const SAME_NAME: &str = "same-name";
     pub(crate) const STORE_FULL: &str = "store-full";
@@ -220,7 +221,14 @@ impl Verdict {
             self.drop_risks();
         }
         let mut reasons = distinct(self.reasons.iter().map(Reason::bounded));
-        reasons.sort_by_key(|reason| (Reverse(reason.state), reason.code == code::NO_WITNESS));
+        // A file that is out of date is why hosts differ, or have no standby.
+        reasons.sort_by_key(|reason| {
+            (
+                Reverse(reason.state),
+                reason.code != code::REMOVED,
+                reason.code == code::NO_WITNESS,
+            )
+        });
         let state = reasons
             .first()
             .map(|reason| reason.state)

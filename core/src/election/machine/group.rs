@@ -13,6 +13,7 @@ use core::net::IpAddr;
 use core::time::Duration;
 
 use super::MachineContext;
+use super::removed::Removed;
 use crate::election::call::{Failure, FailureKind, Successor};
 use crate::election::candidate::{Candidate, GroupRead, Member, NamedVips, Request, is_demoted};
 use crate::election::health::Health;
@@ -61,6 +62,7 @@ pub(super) struct Group {
     /// The virtual IPs of the last leader, if one is known. Empty if it has named none.
     pub(super) leader_vips: Option<Arc<[IpAddr]>>,
     pub(super) drain: Drain,
+    pub(super) removed: Removed,
 }
 
 /// Whether somebody has drained this host.

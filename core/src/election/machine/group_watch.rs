@@ -11,7 +11,8 @@ use crate::election::status::Feature;
 use crate::election::time::Timestamp;
 
 /// How often the first read below the trigger key may fail before a host goes on without it. If
-/// nobody leads, that is worse than if a drained host does.
+/// nobody leads, that is worse than if a drained host does. But a process that has never read which
+/// addresses are removed goes on waiting: it might add that of another server.
 const FIRST_LOOKS: u32 = 3;
 
 #[derive(Debug)]
@@ -78,7 +79,7 @@ impl GroupWatch {
             Ok(_) | Err(_) => {
                 self.watch = Attempt::Due(now + self.backoff.next(&mut core.rng));
                 self.unseen = self.unseen.saturating_add(1);
-                if self.unseen >= FIRST_LOOKS {
+                if self.unseen >= FIRST_LOOKS && !core.lacks_marks() {
                     core.assume_not_drained();
                 }
                 return Some(false);
@@ -106,6 +107,7 @@ impl GroupWatch {
         core.look_for_twin(now, &read);
         core.look_for_end_of_pause(&read);
         core.history.note_list(&read);
+        core.record_marks(&read);
         core.group.update(now, read);
         core.record_group();
         core.meet_voters(now);

@@ -309,8 +309,11 @@ impl MachineContext {
             && report.is_some_and(|report| report.held && report.is_fenced)
     }
 
-    /// Returns why the address cannot be held here, if a report about the newest order says so.
+    /// Returns why the address cannot be held here, if it was removed or a report about the newest order says so.
     pub(super) fn blocker(&self) -> Option<&Blocker> {
+        if let Some(removed) = self.blocker_of_marks() {
+            return Some(removed);
+        }
         let vip = self.vip.as_ref()?;
         vip.report
             .as_ref()

@@ -22,6 +22,7 @@ mod predecessor;
 mod preference;
 mod properties;
 mod reachability;
+mod removed;
 mod restored;
 mod setback;
 mod slow;

@@ -1,0 +1,77 @@
+//! Tests of a host whose file has an address that the group has removed.
+
+use super::takeover::options;
+use super::vouching::{NUMBER, listing};
+use super::*;
+use crate::election::candidate::GroupRead;
+
+fn host(previous_session: PreviousSession) -> Bench {
+    let vips = [1, 2].map(|last| [10, 0, 0, last].into()).into();
+    Bench::of(Params {
+        options: Options { vips, ..options() },
+        previous_session,
+        ..params(LeaseTerms::managed(D, T))
+    })
+}
+
+fn beside_a_free_lock() -> Bench {
+    let mut bench = host(PreviousSession::Nothing);
+    bench.off();
+    bench.answer_read(released(5));
+    bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("ours"))));
+    bench.answer_read(released(5));
+    bench
+}
+
+fn answer_next_look(bench: &mut Bench, answer: Result<Answer, Failure>) {
+    for _ in 0..100 {
+        if !bench.asks("WatchGroup") {
+            bench.pass(ms(100));
+        }
+    }
+    bench.answer("WatchGroup", answer);
+}
+
+fn show_marks(bench: &mut Bench, index: u64, last_bytes: &[u8]) {
+    let mark = |last| (format!("removed/10.0.0.{last}"), Arc::default());
+    let read = GroupRead {
+        voters: None,
+        candidates: Vec::new(),
+        reports: last_bytes.iter().map(mark).collect(),
+        ..listing(index, NUMBER, &[], D)
+    };
+    answer_next_look(bench, Ok(Answer::Group(read)));
+}
+
+#[test]
+fn a_host_asks_for_the_lock_only_while_one_of_its_addresses_is_left() {
+    let mut bench = beside_a_free_lock();
+    show_marks(&mut bench, 6, &[1, 2]);
+    assert!(!bench.asks("Acquire") && !bench.asks("RegisterCandidate"));
+    show_marks(&mut bench, 7, &[2, 3]);
+    assert!(bench.asks("Acquire") && bench.asks("RegisterCandidate"));
+}
+
+#[test]
+fn a_new_process_waits_for_the_marks_unless_it_may_not_read_them() {
+    let mut bench = beside_a_free_lock();
+    for _ in 0..4 {
+        answer_next_look(&mut bench, Err(failure(FailureKind::Unavailable)));
+        assert!(!bench.asks("Acquire"));
+    }
+    answer_next_look(&mut bench, Err(failure(FailureKind::Denied)));
+    assert!(bench.asks("Acquire"));
+}
+
+#[test]
+fn a_restarted_leader_leads_for_as_long_as_a_removed_address_is_up() {
+    let mut bench = host(adoptable());
+    bench.on();
+    bench.answer("Find", Ok(Answer::Found(Some(SessionId::new("ours")))));
+    bench.answer_read(held(9, "ours"));
+    assert!(bench.leads());
+    show_marks(&mut bench, 10, &[1, 2]);
+    assert!(bench.leads());
+    bench.off();
+    assert!(!bench.leads());
+}

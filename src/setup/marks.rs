@@ -1,0 +1,172 @@
+//! Applier: writes into the keys of each group which addresses it has given up, and makes a name that is used again new.
+//!
+//! A file does not show that a later one has added an address again, and machines may join with files of any age. So each write
+//! has a number that follows from the site's changes, and [`STEPS`] has the highest one so far: no write is repeated, or undone
+//! by an older one. Daemons read only the marks.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use serde_json::{Value, json};
+use vip_core::election::lock::VACANT;
+use vip_store::entries::{prefix, voters_key};
+use vip_store::etcd::lock::LockNames;
+use vip_store::internal::removed_key;
+
+use super::change::Change;
+use super::etcd::Etcd;
+use super::group::trigger_key;
+use super::retry::retry_briefly;
+use super::site::JoinFile;
+use super::system;
+
+/// It has a folder for each group, with a key for each address that was ever given up, and one for the group's name.
+const STEPS: &str = "vip-elector-steps";
+
+/// etcd takes 128 operations at once, nested ones included.
+const AT_ONCE: usize = 64;
+
+/// Returns the position of the last change that has removed a whole group of this name.
+pub(super) fn last_removal(join: &JoinFile, name: &str) -> Option<usize> {
+    let mut changes = join.site.changes.iter();
+    changes.rposition(|it| it.group == name && it.removed_group().is_some())
+}
+
+/// Brings the marks up to this file, once this host has made its changes.
+pub(super) async fn write(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<()> {
+    let mut steps = Vec::new();
+    for group in &join.machine.groups {
+        let renewal = |position| once(&group.name, "name", position, &forget_leader(&group.name));
+        steps.extend(last_removal(join, &group.name).map(renewal));
+    }
+    let mut given_up = BTreeMap::new();
+    for (position, change) in join.site.changes.iter().enumerate() {
+        for address in change.given_up() {
+            given_up.insert((change.group.as_str(), address), position);
+        }
+    }
+    for ((name, address), position) in given_up {
+        let key = removed_key(&trigger_key(name), address);
+        let (number, operation) = match is_back(join, name, address) {
+            false => (2 * position, put(&key, "")),
+            true => (2 * position + 1, delete(&key)),
+        };
+        steps.push(once(name, &address.to_string(), number, &operation));
+    }
+    carry_out(etcd, &steps).await
+}
+
+/// Lifts the marks of changes that only a replaced machine had made.
+pub(super) async fn take_back(etcd: &Etcd<'_>, changes: &[Change]) -> anyhow::Result<()> {
+    let mut operations = Vec::new();
+    for change in changes {
+        let mark = |address| delete(&removed_key(&trigger_key(&change.group), address));
+        operations.extend(change.given_up().into_iter().map(mark));
+        let steps = folder(&format!("{STEPS}/{}", change.group));
+        operations.push(json!({"request_delete_range": steps}));
+    }
+    carry_out(etcd, &operations).await
+}
+
+/// The owner may also have written the address into the installed file again.
+fn is_back(join: &JoinFile, name: &str, address: IpAddr) -> bool {
+    let mut listed = join.machine.groups.iter().filter(|it| it.name == name);
+    listed.any(|group| group.addresses().any(|it| it == address))
+        || system::installed_groups()
+            .get(name)
+            .and_then(|text| system::load_group(name, text).ok())
+            .is_some_and(|group| group.addresses().contains(&address))
+}
+
+/// Leaves a released lock as if nobody had led, so that the next host waits as a first leader does. Any other lock stays as it
+/// is, because its leader may still run.
+fn forget_leader(name: &str) -> Value {
+    let key = trigger_key(name);
+    let LockNames { holder, lock, .. } = LockNames::of(&key);
+    let record = |value| json!({"value": value}).to_string();
+    json!({"request_txn": {
+        "compare": [
+            {"key": encode(&holder), "target": "VALUE", "result": "EQUAL", "value": encode(&record(""))},
+            {"key": encode(&lock), "target": "VERSION", "result": "EQUAL", "version": "0"},
+        ],
+        "success": [put(&holder, &record(VACANT)), delete(&voters_key(&key))],
+    }})
+}
+
+/// Wraps an operation so that it is left out if its subject has had one with this number, or with a higher one.
+fn once(group: &str, subject: &str, number: usize, operation: &Value) -> Value {
+    let key = format!("{STEPS}/{group}/{subject}");
+    // etcd compares bytes, and no comparison holds for a missing key.
+    let [this, next] = [number, number + 1].map(|number| format!("{number:08}"));
+    json!({"request_txn": {
+        "compare": [{"key": encode(&key), "target": "VALUE", "result": "GREATER", "value": encode(&this)}],
+        "failure": [put(&key, &next), operation],
+    }})
+}
+
+async fn carry_out(etcd: &Etcd<'_>, operations: &[Value]) -> anyhow::Result<()> {
+    for some in operations.chunks(AT_ONCE) {
+        retry_briefly(async || etcd.post("kv/txn", json!({"success": some})).await).await?;
+    }
+    Ok(())
+}
+
+/// What the keys of a group say about who has its addresses.
+pub(super) enum Leader {
+    /// Nobody has led, or the last leader has said that its addresses are off.
+    Nobody,
+    /// A host leads, or may still. Contains its addresses, if it has named them.
+    With(Option<Vec<IpAddr>>),
+    /// The last leader's session has ended, and nobody vouches for it.
+    Lost,
+}
+
+impl Leader {
+    pub(super) async fn read(etcd: &Etcd<'_>, name: &str) -> anyhow::Result<Self> {
+        let key = trigger_key(name);
+        let answer = etcd.post("kv/range", folder(&key)).await?;
+        let find = |name: &str| {
+            let wanted = encode(&(prefix(&key) + name));
+            answer["kvs"]
+                .as_array()?
+                .iter()
+                .find(|it| it["key"] == wanted)
+        };
+        let content = |name: &str| {
+            let bytes = BASE64_STANDARD.decode(find(name)?["value"].as_str()?);
+            serde_json::from_slice::<Value>(&bytes.ok()?).ok()
+        };
+        let vips = |name: &str| serde_json::from_value(content(name)?.get("vips")?.clone()).ok();
+        let holder = content("holder").unwrap_or_default();
+        let host = holder["value"].as_str().unwrap_or_default();
+        Ok(if find("lock").is_some() || !holder["list"].is_null() {
+            Self::With(vips(&format!("candidates/{host}")).or_else(|| vips("voters")))
+        } else if ["", VACANT].contains(&host) {
+            Self::Nobody
+        } else {
+            Self::Lost
+        })
+    }
+
+    pub(super) fn may_have(&self, address: IpAddr) -> bool {
+        matches!(self, Self::With(named) if named.as_ref().is_none_or(|all| all.contains(&address)))
+    }
+}
+
+fn put(key: &str, value: &str) -> Value {
+    json!({"request_put": {"key": encode(key), "value": encode(value)}})
+}
+
+fn delete(key: &str) -> Value {
+    json!({"request_delete_range": {"key": encode(key)}})
+}
+
+fn folder(name: &str) -> Value {
+    let [key, end] = ['/', '0'].map(|last| encode(&format!("{name}{last}")));
+    json!({"key": key, "range_end": end})
+}
+
+fn encode(text: &str) -> String {
+    BASE64_STANDARD.encode(text)
+}

@@ -1,0 +1,49 @@
+//! Pure: the reasons of a host whose file still has an address that its group has given up.
+
+use std::net::IpAddr;
+
+use vip_core::internal::is_removed;
+
+use super::facts::{Election, Facts};
+use super::value::{Reason, State, code};
+use crate::status::GroupReport;
+use crate::status::mistakes::list;
+use crate::wording;
+
+/// Returns the removed addresses that a daemon's file has.
+pub(crate) fn addresses_of(daemon: &GroupReport) -> &[IpAddr] {
+    daemon.host_report.as_ref().map_or(&[], |it| &it.removed)
+}
+
+pub(super) fn of_host(daemon: &GroupReport) -> Option<Reason> {
+    let removed = addresses_of(daemon);
+    let mut all = daemon.addresses.iter();
+    let result = match all.any(|it| it.held && removed.contains(&it.address)) {
+        true => "which this leader still holds",
+        false => "which this host does not add",
+    };
+    (!removed.is_empty()).then(|| reason(State::AtRisk, &daemon.value, removed, result))
+}
+
+/// Returns the only reason of a group without a leader, if nothing is left of the group. Any other would advise bringing it back.
+pub(super) fn of_group(facts: &Facts<'_>, election: Election<'_>) -> Option<Reason> {
+    let daemon = facts.daemon?;
+    let all = Vec::from_iter(daemon.addresses.iter().map(|it| it.address));
+    let is_gone = !all.is_empty()
+        && all.iter().all(|it| is_removed(election.entries, *it))
+        && election.entries.candidates.is_empty();
+    is_gone.then(|| reason(State::Down, &daemon.value, &all, "so nobody leads"))
+}
+
+fn reason(state: State, host: &str, removed: &[IpAddr], result: &str) -> Reason {
+    let removed = list(removed);
+    let what =
+        format!("{host}: its file is out of date: the group has removed {removed}, {result}");
+    let remedy = match wording::store().is_private {
+        true => format!("run `sudo vip-elector join {host}.join` on {host} with the newest file"),
+        false => format!(
+            "take that out of the file on {host} and run `sudo vip-elector reload`, or stop the daemon if no address is left"
+        ),
+    };
+    state.because(code::REMOVED, what, remedy)
+}

@@ -1,0 +1,156 @@
+//! Tests of daemons whose files have addresses that the store marks as removed.
+
+use std::fs;
+
+use libtest_mimic::Trial;
+use serde_json::json;
+use vip_lab::cluster::{Cluster, Program, Setup, Store};
+use vip_lab::time::until;
+
+use crate::DAEMON;
+use crate::duplicates::until_has;
+use crate::failover::{LIMIT, Outcome, run};
+use crate::interference::ip;
+
+/// The token of the agents and of the test, and that of the daemons.
+const ROOT: &str = "11111111-1111-1111-1111-111111111111";
+const TOKEN: &str = "22222222-2222-2222-2222-222222222222";
+
+/// What `acl-policy` of 0.6 prints.
+const POLICY: &str = r#"
+key "service/demo/leader" { policy = "write" }
+key_prefix "service/demo/leader/" { policy = "write" }
+key_prefix "vip-elector/drain/" { policy = "write" }
+session_prefix "" { policy = "write" }
+node_prefix "" { policy = "read" }
+service "vip-elector" { policy = "write" }"#;
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let of = |store: Store| {
+        // The kernel keeps the address, and the other host waits, until a busy machine has started a process.
+        let daemon = Program::new(DAEMON).args([
+            "--config={config}",
+            "--manage-vip",
+            "--peer-interval=300ms",
+            "--lock-delay=6s",
+        ]);
+        let setup = Setup::new().store(store).servers(1).daemon(daemon);
+        let acl = json!({ "acl": {
+            "enabled": true,
+            "default_policy": "deny",
+            "tokens": { "master": ROOT, "agent": ROOT, "default": ROOT },
+        }});
+        let setup = match store {
+            Store::Consul => setup.consul(acl),
+            Store::Etcd => setup,
+        };
+        let name = format!("removed::on_{}_no_host_adds_a_marked_address", store.name());
+        Trial::test(name, move || Ok(setup.run(marked)?))
+    };
+    vec![of(Store::Consul), of(Store::Etcd)]
+}
+
+fn marked(cluster: &mut Cluster, first: &str) -> Outcome {
+    let others = Vec::from_iter(cluster.others(first).map(|host| host.name().to_owned()));
+    let (second, server) = (&*others[0], &*others[1]);
+    let more = token(cluster)? + "vip-elector:\n  addresses: [10.77.0.201]\n";
+    for host in [server, second, first] {
+        cluster.stop_daemon(host)?;
+        let file = cluster.host(host)?.directory().join(cluster.group().file());
+        fs::write(&file, fs::read_to_string(&file)? + &more)?;
+    }
+    cluster.start_daemon(first)?;
+    until_has(cluster, first, "01")?;
+    let store = cluster.hosts()[0].store_client();
+    let mark = |digit| format!("service/demo/leader/removed/10.77.0.20{digit}");
+
+    // A leader keeps what it has, also over a restart.
+    let events = cluster.addresses().events()?.len();
+    store.write(&mark(1), "")?;
+    restart(cluster, first)?;
+    assert_eq!(cluster.addresses().events()?.len(), events);
+
+    // Its successor serves the rest, also after a restart, and does not mind the address's new owner.
+    cluster.start_daemon(second)?;
+    cluster.stop_daemon(first)?;
+    until_has(cluster, second, "0")?;
+    restart(cluster, second)?;
+    until_has(cluster, second, "0")?;
+    ip(cluster, server, "address add 10.77.0.201/32 dev eth0")?;
+    cluster.stop_daemon(second)?;
+    cluster.start_daemon(first)?;
+    until_has(cluster, first, "0")?;
+    until_says(
+        cluster,
+        first,
+        "AT RISK",
+        "10.77.0.201, which this host does not add",
+    )?;
+
+    // With no address left, nobody leads, whatever is resumed or retired.
+    store.write(&mark(0), "")?;
+    until_says(cluster, first, "AT RISK", "which this leader still holds")?;
+    store.write(&format!("service/demo/leader/hosts/{server}"), "")?;
+    for command in ["resume", "retire"] {
+        store.write(&format!("service/demo/leader/drain/{server}"), "")?;
+        let (is_done, said) = run(cluster, first, &[command, server])?;
+        assert!(is_done, "{said}");
+    }
+    cluster.stop_daemon(first)?;
+    cluster.start_daemon(second)?;
+    until_says(
+        cluster,
+        second,
+        "DOWN",
+        "has removed 10.77.0.200, 10.77.0.201, so nobody leads",
+    )?;
+    until_has(cluster, second, "")?;
+    let (_, said) = run(cluster, second, &["doctor"])?;
+    assert!(
+        said.contains("has removed") && !said.contains("stop what adds it"),
+        "{said}"
+    );
+
+    ip(cluster, server, "address delete 10.77.0.201/32 dev eth0")?;
+    for (digit, held) in [(0, "0"), (1, "01")] {
+        store.delete(&mark(digit))?;
+        until_has(cluster, second, held)?;
+    }
+    Ok(())
+}
+
+/// Makes the daemons' token, and returns its line for their files.
+fn token(cluster: &Cluster) -> Outcome<String> {
+    if cluster.store() == Store::Etcd {
+        return Ok(String::new());
+    }
+    let agent = cluster.hosts()[0].agent();
+    let policy = json!({ "Name": "released", "Rules": POLICY });
+    agent.put("/v1/acl/policy", &policy.to_string())?;
+    let token = json!({ "SecretID": TOKEN, "Policies": [{ "Name": "released" }] });
+    agent.put("/v1/acl/token", &token.to_string())?;
+    Ok(format!("consul-token: {TOKEN}\n"))
+}
+
+/// Kills a leader's daemon, and waits until the next one leads with its session.
+fn restart(cluster: &mut Cluster, host: &str) -> Outcome {
+    cluster.kill_daemon(host)?;
+    let log = cluster.host(host)?.log().clone();
+    let from = log.len();
+    cluster.start_daemon(host)?;
+    log.wait_for(
+        "went on with the session of the process before",
+        from,
+        LIMIT,
+    )?;
+    until_says(cluster, host, "AT RISK", "")
+}
+
+fn until_says(cluster: &Cluster, host: &str, state: &str, words: &str) -> Outcome {
+    Ok(until(&format!("{state}: {words}"), LIMIT, || {
+        match run(cluster, host, &["status", "--check"]) {
+            Ok((_, said)) if said.starts_with(state) && said.contains(words) => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    })?)
+}

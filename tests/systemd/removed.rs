@@ -1,0 +1,147 @@
+//! Removes and changes addresses while a host is off or has not joined, and uses them and their names again.
+
+use libtest_mimic::Trial;
+use vip_lab::parts::Part;
+
+use crate::changes::{set_up, update};
+use crate::hosts::Hosts;
+use crate::setup::{HAPROXY, NAMES, is_refused, trial, until_ready};
+use crate::site::Outcome;
+
+const JOIN: &str = "vip-elector join $(hostname).join";
+const VERDICT: &str = "vip-elector status --check --daemon=vip/api || true";
+const WAITS: &str = "DOWN: ...nobody leads: the machine with the MAC...";
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let of = |name, etcd, test| trial(name, ("setup.md", NAMES), etcd, HAPROXY, test);
+    vec![
+        of(
+            "removed::a_host_that_was_off_adds_nothing_until_a_change_is_taken_back",
+            Part::Etcd,
+            missed_changes,
+        ),
+        of(
+            "removed::a_name_that_is_used_again_while_a_host_is_off_is_new",
+            Part::Etcd34,
+            name_while_off,
+        ),
+        of(
+            "removed::a_name_that_is_used_again_leaves_a_running_leader_alone",
+            Part::Etcd35,
+            name_beside_leader,
+        ),
+    ]
+}
+
+fn missed_changes(hosts: &mut Hosts) -> Outcome {
+    crate::setup::init(hosts)?;
+    hosts.everywhere(JOIN)?;
+    update(
+        hosts,
+        "--name api --ip 192.168.227.201/24 --ip 192.168.227.202/24 --ip 192.168.227.203/24",
+    )?;
+    hosts.everywhere(JOIN)?;
+    until_ready(hosts)?;
+
+    hosts.machines[1].shut_down()?;
+    update(
+        hosts,
+        "--change-ip 192.168.227.201=192.168.227.204 --remove-ip 192.168.227.202",
+    )?;
+    hosts.run("lb1", JOIN)?;
+    until_has(hosts, "lb1", "34")?;
+    hosts.machines[1].power_on()?;
+    hosts.run("lb1", "systemctl stop vip-elector@api")?;
+    until_has(hosts, "lb2", "3")?;
+    let why =
+        "AT RISK: ...has removed 192.168.227.201, 192.168.227.202...vip-elector join lb2.join...";
+    hosts.shows("lb2", VERDICT, why)?;
+    hosts.run("lb1", "systemctl start vip-elector@api")?;
+    hosts.run("lb2", "systemctl stop vip-elector@api")?;
+    until_has(hosts, "lb1", "34")?;
+
+    // lb2 has not made the first change, but it is not lb2 that answers.
+    other_server(hosts, "add", 1)?;
+    update(hosts, "--change-ip 192.168.227.204=192.168.227.201")?;
+    is_refused(hosts, "lb1", "lb1.join", &["227.201 is in use"])?;
+    other_server(hosts, "del", 1)?;
+    hosts.run("lb1", JOIN)?;
+    until_has(hosts, "lb1", "13")?;
+    hosts.run("lb2", JOIN)?;
+    hosts.run("arb", JOIN)?;
+    until_ready(hosts)
+}
+
+fn name_while_off(hosts: &mut Hosts) -> Outcome {
+    two_groups(hosts)?;
+    hosts.machines[1].shut_down()?;
+    until_has(hosts, "lb1", "1")?;
+    update(hosts, "--remove-ip 192.168.227.201")?;
+    hosts.run("lb1", JOIN)?;
+
+    other_server(hosts, "add", 1)?;
+    update(hosts, "--name api --ip 192.168.227.201/24")?;
+    hosts.run("lb1", JOIN)?;
+    hosts.shows("lb1", VERDICT, WAITS)?;
+    hosts.machines[1].power_on()?;
+    hosts.shows("lb2", VERDICT, WAITS)?;
+    until_has(hosts, "lb1", "")?;
+    until_has(hosts, "lb2", "")?;
+    other_server(hosts, "del", 1)?;
+    hosts.shows("lb1", VERDICT, "READY...")
+}
+
+fn name_beside_leader(hosts: &mut Hosts) -> Outcome {
+    two_groups(hosts)?;
+    hosts.run("lb1", "systemctl stop vip-elector@api")?;
+    until_has(hosts, "lb2", "1")?;
+    let losses =
+        "journalctl --unit vip-elector@api | grep -c 'LOCK LOST\\|address removed' || true";
+    let before = hosts.run("lb2", losses)?;
+    update(hosts, "--remove-ip 192.168.227.201")?;
+    hosts.run("lb1", JOIN)?;
+    hosts.run("lb2", "cp lb2.join removal.join")?;
+
+    other_server(hosts, "add", 2)?;
+    update(
+        hosts,
+        "--name api --ip 192.168.227.201/24 --ip 192.168.227.202/24",
+    )?;
+    is_refused(hosts, "lb1", "lb1.join", &["227.202 is in use"])?;
+    other_server(hosts, "del", 2)?;
+    hosts.run("lb1", JOIN)?;
+    until_has(hosts, "lb2", "1")?;
+    assert_eq!(hosts.run("lb2", losses)?, before);
+
+    // That file does not show that the address has come back, and must not remove it again.
+    hosts.run("lb2", "vip-elector join removal.join")?;
+    until_has(hosts, "lb1", "12")?;
+    let said = hosts.run("lb1", "vip-elector status --json --daemon=vip/api || true")?;
+    assert!(
+        said.contains("no-standby") && !said.contains("removed-address"),
+        "{said}"
+    );
+    hosts.run("lb2", JOIN)?;
+    hosts.run("arb", JOIN)?;
+    until_ready(hosts)
+}
+
+fn two_groups(hosts: &Hosts) -> Outcome {
+    set_up(hosts, "")?;
+    hosts.run("client", "rm -r ca; mv second/ca .")?;
+    until_ready(hosts)
+}
+
+/// Adds or deletes the address with this last digit on a machine that answers no ping.
+fn other_server(hosts: &Hosts, verb: &str, digit: u8) -> Outcome {
+    let script = format!(
+        "echo 1 >/proc/sys/net/ipv4/icmp_echo_ignore_all; ip address {verb} 192.168.227.20{digit}/32 dev eth0"
+    );
+    hosts.run("client", &script).map(drop)
+}
+
+/// Waits until a host has exactly those addresses of `api` that end in these digits.
+fn until_has(hosts: &Hosts, host: &str, digits: &str) -> Outcome {
+    let list = r#"echo "<$(ip -brief address | grep -oP '227\.20\K[1-9]' | sort | tr -d '\n')>""#;
+    hosts.shows(host, list, &format!("<{digits}>"))
+}
