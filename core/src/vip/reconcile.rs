@@ -333,6 +333,7 @@ impl Reconciler {
             }
             (Step::Add { lifetime, .. } | Step::Refresh { lifetime, .. }, Ok(())) => {
                 if let VipTarget::HeldUntil(lease) = &order.target {
+                    self.put_back.lock_delay = lease.terms().direct().lock_delay();
                     let ends = ends(now, lifetime);
                     self.given_lifetime = Some(GivenLifetime {
                         confirmed_at: lease.confirmed_at(),

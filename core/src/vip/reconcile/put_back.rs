@@ -19,7 +19,7 @@ pub(super) const EMPTIED: &str = "the interface has just lost this host's own ad
 pub struct OwnAddress {
     /// Whether the interface has one in the family of the virtual IP.
     pub is_there: bool,
-    /// The option `carrier-delay`: a leader keeps the lock for as long as without a carrier.
+    /// The option `carrier-delay`: a leader keeps the lock for at least as long as without a carrier.
     pub carrier_delay: Duration,
 }
 
@@ -43,6 +43,8 @@ pub(super) struct PutBack {
     own: OwnAddress,
     /// When the own address went, if that was while ours was meant to be up.
     lost_at: Option<Timestamp>,
+    /// The chosen lock-delay of the last lease. Clients bear a pause of that length better than a move.
+    pub(super) lock_delay: Duration,
     /// Whether our address is up, unless somebody else has removed it since the last look or step.
     pub(super) is_up: bool,
 }
@@ -69,7 +71,7 @@ impl PutBack {
     /// stay without an address of its own, and no other host may be able to lead.
     pub(super) fn wait(&self, now: Timestamp) -> Option<Wait> {
         let since = now.since(self.lost_at.filter(|_| !self.is_up)?);
-        match since.checked_sub(self.own.carrier_delay) {
+        match since.checked_sub(self.own.carrier_delay.max(self.lock_delay)) {
             None => Some(Wait::Tolerated),
             Some(blocked) => (blocked < REFUSED_PAUSE).then_some(Wait::Blocked),
         }

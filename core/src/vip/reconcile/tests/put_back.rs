@@ -2,16 +2,18 @@
 
 use super::*;
 
-fn leader() -> World {
+/// A leader that has chosen this lock-delay, in milliseconds. Its present lease outlasts each test.
+fn leader(lock_delay: u64) -> World {
+    let terms = LeaseTerms::managed(ms(30_000), ms(30_000)).with_fence();
     let mut world = World::new();
     world.has_own_address = true;
-    world.hold(LeaseTerms::managed(ms(30_000), ms(30_000)));
+    world.hold(terms.with_direct_lock_delay(ms(lock_delay)));
     world
 }
 
 /// A leader whose interface was emptied as NetworkManager does it: our address first.
-fn emptied() -> World {
-    let mut world = leader();
+fn emptied(lock_delay: u64) -> World {
+    let mut world = leader(lock_delay);
     world.ours_until = None;
     world.settle();
     world.pass(ms(5));
@@ -28,7 +30,7 @@ fn state(world: &mut World) -> (bool, bool) {
 
 #[test]
 fn beside_the_own_address_ours_is_back_after_one_pause() {
-    let mut world = leader();
+    let mut world = leader(250);
     world.ours_until = None;
     world.settle();
     world.pass(RETRY_PAUSE);
@@ -37,7 +39,7 @@ fn beside_the_own_address_ours_is_back_after_one_pause() {
 
 #[test]
 fn the_address_returns_with_the_own_one_and_the_leader_stays() {
-    let mut world = emptied();
+    let mut world = emptied(250);
     world.pass(ms(290));
     assert_eq!(state(&mut world), (false, false));
     world.has_own_address = true;
@@ -45,8 +47,19 @@ fn the_address_returns_with_the_own_one_and_the_leader_stays() {
 }
 
 #[test]
+fn the_leader_waits_for_its_lock_delay_and_at_least_for_the_carrier_delay() {
+    for (lock_delay, waits) in [(250, 300), (850, 850), (2_000, 2_000)] {
+        let mut world = emptied(lock_delay);
+        world.pass(ms(waits - 10));
+        assert_eq!(state(&mut world), (false, false), "{lock_delay}");
+        world.pass(ms(10));
+        assert_eq!(state(&mut world), (false, true), "{lock_delay}");
+    }
+}
+
+#[test]
 fn an_interface_that_stays_empty_blocks_the_host_for_some_seconds() {
-    let mut world = emptied();
+    let mut world = emptied(250);
     world.pass(ms(300));
     assert_eq!(state(&mut world), (false, true));
     world.let_go();
@@ -60,7 +73,7 @@ fn an_interface_that_stays_empty_blocks_the_host_for_some_seconds() {
 #[test]
 fn an_own_address_that_nobody_notifies_us_of_is_looked_for() {
     for (after, within) in [(ms(100), RETRY_PAUSE), (ms(1_000), BLIND_LOOKS)] {
-        let mut world = emptied();
+        let mut world = emptied(250);
         world.pass(after);
         let (_, wake_at) = world.rest.clone().unwrap();
         assert!(wake_at.is_some_and(|at| at <= world.now + within));
@@ -69,7 +82,7 @@ fn an_own_address_that_nobody_notifies_us_of_is_looked_for() {
 
 #[test]
 fn an_address_that_is_still_there_stays() {
-    let mut world = leader();
+    let mut world = leader(250);
     world.has_own_address = false;
     for _ in 0..12 {
         assert_eq!(state(&mut world), (true, false));
