@@ -49,6 +49,11 @@ pub(crate) fn is_arp_answer(frame: &[u8]) -> bool {
         && frame.get(28..32) != frame.get(38..42)
 }
 
+/// Returns whether a frame is an ARP request. It claims its sender's address, but answers nobody.
+pub(crate) fn is_arp_request(frame: &[u8]) -> bool {
+    matches!(frame.get(12..22), Some([0x08, 0x06, .., 0, 1]))
+}
+
 fn arp(body: &[u8]) -> Option<Claim> {
     // The hardware type is Ethernet and the protocol IPv4, followed by the lengths of their
     // addresses.
@@ -189,6 +194,7 @@ mod tests {
             frame[38..42].copy_from_slice(&[192, 0, 2, 1]);
         }
         assert!(is_arp_answer(&reply) && !is_arp_answer(&request));
+        assert!(is_arp_request(&request) && !is_arp_request(&reply));
     }
 
     #[test]

@@ -2,4 +2,5 @@
 
 pub use crate::connections::internal::retransmissions;
 pub use crate::fence::ruleset::{delete_empty_fence, fenced_addresses};
+pub use crate::listen::internal::{HeardClaim, next_claim};
 pub use crate::memory::lock_in_memory;

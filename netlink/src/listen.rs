@@ -8,8 +8,9 @@ use nix::sys::socket::{AddressFamily, LinkAddr, SockFlag, SockType, bind, recvfr
 use tokio::io::unix::AsyncFd;
 use tokio::runtime::Handle;
 
+use self::internal::{HeardClaim, next_claim};
 use crate::announce::link_address;
-use crate::claim::{Claim, is_arp_answer};
+use crate::claim::{Claim, is_arp_answer, is_arp_request};
 use crate::error::{Error, Operation};
 
 /// How many frames are read before other tasks get their turn.
@@ -82,14 +83,39 @@ impl Listener {
     ///
     /// Returns [`Error::Refused`], which may be temporary.
     pub async fn next(&self) -> Result<(u32, Claim), Error> {
+        let heard = next_claim(self).await?;
+        Ok((heard.interface, heard.claim))
+    }
+}
+
+pub(crate) mod internal {
+    use super::{Claim, Errno, Error, FRAMES, Listener, Operation, receive};
+
+    /// A claim, and how it has arrived.
+    #[derive(Clone, Copy, Debug)]
+    pub struct HeardClaim {
+        /// The index of the interface.
+        pub interface: u32,
+        /// What was claimed.
+        pub claim: Claim,
+        /// Whether it stood in an ARP request.
+        pub is_request: bool,
+    }
+
+    /// Does what [`Listener::next`] does, and tells requests from replies.
+    ///
+    /// # Errors
+    ///
+    /// The same.
+    pub async fn next_claim(listener: &Listener) -> Result<HeardClaim, Error> {
         let refused = |source| Error::refused(Operation::OpenListener, source);
-        let Some(socket) = &self.socket else {
+        let Some(socket) = &listener.socket else {
             return std::future::pending().await;
         };
         'waiting: loop {
             let mut ready = socket.readable().await.map_err(refused)?;
             for _ in 0..FRAMES {
-                match receive(socket, self.marks_all_answers) {
+                match receive(socket, listener.marks_all_answers) {
                     Ok(Some(heard)) => return Ok(heard),
                     // An interface was set down. The socket still receives from the others.
                     Ok(None) | Err(Errno::EINTR | Errno::ENETDOWN) => {}
@@ -131,7 +157,7 @@ fn open(interest: Interest) -> io::Result<AsyncFd<OwnedFd>> {
 fn receive(
     socket: &AsyncFd<OwnedFd>,
     marks_all_answers: bool,
-) -> Result<Option<(u32, Claim)>, Errno> {
+) -> Result<Option<HeardClaim>, Errno> {
     let mut frame = [0; FRAME];
     let (length, from) = recvfrom::<LinkAddr>(socket.get_ref().as_raw_fd(), &mut frame)?;
     let frame = frame.get(..length).unwrap_or_default();
@@ -141,7 +167,11 @@ fn receive(
         ..claim
     });
     let interface = from.and_then(|from| u32::try_from(from.ifindex()).ok());
-    Ok(interface.zip(claim))
+    Ok(interface.zip(claim).map(|(interface, claim)| HeardClaim {
+        interface,
+        claim,
+        is_request: is_arp_request(frame),
+    }))
 }
 
 // Classic BPF (Linux `networking/filter`): the few instructions that are used here.

@@ -382,7 +382,7 @@ impl Shared {
         let is_enough = |claim: &Claim| lock(&group.watch).is_enough(&claim.mac.0);
         let claims = self
             .asker
-            .who_answers(&link, Some(own), vip.address, WITHIN, is_enough);
+            .who_replies(&link, Some(own), vip.address, WITHIN, is_enough);
         Some((
             link.index,
             claims.await.ok()?.iter().map(|claim| claim.mac.0).collect(),

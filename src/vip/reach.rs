@@ -25,7 +25,7 @@ use vip_base::lock::lock;
 use vip_core::election::peer::Neighbours;
 use vip_core::election::time::Timestamp;
 use vip_core::internal::Answered;
-use vip_netlink::{Link, Mac, Netlink, Tables, is_covered};
+use vip_netlink::{Claim, Link, Mac, Netlink, Tables, is_covered};
 
 use crate::vip::announcement_queue::AnnouncementQueue;
 use crate::vip::ask::source::{self, Source};
@@ -187,7 +187,7 @@ impl Reach {
             if !reply.to_probe {
                 let claims = self
                     .asker
-                    .who_answers(link, None, leader, within / 4, answers_probe);
+                    .who_replies(link, None, leader, within / 4, answers_probe);
                 reply.to_probe = claims.await.iter().flatten().any(answers_probe);
             }
         }
@@ -235,11 +235,10 @@ impl Reach {
             // Late timers must not add up: a failover waits for this.
             end = end + each;
             let within = end.since(clock::now()).max(each / 2);
-            if let Ok(Some(mac)) = self
+            let replies = self
                 .asker
-                .first_answer(link, *source, address, within)
-                .await
-            {
+                .who_replies(link, *source, address, within, |_| true);
+            if let Some(&Claim { mac, .. }) = replies.await.iter().flatten().next() {
                 return Some(Reply {
                     address,
                     mac,

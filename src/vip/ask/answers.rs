@@ -15,7 +15,8 @@ use tokio::time::sleep;
 use tracing::debug;
 use vip_base::error_chain::Chain;
 use vip_base::lock::lock;
-use vip_netlink::{Claim, Error, Interest, Listener, Mac};
+use vip_netlink::internal::{HeardClaim, next_claim};
+use vip_netlink::{Error, Interest, Listener, Mac};
 
 /// The pause after a failed read.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -24,7 +25,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 type Place = (u32, IpAddr);
 
 /// Who waits for an answer.
-type Waiting = Mutex<BTreeMap<Place, Vec<UnboundedSender<Claim>>>>;
+type Waiting = Mutex<BTreeMap<Place, Vec<UnboundedSender<HeardClaim>>>>;
 
 /// The addresses that were last claimed on each interface although nobody here had asked, the newest first.
 type Overheard = Mutex<BTreeMap<u32, VecDeque<IpAddr>>>;
@@ -46,7 +47,7 @@ pub(super) struct Answers {
 /// The answers to one question.
 pub(super) struct ExpectedAnswers {
     place: Place,
-    answers: UnboundedReceiver<Claim>,
+    answers: UnboundedReceiver<HeardClaim>,
     waiting: Arc<Waiting>,
 }
 
@@ -101,13 +102,13 @@ impl Answers {
 impl ExpectedAnswers {
     /// Returns the machines that have answered by now.
     pub(super) fn so_far(mut self) -> Vec<Mac> {
-        std::iter::from_fn(|| Some(self.answers.try_recv().ok()?.mac)).collect()
+        std::iter::from_fn(|| Some(self.answers.try_recv().ok()?.claim.mac)).collect()
     }
 
     /// Waits for the next answer. Cancel safe.
-    pub(super) async fn next(&mut self) -> Claim {
+    pub(super) async fn next(&mut self) -> HeardClaim {
         match self.answers.recv().await {
-            Some(claim) => claim,
+            Some(heard) => heard,
             None => std::future::pending().await,
         }
     }
@@ -128,15 +129,19 @@ impl Drop for ExpectedAnswers {
 
 async fn read(listener: Listener, waiting: Weak<Waiting>, overheard: Arc<Overheard>) {
     loop {
-        let heard = listener.next().await;
+        let heard = next_claim(&listener).await;
         let Some(waiting) = waiting.upgrade() else {
             return;
         };
         match heard {
-            Ok((interface, claim)) => {
+            Ok(
+                heard @ HeardClaim {
+                    interface, claim, ..
+                },
+            ) => {
                 if let Some(senders) = lock(&waiting).get(&(interface, claim.address)) {
                     for sender in senders {
-                        let _ = sender.send(claim);
+                        let _ = sender.send(heard);
                     }
                     continue;
                 }

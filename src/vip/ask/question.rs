@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 use vip_base::lock::lock;
 use vip_core::internal::MOST_MACHINES;
+use vip_netlink::internal::HeardClaim;
 use vip_netlink::{Announcer, Claim, Error, Interest, Link, Mac, Netlink};
 
 use super::answers::{Answers, ExpectedAnswers};
@@ -64,7 +65,7 @@ impl Asker {
         }
     }
 
-    /// Asks in the same way, and returns what other machines answer in time. It stops at an answer that `is_enough`.
+    /// Asks in the same way, and returns what other machines claim in time. It stops at a claim that `is_enough`.
     pub(crate) async fn who_answers(
         &self,
         link: &Link,
@@ -73,21 +74,46 @@ impl Asker {
         within: Duration,
         is_enough: impl Fn(&Claim) -> bool,
     ) -> Result<Vec<Claim>, Error> {
-        let mut answers = self.ask(link, source, address)?;
+        let answers = self.ask(link, source, address)?;
+        self.collect(answers, within, |_| true, is_enough).await
+    }
+
+    /// Does the same, but passes over the requests of those machines. Only a reply shows that frames pass both ways: a port
+    /// that sends nothing may still receive.
+    pub(crate) async fn who_replies(
+        &self,
+        link: &Link,
+        source: Option<IpAddr>,
+        address: IpAddr,
+        within: Duration,
+        is_enough: impl Fn(&Claim) -> bool,
+    ) -> Result<Vec<Claim>, Error> {
+        let answers = self.ask(link, source, address)?;
+        self.collect(answers, within, |heard| !heard.is_request, is_enough)
+            .await
+    }
+
+    async fn collect(
+        &self,
+        mut answers: ExpectedAnswers,
+        within: Duration,
+        counts: fn(&HeardClaim) -> bool,
+        is_enough: impl Fn(&Claim) -> bool,
+    ) -> Result<Vec<Claim>, Error> {
         let (until, mut claims) = (Instant::now() + within, Vec::new());
         while claims.len() < MOST_MACHINES
             && !claims.last().is_some_and(&is_enough)
-            && let Ok(claim) = timeout_at(until, answers.next()).await
+            && let Ok(heard @ HeardClaim { claim, .. }) = timeout_at(until, answers.next()).await
         {
             let is_own = self.netlink.look(|tables| tables.is_own(claim.mac));
-            if !(claims.contains(&claim) || self.ignores_own && is_own.await?) {
+            if counts(&heard) && !(claims.contains(&claim) || self.ignores_own && is_own.await?) {
                 claims.push(claim);
             }
         }
         Ok(claims)
     }
 
-    /// Does the same, and returns the first machine that answers.
+    /// Asks, and returns the first machine that claims the address.
     pub(crate) async fn first_answer(
         &self,
         link: &Link,
