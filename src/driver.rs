@@ -402,11 +402,14 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
                 .found_without_store
                 .map(|found| found == Reachability::Answers);
         }
+        // A leader that has lost its session goes on while it is vouched for, which ends if its port is dead.
+        let vouched = status.vouches_for.as_ref().and(self.machine.listens_to());
         let leader = status
             .holder
             .as_ref()
             .map(|holder| &holder.session)
-            .or(unknown.as_ref());
+            .or(unknown.as_ref())
+            .or(vouched);
         // A host with other addresses would ask in vain.
         let differs = status
             .mismatch

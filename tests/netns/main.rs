@@ -18,6 +18,7 @@ mod clients;
 mod companion;
 mod cut_off;
 mod daemon;
+mod dead_ports;
 mod doctor;
 mod duplicates;
 mod endings;
@@ -96,6 +97,7 @@ fn main() -> ExitCode {
         .chain(takeover::trials())
         .chain(pauses::trials())
         .chain(cut_off::trials())
+        .chain(dead_ports::trials())
         .chain(busy_kernel::trials())
         .chain(fence::trials())
         .chain(members::trials())

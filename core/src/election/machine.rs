@@ -531,6 +531,9 @@ impl Machine {
             ..
         } = said.message
         {
+            if let Some(session) = self.state.live_session() {
+                core.review_port(now, standby, &session.id, &said.leader);
+            }
             core.review_leader(now, standby, &said.leader, LOYALTY);
             if core.vouching.is_for(&said.leader) {
                 core.vouching.promise(now);

@@ -80,7 +80,8 @@ pub enum Message {
         /// The group whose lock was given.
         group: GroupId,
     },
-    /// A host that is well should lead instead of the sender, which cannot hand the lock over.
+    /// A host that is well should lead instead of the leader, which cannot hand the lock over. The leader says so
+    /// itself, or a standby that finds the leader's port dead.
     GivingWay {
         /// The group that it leads.
         group: GroupId,

@@ -1,7 +1,8 @@
 //! Pure: what a standby concludes from its questions for the addresses of its leader: whether they answer, and whether its
 //! own port is the dead one.
 //!
-//! Nothing here prolongs a lease or shortens a wait. It only makes a host no candidate, or a leader look at its own port.
+//! Nothing here prolongs a lease or shortens a wait. It only makes a host no candidate, a leader look at its own port, or a
+//! voter stop vouching.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -66,6 +67,8 @@ pub struct LeaderWatch {
     finding: Option<(SessionId, Option<Reachability>)>,
     is_isolated: bool,
     is_missed: bool,
+    /// Whether the first served address has ever answered this host. On some networks the hosts do not reach each other.
+    has_answered: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -162,6 +165,12 @@ impl LeaderWatch {
             self.answer(asked)
         };
         let record = &mut self.records[asked.number];
+        // The question that finds a silence is not enough: this host's own port may have come back just after it.
+        let stays_silent = matches!(record.count.verdict(), Some(Reachability::SilentSince(_)))
+            && match found {
+                Ok(proxy) => proxy < record.best,
+                Err(_) => self.has_answered && has_others,
+            };
         record
             .count
             .count(asked.at, answer.err().unwrap_or(Outcome::Answered));
@@ -183,7 +192,8 @@ impl LeaderWatch {
             .next()
             .is_none_or(|first| first == asked.number);
         if is_first {
-            self.is_missed = is_surprise && still_answers && has_others;
+            self.is_missed = is_surprise && still_answers && has_others || stays_silent;
+            self.has_answered |= found.is_ok();
             // A few misses leave that as it is.
             if found != Err(Outcome::Missed) || may_be_cut_off {
                 self.is_isolated = may_be_cut_off && self.shows_dead_port(neighbours);
@@ -212,7 +222,7 @@ impl LeaderWatch {
         self.is_isolated
     }
 
-    /// Returns whether that address, which counts as answering, has missed its last question while another machine answers.
+    /// Returns whether that address, which has answered before, has missed its last question while another machine answers.
     pub const fn is_missed(&self) -> bool {
         self.is_missed
     }
@@ -298,7 +308,7 @@ mod tests {
     }
 
     /// Asks once a second, and the `l`eader answers, a `p`roxy, or nobody. Returns what follows from each question: the
-    /// address `a`nswers, is `m`issed or `s`ilent, this host is `i`solated, or `?`.
+    /// address `a`nswers, is `m`issed or `s`ilent, the leader's port is `d`ead, this host is `i`solated, or `?`.
     fn play(watch: &mut LeaderWatch, answers: &str, neighbours: Neighbours) -> String {
         let conclude = |(second, answer)| {
             let machines = [('l', LEADER), ('p', [2; 6])].into_iter();
@@ -319,6 +329,7 @@ mod tests {
             watch.record(&asked, neighbours);
             match watch.finding().unwrap().1 {
                 _ if watch.is_isolated() => 'i',
+                Some(Reachability::SilentSince(_)) if watch.is_missed() => 'd',
                 _ if watch.is_missed() => 'm',
                 Some(Reachability::Answers) => 'a',
                 Some(Reachability::SilentSince(_)) => 's',
@@ -331,7 +342,7 @@ mod tests {
     #[test]
     fn the_neighbours_tell_whose_port_is_dead() {
         for (neighbours, leader_reaches_one, expected) in [
-            (Neighbours::Others(at(0)), None, "ammmmsssa"),
+            (Neighbours::Others(at(0)), None, "ammmmsdsa"),
             (Neighbours::Nobody, None, "aaaaaiiaa"),
             (Neighbours::Nobody, Some(false), "aaaaa??aa"),
             (Neighbours::Alone, None, "aaaaa??aa"),
@@ -348,6 +359,13 @@ mod tests {
         assert_eq!(play(watch, "pplplp", others), "aaamam");
         watch.hear_report(LeaderReport::default());
         assert_eq!(play(watch, "p", others), "a", "it has other MACs now");
+    }
+
+    #[test]
+    fn only_an_address_that_has_answered_shows_a_dead_port() {
+        let others = Neighbours::Others(at(0));
+        assert_eq!(play(&mut watch(None), "-------", others), "????sss");
+        assert_eq!(play(&mut watch(None), "lpppppp", others), "ammmmsd");
     }
 
     #[test]

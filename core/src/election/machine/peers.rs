@@ -68,6 +68,8 @@ pub(super) struct Peers {
     followed: Option<SessionId>,
     /// Whether the last heartbeat has asked for no vouch. If its sender has voters, its lease has ended.
     pub(super) heard_no_question: bool,
+    /// Whether this host has missed the last leader's heartbeats, and none has come since.
+    pub(super) misses_heartbeats: bool,
     /// The last heartbeat of a leader that was not yet seen in the key. It may be the only one.
     early: Option<((Timestamp, SocketAddr), Datagram)>,
     /// When the machine wanted to be called. A process that was not running then has heard nobody.
@@ -107,6 +109,7 @@ impl Peers {
             needs_voters: false,
             followed: None,
             heard_no_question: false,
+            misses_heartbeats: false,
             early: None,
             due: None,
             not_before: now,
@@ -241,6 +244,7 @@ impl MachineContext {
                 hearing.asked(now, now.sequence(), first);
                 let leader = hearing.leader.session.clone();
                 if first {
+                    self.peers.misses_heartbeats = true;
                     self.peers.look = true;
                     // Answers that come later are of no use.
                     let within = interval * 3 / 2;
@@ -380,6 +384,7 @@ impl MachineContext {
         };
         if let Message::Heartbeat { question, .. } = said.message {
             self.peers.heard_no_question = question == 0;
+            self.peers.misses_heartbeats = false;
             self.old_holder.meet(came.1.ip());
             if self.last_followed() == Some(&said.leader) {
                 self.old_holder.hear_leader();

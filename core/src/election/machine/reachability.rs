@@ -8,7 +8,7 @@
 //! has to be remembered for that in the store. Neither does such a leader give way to a better candidate,
 //! which may be the host that nobody reached.
 //!
-//! Whatever is said here is only a reason for a handover. It never prolongs a lease.
+//! Whatever is said here is only a reason for a handover, or to stop vouching. It never prolongs a lease.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -46,7 +46,7 @@ const MAX_STANDBYS: usize = 256;
 pub(super) struct AddressReachability {
     /// What this standby has last found, and the leader whose address that is about.
     found: Option<(SessionId, Reachability)>,
-    /// Whether that address has missed its last question, while another machine answers.
+    /// Whether that address, which has answered before, has missed its last question while another machine answers.
     is_missed: bool,
     /// Whether its leader has found itself cut off meanwhile. A leader that dies misses a question, too.
     is_miss_confirmed: bool,
@@ -97,7 +97,8 @@ impl AddressReachability {
 
 impl Machine {
     /// Records for the next finding whether the leader's address has missed its last question while another machine
-    /// answers. That is too little for an alarm, and enough to have the leader look at its own port.
+    /// answers. That is too little for an alarm, and enough to have the leader look at its own port. Beside a finding
+    /// of silence, it shows that this port is dead.
     #[doc(hidden)]
     pub const fn set_address_missed(&mut self, is_missed: bool) {
         self.core.reachability.is_missed = is_missed;
@@ -159,7 +160,7 @@ impl MachineContext {
                 silence,
             },
         };
-        if self.reachability.is_missed {
+        if self.reachability.is_missed && found == Reachability::Answers {
             self.say(
                 contact,
                 Datagram {
@@ -290,6 +291,13 @@ impl MachineContext {
     pub(super) fn misses_address(&self, leader: &Holder) -> bool {
         self.address_answers(Some(leader))
             .is_some_and(|answers| !answers || self.reachability.is_missed)
+    }
+
+    /// Returns whether the address of `leader` stays silent although it has answered before, and another machine answers.
+    pub(super) fn finds_port_dead(&self, leader: &SessionId) -> bool {
+        let found = &self.reachability.found;
+        self.reachability.is_missed
+            && matches!(found, Some((of, Reachability::SilentSince(_))) if of == leader)
     }
 
     /// Returns whether the address of `leader` answers this standby, if it knows that. While it looks again

@@ -111,7 +111,7 @@ impl MachineContext {
     }
 
     /// Sends a message about `leader` to all other candidates.
-    pub(super) fn say_to_all(
+    pub(in crate::election::machine) fn say_to_all(
         &mut self,
         now: Timestamp,
         own: &SessionId,

@@ -33,6 +33,7 @@ impl MachineContext {
     ///
     /// If that host is a candidate again and its checks pass, it goes first, because its clients are still connected to it. If it was also heard
     /// after its lease had ended, it has only paused. It may have woken later than this host, so it gets its whole wait.
+    /// A host that has fallen silent and is still not heard gets no head start: its clients may not hear it either.
     pub(super) fn after_last_leader(
         &self,
         left_by: &str,
@@ -47,6 +48,9 @@ impl MachineContext {
             return free_at;
         };
         let has_paused = list.is_some() && self.peers.heard_no_question;
+        if self.peers.misses_heartbeats && !has_paused {
+            return free_at;
+        }
         let since = self.group.since_of(&back.session).filter(|_| has_paused);
         let its_turn = since.map(|since| since.min(free_at) + self.wait_for(list));
         free_at.max(its_turn.unwrap_or(free_at)) + AFTER_ALL_RANKS / 2

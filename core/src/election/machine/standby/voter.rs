@@ -1,11 +1,13 @@
-//! Pure: when a standby stops vouching for a leader, by what it sees of the lock.
+//! Pure: when a standby stops vouching for a leader, by what it sees of the lock and of the address.
 
 use core::time::Duration;
 
-use super::Standby;
+use super::{Standby, View};
+use crate::election::lock::LockState;
 use crate::election::machine::history::remember;
 use crate::election::machine::times::RECOVERY;
 use crate::election::machine::{CALL_TIMEOUT, MachineContext};
+use crate::election::peer::Message;
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
@@ -39,6 +41,28 @@ impl MachineContext {
         match standby.is_proven_since(proof_since) {
             true => remember(&mut self.vouching.over, leader.clone()),
             false => standby.invalidate(now),
+        }
+    }
+
+    /// Has `leader` give way if it has lost its lock, its port is dead, and this host could lead. That leader cannot say so
+    /// through the store. A host that is no voter tells those that are: a witness does not ask for the address.
+    pub(in crate::election::machine) fn review_port(
+        &mut self,
+        now: Timestamp,
+        standby: &mut Standby,
+        own: &SessionId,
+        leader: &SessionId,
+    ) {
+        let View::Known(LockState::Abandoned { list, .. }) = standby.view else {
+            return;
+        };
+        if !self.finds_port_dead(leader) || !self.may_lead() {
+            return;
+        }
+        let group = self.params.group;
+        match self.voters_of(list) {
+            Some(_) => self.review_leader(now, standby, leader, RECOVERY),
+            None => self.say_to_all(now, own, leader, Message::GivingWay { group }),
         }
     }
 

@@ -160,3 +160,23 @@ fn a_last_leader_that_is_back_goes_first_and_one_that_is_dead_holds_up_nobody() 
         assert_eq!(asks_after, Some(expected), "{is_heard}, {is_back}");
     }
 }
+
+/// Its port may receive and not send. It then reaches the store on another network, and nobody reaches it.
+#[test]
+fn a_last_leader_that_is_still_not_heard_gets_no_head_start() {
+    for (is_heard_again, has_head_start) in [(false, false), (true, true)] {
+        let mut bench = voter(false);
+        while bench.asked_neighbours == 0 {
+            assert!(bench.now.since_boot() < ms(1_010_000), "it is never missed");
+            bench.pass(ms(50));
+        }
+        bench.answer_read(left(8, "web2", Some(NUMBER)));
+        if is_heard_again {
+            bench.step(heartbeat(0));
+        }
+        let back = listing(9, NUMBER, &[("web2", 2), ("web1", 1)], DELAY);
+        bench.answer("WatchGroup", Ok(Answer::Group(back)));
+        bench.pass(DELAY + ms(50));
+        assert_eq!(bench.asks("Acquire"), !has_head_start);
+    }
+}

@@ -9,7 +9,7 @@ use super::*;
 use crate::election::candidate::GroupRead;
 use crate::election::lock::VACANT;
 use crate::election::pacing::Pacing;
-use crate::election::peer::Message;
+use crate::election::peer::{Message, Reachability};
 use crate::election::rules::Rule;
 
 const BOTH: [(&str, u64); 2] = [("web2", 2), ("web1", 1)];
@@ -220,4 +220,51 @@ fn a_group_that_has_let_go_says_so_to_those_who_hear_the_other_groups_of_its_ses
     silence(&mut bench, ms(300), &[2]);
     assert!(matches!(bench.sent[0].message, Message::GivingWay { .. }));
     assert_eq!(bench.sent[0].leader.as_str(), "ours");
+}
+
+/// Lets a host hear a leader without a session for 5 s, after this finding about its address.
+fn after_finding(mut bench: Bench, found: Reachability, is_missed: bool) -> Bench {
+    let (leader, found) = (SessionId::new("theirs"), Some(found));
+    bench.machine.set_address_missed(is_missed);
+    bench.step(Event::Reachability { leader, found });
+    for _ in 0..20 {
+        bench.step(heartbeat(bench.now.sequence()));
+        if bench.asks("Read") {
+            bench.answer_read(left(8, "web2", Some(NUMBER)));
+        }
+        bench.pass(ms(250));
+    }
+    bench
+}
+
+#[test]
+fn only_a_dead_port_ends_the_vouching_for_a_leader_without_a_session_early() {
+    let silent = Reachability::SilentSince(Timestamp::ZERO);
+    for (found, is_missed, health, vouches) in [
+        (silent, true, Health::Good, false),
+        (silent, false, Health::Good, true),
+        (Reachability::Answers, true, Health::Good, true),
+        (silent, true, Health::Bad("refused".into()), true),
+    ] {
+        let mut bench = after_a_loss(&BOTH);
+        bench.step(Event::Health(health));
+        let mut bench = after_finding(bench, found, is_missed);
+        assert_eq!(
+            vouches_for_theirs(&mut bench),
+            vouches,
+            "{found:?}, {is_missed}"
+        );
+    }
+}
+
+#[test]
+fn a_standby_that_is_no_voter_tells_the_voters_of_a_dead_port() {
+    for is_missed in [true, false] {
+        let bench = after_a_loss(&[("web2", 2), ("web3", 3)]);
+        let bench = after_finding(bench, Reachability::SilentSince(Timestamp::ZERO), is_missed);
+        let tells = bench.sent.iter().any(|said| {
+            matches!(said.message, Message::GivingWay { .. }) && said.leader.as_str() == "theirs"
+        });
+        assert_eq!(tells, is_missed);
+    }
 }

@@ -21,6 +21,16 @@ impl Cluster {
         Ok(cable.plug_into(Bridge::Island)?)
     }
 
+    /// Makes the host's cable in one of two networks lose packets.
+    pub fn degrade_in(
+        &mut self,
+        host: &str,
+        network: Network,
+        losses: Losses,
+    ) -> Result<(), Error> {
+        Ok(self.host_mut(host)?.cable(network)?.degrade(losses)?)
+    }
+
     /// Takes away the carrier of the host's port in one of two networks for `off`, and gives it
     /// back for `on`. Repeats this `times` times, and returns when that is over.
     pub fn flap(

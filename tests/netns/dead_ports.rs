@@ -1,0 +1,125 @@
+//! Tests of faults on the clients' network that the heartbeats do not show, because they take the store's network. The hosts
+//! have the times that `init` writes.
+
+use std::error::Error;
+use std::time::{Duration, Instant};
+
+use libtest_mimic::{Failed, Trial};
+use vip_lab::cluster::{Cluster, Network, Program, Setup, Store, Trouble};
+use vip_lab::netns::Losses;
+use vip_lab::time::until;
+
+use crate::DAEMON;
+use crate::answers::report;
+
+type Outcome = Result<(), Box<dyn Error>>;
+type Test = fn(&mut Cluster, &str) -> Outcome;
+
+const LIMIT: Duration = Duration::from_secs(30);
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let tests: [(&str, Test); 4] = [
+        ("a_leader_whose_port_only_receives_gives_way", mute),
+        (
+            "a_leader_with_a_dead_port_and_no_store_is_replaced",
+            dead_without_store,
+        ),
+        (
+            "a_leader_without_the_store_stays_beside_a_standby_whose_port_only_receives",
+            mute_standby,
+        ),
+        (
+            "a_leader_waits_a_second_for_its_own_address",
+            own_address_blinks,
+        ),
+    ];
+    tests
+        .map(|(name, test)| Trial::test(name, move || run(test)))
+        .into()
+}
+
+fn run(test: Test) -> Result<(), Failed> {
+    let program = Program::manager(DAEMON)
+        .args([
+            "--lock-delay=2s",
+            "--peer-interval=150ms",
+            "--liveness-ttl=4s",
+        ])
+        .proxied();
+    let setup = Setup::new()
+        .store(Store::Etcd)
+        .store_apart()
+        .daemon(program.clone());
+    Ok(setup.run(|cluster, _| {
+        let hosts = cluster.hosts().iter();
+        for (host, address) in
+            Vec::from_iter(hosts.map(|it| (it.name().to_owned(), it.store_address())))
+        {
+            let listen = format!("--peer-listen={address}:8547");
+            cluster.install_daemon(&host, program.clone().args([listen]))?;
+            cluster.stop_daemon(&host)?;
+            cluster.start_daemon(&host)?;
+        }
+        let leader = cluster.settle(LIMIT)?;
+        until_ready(cluster, &leader)?;
+        test(cluster, &leader)
+    })?)
+}
+
+/// Waits until the address has answered each standby, and the leader has voters.
+fn until_ready(cluster: &Cluster, leader: &str) -> Outcome {
+    for host in cluster.others(leader) {
+        until("the verdict to be ready", LIMIT, || {
+            let report = report(host, cluster.key()).map_err(|error| error.to_string())?;
+            let report = serde_json::to_value(report).map_err(|error| error.to_string())?;
+            let verdict = &report["groups"][0]["verdict"];
+            (verdict["state"] == "ready")
+                .then_some(())
+                .ok_or(verdict.to_string())
+        })?;
+    }
+    Ok(())
+}
+
+fn mute(cluster: &mut Cluster, leader: &str) -> Outcome {
+    cluster.degrade_in(leader, Network::Clients, Losses::MUTE)?;
+    cluster.wait_for_successor(Instant::now(), leader, LIMIT)?;
+    Ok(())
+}
+
+fn dead_without_store(cluster: &mut Cluster, leader: &str) -> Outcome {
+    cluster.trouble(leader, Trouble::Silence)?;
+    cluster.cut_off(leader, Network::Clients)?;
+    cluster.wait_for_successor(Instant::now(), leader, LIMIT)?;
+    Ok(())
+}
+
+fn mute_standby(cluster: &mut Cluster, leader: &str) -> Outcome {
+    let since = Instant::now();
+    let standby = cluster
+        .others(leader)
+        .next()
+        .ok_or("no standby")?
+        .name()
+        .to_owned();
+    cluster.trouble(leader, Trouble::Silence)?;
+    cluster.degrade_in(&standby, Network::Clients, Losses::MUTE)?;
+    // A leader with a dead port would have lost the address after 10 s.
+    std::thread::sleep(Duration::from_secs(15));
+    assert!(!cluster.has_lost_an_address(since..Instant::now())?);
+    Ok(())
+}
+
+fn own_address_blinks(cluster: &mut Cluster, leader: &str) -> Outcome {
+    let host = cluster.host(leader)?;
+    let (from, own) = (host.log().len(), format!("{}/24", host.address()));
+    host.namespace()
+        .ip(&["-4", "address", "flush", "dev", "eth0"])?;
+    std::thread::sleep(Duration::from_secs(1));
+    host.namespace()
+        .ip(&["address", "add", &own, "dev", "eth0"])?;
+    host.log().wait_for("address added", from, LIMIT)?;
+    let successor = cluster.wait_for_successor(Instant::now(), leader, Duration::from_secs(5));
+    assert!(successor.is_err(), "the address has moved");
+    Ok(())
+}
