@@ -26,6 +26,7 @@ use vip_store::Outcome;
 use crate::invariants::FirstWait;
 use crate::network::NODES;
 use crate::request::Request;
+use crate::schedule::HostPlan;
 use crate::world::Reclaim;
 
 /// A group that runs.
@@ -90,6 +91,8 @@ pub struct Election {
     /// What it has found out about its leader's address, and whether the driver has yet to handle that.
     pub(crate) leader_watch: LeaderWatch,
     pub(crate) has_finding: bool,
+    /// Whether the address of any leader has answered this daemon.
+    pub(crate) was_answered: bool,
     pub(crate) reclaim: Reclaim,
     /// How long it has to wait as a first leader.
     pub(crate) first_wait: FirstWait,
@@ -231,7 +234,7 @@ impl Election {
         reconciler: Reconciler,
         first: VipOrder,
         addresses: &[IpAddr],
-        asks_before_adding: bool,
+        plan: &HostPlan,
     ) -> Self {
         Self {
             id,
@@ -258,12 +261,13 @@ impl Election {
             found_holder: None,
             probe: None,
             claim: None,
-            others: OtherMachines::new(addresses.to_vec(), asks_before_adding),
+            others: OtherMachines::new(addresses.to_vec(), !plan.old),
             // Only the first address is modelled well enough to be asked for.
             leader_watch: LeaderWatch::new(addresses.iter().copied().take(1)),
             has_finding: false,
+            was_answered: false,
             reclaim: Reclaim::default(),
-            first_wait: FirstWait::new(now),
+            first_wait: FirstWait::new(now, plan),
             has_heard: [false; NODES],
             last_heartbeat: None,
             knew: false,

@@ -159,7 +159,7 @@ pub enum Fault {
         ways: Ways,
     },
     /// The host's port is removed from the network of the address. There, the host and all others
-    /// cannot reach each other. Consul is reached over another network.
+    /// cannot reach each other, though frames may pass one way. Consul is reached over another network.
     CutPort { whom: Target },
     /// Somebody replays old datagrams.
     Replay,

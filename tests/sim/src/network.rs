@@ -46,6 +46,8 @@ pub struct Network {
     calm: bool,
     /// Whether datagrams take the store's network.
     pub has_heartbeat_network: bool,
+    /// In which direction a cut port loses its frames, if not in both.
+    pub one_way_ports: Option<Ways>,
 }
 
 impl Network {
@@ -104,16 +106,22 @@ impl Network {
     pub fn talks(&self, from: usize, to: usize) -> bool {
         self.passes(from, to)
             && self.peers[from][to] == 0
-            && (self.has_heartbeat_network || self.has_ports(from, to))
+            && (self.has_heartbeat_network || self.ports_pass(from, to))
     }
 
     /// Returns whether two nodes reach each other on the network of the address.
     pub fn sees(&self, a: usize, b: usize) -> bool {
-        self.joined(a, b) && self.has_ports(a, b)
+        self.overhears(a, b) && self.overhears(b, a)
     }
 
-    fn has_ports(&self, a: usize, b: usize) -> bool {
-        a == b || self.ports[a] + self.ports[b] == 0
+    /// Returns whether a node receives the frames of another on that network.
+    pub fn overhears(&self, node: usize, other: usize) -> bool {
+        self.passes(other, node) && self.ports_pass(other, node)
+    }
+
+    fn ports_pass(&self, from: usize, to: usize) -> bool {
+        let (out, into) = directions(self.one_way_ports.unwrap_or(Ways::Both));
+        from == to || !(out && self.ports[from] > 0 || into && self.ports[to] > 0)
     }
 
     /// Cuts the links between two nodes, or with `heal` restores them. `ways` is as seen from the

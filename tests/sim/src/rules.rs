@@ -25,6 +25,12 @@ pub enum InternalRule {
     StandbyAsksForAddress,
     /// A standby whose own port is dead is no candidate. Broken, its machine is not told.
     DeadPortWithdraws,
+    /// Only a reply shows that a neighbour is reached. Broken, so does a request of that neighbour, as in 0.6.0.
+    OnlyRepliesCount,
+    /// A standby goes on asking for the address of a leader that has lost its session. Broken, it stops, as in 0.6.0.
+    DeadPortEndsVouching,
+    /// A silent address counts against its leader only if a third machine answers. Broken, one always seems to.
+    SilenceNeedsThirdMachine,
     /// With `reclaim-after`, a preferred host asks for the lead. Broken, it never does.
     PreferredHostReclaims,
     /// It rests after its lease has run out. Broken, that is not counted, as in 0.5.0.
@@ -46,6 +52,9 @@ impl InternalRule {
                 Self::TakenAddressStaysOff,
                 Self::StandbyAsksForAddress,
                 Self::DeadPortWithdraws,
+                Self::OnlyRepliesCount,
+                Self::DeadPortEndsVouching,
+                Self::SilenceNeedsThirdMachine,
                 Self::PreferredHostReclaims,
                 Self::ReclaimRestsAfterExpiry,
             ])

@@ -33,7 +33,7 @@ pub use self::neighbours::has_neighbours;
 pub use self::reboots::{has_reboot, has_stray_warnings};
 pub use self::scenarios::has_scenario;
 pub use self::slow::has_slow_store;
-use crate::fault::{Fault, Record, Target};
+use crate::fault::{Fault, Record, Target, Ways};
 use crate::group::Identity;
 use crate::request::{KEYS, MOVED_KEY};
 
@@ -78,6 +78,8 @@ pub struct Surroundings {
     pub asks_leader: bool,
     /// Whether datagrams take the store's network, and so pass a dead port.
     pub has_heartbeat_network: bool,
+    /// In which direction a cut port loses its frames, if not in both.
+    pub one_way_ports: Option<Ways>,
     /// Whether the group has two addresses.
     pub has_second_address: bool,
     /// The `reclaim-after` of all hosts.
@@ -154,36 +156,44 @@ impl Schedule {
     }
 
     fn draw_with_prompt_kernels(seed: u64) -> Self {
-        if shipped::has(seed) {
-            return shipped::draw(seed);
-        }
+        // These three kinds are about certain times, and choose them themselves.
         if direct::has(seed) {
             return direct::draw(seed);
         }
         if aimed::has(seed) {
             return aimed::draw(seed);
         }
-        if ports::has(seed) {
-            return ports::draw(seed);
-        }
-        if has_neighbours(seed) {
-            return neighbours::draw(seed);
-        }
-        if has_scenario(seed) {
-            return scenarios::draw(seed);
-        }
         if has_slow_store(seed) {
             return slow::draw(seed);
         }
-        if has_reboot(seed) {
-            return reboots::draw(seed);
+        let mut schedule = match seed {
+            _ if shipped::has(seed) => shipped::draw(seed),
+            _ if ports::has(seed) => ports::draw(seed),
+            _ if has_neighbours(seed) => neighbours::draw(seed),
+            _ if has_scenario(seed) => scenarios::draw(seed),
+            _ if has_reboot(seed) => reboots::draw(seed),
+            _ if moves::has(seed) => moves::draw(seed),
+            _ => return Self::draw_mix(seed),
+        };
+        // Half of those with the shipped defaults play on the site that `init` makes.
+        if seed / 64 % 2 == 1 {
+            schedule.hosts.iter_mut().for_each(plan::set_up_by_init);
         }
-        if moves::has(seed) {
-            return moves::draw(seed);
-        }
+        schedule
+    }
+
+    /// Draws hosts with any settings, and any faults. A fifth of these schedules have the times that `init` writes.
+    fn draw_mix(seed: u64) -> Self {
+        let set_up = |hosts: &mut [HostPlan]| {
+            if seed / 64 % 5 == 1 {
+                hosts.iter_mut().for_each(plan::set_up_by_init);
+            }
+        };
         let mut draw = Rng::with_seed(seed);
         let count = [2, 3, 3, 3, 3, 3, 3, 4][draw.usize(..8)];
         let mut hosts = plan::hosts(&mut draw, count);
+        // The faults are timed by the lock-delay.
+        set_up(&mut hosts);
         if let [_, _, .., last] = hosts.as_mut_slice()
             && draw.u8(..8) == 0
         {
@@ -200,6 +210,8 @@ impl Schedule {
         if added::has(seed) {
             added::to(seed, &mut hosts, &mut faults);
         }
+        // The fences were drawn since.
+        set_up(&mut hosts);
         Self::new(seed, hosts, faults)
     }
 
@@ -213,6 +225,12 @@ impl Schedule {
         // Most other schedules do without, so that a seed that once found something still does.
         self.surroundings.asks_leader |=
             self.seed % 11 == 2 || ports::has(self.seed) || has_scenario(self.seed);
+        let cuts_port = |timed: &Timed| matches!(timed.fault, Fault::CutPort { .. });
+        // Only a standby that asks for the address can notice a leader that still sends heartbeats.
+        if self.surroundings.asks_leader && self.faults.iter().any(cuts_port) {
+            self.surroundings.one_way_ports =
+                [None, Some(Ways::Out), Some(Ways::In)][(self.seed / 128 % 3) as usize];
+        }
         reboots::add_stray_warnings(match store {
             StoreKind::Consul => busy::add(self),
             StoreKind::Etcd => etcd::convert(busy::add(self)),

@@ -149,6 +149,9 @@ impl Simulation for RunOptions {
         let mut world = World::new(schedule, self, trace);
         world.begin();
         let violation = world.play();
+        if !world.tally.excused.is_empty() {
+            world.tally.saw("schedules with an excused overlap");
+        }
         Ended::new(world.now, violation, world.tally, world.trace)
     }
 
@@ -198,6 +201,8 @@ struct World<'a> {
     rides_out: Option<usize>,
     /// The leaders that have to stay so, because the only fault so far is a held lock of their kernel.
     staying: Vec<Seat>,
+    /// Whether the last tenure that has ended did so for a preferred host with `reclaim-after`.
+    is_reclaimed: bool,
     /// The addresses that other programs have up.
     foreign: Vec<ForeignAddress>,
     /// How many active faults give the second address to a stranger.
@@ -248,6 +253,7 @@ impl<'a> World<'a> {
             vacated: None,
             rides_out: None,
             staying: Vec::new(),
+            is_reclaimed: false,
             foreign: Vec::new(),
             second_address_taken: 0,
             first_tenure: FirstTenure::default(),
@@ -259,6 +265,7 @@ impl<'a> World<'a> {
 
     fn begin(&mut self) {
         self.network.has_heartbeat_network = self.schedule.surroundings.has_heartbeat_network;
+        self.network.one_way_ports = self.schedule.surroundings.one_way_ports;
         self.found_cluster();
         for host in 0..self.hosts.len() {
             self.at(self.hosts[host].plan.starts, Event::Start { host });

@@ -1,14 +1,13 @@
 //! Pure: how long a daemon has to wait as a first leader, by what the network and the store have told it. The times are those
-//! of the manual, for the shipped settings.
+//! of the manual.
 
 use std::time::Duration;
 
 use vip_core::election::lock::{LockState, VACANT};
 
-/// For how long nobody must have answered.
-const SILENCE: Duration = Duration::from_secs(7);
+use crate::schedule::{HostPlan, TTL};
 
-/// The same once a machine has answered, besides the time for which it was heard.
+/// For how long nobody must have answered once a machine has, besides the time for which it was heard.
 const SILENCE_AFTER_ANSWER: Duration = Duration::from_secs(24);
 
 /// What a duration is at least in true time, if a fast clock measures it.
@@ -23,6 +22,8 @@ pub(crate) struct FirstWait {
     pub(crate) heir: Option<String>,
     /// When its host was last seen unable to lead, or beside another program's address.
     pub(crate) hindered_at: Duration,
+    /// For how long nobody must have answered: 7 s by default, and 8 s with the times that `init` writes.
+    pub(crate) failover_time: Duration,
     /// When a machine was first heard, and when last.
     heard: Option<(Duration, Duration)>,
     /// When the first probe since then was sent, and when the last one.
@@ -32,8 +33,10 @@ pub(crate) struct FirstWait {
 }
 
 impl FirstWait {
-    pub(crate) fn new(now: Duration) -> Self {
+    pub(crate) fn new(now: Duration, plan: &HostPlan) -> Self {
+        let session = plan.liveness_ttl.unwrap_or(2 * TTL);
         Self {
+            failover_time: session + plan.lock_delay + Duration::from_secs(1),
             hindered_at: now,
             ..Self::default()
         }
@@ -67,7 +70,7 @@ impl FirstWait {
 
     /// Returns how long the whole wait is.
     pub(crate) fn needed(&self) -> Duration {
-        self.heard.map_or(SILENCE, |(first, last)| {
+        self.heard.map_or(self.failover_time, |(first, last)| {
             SILENCE_AFTER_ANSWER + (last - first)
         })
     }

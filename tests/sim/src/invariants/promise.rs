@@ -41,6 +41,8 @@ pub enum Promise {
     SlowStoreHasLeader,
     /// A standby whose port is dead leaves the candidates, also while it hears heartbeats.
     DeadPortWithdraws,
+    /// A leader that has lost only the store stays, also beside a standby whose port is dead.
+    StaysWithoutStore,
     /// A leader adds an address that it has withheld once nobody else has it.
     FreeAddressIsAdded,
     /// With `reclaim-after` of up to 5 s, a fit host of higher priority gets the lead, also after one rest of 10 s.
@@ -53,7 +55,10 @@ impl Promise {
         match self {
             Self::IllLetsGo => Duration::from_secs(5),
             Self::StaleGivesWay => Duration::from_secs(20),
-            Self::RestartIsFree | Self::RebootIsFree | Self::SlowStoreHasLeader => Duration::ZERO,
+            Self::RestartIsFree
+            | Self::RebootIsFree
+            | Self::SlowStoreHasLeader
+            | Self::StaysWithoutStore => Duration::ZERO,
             Self::PredecessorGoes | Self::TenureIsTakenBack => Duration::from_secs(1),
             Self::PreparedGivesWay => Duration::from_secs(2),
             Self::FailingHandsOverAtOnce => Duration::from_secs(3),
@@ -77,6 +82,7 @@ impl Promise {
             Self::RebootIsFree => "address lost to a reboot",
             Self::SlowStoreHasLeader => "no steady leader beside a slow store",
             Self::DeadPortWithdraws => "a candidate with a dead port",
+            Self::StaysWithoutStore => "address lost with the store",
             Self::FreeAddressIsAdded => "a free address stays off",
             Self::PreferredHostReclaims => "a preferred host waits in vain",
             Self::LoneListGoes => "a lone list stays",

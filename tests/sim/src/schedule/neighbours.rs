@@ -8,7 +8,7 @@ use fastrand::Rng;
 
 use super::scenarios::{disturbance, lasting};
 use super::{CALM, HostPlan, Schedule, Surroundings, Timed, millis, plan};
-use crate::fault::{Fault, Record, Target};
+use crate::fault::{Fault, Record, Target, Ways};
 
 /// Returns whether the schedule of this seed is such a one, if each process has one group.
 pub const fn has_neighbours(seed: u64) -> bool {
@@ -26,7 +26,10 @@ pub(super) fn draw(seed: u64) -> Schedule {
     let mut faults = match draw.u8(..3) {
         0 => {
             surroundings.has_heartbeat_network = true;
-            dead_port(draw)
+            match draw.bool() {
+                true => dead_port(draw),
+                false => lost_store(draw, &mut hosts),
+            }
         }
         1 => {
             surroundings.has_second_address = true;
@@ -80,6 +83,24 @@ fn dead_port(draw: &mut Rng) -> Vec<Timed> {
         faults.push(vacancy(draw, at));
     }
     faults
+}
+
+/// Draws a leader that loses the store, and a port that dies then or later: its own, or that of a standby.
+fn lost_store(draw: &mut Rng, hosts: &mut [HostPlan]) -> Vec<Timed> {
+    // A leader that cannot see its check gives way anyway.
+    hosts.iter_mut().for_each(|host| host.has_check_id = false);
+    if let [_, _, .., last] = hosts {
+        last.witness = draw.bool();
+    }
+    let (at, time) = (
+        CALM + millis(draw, 3_000, 6_000),
+        millis(draw, 30_000, 36_000),
+    );
+    let (whom, ways) = (Target::Leader, Ways::Both);
+    let store = lasting(at, time, Fault::CutAgent { whom, ways });
+    let whom = [Target::Leader, Target::Standby][draw.usize(..2)];
+    let later = millis(draw, 0, 8_000) * u32::from(draw.bool());
+    vec![store, lasting(at + later, time, Fault::CutPort { whom })]
 }
 
 /// Draws a machine that has the second address, from the start or later, and leaders that come and go beside it.

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use fastrand::Rng;
-use vip_core::election::lease::{DIRECT_LOCK_DELAY, LeaseTerms, STRICT_LOCK_DELAY};
+use vip_core::election::lease::{
+    DIRECT_LOCK_DELAY, LONGEST_DIRECT_LOCK_DELAY, LeaseTerms, STRICT_LOCK_DELAY,
+};
 use vip_core::election::status::Feature;
 
 use super::{HostPlan, lock_delay, millis};
@@ -77,6 +79,21 @@ pub(super) const fn of_new_site(host: HostPlan) -> HostPlan {
         liveness_ttl: Some(Duration::from_secs(4)),
         ..host
     }
+}
+
+/// Gives a host all times that `init` writes, and the defaults that they rest on.
+pub(super) const fn set_up_by_init(host: &mut HostPlan) {
+    *host = HostPlan {
+        lock_delay: Duration::from_secs(3),
+        direct: Some(LONGEST_DIRECT_LOCK_DELAY),
+        kernel_lease: true,
+        has_fence: true,
+        candidates: true,
+        vouch: true,
+        old: false,
+        denied: None,
+        ..of_new_site(*host)
+    };
 }
 
 fn common(draw: &mut Rng) -> Common {

@@ -130,7 +130,6 @@ impl World<'_> {
             && matches!(fault, Fault::HoldRtnl { .. } | Fault::HoldNftables { .. })
             && self.schedule.has_calm_network()
             && self.hosts[host].plan.preempt_after.is_none()
-            && self.schedule.surroundings.reclaim_after.is_none()
             && !(0..self.hosts.len()).any(|host| self.has_twin(host));
         let is_up = |seat: &Seat| {
             let said = self.hosts[*seat]

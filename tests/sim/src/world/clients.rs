@@ -109,11 +109,17 @@ impl World<'_> {
         if holder.is_some_and(|host| self.is_deaf(host)) {
             return Some("outages: a holder without answers");
         }
-        // Its voters hear it, and it cannot write that it is cut off.
+        // The leader cannot write that it is cut off, and for all that this standby knows, the hosts never reach each other.
         let is_stuck =
             |host| self.runs(host) && !self.network.has_clients(host) && !self.reaches_store(host);
-        if self.network.has_heartbeat_network && self.holder(seat.group).is_some_and(is_stuck) {
-            return Some("outages: a dead port and no store");
+        if self.network.has_heartbeat_network
+            && self.holder(seat.group).is_some_and(is_stuck)
+            && self.hosts[seat]
+                .election
+                .as_ref()
+                .is_some_and(|it| !it.was_answered)
+        {
+            return Some("outages: a dead port, never answered");
         }
         // The standby cannot tell whose port it is, and the leader hears it on the other network.
         let is_unproven = |host| {

@@ -239,7 +239,7 @@ impl World<'_> {
         self.trace
             .say(self.now, Who::Seat(seat), || "leads no longer".to_owned());
         self.hosts[seat].led_until = self.now;
-        self.note_expiry(seat);
+        self.note_ending(seat);
         self.end_lone_tenure(seat);
         self.look_at_end_of_tenure(seat);
         if self

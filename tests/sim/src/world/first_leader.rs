@@ -12,8 +12,8 @@ use crate::group::Seat;
 use crate::invariants::{FirstWait, Promise, Violation, is_unused};
 use crate::request::KEY;
 
-/// How long a running daemon may need to prepare after a switchover: its wait, its first health check and a few requests.
-const PREPARATION: Duration = Duration::from_secs(9);
+/// How long a running daemon may need to prepare after a switchover, besides its wait: its first health check and a few requests.
+const PREPARATION: Duration = Duration::from_secs(2);
 
 /// How soon a prepared host has the address. The manual says about 0.1 s.
 const MIGRATION_GAP: Duration = Duration::from_millis(150);
@@ -58,9 +58,10 @@ impl World<'_> {
         };
         election.first_wait.see_address_go(self.now, &value);
         let to = Some(seat.host);
+        let needed = election.first_wait.failover_time + PREPARATION;
         let has_had_time = self.schedule.faults.iter().any(|timed| {
             timed.fault == Fault::Switchover { to }
-                && timed.at.max(election.running_since) + PREPARATION <= self.now
+                && timed.at.max(election.running_since) + needed <= self.now
         });
         let wait = &election.first_wait;
         // The command `switchover` returns when the status says so.

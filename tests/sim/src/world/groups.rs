@@ -122,7 +122,7 @@ impl World<'_> {
             reconciler,
             first,
             self.addresses(),
-            !plan.old,
+            &plan,
         );
         election.first_wait.knows_of_leader = knows_of_leader;
         match before {

@@ -4,10 +4,12 @@
 use std::time::Duration;
 
 use vip_core::election::machine::Event as Input;
+use vip_core::election::peer::Neighbours;
 use vip_core::internal::{Asked, LeaderReport};
 
 use super::strangers::occupant;
 use super::{Event, World};
+use crate::fault::{Fault, Target};
 use crate::group::Seat;
 use crate::invariants::Promise;
 use crate::request::KEY;
@@ -30,11 +32,15 @@ impl World<'_> {
         let Some(election) = self.hosts[seat].election.as_mut().filter(|_| asks) else {
             return;
         };
-        let (id, holder) = (election.id, election.machine.status().holder);
-        let leader = holder.map(|holder| holder.session);
+        let (id, status) = (election.id, election.machine.status());
+        let is_held = status.holder.is_some();
+        let goes_on = status.vouches_for.is_some()
+            && self.game.broken_internal != Some(InternalRule::DeadPortEndsVouching);
+        let vouched = election.machine.listens_to().filter(|_| goes_on).cloned();
+        let leader = status.holder.map(|holder| holder.session).or(vouched);
         election.leader_watch.follow(leader.as_ref());
         let Some(leader) = leader else { return };
-        if let Some(host) = self.sessions.owner(&leader) {
+        if let Some(host) = self.sessions.owner(&leader).filter(|_| is_held) {
             self.read_report(seat, seat.on(host));
         }
         let machines = self.machines_with_address(seat.group);
@@ -54,11 +60,17 @@ impl World<'_> {
 
     /// Records the result of that question.
     pub(super) fn leader_answered(&mut self, seat: Seat, asked: &Asked) {
-        let neighbours = self.neighbours_of(seat.host, None);
+        let neighbours =
+            match self.game.broken_internal == Some(InternalRule::SilenceNeedsThirdMachine) {
+                true => Neighbours::Others(asked.at),
+                false => self.neighbours_of(seat.host, None),
+            };
         let Some(election) = &mut self.hosts[seat].election else {
             return;
         };
         let watch = &mut election.leader_watch;
+        election.was_answered |= watch.leader() == Some(&asked.leader)
+            && asked.machines.as_ref().is_some_and(|all| !all.is_empty());
         let neighbours = watch.needs_neighbours(asked).then_some(neighbours);
         election.has_finding |= watch.record(asked, neighbours);
         self.pump(seat.host);
@@ -96,6 +108,27 @@ impl World<'_> {
             .filter_map(|it| self.sessions.owner(&it.session));
         let host = hosts.find(|host| !self.network.has_clients(*host))?;
         Some((Promise::DeadPortWithdraws, host))
+    }
+
+    /// A leader that has lost only the store keeps the address, also if the port of a standby dies.
+    pub(super) fn owed_without_store(&self) -> Option<(Promise, usize)> {
+        let first = self.schedule.faults.first()?;
+        let whom = Target::Standby;
+        let is_owed = self.schedule.surroundings.has_heartbeat_network
+            && matches!(
+                first.fault,
+                Fault::CutAgent {
+                    whom: Target::Leader,
+                    ..
+                }
+            )
+            && (first.at..first.until).contains(&self.now)
+            && self
+                .disturbances()
+                .skip(1)
+                .all(|it| it == Fault::CutPort { whom });
+        let is_kept = self.leader_since(0).is_some_and(|since| since < first.at);
+        (is_owed && !is_kept).then_some((Promise::StaysWithoutStore, self.victims[0]))
     }
 
     fn read_report(&mut self, seat: Seat, leader: Seat) {

@@ -40,6 +40,7 @@ impl World<'_> {
         open.extend(self.owed_by_first_leader());
         open.extend(self.owed_after_lost_note());
         open.extend(self.owed_after_reboot());
+        open.extend(self.owed_without_store());
         open.extend(self.owed_beside_slow_store());
         self.overdue.retain(|owed, _| open.contains(owed));
         for (promise, host) in open {
@@ -155,7 +156,7 @@ impl World<'_> {
         let has_voters = !(0..self.hosts.len()).any(|host| self.has_twin(host));
         let is_kept = self.leader_since(0).is_some_and(|since| since < first.at);
         // A first leader that probes may not have come up by then, and a reclaim is a wanted move.
-        let stays = !self.schedule.has_probes && self.schedule.surroundings.reclaim_after.is_none();
+        let stays = !self.schedule.has_probes && !self.is_reclaimed;
         (stays && is_quick && is_all && has_voters && !is_kept)
             .then_some((Promise::RestartIsFree, self.victims[0]))
     }

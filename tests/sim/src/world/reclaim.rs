@@ -45,13 +45,23 @@ impl Reclaim {
 }
 
 impl World<'_> {
-    /// Counts a tenure that has ended because its lease has run out.
-    pub(super) fn note_expiry(&mut self, seat: Seat) {
-        if let Some(election) = &mut self.hosts[seat].election
-            && self.schedule.surroundings.reclaim_after.is_some()
-            && election.machine.status().ending == Some(Ending::LeaseExpired)
-        {
+    /// Records whether a tenure has ended because its lease has run out, or for a host of higher priority. Only that move
+    /// is allowed to a leader that otherwise has to stay.
+    pub(super) fn note_ending(&mut self, seat: Seat) {
+        let reclaims = self.schedule.surroundings.reclaim_after.is_some();
+        let Some(election) = self.hosts[seat].election.as_mut().filter(|_| reclaims) else {
+            return;
+        };
+        let ending = election.machine.status().ending;
+        if ending == Some(Ending::LeaseExpired) {
             election.reclaim.expiries.push(self.now);
+        }
+        self.is_reclaimed = self.hosts.iter().any(|it| {
+            it.plan.priority > self.hosts[seat.host].plan.priority
+                && ending == Some(Ending::Switchover(it.plan.identity.value()))
+        });
+        if self.is_reclaimed {
+            self.staying.clear();
         }
     }
 

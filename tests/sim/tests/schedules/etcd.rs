@@ -10,6 +10,7 @@ use vip_sim::trace::Trace;
 use vip_sim::world::{self, why_never_noticed};
 
 use crate::busy_kernel::assert_kernels_were_busy;
+use crate::simulation::SLICE;
 use crate::{assert_no_violation, assert_repeatable, assert_seen};
 
 const STORE: StoreKind = StoreKind::Etcd;
@@ -31,31 +32,30 @@ fn several(broken: Option<Rule>) -> world::RunOptions {
 
 #[test]
 fn no_two_hosts_ever_hold_the_address() {
-    let tally = assert_no_violation(0..1_500, one(None));
+    let tally = assert_no_violation(SLICE, one(None));
     assert_kernels_were_busy(&tally);
     let others = [
-        ("leaderships", 3_000),
-        ("adoptions", 100),
-        ("handovers", 500),
-        ("deposes", 100),
-        ("locks taken from their holder", 80),
-        ("locks taken again by their leader", 100),
-        ("unclean endings waited out", 2_500),
-        ("sessions ended by ttl", 800),
-        ("commands carried out late", 100),
-        ("raft leader changes", 700),
-        ("renewals by a deposed leader", 1_000),
-        ("live leases revoked after a stall", 50),
-        ("writes refused for lack of space", 400),
-        ("restores from a snapshot", 100),
-        // One schedule in 400 has one.
-        ("indexes that came a second time", 1),
-        ("losses of all data", 60),
-        ("answers of another cluster", 1_000),
-        ("old holders that answered", 200),
-        ("takeovers from a dead or frozen daemon alone", 20),
+        ("leaderships", 24_000),
+        ("adoptions", 800),
+        ("handovers", 4_000),
+        ("deposes", 800),
+        ("locks taken from their holder", 640),
+        ("locks taken again by their leader", 800),
+        ("unclean endings waited out", 20_000),
+        ("sessions ended by ttl", 6_400),
+        ("commands carried out late", 800),
+        ("raft leader changes", 5_600),
+        ("renewals by a deposed leader", 8_000),
+        ("live leases revoked after a stall", 400),
+        ("writes refused for lack of space", 3_200),
+        ("restores from a snapshot", 800),
+        ("indexes that came a second time", 8),
+        ("losses of all data", 480),
+        ("answers of another cluster", 8_000),
+        ("old holders that answered", 1_600),
+        ("takeovers from a dead or frozen daemon alone", 160),
     ];
-    assert_seen(&tally, (&Fault::kinds(STORE), 30), &others);
+    assert_seen(&tally, (&Fault::kinds(STORE), 240), &others);
 }
 
 #[test]

@@ -23,7 +23,13 @@ const MUST_BE_SEEN: [(&str, u64); 5] = [
 ];
 
 /// The violation by which each broken rule shows.
-const NOTICED_AS: [(InternalRule, &str); 5] = [
+const NOTICED_AS: [(InternalRule, &str); 8] = [
+    (InternalRule::OnlyRepliesCount, "nobody answers"),
+    (InternalRule::DeadPortEndsVouching, "nobody answers"),
+    (
+        InternalRule::SilenceNeedsThirdMachine,
+        "address lost with the store",
+    ),
     (InternalRule::StandbyAsksForAddress, "nobody answers"),
     (
         InternalRule::DeadPortWithdraws,
@@ -41,7 +47,7 @@ const NOTICED_AS: [(InternalRule, &str); 5] = [
 ];
 
 fn seeds() -> impl Iterator<Item = u64> {
-    (0..).filter(|seed| has_neighbours(*seed)).take(150)
+    (0..).filter(|seed| has_neighbours(*seed)).take(300)
 }
 
 fn is_noticed(

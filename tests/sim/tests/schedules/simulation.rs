@@ -4,19 +4,20 @@
 //! `cargo lab simulate` runs more of the same schedules.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use vip_core::election::rules::Rule;
 use vip_sim::StoreKind;
 use vip_sim::fault::Fault;
-use vip_sim::schedule::TTL;
+use vip_sim::schedule::{HostPlan, Schedule, TTL};
 use vip_sim::sweep::sweep;
 use vip_sim::world::RunOptions;
 
 use crate::busy_kernel::assert_kernels_were_busy;
 use crate::{assert_no_violation, assert_repeatable, assert_seen};
 
-/// The seeds that are run with the correct daemon and with every broken one.
-const SLICE: Range<u64> = 0..12_000;
+/// The seeds that are run with the correct daemon and with every broken one, on each store.
+pub(crate) const SLICE: Range<u64> = 0..12_000;
 
 /// What must have happened in these runs, and at least how often, so that the result means
 /// something.
@@ -79,6 +80,17 @@ fn no_two_hosts_ever_hold_the_address() {
         (&Fault::kinds(StoreKind::Consul), 400),
         &MUST_BE_SEEN,
     );
+}
+
+#[test]
+fn a_quarter_of_the_schedules_have_the_times_that_init_writes() {
+    let times = [2_000, 150, 4_000].map(|millis| Some(Duration::from_millis(millis)));
+    let has_them = |host: &HostPlan| [host.direct, host.peer_interval, host.liveness_ttl] == times;
+    for store in [StoreKind::Consul, StoreKind::Etcd] {
+        let sites = SLICE.filter(|seed| Schedule::draw_on(store, *seed).hosts.iter().all(has_them));
+        let count = sites.count();
+        assert!(count >= SLICE.count() / 4, "{count} on {store:?}");
+    }
 }
 
 /// A process with many groups looks at their locks before the groups run.

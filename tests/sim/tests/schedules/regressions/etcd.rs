@@ -10,6 +10,7 @@ use vip_sim::schedule::{HostPlan, Schedule};
 
 use super::{assert_stays_right, calm, host, ms, schedule};
 
+mod excused;
 mod false_alarms;
 mod restores;
 mod voters;
