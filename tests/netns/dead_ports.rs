@@ -39,13 +39,7 @@ pub(crate) fn trials() -> Vec<Trial> {
 }
 
 fn run(test: Test) -> Result<(), Failed> {
-    let program = Program::manager(DAEMON)
-        .args([
-            "--lock-delay=2s",
-            "--peer-interval=150ms",
-            "--liveness-ttl=4s",
-        ])
-        .proxied();
+    let program = Program::manager(DAEMON).with_site_times().proxied();
     let setup = Setup::new()
         .store(Store::Etcd)
         .store_apart()
