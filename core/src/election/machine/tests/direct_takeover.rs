@@ -174,7 +174,8 @@ fn a_last_leader_that_is_still_not_heard_gets_no_head_start() {
         if is_heard_again {
             bench.step(heartbeat(0));
         }
-        let back = listing(9, NUMBER, &[("web2", 2), ("web1", 1)], DELAY);
+        let mut back = listing(9, NUMBER, &[("web2", 2), ("web1", 1)], DELAY);
+        back.candidates = all();
         bench.answer("WatchGroup", Ok(Answer::Group(back)));
         bench.pass(DELAY + ms(50));
         assert_eq!(bench.asks("Acquire"), !has_head_start);
