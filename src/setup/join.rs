@@ -116,7 +116,7 @@ async fn write_marks(
         );
     }
     say(format!(
-        "warning: cannot tell etcd which addresses are removed ({why}); repeat this command when etcd works, and give no address to another server before that"
+        "warning: cannot tell etcd which addresses are removed ({why}); repeat this command when etcd works. Until then, give no address to another server, and an address that was removed earlier stays off"
     ));
     Ok(())
 }

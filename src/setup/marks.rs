@@ -25,7 +25,7 @@ use super::system;
 const STEPS: &str = "vip-elector-steps";
 
 /// etcd takes 128 operations at once, nested ones included.
-const AT_ONCE: usize = 64;
+const AT_ONCE: usize = 16;
 
 /// Returns the position of the last change that has removed a whole group of this name.
 pub(super) fn last_removal(join: &JoinFile, name: &str) -> Option<usize> {
@@ -37,7 +37,10 @@ pub(super) fn last_removal(join: &JoinFile, name: &str) -> Option<usize> {
 pub(super) async fn write(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<()> {
     let mut steps = Vec::new();
     for group in &join.machine.groups {
-        let renewal = |position| once(&group.name, "name", position, &forget_leader(&group.name));
+        let renewal = |position: usize| {
+            let operation = forget_leader(&group.name, &join.site.changes[position].hosts);
+            once(&group.name, "name", position, &operation)
+        };
         steps.extend(last_removal(join, &group.name).map(renewal));
     }
     let mut given_up = BTreeMap::new();
@@ -79,19 +82,27 @@ fn is_back(join: &JoinFile, name: &str, address: IpAddr) -> bool {
             .is_some_and(|group| group.addresses().contains(&address))
 }
 
-/// Leaves a released lock as if nobody had led, so that the next host waits as a first leader does. Any other lock stays as it
-/// is, because its leader may still run.
-fn forget_leader(name: &str) -> Value {
+/// Leaves a lock as if nobody had led, so that the next host waits as a first leader does. The lock must be released, or
+/// abandoned by one of `hosts` without voters: a vacant lock is waited out in the same way. Any other lock stays as it is,
+/// because its leader may go on.
+fn forget_leader(name: &str, hosts: &[String]) -> Value {
     let key = trigger_key(name);
     let LockNames { holder, lock, .. } = LockNames::of(&key);
-    let record = |value| json!({"value": value}).to_string();
-    json!({"request_txn": {
-        "compare": [
-            {"key": encode(&holder), "target": "VALUE", "result": "EQUAL", "value": encode(&record(""))},
-            {"key": encode(&lock), "target": "VERSION", "result": "EQUAL", "version": "0"},
-        ],
-        "success": [put(&holder, &record(VACANT)), delete(&voters_key(&key))],
-    }})
+    let record = |value: &str| json!({"value": value}).to_string();
+    let if_left_by = |host: &str, otherwise: &[Value]| {
+        json!({"request_txn": {
+            "compare": [
+                {"key": encode(&holder), "target": "VALUE", "result": "EQUAL", "value": encode(&record(host))},
+                {"key": encode(&lock), "target": "VERSION", "result": "EQUAL", "version": "0"},
+            ],
+            "success": [put(&holder, &record(VACANT)), delete(&voters_key(&key))],
+            "failure": otherwise,
+        }})
+    };
+    let if_released = if_left_by("", &[]);
+    hosts.iter().fold(if_released, |otherwise, host| {
+        if_left_by(host, &[otherwise])
+    })
 }
 
 /// Wraps an operation so that it is left out if its subject has had one with this number, or with a higher one.
@@ -116,9 +127,9 @@ async fn carry_out(etcd: &Etcd<'_>, operations: &[Value]) -> anyhow::Result<()> 
 pub(super) enum Leader {
     /// Nobody has led, or the last leader has said that its addresses are off.
     Nobody,
-    /// A host leads, or may still. Contains its addresses, if it has named them.
+    /// A host holds the lock. Contains its addresses, if it has named them.
     With(Option<Vec<IpAddr>>),
-    /// The last leader's session has ended, and nobody vouches for it.
+    /// The last leader's session has ended. It may be dead, so an answer need not be its own.
     Lost,
 }
 
@@ -140,7 +151,7 @@ impl Leader {
         let vips = |name: &str| serde_json::from_value(content(name)?.get("vips")?.clone()).ok();
         let holder = content("holder").unwrap_or_default();
         let host = holder["value"].as_str().unwrap_or_default();
-        Ok(if find("lock").is_some() || !holder["list"].is_null() {
+        Ok(if find("lock").is_some() {
             Self::With(vips(&format!("candidates/{host}")).or_else(|| vips("voters")))
         } else if ["", VACANT].contains(&host) {
             Self::Nobody

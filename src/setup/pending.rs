@@ -175,7 +175,8 @@ impl<'a> Pending<'a> {
         Ok(())
     }
 
-    /// Checks the addresses of a group that was removed, or had given one up, unless its next leader will wait for them to be free.
+    /// Checks the addresses of a group that this machine installs, unless its next leader will wait for them to be free. They
+    /// are in doubt if the group was removed, gets one back, or has a new one that no other host has checked.
     async fn check_return(
         &self,
         group: &Group,
@@ -185,26 +186,35 @@ impl<'a> Pending<'a> {
         let name = &group.name;
         let removal = marks::last_removal(self.join, name);
         let is_taken_back = progress.taken_back().iter().any(|it| it.group == *name);
+        let is_unchecked = |address: IpAddr| {
+            (0..).zip(&self.join.site.changes).any(|(position, change)| {
+                matches!(&change.kind, Kind::Replace { new, .. } if address_of(new) == Some(address))
+                    && !progress.expects(position, None)
+            })
+        };
         for address in group
             .addresses()
-            .filter(|_| is_taken_back || removal.is_some())
+            .filter(|address| is_taken_back || removal.is_some() || is_unchecked(*address))
         {
             let Some(place) = place_of(address, group.interface_of(address)).await else {
                 continue;
             };
             let is_safe = match tokio::try_join!(Leader::read(etcd, name), etcd.running()) {
                 // A daemon from before the removal remembers that the key has had a leader.
-                Ok((Leader::Nobody, running)) => removal.is_some_and(|position| {
-                    let mut hosts = running.get(name).into_iter().flatten();
-                    !is_taken_back && !hosts.any(|host| progress.is_behind(host, position))
-                }),
+                Ok((Leader::Nobody, running)) => {
+                    !is_taken_back
+                        && removal.is_none_or(|position| {
+                            let mut hosts = running.get(name).into_iter().flatten();
+                            !hosts.any(|host| progress.is_behind(host, position))
+                        })
+                }
                 Ok((leader, _)) => leader.may_have(address),
                 // A site that is only being set up has no old keys.
                 Err(_) => !system::has_data() && etcd.served().await.is_empty(),
             };
             ensure!(
                 is_safe,
-                "cannot add {name} again: {address} is in use {place}; free it, or make files with another address"
+                "cannot add {name}: {address} is in use {place}; free it, or make files with another address"
             );
         }
         Ok(())

@@ -31,6 +31,10 @@ fn comes_and_goes(hosts: &mut Hosts) -> Outcome {
     hosts.run("lb3", "install -D /bin/false /usr/local/sbin/etcd")?;
     hosts.run("client", "ln -s . second")?;
     let before = hosts.run("lb3", STATE)?;
+    // The first machine to see a changed address has to check it, although it has no file to change.
+    hosts.run("client", "ip address add 192.168.227.209/32 dev eth0")?;
+    hosts.run("client", &format!("vip-elector init --update ca --add-host lb3=192.168.227.14 --change-ip {VIP}=192.168.227.209 --output taken; scp taken/lb3.join lb3:taken.join"))?;
+    is_refused(hosts, "lb3", "taken.join", &["227.209 is in use"])?;
     hosts.follow("Add a host")?;
     assert_eq!(measure::tenures(&addresses.events()?, VIP).len(), 1);
     hosts.run("lb3", "test ! -e /var/lib/vip-elector-etcd")?;

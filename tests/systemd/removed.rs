@@ -30,6 +30,11 @@ pub(crate) fn trials() -> Vec<Trial> {
             Part::Etcd35,
             name_beside_leader,
         ),
+        of(
+            "removed::a_name_whose_last_leader_was_lost_is_new",
+            Part::Etcd,
+            name_after_loss,
+        ),
     ]
 }
 
@@ -89,6 +94,35 @@ fn name_while_off(hosts: &mut Hosts) -> Outcome {
     until_has(hosts, "lb2", "")?;
     other_server(hosts, "del", 1)?;
     hosts.shows("lb1", VERDICT, "READY...")
+}
+
+/// The other server is silent just while `join` asks.
+fn name_after_loss(hosts: &mut Hosts) -> Outcome {
+    two_groups(hosts)?;
+    std::fs::copy(
+        Part::Etcdctl.path()?,
+        hosts.machines[0].path("/opt/etcdctl"),
+    )?;
+    let get = |name| {
+        format!(
+            "cd /etc/vip-elector/etcd; echo \"<$(/opt/etcdctl --cacert ca.pem --cert cert.pem --key key.pem --endpoints 192.168.227.11:8579 get --print-value-only vip/api/{name} 2>&1)>\""
+        )
+    };
+    hosts.run("lb1", "systemctl stop vip-elector@api")?;
+    until_has(hosts, "lb2", "1")?;
+    update(hosts, "--remove-ip 192.168.227.201")?;
+    hosts.run("lb1", JOIN)?;
+    hosts.run("arb", JOIN)?;
+    hosts.shows("lb1", &get("holder"), r#"<{"value":"lb2"}>"#)?;
+    hosts.machines[1].power_off();
+    hosts.shows("lb1", &get("lock"), "<>")?;
+
+    update(hosts, "--name api --ip 192.168.227.201/24")?;
+    hosts.run("lb1", &format!("{JOIN} >/join.log 2>&1 &"))?;
+    hosts.shows("lb1", "ls /etc/vip-elector/api.yml", "...api.yml")?;
+    other_server(hosts, "add", 1)?;
+    hosts.shows("lb1", VERDICT, WAITS)?;
+    until_has(hosts, "lb1", "")
 }
 
 fn name_beside_leader(hosts: &mut Hosts) -> Outcome {
