@@ -113,7 +113,7 @@ const NOTICED_LATE: [(Rule, u64); 19] = [
     (Rule::RestoredStateIsWaitedOut, 256),
     (Rule::LeaseWithinUnlistedWait, 187),
     (Rule::TakeoverWaitsForIndex, 507),
-    (Rule::AcquireChecksIndex, 3_396),
+    (Rule::AcquireChecksIndex, 15_441),
     (Rule::LongestLockDelayWaited, 498),
     (Rule::LivenessOutlastsKernel, 3_059),
     (Rule::PatienceOutlastsKernel, 236),
