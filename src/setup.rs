@@ -30,6 +30,7 @@ mod series;
 mod services;
 mod site;
 mod system;
+mod takeover;
 mod verdict;
 
 use std::ffi::OsString;

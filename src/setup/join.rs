@@ -8,14 +8,14 @@ use super::etcd::Etcd;
 use super::group::{Group, give_ports};
 use super::membership::{self, Answer};
 use super::pending::Pending;
-use super::retry::{retry, retry_briefly};
+use super::retry::retry_briefly;
 use super::services::{self, Services};
 use super::site::JoinFile;
 use super::system::{self, put, systemctl};
 use super::verdict::verdict;
 use super::{
     certificates, checks, compare, files, fitness, marks, member, progress, refuse, renumber, say,
-    try_again,
+    takeover, try_again,
 };
 use crate::cli::setup::Join;
 
@@ -222,7 +222,7 @@ async fn report(
     let absent = Vec::from_iter(absent);
     let is_complete = absent.is_empty();
     if is_complete && !of_keepalived.is_empty() {
-        return prepare_takeover(join, etcd, of_keepalived).await;
+        return takeover::prepare(join, etcd, of_keepalived).await;
     }
     if is_complete {
         if Path::new(checks::KEEPALIVED_CONF).exists() {
@@ -254,59 +254,6 @@ async fn report(
     if !of_keepalived.is_empty() {
         say("Leave keepalived running here, and repeat this command when they have.");
     }
-    Ok(())
-}
-
-/// Names this host as the first leader. Each other host must run the group, because its `join` has then seen that keepalived is off there.
-async fn prepare_takeover(
-    join: &JoinFile,
-    etcd: &Etcd<'_>,
-    groups: &[&Group],
-) -> anyhow::Result<()> {
-    for group in groups {
-        for host in join.neighbours().filter(|machine| !machine.is_witness) {
-            let runs = retry(async || {
-                let hosts = etcd
-                    .running()
-                    .await?
-                    .remove(&group.name)
-                    .unwrap_or_default();
-                ensure!(
-                    hosts.contains(&host.name),
-                    "{} does not run {}",
-                    host.name,
-                    group.trigger_key()
-                );
-                Ok(())
-            })
-            .await;
-            runs.map_err(|why| anyhow!("{why}; leave keepalived running here, join {} with its newest file, and repeat this command", host.name))?;
-        }
-    }
-    say("all machines have joined; preparing to take over from keepalived");
-    let program = std::env::current_exe()?;
-    for group in groups {
-        let arguments = [
-            "switchover",
-            &join.machine.name,
-            "--daemon",
-            &group.trigger_key(),
-        ];
-        let asked = retry(async || system::run(&program.to_string_lossy(), &arguments)).await;
-        asked.map_err(|error| {
-            anyhow!("{error:#}\nleave keepalived running, mend that, and run join again")
-        })?;
-    }
-    let scripts = checks::stop_scripts().join("\n  ");
-    if !scripts.is_empty() {
-        say(format!(
-            "FIRST take these lines out, or keepalived's stop runs them and may end your service:\n  {scripts}\nThen: sudo systemctl reload keepalived\n"
-        ));
-    }
-    say(
-        "keepalived still has the address. If it is off on all other machines, stop it here: sudo systemctl disable --now keepalived\n\
-         Then take the address out of keepalived.conf on all machines, or put that file aside.",
-    );
     Ok(())
 }
 
