@@ -55,7 +55,7 @@ use crate::follow::Source;
 use crate::operate::{self, CommandContext, Consent};
 use crate::private_etcd::{self, Look};
 use crate::status::GroupReport;
-use crate::status::verdict::{Verdict, code, removed};
+use crate::status::verdict::{Kind, Verdict, removed};
 
 /// The process id of the daemon that runs for a group, `None` if none runs, or the reason why that
 /// cannot be determined.
@@ -257,7 +257,7 @@ pub(crate) fn run_with(
                 .as_ref()
                 .is_some_and(|view| view.leader.is_some());
             let mut reasons = rest.reasons.iter();
-            serves_by_hand = !is_led && reasons.any(|reason| reason.code == code::BY_HAND);
+            serves_by_hand = !is_led && reasons.any(|reason| reason.is(Kind::ByHand));
             // Their advice to switch the other machines on would make two holders.
             if serves_by_hand {
                 findings.retain(|finding| finding.about != "etcd");

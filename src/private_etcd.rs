@@ -57,9 +57,7 @@ impl Look {
 /// Returns why this machine's member does not run or cannot be used, and what to do.
 pub(crate) fn local_trouble() -> Option<String> {
     let troubles = Look::begin(None).finish();
-    let trouble = troubles
-        .iter()
-        .find(|trouble| trouble.effect != Effect::Later)?;
+    let trouble = troubles.iter().find(|trouble| !trouble.effect.is_later())?;
     Some(format!("{}; {}", trouble.what, trouble.remedy))
 }
 

@@ -12,7 +12,7 @@ use vip_store::validity::Validity;
 
 use crate::config::Config;
 use crate::status::checks::{Certificate, Checks};
-use crate::status::verdict::{State, code};
+use crate::status::verdict::{Kind, State};
 
 /// For how long a server is not asked again, unless its certificate is near its end.
 const REMEMBERED: Duration = Duration::from_secs(600);
@@ -94,7 +94,7 @@ impl Reach {
                     .unchecked
                     .push(format!("the certificate of {name}: no answer")),
                 Err(why) => checks.reasons.push(State::AtRisk.because(
-                    code::CERTIFICATE,
+                    Kind::Certificate,
                     format!("a new connection to {name} fails"),
                     why,
                 )),

@@ -26,7 +26,7 @@ use crate::status::board::Board;
 use crate::status::verdict::links::{Link, Links};
 use crate::status::verdict::patience::Symptoms;
 use crate::status::verdict::servers::{ServerFaults, is_refused};
-use crate::status::verdict::{Reason, State, Verdict, code};
+use crate::status::verdict::{Kind, Reason, State, Verdict};
 use crate::vip::own_routes::obstacle;
 use crate::vip::shared_kernel::SharedKernel;
 use crate::wording;
@@ -105,7 +105,7 @@ pub(super) async fn of_store(
 async fn full_disk() -> Option<Reason> {
     let is_full = wording::store().is_private && spawn_blocking(lacks_room).await.ok()?;
     let what = "its disk is full or nearly so, and etcd stops without room";
-    is_full.then(|| State::AtRisk.because(code::DISK_FULL, what, MAKE_ROOM))
+    is_full.then(|| State::AtRisk.because(Kind::DiskFull, what, MAKE_ROOM))
 }
 
 /// What earlier looks at the store's servers have shown.
@@ -211,7 +211,7 @@ fn only_endpoint(reach: &Reach, health: &StoreHealth) -> Option<Reason> {
     Some(
         State::AtRisk
             .because(
-                code::ONE_ENDPOINT,
+                Kind::OneEndpoint,
                 what,
                 "name all servers in dcs-endpoints, and let that host reach them",
             )
@@ -332,7 +332,7 @@ fn of_group(group: &Group, kernel: Option<&SharedKernel>, looks_for_address: boo
         return unseen
             .map(|address| {
                 State::Unknown.because(
-                    code::NO_ADDRESS,
+                    Kind::NoAddress,
                     format!("it leads, and {address} is not seen there"),
                     remedy,
                 )
@@ -344,7 +344,7 @@ fn of_group(group: &Group, kernel: Option<&SharedKernel>, looks_for_address: boo
             .netlink
             .glance(|tables| obstacle(tables, group, route))??;
         Some(State::AtRisk.because(
-            code::ROUTE,
+            Kind::Route,
             format!("it cannot add the route {route}: {why}"),
             "correct `routes`, or the network of that host",
         ))

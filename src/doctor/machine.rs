@@ -11,7 +11,7 @@ pub(super) fn rest_of(verdict: &Verdict, troubles: &[Trouble]) -> Verdict {
     rest.reasons.retain(|reason| {
         troubles
             .iter()
-            .all(|trouble| trouble.remedy != reason.remedy)
+            .all(|trouble| !reason.is(trouble.effect.into()))
     });
     rest
 }
@@ -25,7 +25,7 @@ pub(super) fn judge(troubles: &[Trouble], mut others: Vec<Finding>) -> Vec<Findi
     } in troubles
     {
         match effect {
-            Effect::Later => causes.warning("machine", what, remedy),
+            Effect::DiskFills | Effect::Later => causes.warning("machine", what, remedy),
             Effect::DaemonDown => causes.problem("machine", what, remedy),
             Effect::LockedOut | Effect::MemberDown => {
                 causes.problem("machine", what, remedy);

@@ -1,7 +1,7 @@
 //! Pure: the verdict of a group as findings.
 
 use super::report::Findings;
-use crate::status::verdict::{Reason, State, Verdict, code};
+use crate::status::verdict::{Kind, Reason, State, Verdict};
 
 /// `is_new` says that no host has taken part yet. That nobody leads is no problem then.
 pub(super) fn judge(verdict: &Verdict, is_new: bool, findings: &mut Findings) {
@@ -15,7 +15,7 @@ pub(super) fn judge(verdict: &Verdict, is_new: bool, findings: &mut Findings) {
         findings.ready(&format!("{}{unchecked}", verdict.summary()));
     }
     for reason in &verdict.reasons {
-        match is_new && reason.code == code::NO_LEADER {
+        match is_new && reason.is(Kind::NoLeader) {
             true => findings.ok("verdict", "none yet: no host has taken part"),
             false => add(reason, findings),
         }
@@ -26,25 +26,25 @@ pub(super) fn judge(verdict: &Verdict, is_new: bool, findings: &mut Findings) {
 }
 
 pub(crate) fn add(reason: &Reason, findings: &mut Findings) {
-    // These codes mean that something is failing already, before any machine is lost.
-    const FAILS: [&str; 7] = [
-        code::CUT_OFF,
-        code::NO_ADDRESS,
-        code::OTHER_ADDRESS,
-        code::SAME_NAME,
-        code::STORE_FULL,
-        code::STORE_TROUBLE,
-        code::ROUTE,
+    // These kinds mean that something is failing already, before any machine is lost.
+    const FAILS: &[Kind] = &[
+        Kind::CutOff,
+        Kind::NoAddress,
+        Kind::OtherAddress,
+        Kind::SameName,
+        Kind::StoreFull,
+        Kind::StoreTrouble,
+        Kind::Route,
     ];
     let (about, what) = (
         subject(reason),
         format!("{}: {}", reason.state.name(), reason.what),
     );
     match reason.state {
-        State::Unknown if reason.code != code::STORE_TROUBLE => {
+        State::Unknown if !reason.is(Kind::StoreTrouble) => {
             findings.unknown(about, &reason.what, remedy(reason))
         }
-        State::Ready | State::AtRisk if !FAILS.contains(&&*reason.code) => {
+        State::Ready | State::AtRisk if !reason.is_any(FAILS) => {
             findings.warning(about, what, remedy(reason))
         }
         State::Ready | State::Unknown | State::AtRisk | State::Down => {
@@ -62,14 +62,22 @@ fn remedy(reason: &Reason) -> String {
 
 /// Returns the subject under which released versions reported this reason.
 fn subject(reason: &Reason) -> &'static str {
-    match reason.code.as_str() {
-        code::CUT_OFF | code::NO_ADDRESS | code::TWO_HOLDERS => "address",
-        code::NO_STANDBY | code::OTHER_ADDRESS => "candidates",
-        code::CLOSED_PORT | code::NO_WITNESS => "vouching",
-        code::NO_FOLLOWER => "followers",
-        code::SAME_NAME => "name",
-        code::STORE_QUORUM if crate::wording::store().name == "consul" => "servers",
-        code::STORE_QUORUM | code::STORE_FULL => "members",
-        _ => "verdict",
-    }
+    let is_consul = crate::wording::store().name == "consul";
+    let subjects: [(&[Kind], _); 7] = [
+        (
+            &[Kind::CutOff, Kind::NoAddress, Kind::TwoHolders],
+            "address",
+        ),
+        (&[Kind::NoStandby, Kind::OtherAddress], "candidates"),
+        (&[Kind::ClosedPort, Kind::NoWitness], "vouching"),
+        (&[Kind::NoFollower], "followers"),
+        (&[Kind::SameName], "name"),
+        (
+            &[Kind::StoreQuorum],
+            if is_consul { "servers" } else { "members" },
+        ),
+        (&[Kind::StoreFull], "members"),
+    ];
+    let found = subjects.into_iter().find(|(kinds, _)| reason.is_any(kinds));
+    found.map_or("verdict", |(_, subject)| subject)
 }

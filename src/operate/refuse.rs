@@ -8,7 +8,7 @@ use vip_store::text::shell_word;
 use super::group::remarks::TAKES_NO_PART;
 use super::group::view::{GroupView, HostRole, HostView, Lock};
 use super::render::reasons::without_numbers;
-use crate::status::verdict::code;
+use crate::status::verdict::Kind;
 use crate::wording;
 
 /// Why a leader could not follow the request for a switchover.
@@ -90,7 +90,7 @@ pub(super) fn switchover(view: &GroupView, to: Option<&str>) -> Result<(), NoSwi
         return Err(NoSwitchover::ForeignLeader { leader });
     }
     let mut reasons = view.verdict.reasons.iter();
-    if let Some(copy) = reasons.find(|reason| reason.code == code::BY_HAND) {
+    if let Some(copy) = reasons.find(|reason| reason.is(Kind::ByHand)) {
         let reason = copy.to_string();
         return Err(NoSwitchover::ForeignCopy { reason });
     }

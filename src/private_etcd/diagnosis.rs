@@ -43,6 +43,8 @@ pub(crate) enum Effect {
     LockedOut,
     MemberDown,
     DaemonDown,
+    /// The member still has room.
+    DiskFills,
     /// Nothing fails yet.
     Later,
 }
@@ -94,6 +96,11 @@ pub(super) enum Run {
 }
 
 impl Effect {
+    /// Returns whether nothing fails yet.
+    pub(crate) const fn is_later(self) -> bool {
+        matches!(self, Self::DiskFills | Self::Later)
+    }
+
     fn because(self, what: impl Into<String>, remedy: impl Into<String>) -> Trouble {
         Trouble {
             effect: self,
@@ -221,7 +228,7 @@ fn of_member(member: &Member) -> Vec<Trouble> {
     let disk = (is_short || member.last_words == Some(LastWords::DiskFull)).then(|| {
         let free = member.free_bytes.unwrap_or_default() / MEGABYTE;
         let how = if free > 0 && run != Run::Crashing { "nearly full" } else { "full" };
-        let effect = if run == Run::Crashing { effect } else { Effect::Later };
+        let effect = if run == Run::Crashing { effect } else { Effect::DiskFills };
         effect.because(
             format!("this machine's disk is {how}: {free} MB are left for {DATA}, and etcd stops without room"),
             format!("{MAKE_ROOM}{then}"),

@@ -4,7 +4,7 @@ use vip_store::validity::Validity;
 
 use super::diagnosis::{Data, Effect, Facts, Member, Run, Unit, troubles};
 use super::last_words::{LastWords, find};
-use crate::status::verdict::{State, Verdict, code};
+use crate::status::verdict::{Kind, State, Verdict};
 use crate::system::etcd::Version;
 
 const RUNNING: &str = "LoadState=loaded\nActiveState=active\nSubState=running\nUnitFileState=enabled\nNRestarts=0\nMainPID=7\nExecMainStartTimestampMonotonic=0";
@@ -146,7 +146,7 @@ fn a_trouble_neither_hides_an_outage_nor_says_that_the_address_is_served() {
         (State::Unknown, stopped[0].what.clone())
     );
 
-    let reasons = vec![State::Down.because(code::NO_LEADER, "all are unfit", "mend one")];
+    let reasons = vec![State::Down.because(Kind::NoLeader, "all are unfit", "mend one")];
     let mut down = Verdict {
         reasons,
         ..Verdict::default()

@@ -12,7 +12,7 @@ use vip_store::validity::Validity;
 use crate::status::verdict::links::Links;
 use crate::status::verdict::network::NetworkReport;
 use crate::status::verdict::servers::ServerFaults;
-use crate::status::verdict::{Patroni, Reason, State, code};
+use crate::status::verdict::{Kind, Patroni, Reason, State};
 
 /// A certificate is near its end in the last twelfth of its life, or its last 30 days if that is less. Whatever renews
 /// short-lived ones has done so by then.
@@ -122,7 +122,7 @@ impl Certificate {
             .replace('Z', " UTC");
         (now + warning >= until).then(|| {
             State::AtRisk.because(
-                code::CERTIFICATE,
+                Kind::Certificate,
                 format!("{which} {ends} on {date}"),
                 remedy,
             )

@@ -5,6 +5,7 @@
 
 mod facts;
 mod host;
+mod kind;
 pub(crate) mod leader;
 pub(crate) mod links;
 mod local;
@@ -25,9 +26,9 @@ use vip_core::election::lock::LockState;
 pub use self::facts::HostReport;
 pub(crate) use self::facts::{Election, Facts, Patroni};
 pub(crate) use self::host::{reasons as of_host, reasons_to_share};
+pub(crate) use self::kind::Kind;
 pub use self::value::{Reason, State, Verdict};
-pub(crate) use self::value::{check_line, code, line};
-use super::mistakes::IF_UNANSWERED;
+pub(crate) use self::value::{check_line, line};
 
 /// Returns the verdict of a group.
 pub(crate) fn judge(facts: &Facts<'_>) -> Verdict {
@@ -71,9 +72,7 @@ fn judge_at_once(facts: &Facts<'_>) -> Verdict {
                 let nobody = leader::nobody(facts, election);
                 // That explains why the address does not answer, and there is no leader to switch over from.
                 if nobody.state == State::Down {
-                    verdict
-                        .reasons
-                        .retain(|reason| reason.remedy != IF_UNANSWERED);
+                    verdict.hide_symptoms(Kind::NoLeader);
                 }
                 verdict.reasons.push(nobody);
                 None
@@ -84,7 +83,7 @@ fn judge_at_once(facts: &Facts<'_>) -> Verdict {
                     .and_then(|daemon| daemon.why.as_deref())
                     .unwrap_or("it has just started");
                 verdict.doubt(
-                    code::NOT_CHECKED,
+                    Kind::NotChecked,
                     &format!("this daemon has not read who takes part: {why}"),
                     "if that lasts, see its log",
                 );

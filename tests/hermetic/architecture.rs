@@ -379,6 +379,39 @@ fn what_happens_to_an_address_does_not_depend_on_the_verdict() {
     }
 }
 
+/// Returns whether code compares something that is called `remedy`, or searches it.
+fn reads_remedy(code: &str) -> bool {
+    let searches =
+        "== != .eq( .ne( .contains( .starts_with( .ends_with( .find( .matches( .split .strip_";
+    let is_of_path = |c: char| c.is_alphanumeric() || "_.&*".contains(c);
+    code.match_indices("remedy").any(|(at, word)| {
+        let before = code[..at].trim_end_matches(is_of_path).trim_end();
+        let after = code[at + word.len()..].trim_start();
+        let after = after.trim_start_matches(".as_str()");
+        let after = after.trim_start_matches(".as_deref()").trim_start();
+        let mut searches = searches.split(' ');
+        searches.any(|search| before.ends_with(search) || after.starts_with(search))
+    })
+}
+
+/// Other code replaces and extends those words, so the order of the calls would matter.
+#[test]
+fn no_reason_is_recognised_by_its_remedy() {
+    for code in [
+        "a.remedy != B",
+        "a == b.remedy",
+        "a.remedy\n.ends_with(B)",
+        "all.contains(&a.remedy)",
+    ] {
+        assert!(reads_remedy(code), "{code}");
+    }
+    let mut readers = sources(PRODUCT);
+    readers
+        .retain(|(_, text)| reads_remedy(text.split("#[cfg(test)]\nmod tests {").next().unwrap()));
+    let readers = Vec::from_iter(readers.into_iter().map(|(path, _)| path));
+    assert!(readers.is_empty(), "ask for the kind instead: {readers:#?}");
+}
+
 #[derive(serde::Deserialize)]
 struct Metadata {
     packages: Vec<Package>,

@@ -8,7 +8,7 @@ use crate::operate::consent::Consent;
 use crate::operate::group::inspect::PATIENCE;
 use crate::operate::group::view::GroupView;
 use crate::operate::{Error, Operator, refuse, wait};
-use crate::status::verdict::{State, code, shutdown};
+use crate::status::verdict::{Kind, State, shutdown};
 
 impl<S: Admin> Operator<'_, S> {
     /// Returns a warning if the store cannot spare this host, which is often drained in order to be switched off.
@@ -42,7 +42,7 @@ impl<S: Admin> Operator<'_, S> {
                 .filter(|view| view.leader.as_deref() == Some(host));
             let defect = led.flat_map(|view| &view.verdict.reasons).find(|reason| {
                 reason.state == State::AtRisk
-                    && [code::FIREWALL, code::HOOK, code::BY_HAND].contains(&&*reason.code)
+                    && reason.is_any(&[Kind::Firewall, Kind::Hook, Kind::ByHand])
             });
             if let Some(defect) = defect {
                 return Err(refusal(defect.to_string()));

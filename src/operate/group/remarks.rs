@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::data::HostData;
 use super::view::{GroupView, HostRole};
 use crate::operate::text::{seconds, sentence, since_when};
-use crate::status::verdict::{Reason, State, code};
+use crate::status::verdict::{Kind, Reason, State};
 
 /// Returns what the sessions show to be wrong. `written` is the trigger value that the key contains.
 pub(crate) fn of_sessions(
@@ -21,7 +21,7 @@ pub(crate) fn of_sessions(
             "trigger value is {leader}, the key says {written}: somebody wrote over it, or vip-manager compares another value"
         );
         reasons.push(State::AtRisk.because(
-            code::KEY_OVERWRITTEN,
+            Kind::KeyOverwritten,
             what,
             "the leader writes it again; stop what else writes this key",
         ));
@@ -35,7 +35,7 @@ pub(crate) fn of_sessions(
                 Vec::from_iter(nodes).join(", ")
             );
             reasons.push(State::AtRisk.because(
-                code::SAME_NAME,
+                Kind::SameName,
                 what,
                 "give each a trigger value of its own",
             ));

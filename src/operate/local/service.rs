@@ -8,7 +8,7 @@ use crate::config::{Config, list_directory};
 use crate::operate::text::sentence;
 use crate::private_etcd::Look;
 use crate::runtime::RuntimeDirectory;
-use crate::status::verdict::{Reason, State, code};
+use crate::status::verdict::{Kind, Reason, State};
 use crate::system::unit::{DAEMONS, Unit, has_systemd, show};
 
 /// Where `vip-elector@.service` has its files.
@@ -93,7 +93,7 @@ fn stopped(about: &Unit) -> Option<Reason> {
     let why = why(about).filter(|_| about.is_enabled())?;
     let unit = about.get("Id");
     let remedy = format!("if this host is not to run it: systemctl disable --now {unit}");
-    Some(State::AtRisk.because(code::NO_STANDBY, why, remedy))
+    Some(State::AtRisk.because(Kind::NoStandby, why, remedy))
 }
 
 /// Returns which commands check the files of this host's services; `None` if systemd knows none.

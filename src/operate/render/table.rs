@@ -11,7 +11,7 @@ use crate::operate::group::survey::vouching;
 use crate::operate::group::view::{GroupView, HostRole, HostView, Lock, Survey};
 use crate::operate::text::{one_line, seconds, sentence};
 use crate::status::since::Since;
-use crate::status::verdict::{State, Verdict, code};
+use crate::status::verdict::{Kind, State, Verdict};
 use crate::status::{GroupReport, RefusedReload, Role as Own, Transition};
 use crate::wording;
 
@@ -146,7 +146,7 @@ pub(crate) fn verdict(verdict: &Verdict, layout: Layout) -> String {
     for note in verdict
         .notes
         .iter()
-        .filter(|note| note.code != code::NO_STANDBY)
+        .filter(|note| !note.is(Kind::NoStandby))
     {
         text += &format!("  note: {note}\n");
     }

@@ -9,8 +9,8 @@ use crate::config::{Config, Group, HookKind};
 use crate::operate::failover::is_unanswered;
 use crate::operate::group::view::{GroupView, HostRole, Lock};
 use crate::private_etcd::Trouble;
-use crate::status::mistakes::{IF_CUT_OFF, list};
-use crate::status::verdict::code;
+use crate::status::mistakes::list;
+use crate::status::verdict::Kind;
 use crate::status::{GroupReport, Role};
 use crate::vip::by_hand;
 
@@ -33,6 +33,7 @@ pub(super) async fn amend(view: &mut GroupView, config: &Config, troubles: &[Tro
     let mut troubles = troubles.to_vec();
     troubles.retain(|trouble| view.verdict.agrees_with(trouble, view.daemon.is_some()));
     let hand_made = hand_made(view).await;
+    let mut amended = 0;
     if !hand_made.is_empty() {
         let is_healthy = view.daemon.as_ref().is_none_or(passes_checks);
         view.verdict
@@ -43,18 +44,16 @@ pub(super) async fn amend(view: &mut GroupView, config: &Config, troubles: &[Tro
     {
         first.remedy +=
             "; if the others stay off, sudo vip-elector status says how this host can serve";
+        amended = 1;
+    }
+    for reason in view.verdict.reasons.iter_mut().skip(amended) {
+        if is_store_silent && reason.is(Kind::CutOff) && reason.postponed.is_none() {
+            reason.remedy = format!("unless all other machines there are off, {}", reason.remedy);
+        }
     }
     view.verdict.explain_by(&troubles, is_store_silent);
     if !is_store_silent {
         return;
-    }
-    for reason in view
-        .verdict
-        .reasons
-        .iter_mut()
-        .filter(|reason| reason.remedy == IF_CUT_OFF)
-    {
-        reason.remedy = format!("unless all other machines there are off, {IF_CUT_OFF}");
     }
     for host in view
         .hosts
@@ -80,7 +79,7 @@ pub(super) async fn way_to_serve(view: &mut GroupView, config: &Config) -> Optio
     // `CONDITION`, printed with the commands, already covers a host that is cut off.
     view.verdict
         .reasons
-        .retain(|reason| reason.code != code::CUT_OFF);
+        .retain(|reason| !reason.is(Kind::CutOff));
     let mut commands = by_hand::commands(group, config.address_options.is_source)
         .await
         .ok()?;

@@ -7,7 +7,7 @@ use crate::status::Role;
 use crate::status::checks::Checks;
 use crate::status::counters::Unfinished::{Failed, Running};
 use crate::status::verdict::State::{AtRisk, Unknown};
-use crate::status::verdict::{Reason, code};
+use crate::status::verdict::{Kind, Reason};
 
 /// A new process runs the hook of its role, and the address stays.
 const MEND: &str = "journalctl -u 'vip-elector*' there says why; correct the hook, and run vip-elector-renew, which restarts the daemon and keeps the address";
@@ -48,7 +48,7 @@ impl Snapshot {
                     continue;
                 }
             };
-            reasons.push(state.because(code::HOOK, format!("the hook {hook} {what}"), remedy));
+            reasons.push(state.because(Kind::Hook, format!("the hook {hook} {what}"), remedy));
         }
     }
 }

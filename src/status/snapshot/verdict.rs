@@ -22,7 +22,7 @@ use crate::status::verdict::State::{AtRisk, Down};
 use crate::status::verdict::network::NetworkReport;
 use crate::status::verdict::servers::is_refused;
 use crate::status::verdict::store::keep_running;
-use crate::status::verdict::{self, Election, Facts, HostReport, Patroni, Reason, State, code};
+use crate::status::verdict::{self, Election, Facts, HostReport, Kind, Patroni, Reason, State};
 use crate::status::{GroupReport, Role};
 use crate::wording;
 
@@ -186,7 +186,7 @@ impl Snapshot {
         let mut report = self.plain_report(now);
         let (host, leads) = (&report.value, self.role == Role::Leader);
         let of_group = checks.of_groups.get(&report.group).into_iter().flatten();
-        let of_group = of_group.filter(|reason| leads || reason.code != code::NO_ADDRESS);
+        let of_group = of_group.filter(|reason| leads || !reason.is(Kind::NoAddress));
         let mut reasons = Vec::from_iter(
             self.of_store(now, checks)
                 .into_iter()
@@ -194,24 +194,24 @@ impl Snapshot {
         );
         reasons.extend(self.about.vips.iter().filter(|_| leads).filter_map(|vip| {
             let what = withheld(vip.address, self.withholds(vip.address)?);
-            Some(Down.because(code::NO_ADDRESS, what, IF_WITHHELD))
+            Some(Down.because(Kind::NoAddress, what, IF_WITHHELD))
         }));
         reasons.extend(self.about.vips.iter().filter(|_| leads).filter_map(|vip| {
             let (address, interface) = (vip.address, shell_word(&vip.interface));
             let prefix = *lock(&self.about.address_counters.copies).get(&address)?;
             Some(AtRisk.because(
-                code::BY_HAND,
+                Kind::ByHand,
                 format!("somebody else has added {address} on this leader, too, so no other host can take over"),
                 format!("run there: sudo ip address del {address}/{prefix} dev {interface}"),
             ))
         }));
         let mut unchecked = checks.unchecked.clone();
         self.judge_hooks(checks, &mut reasons, &mut unchecked);
-        if leads && !reasons.iter().any(|reason| reason.code == code::ROUTE) {
+        if leads && !reasons.iter().any(|reason| reason.is(Kind::Route)) {
             let refused = lock(&self.about.address_counters.refused_routes);
             reasons.extend(refused.values().map(|refusal| {
                 AtRisk.because(
-                    code::ROUTE,
+                    Kind::Route,
                     refusal,
                     "correct `routes`, or the network of that host",
                 )
@@ -274,7 +274,7 @@ impl Snapshot {
             .map(|trouble| &trouble.message);
         let refusal = refusal.or(self.without_entries()).or(self.failed.as_ref()).or(checks.refusal.as_ref()).map(|why| {
             let remedy = format!("correct that, as a rule the daemon's {} or certificate; if this stays, run vip-elector-renew there, or restart the daemon", store.account);
-            AtRisk.because(code::STORE_TROUBLE, why, remedy)
+            AtRisk.because(Kind::StoreTrouble, why, remedy)
         });
         let silence = trouble
             .filter(|trouble| trouble.kind == FailureKind::Unavailable && !is_refusal(trouble))
@@ -298,7 +298,7 @@ impl Snapshot {
             )),
             None => silence.cloned(),
         };
-        let silence = silence.map(|what| AtRisk.because(code::STORE_SILENT, what, keep_running()));
+        let silence = silence.map(|what| AtRisk.because(Kind::StoreSilent, what, keep_running()));
         let reasons = refusal.into_iter().chain(silence);
         reasons
             .map(|reason| reason.if_lost(self.leader()))

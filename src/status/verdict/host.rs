@@ -2,10 +2,11 @@
 
 use vip_base::calendar::whole_seconds;
 
+use super::kind::Kind;
 use super::patience::is_new;
 use super::removed;
 use super::value::State::{AtRisk, Down, Unknown};
-use super::value::{Reason, State, code};
+use super::value::{Reason, State};
 use crate::status::mistakes::{CUT_OFF, IF_CUT_OFF, IF_MISMATCHED, IF_STILL_HELD, STILL_HELD};
 use crate::status::since::Since;
 use crate::status::takeover::OPEN_THE_PORT;
@@ -19,10 +20,10 @@ pub(crate) fn reasons_to_share(daemon: &GroupReport) -> Vec<Reason> {
     // Only the leader reports the address as down, because it hears from all standbys whether the address answers.
     reasons.retain(|reason| daemon.role == Role::Leader || reason.state != Down);
     // If this report gets written, the store is no longer silent.
-    reasons.retain(|reason| reason.code != code::STORE_SILENT);
+    reasons.retain(|reason| !reason.is(Kind::StoreSilent));
     // Every new leader lacks the address for a moment.
     for reason in &mut reasons {
-        if reason.remedy == NOT_UP && is_new(&reason.code, Some(daemon)) {
+        if reason.is(Kind::NotUp) && is_new(&reason.code, Some(daemon)) {
             reason.state = Unknown;
         }
     }
@@ -32,17 +33,17 @@ pub(crate) fn reasons_to_share(daemon: &GroupReport) -> Vec<Reason> {
 pub(crate) fn reasons(daemon: &GroupReport) -> Vec<Reason> {
     let (host, leads) = (&daemon.value, daemon.role == Role::Leader);
     let mut reasons = Vec::from_iter(removed::of_host(daemon));
-    let mut add = |state: State, code, what: &str, remedy: &str| {
-        reasons.push(state.because(code, format!("{host}: {what}"), remedy))
+    let mut add = |state: State, kind, what: &str, remedy: &str| {
+        reasons.push(state.because(kind, format!("{host}: {what}"), remedy))
     };
     if let Some(conflict) = &daemon.conflict {
         let (what, remedy) = conflict.words(&daemon.group);
-        add(Down, code::TWO_HOLDERS, &what, &remedy);
+        add(Down, Kind::TwoHolders, &what, &remedy);
     }
     if let Some(holder) = &daemon.old_holder {
         add(
             Down,
-            code::TWO_HOLDERS,
+            Kind::TwoHolders,
             &format!("{STILL_HELD}: {holder}"),
             IF_STILL_HELD,
         );
@@ -54,13 +55,13 @@ pub(crate) fn reasons(daemon: &GroupReport) -> Vec<Reason> {
     if daemon.cut_off {
         add(
             if leads { Down } else { AtRisk },
-            code::CUT_OFF,
+            Kind::CutOff,
             CUT_OFF,
             IF_CUT_OFF,
         );
     } else if leads && network.is_some_and(|network| network.reaches_neighbour == Some(false)) {
         // Without a standby's word, it is unknown whether any other machine is left on that network.
-        add(Unknown, code::CUT_OFF, CUT_OFF, IF_CUT_OFF);
+        add(Unknown, Kind::CutOff, CUT_OFF, IF_CUT_OFF);
     }
     if let Some(port) = network
         .filter(|network| network.is_closed)
@@ -69,7 +70,7 @@ pub(crate) fn reasons(daemon: &GroupReport) -> Vec<Reason> {
         let what = format!("another host could not reach its TCP port {port}");
         add(
             if leads { Unknown } else { AtRisk },
-            code::FIREWALL,
+            Kind::Firewall,
             &what,
             &format!(
                 "open it in the firewall of {host}{}",
@@ -83,7 +84,7 @@ pub(crate) fn reasons(daemon: &GroupReport) -> Vec<Reason> {
     }
     // A leader that withholds an address says why. Moving the group would not help.
     let mut reported = daemon.host_report.iter().flat_map(|report| &report.reasons);
-    let withholds = reported.any(|reason| reason.state == Down && reason.code == code::NO_ADDRESS);
+    let withholds = reported.any(|reason| reason.state == Down && reason.is(Kind::NoAddress));
     if let Some(lacking) = daemon
         .addresses
         .iter()
@@ -94,12 +95,12 @@ pub(crate) fn reasons(daemon: &GroupReport) -> Vec<Reason> {
             "it leads, but {} is not up on {}",
             lacking.address, lacking.interface
         );
-        add(Down, code::NO_ADDRESS, &what, NOT_UP);
+        add(Down, Kind::NotUp, &what, NOT_UP);
     }
     if let Some(why) = &daemon.unrouted {
         add(
             Down,
-            code::NO_ADDRESS,
+            Kind::NoAddress,
             why,
             "the follower tries again by itself; its log has Hetzner's answers",
         );
@@ -113,29 +114,29 @@ pub(crate) fn reasons(daemon: &GroupReport) -> Vec<Reason> {
             } else {
                 AtRisk
             },
-            code::NO_ADDRESS,
+            Kind::Unanswered,
             &what,
             remedy,
         );
     }
     if let Some(twin) = daemon.twin {
         let (what, remedy) = twin_words(host, twin);
-        add(AtRisk, code::SAME_NAME, &what, remedy);
+        add(AtRisk, Kind::SameName, &what, remedy);
     }
     if let Some(mismatch) = &daemon.mismatch {
-        add(AtRisk, code::OTHER_ADDRESS, mismatch, IF_MISMATCHED);
+        add(AtRisk, Kind::OtherAddress, mismatch, IF_MISMATCHED);
     }
     if !daemon.silent_hosts.is_empty() {
         let what = format!(
             "it hears no heartbeats or answers from {}",
             daemon.silent_hosts.join(", ")
         );
-        add(AtRisk, code::CLOSED_PORT, &what, OPEN_THE_PORT);
+        add(AtRisk, Kind::ClosedPort, &what, OPEN_THE_PORT);
     }
     match (&daemon.host_report, &daemon.trouble) {
         (Some(report), _) => reasons.extend_from_slice(&report.reasons),
         // The daemon is of an earlier version.
-        (None, Some(trouble)) => add(AtRisk, code::STORE_TROUBLE, trouble, "see its log"),
+        (None, Some(trouble)) => add(AtRisk, Kind::StoreTrouble, trouble, "see its log"),
         (None, None) => {}
     }
     reasons

@@ -4,11 +4,12 @@ use vip_core::election::lock::{FORCED, LockState, VACANT};
 use vip_store::text::shorten;
 
 use super::facts::{Election, Facts};
+use super::kind::Kind;
 use super::network::WAIT as ASK_AGAIN;
 use super::patience::is_new;
 use super::standbys::absent;
+use super::value::Reason;
 use super::value::State::{AtRisk, Down, Unknown};
-use super::value::{Reason, code};
 use crate::status::GroupReport;
 use crate::status::mistakes::IF_OCCUPIED;
 use crate::status::reported::Reported;
@@ -17,7 +18,7 @@ use crate::wording;
 pub(super) fn without_session(leader: &str) -> Reason {
     let (before, after) = wording::store().bring_back;
     AtRisk.because(
-        code::STORE_SILENT,
+        Kind::StoreSilent,
         format!("{leader} leads without a session"),
         format!("if that lasts, {before} {leader} {after}; to move the address to a standby now, stop vip-elector there"),
     )
@@ -31,19 +32,11 @@ pub(crate) fn lost_leader(state: &LockState) -> Option<&str> {
     Some(value.as_str()).filter(|value| !["", VACANT, FORCED].contains(value))
 }
 
-const OR_FORCE: &str =
-    "or switch the leader off first, and then run `vip-elector failover --force`";
-
-/// Returns whether a reason of [`nobody`] says that the hosts wait for a lost leader.
-pub(super) fn is_long_wait(reason: &Reason) -> bool {
-    reason.remedy.ends_with(OR_FORCE)
-}
-
 /// Returns how to end a long wait for the last leader of a group.
 fn way_out(state: &LockState) -> String {
     let name = lost_leader(state).map(|name| format!(" ({})", shorten(name.as_bytes())));
     format!(
-        "to end the wait, bring the last leader{} back; {OR_FORCE}",
+        "to end the wait, bring the last leader{} back; or switch the leader off first, and then run `vip-elector failover --force`",
         name.unwrap_or_default()
     )
 }
@@ -51,7 +44,7 @@ fn way_out(state: &LockState) -> String {
 pub(super) fn nobody(facts: &Facts<'_>, election: Election<'_>) -> Reason {
     const WAIT: &str = "a standby takes over by itself; if none does, its log says why";
     let (daemon, state) = (facts.daemon, election.lock);
-    let down = |what: &str, remedy: &str| Down.because(code::NO_LEADER, what, remedy);
+    let down = |what: &str, remedy: &str| Down.because(Kind::NoLeader, what, remedy);
     if let Some(occupied) = daemon.and_then(|daemon| daemon.occupied.as_ref()) {
         return down(&format!("nobody leads: {occupied}"), IF_OCCUPIED);
     }
@@ -68,7 +61,7 @@ pub(super) fn nobody(facts: &Facts<'_>, election: Election<'_>) -> Reason {
     {
         let what = format!("nobody leads, and somebody has added the address on {host}");
         return Unknown.because(
-            code::NO_LEADER,
+            Kind::NoLeader,
             what,
             "read vip-elector status there before you switch on another host",
         );
@@ -80,7 +73,7 @@ pub(super) fn nobody(facts: &Facts<'_>, election: Election<'_>) -> Reason {
              the address any more, about {} s left",
             left / 1000
         );
-        return down(&what, &way_out(state));
+        return Down.because(Kind::LongWait, what, way_out(state));
     }
     let why = match state {
         LockState::NotALock { found, .. } => {
@@ -91,16 +84,19 @@ pub(super) fn nobody(facts: &Facts<'_>, election: Election<'_>) -> Reason {
         }
         LockState::Released { .. } => "the last leader has given the lock up",
         LockState::Abandoned { list: Some(_), .. } => {
-            let remedy = match daemon.and_then(|daemon| daemon.lock_delay_left_ms) {
-                Some(_) => WAIT,
-                None => &format!(
-                    "if all its voters are lost, hosts wait for 10 minutes; {}",
-                    way_out(state)
+            let (kind, remedy) = match daemon.and_then(|daemon| daemon.lock_delay_left_ms) {
+                Some(_) => (Kind::NoLeader, WAIT.to_owned()),
+                None => (
+                    Kind::LongWait,
+                    format!(
+                        "if all its voters are lost, hosts wait for 10 minutes; {}",
+                        way_out(state)
+                    ),
                 ),
             };
             // Only a daemon knows whether that leader goes on.
             let known = if daemon.is_some() { Down } else { Unknown };
-            return known.because(code::NO_LEADER, guarded(state), remedy);
+            return known.because(kind, guarded(state), remedy);
         }
         LockState::Abandoned { value, .. } if value == FORCED => {
             "an operator has forced a failover, and the lock-delay runs, or has just run"
@@ -114,10 +110,10 @@ pub(super) fn nobody(facts: &Facts<'_>, election: Election<'_>) -> Reason {
         LockState::Missing => "nobody has led yet, or the last leader was lost",
         // After a pause, this host knows that it no longer leads before it has read who does.
         LockState::Held { value, .. }
-            if facts.own == Some(value) && is_new(code::NO_LEADER, daemon) =>
+            if facts.own == Some(value) && is_new(Kind::NoLeader.code(), daemon) =>
         {
             return Unknown.because(
-                code::NO_LEADER,
+                Kind::NoLeader,
                 "this host had the lock when it last looked, and does not lead now",
                 ASK_AGAIN,
             );
@@ -127,13 +123,12 @@ pub(super) fn nobody(facts: &Facts<'_>, election: Election<'_>) -> Reason {
     if !election.entries.candidates.is_empty() {
         return down(&format!("nobody leads: {why}"), WAIT);
     }
-    let cause = absent(facts, election, "").next().map(|host| Reason {
-        remedy: host.to_string(),
-        postponed: host
+    let cause = absent(facts, election, "").next().map(|mut host| {
+        host.remedy = host.to_string();
+        host.postponed = host
             .postponed
-            .as_ref()
-            .map(|remedy| format!("{}; {remedy}", host.what)),
-        ..host
+            .map(|remedy| format!("{}; {remedy}", host.what));
+        host
     });
     down(
         &format!("nobody leads: {why}; there is no standby"),

@@ -1,22 +1,34 @@
 //! Pure: adds the troubles that a command has found on its own machine to a verdict, and removes their symptoms.
 
-use super::leader::is_long_wait;
-use super::value::{State, Verdict, code};
+use super::kind::Kind;
+use super::value::{State, Verdict};
 use crate::private_etcd::{Effect, Trouble};
+
+impl From<Effect> for Kind {
+    fn from(effect: Effect) -> Self {
+        match effect {
+            Effect::LockedOut => Self::LockedOut,
+            Effect::MemberDown => Self::MemberDown,
+            Effect::DaemonDown => Self::DaemonDown,
+            Effect::DiskFills => Self::DiskFills,
+            Effect::Later => Self::FailsLater,
+        }
+    }
+}
 
 impl Verdict {
     /// Returns whether a trouble fits what else is known. A member that has crashed a moment ago may be back, and a daemon may
     /// run without its unit.
     pub(crate) fn agrees_with(&self, trouble: &Trouble, has_daemon: bool) -> bool {
-        let of_store = [code::STORE_QUORUM, code::STORE_SILENT, code::STORE_TROUBLE];
+        let of_store = [Kind::StoreQuorum, Kind::StoreSilent, Kind::StoreTrouble];
         let mut all = self.reasons.iter().chain(&self.notes);
         match trouble.effect {
             Effect::MemberDown => {
                 matches!(self.state, State::Down | State::Unknown)
-                    || all.any(|reason| of_store.contains(&&*reason.code))
+                    || all.any(|reason| reason.is_any(&of_store))
             }
             Effect::DaemonDown => !has_daemon,
-            Effect::LockedOut | Effect::Later => true,
+            Effect::LockedOut | Effect::DiskFills | Effect::Later => true,
         }
     }
 
@@ -40,34 +52,16 @@ impl Verdict {
             remedy,
         } in troubles
         {
-            // Drop the daemon's reason for the same trouble, which has less detail.
-            self.reasons.retain(|reason| reason.remedy != *remedy);
-            let (code, symptoms): (_, &[&str]) = match effect {
-                Effect::LockedOut => (
-                    code::CERTIFICATE,
-                    &[
-                        code::CERTIFICATE,
-                        code::STORE_SILENT,
-                        code::STORE_TROUBLE,
-                        code::STORE_QUORUM,
-                    ],
-                ),
-                Effect::MemberDown => (code::STORE_QUORUM, &[code::STORE_QUORUM]),
-                Effect::DaemonDown => (code::NO_STANDBY, &[]),
-                Effect::Later => {
-                    later.push(risk.because(code::STORE_TROUBLE, what, remedy));
-                    continue;
-                }
-            };
-            let replaced = self.reasons.iter().find(|reason| reason.code == code);
-            causes.push(
-                state
-                    .because(code, what, remedy)
-                    .if_lost(replaced.and_then(|reason| reason.machine.as_deref())),
-            );
-            for reasons in [&mut self.reasons, &mut self.notes] {
-                reasons.retain(|reason| !symptoms.contains(&&*reason.code));
+            let kind = Kind::from(*effect);
+            if effect.is_later() {
+                later.push(risk.because(kind, what, remedy));
+            } else {
+                let replaced = self.reasons.iter().find(|it| it.code == kind.code());
+                let machine = replaced.and_then(|reason| reason.machine.as_deref());
+                causes.push(state.because(kind, what, remedy).if_lost(machine));
             }
+            self.hide_symptoms(kind);
+            self.notes.retain(|note| !note.is_any(kind.rules().hides));
         }
         self.reasons.splice(..0, causes);
         self.reasons.extend(later);
@@ -84,18 +78,9 @@ impl Verdict {
         let wait = self
             .reasons
             .iter()
-            .find(|reason| is_long_wait(reason))
+            .find(|reason| reason.is(Kind::LongWait))
             .cloned();
-        let symptoms = [
-            code::NO_ADDRESS,
-            code::NO_LEADER,
-            code::CUT_OFF,
-            code::CLOSED_PORT,
-            code::STORE_QUORUM,
-            code::STORE_SILENT,
-        ];
-        self.reasons
-            .retain(|reason| !symptoms.contains(&&*reason.code));
+        self.hide_symptoms(Kind::ServedByHand);
         let what = format!("{addresses} was added by hand on this host");
         let remedy =
             |when| format!("remove it {when}; sudo vip-elector status prints the commands");
@@ -108,17 +93,17 @@ impl Verdict {
             }));
         let reason = match leader {
             Some(leader) => State::Down.because(
-                code::TWO_HOLDERS,
+                Kind::TwoHolders,
                 format!("{what}, and {leader} leads"),
                 remedy("now"),
             ),
             None if is_healthy => State::AtRisk.because(
-                code::BY_HAND,
+                Kind::ServedByHand,
                 format!("{what}, and nothing moves or removes it"),
                 in_time,
             ),
             None => State::Down.because(
-                code::BY_HAND,
+                Kind::ServedByHand,
                 format!("{what}, whose health check fails"),
                 in_time,
             ),

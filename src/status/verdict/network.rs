@@ -6,8 +6,9 @@ use std::net::{IpAddr, SocketAddr};
 use serde::{Deserialize, Serialize};
 use vip_core::internal::Answerer;
 
+use super::kind::Kind;
 use super::value::State::Unknown;
-use super::value::{Verdict, code};
+use super::value::Verdict;
 
 /// The remedy while a proof is pending. A fault that blocks the proof is reported as a separate reason.
 pub(super) const WAIT: &str =
@@ -89,7 +90,7 @@ pub(super) fn judge(
         let what = format!("{standby} has had no answer from the address yet");
         return verdict
             .reasons
-            .push(Unknown.because(code::NOT_CHECKED, what, WAIT));
+            .push(Unknown.because(Kind::NotChecked, what, WAIT));
     }
     verdict.unchecked.extend(match of_standby.answered_by {
         Answerer::Nobody => Some(format!("whether the address answers {standby}")),
@@ -116,7 +117,7 @@ pub(super) fn judge(
         let what = format!("{leader} has not reached the service's port on {standby} yet");
         verdict
             .reasons
-            .push(Unknown.because(code::NOT_CHECKED, what, WAIT));
+            .push(Unknown.because(Kind::NotChecked, what, WAIT));
     } else if ways != [Some(true); 2] {
         verdict
             .unchecked

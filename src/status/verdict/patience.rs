@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use vip_core::election::time::Timestamp;
 
-use super::value::{Reason, Verdict, code};
+use super::kind::Kind;
+use super::value::{Reason, Verdict};
 use crate::status::GroupReport;
 
 /// A host that has died leaves its group within this time, which is the default TTL.
@@ -16,14 +17,6 @@ const PATIENCE: Duration = Duration::from_secs(10);
 
 /// A command may keep seeing what its daemon does not see. So this names `doctor`, which has the advice at once.
 const ASK_AGAIN: &str = "this may pass by itself, so ask again in some seconds; if it stays, vip-elector doctor says what to do";
-
-/// The reasons that always rest on a silence, whichever host has found them.
-const SILENCES: [&str; 4] = [
-    code::CLOSED_PORT,
-    code::CUT_OFF,
-    code::FIREWALL,
-    code::STORE_SILENT,
-];
 
 /// Since when every look has shown each kind of reason.
 #[derive(Default)]
@@ -36,7 +29,7 @@ impl Symptoms {
             .iter()
             .flat_map(|verdict| verdict.reasons.iter().chain(&verdict.notes));
         let since = |kind: &str| (kind.to_owned(), self.0.get(kind).copied().unwrap_or(now));
-        self.0 = seen.map(|reason| since(kind(&reason.code))).collect();
+        self.0 = seen.map(|reason| since(lasts_as(&reason.code))).collect();
         let lasting = self
             .0
             .iter()
@@ -48,14 +41,14 @@ impl Symptoms {
 /// Returns whether a daemon keeps track of its reasons, and none like this one has lasted.
 pub(super) fn is_new(code: &str, daemon: Option<&GroupReport>) -> bool {
     let lasting = daemon.and_then(|daemon| daemon.host_report.as_ref()?.lasting.as_ref());
-    lasting.is_some_and(|lasting| !lasting.contains(kind(code)))
+    lasting.is_some_and(|lasting| !lasting.contains(lasts_as(code)))
 }
 
 /// Holds back the advice of a new reason.
 pub(super) fn postpone(mut reason: Reason, daemon: Option<&GroupReport>) -> Reason {
     if is_new(&reason.code, daemon) {
         let mut remedy = ASK_AGAIN.to_owned();
-        if reason.code == code::STORE_SILENT {
+        if reason.is(Kind::StoreSilent) {
             remedy += "; do not stop any vip-elector meanwhile";
         }
         reason.postponed = Some(std::mem::replace(&mut reason.remedy, remedy));
@@ -64,19 +57,16 @@ pub(super) fn postpone(mut reason: Reason, daemon: Option<&GroupReport>) -> Reas
 }
 
 pub(super) fn postpone_silence(reason: Reason, daemon: Option<&GroupReport>) -> Reason {
-    match SILENCES.contains(&&*reason.code) {
+    match reason.kind().is_some_and(|kind| kind.rules().waits) {
         true => postpone(reason, daemon),
         false => reason,
     }
 }
 
-/// One fault may show under several codes in turn.
-fn kind(code: &str) -> &str {
-    match code {
-        code::STORE_SILENT | code::NO_ADDRESS => code::STORE_QUORUM,
-        code::NO_WITNESS | code::NO_LEADER => code::NO_STANDBY,
-        other => other,
-    }
+/// Returns the code under which a reason counts as having lasted.
+fn lasts_as(code: &str) -> &str {
+    let kind = Kind::of_code(code).and_then(|kind| kind.rules().lasts_as);
+    kind.map_or(code, |kind| kind.code())
 }
 
 #[cfg(test)]
@@ -88,15 +78,15 @@ mod tests {
     fn a_kind_lasts_only_if_no_look_has_missed_it() {
         let mut symptoms = Symptoms::default();
         let looks = [
-            (0, code::STORE_QUORUM),
-            (8, code::FIREWALL),
-            (9, code::STORE_QUORUM),
-            (18, code::STORE_SILENT),
-            (19, code::STORE_QUORUM),
-            (20, code::FIREWALL),
+            (0, Kind::StoreQuorum),
+            (8, Kind::Firewall),
+            (9, Kind::StoreQuorum),
+            (18, Kind::StoreSilent),
+            (19, Kind::StoreQuorum),
+            (20, Kind::Firewall),
         ];
-        let lasting = looks.map(|(second, code)| {
-            let verdict = Verdict::of(State::AtRisk.because(code, "", ""));
+        let lasting = looks.map(|(second, kind)| {
+            let verdict = Verdict::of(State::AtRisk.because(kind, "", ""));
             symptoms
                 .lasting(
                     &[verdict],

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use super::facts::{Facts, Patroni};
+use super::kind::Kind;
 use super::value::State::{AtRisk, Down, Unknown};
-use super::value::{Verdict, code};
+use super::value::Verdict;
 use crate::status::Role;
 
 const START: &str = "start it there: systemctl enable --now vip-elector-follow@NAME";
@@ -29,7 +30,7 @@ pub(super) fn judge(
             };
             let state = if is_held { AtRisk } else { Down };
             reasons.push(state.because(
-                code::NO_LEADER,
+                Kind::NoLeader,
                 what,
                 "see patronictl list; if all is well there, check trigger-key",
             ));
@@ -37,7 +38,7 @@ pub(super) fn judge(
         }
         None => {
             reasons.push(Unknown.because(
-                code::NOT_CHECKED,
+                Kind::NotChecked,
                 "Patroni has not been asked yet",
                 "look again in a moment",
             ));
@@ -60,14 +61,14 @@ pub(super) fn judge(
             ),
         };
         reasons.push(state.because(
-            code::NO_FOLLOWER,
+            Kind::NoFollower,
             what,
             format!("{START}; if it runs, ask with sudo"),
         ));
         return None;
     };
     // If a follower is silent, it is more likely not running than behind a closed port.
-    reasons.retain(|it| it.code != code::CLOSED_PORT);
+    reasons.retain(|it| !it.is(Kind::ClosedPort));
     for member in &daemon.silent_hosts {
         let remedy = format!(
             "{START}; if it runs, compare ip and peer-secret-file, and let UDP of peer-listen through, both ways"
@@ -80,20 +81,20 @@ pub(super) fn judge(
         reasons.insert(
             0,
             state.because(
-                code::NO_FOLLOWER,
+                Kind::NoFollower,
                 format!("no follower answers on {member}, {what}"),
                 remedy,
             ),
         );
     }
     if !holds && (is_chosen || !daemon.candidate) {
-        let (state, code) = if is_chosen {
-            (Down, code::NO_ADDRESS)
+        let (state, kind) = if is_chosen {
+            (Down, Kind::NoAddress)
         } else {
-            (AtRisk, code::NO_STANDBY)
+            (AtRisk, Kind::NoStandby)
         };
         reasons.push(state.because(
-            code,
+            kind,
             format!("{own}: {}", daemon.why.as_deref().unwrap_or_default()),
             "if that lasts, see this follower's log",
         ));
@@ -105,21 +106,21 @@ pub(super) fn judge(
     {
         let what = format!("{own} gets no answer from the Patroni of {member}: {why}");
         reasons.push(AtRisk.because(
-            code::PATRONI_PORT,
+            Kind::PatroniPort,
             what,
             "start Patroni there, and let the port of its REST API through between all members",
         ));
     }
     if patroni.is_paused && !patroni.is_for_replicas {
         reasons.push(AtRisk.because(
-            code::PATRONI_PAUSED,
+            Kind::PatroniPaused,
             "Patroni is paused, and promotes nobody",
             "patronictl resume",
         ));
     }
     if patroni.members.is_empty() {
         reasons.push(Unknown.because(
-            code::NOT_CHECKED,
+            Kind::NotChecked,
             "Patroni's members are not known",
             "see that Patroni runs, and that the follower may read its members",
         ));
@@ -131,7 +132,7 @@ pub(super) fn judge(
         .any(|(name, it)| Some(&**name) != facts.leader && *it != Ok(false))
     {
         let reason = AtRisk.because(
-            code::NO_STANDBY,
+            Kind::NoStandby,
             "no other member of Patroni could get the address",
             "bring a replica back: patronictl list",
         );

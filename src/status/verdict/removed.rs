@@ -5,7 +5,8 @@ use std::net::IpAddr;
 use vip_core::internal::is_removed;
 
 use super::facts::{Election, Facts};
-use super::value::{Reason, State, code};
+use super::kind::Kind;
+use super::value::{Reason, State};
 use crate::status::GroupReport;
 use crate::status::mistakes::list;
 use crate::wording;
@@ -45,5 +46,5 @@ fn reason(state: State, host: &str, removed: &[IpAddr], result: &str) -> Reason 
             "take that out of the file on {host} and run `sudo vip-elector reload`, or stop the daemon if no address is left"
         ),
     };
-    state.because(code::REMOVED, what, remedy)
+    state.because(Kind::Removed, what, remedy)
 }

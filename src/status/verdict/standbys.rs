@@ -8,10 +8,11 @@ use vip_core::internal::Answerer;
 use vip_store::text::shell_word;
 
 use super::facts::{Election, Facts, HostReport, Reports};
+use super::kind::Kind;
 use super::network::{self, NetworkReport};
 use super::patience::postpone;
 use super::value::State::{AtRisk, Ready, Unknown};
-use super::value::{Reason, State, Verdict, code};
+use super::value::{Reason, State, Verdict};
 use crate::status::mistakes::list;
 use crate::status::reported::Reported;
 use crate::wording;
@@ -94,7 +95,7 @@ pub(super) fn judge(
             let what = format!("there is no standby to take over from {leader}{why}");
             verdict.reasons.push(
                 AtRisk
-                    .because(code::NO_STANDBY, what, second_host)
+                    .because(Kind::NoStandby, what, second_host)
                     .caused_by(first)
                     .if_lost(leader),
             );
@@ -159,7 +160,7 @@ fn weigh_own_silence(
         let silences = verdict
             .reasons
             .iter_mut()
-            .filter(|reason| reason.code == code::NO_ADDRESS);
+            .filter(|reason| reason.is(Kind::NoAddress));
         silences.for_each(|reason| reason.state = reason.state.min(AtRisk));
     }
 }
@@ -188,7 +189,7 @@ fn add_failing(
         let why = HostReport::why_failing(reports.get(host));
         let reason = |state: State, what| {
             state.because(
-                code::CHECK_FAILS,
+                Kind::CheckFails,
                 format!("{host} {what}: {why}"),
                 format!("mend that on {host}"),
             )
@@ -250,7 +251,7 @@ pub(super) fn absent(
                 || why.is_some_and(|why| Reported::Drained.is_in(why)) =>
             {
                 return Ready.because(
-                    code::NO_STANDBY,
+                    Kind::NoStandby,
                     format!("{host} is drained"),
                     format!("to end that: vip-elector resume {word}"),
                 );
@@ -283,7 +284,7 @@ pub(super) fn absent(
             ),
         };
         postpone(
-            Ready.because(code::NO_STANDBY, format!("{host} {what}"), remedy),
+            Ready.because(Kind::NoStandby, format!("{host} {what}"), remedy),
             facts.daemon,
         )
     })
@@ -313,7 +314,7 @@ fn add_reports(
                     "{host} has written nothing to the store for minutes, and may be locked out"
                 );
                 verdict.reasons.push(Unknown.because(
-                    code::NOT_CHECKED,
+                    Kind::NotChecked,
                     what,
                     "see vip-elector status there, and compare the clocks",
                 ));
@@ -351,7 +352,7 @@ fn judge_vouching(
     for host in deaf {
         let what = format!("{} has no port for heartbeats", host.value);
         verdict.reasons.push(AtRisk.because(
-            code::CLOSED_PORT,
+            Kind::ClosedPort,
             what,
             "free the port there (ss -ulnp shows who has it), or set peer-listen",
         ));
@@ -360,13 +361,13 @@ fn judge_vouching(
         && !verdict
             .reasons
             .iter()
-            .any(|reason| reason.code == code::CLOSED_PORT)
+            .any(|reason| reason.is(Kind::ClosedPort))
     {
         let what = format!(
             "no other host vouches for {leader}: it gives the address up when {store} falls silent"
         );
         verdict.reasons.push(AtRisk.because(
-            code::CLOSED_PORT,
+            Kind::ClosedPort,
             what,
             format!("vip-elector status on {leader} says whom it does not hear"),
         ));
@@ -386,7 +387,7 @@ fn judge_vouching(
         let remedy = "run vip-elector on a third machine, as a standby or with `witness: true`";
         verdict.reasons.push(
             AtRisk
-                .because(code::NO_WITNESS, what, remedy)
+                .because(Kind::NoWitness, what, remedy)
                 .caused_by(absent(facts, election, leader).last().as_ref())
                 .if_lost(only.as_str()),
         );
@@ -412,7 +413,7 @@ fn other_addresses(entries: &GroupRead) -> Option<Reason> {
             name(first)
         );
         AtRisk.because(
-            code::OTHER_ADDRESS,
+            Kind::OtherAddress,
             what,
             "compare `ip` and `addresses` in their files",
         )

@@ -3,10 +3,11 @@
 use vip_store::servers::{Server, StoreHealth};
 
 use super::facts::{Facts, HostReport, Reports};
+use super::kind::Kind;
 use super::patience::postpone;
 use super::servers::{Running, ServerFaults, switch_on};
 use super::value::State::{AtRisk, Down, Ready, Unknown};
-use super::value::{Verdict, code};
+use super::value::Verdict;
 use crate::status::Role;
 use crate::wording;
 
@@ -34,25 +35,22 @@ pub(super) fn judge_silent(facts: &Facts<'_>, why: &str, verdict: &mut Verdict) 
             "{} does not answer, and no host can take over: {cause}",
             silence.address
         );
-        let symptoms = [code::CLOSED_PORT, code::NO_ADDRESS, code::STORE_SILENT];
-        verdict
-            .reasons
-            .retain(|reason| !symptoms.contains(&&*reason.code));
+        verdict.hide_symptoms(Kind::Stranded);
         return verdict.reasons.insert(
             0,
-            postpone(Down.because(code::NO_ADDRESS, what, remedy), facts.daemon),
+            postpone(Down.because(Kind::Stranded, what, remedy), facts.daemon),
         );
     }
     if !is_held {
         let what = format!("it is not known whether a host has the address: {why}");
-        verdict.doubt(code::STORE_SILENT, &what, &remedy);
+        verdict.doubt(Kind::StoreSilent, &what, &remedy);
     } else if !verdict
         .reasons
         .iter()
-        .any(|reason| [code::STORE_SILENT, code::STORE_TROUBLE].contains(&&*reason.code))
+        .any(|reason| reason.is_any(&[Kind::StoreSilent, Kind::StoreTrouble]))
     {
         let reason = AtRisk.because(
-            code::STORE_SILENT,
+            Kind::StoreSilent,
             format!("no host can take over without {store}: {why}"),
             keep_running(),
         );
@@ -62,14 +60,11 @@ pub(super) fn judge_silent(facts: &Facts<'_>, why: &str, verdict: &mut Verdict) 
         && let Some(place) = verdict
             .reasons
             .iter()
-            .position(|reason| reason.code == code::STORE_SILENT)
+            .position(|reason| reason.is(Kind::StoreSilent))
     {
         let mut reason = verdict.reasons.remove(place);
         (reason.what, reason.remedy) = (format!("{cause}; {}", reason.what), remedy);
-        // Machines that are off send no heartbeats either.
-        verdict
-            .reasons
-            .retain(|other| other.code != code::CLOSED_PORT);
+        verdict.hide_symptoms(Kind::MostServersFail);
         verdict.reasons.insert(0, reason);
     }
 }
@@ -95,7 +90,7 @@ pub(super) fn shows_only_lock(facts: &Facts<'_>, reports: &Reports<'_>) -> bool 
         .own_report()
         .into_iter()
         .flat_map(|report| &report.reasons);
-    let is_late = own.any(|reason| reason.code == code::STORE_SILENT);
+    let is_late = own.any(|reason| reason.is(Kind::StoreSilent));
     let leader = facts.leader.and_then(|leader| reports.get(leader));
     (cannot_commit || is_late || leader.is_some_and(|report| !report.leads)) && !sees_address(facts)
 }
@@ -150,7 +145,7 @@ pub(super) fn judge(facts: &Facts<'_>, reports: &Reports<'_>, verdict: &mut Verd
     let alarm = health.servers.alarms.iter().flatten().next();
     if let Some(alarm) = alarm {
         let reason = AtRisk.because(
-            code::STORE_FULL,
+            Kind::StoreFull,
             format!("{title} takes no writes ({alarm}): no other host can take over"),
             format!(
                 "do not stop or restart any vip-elector; {}",
@@ -203,7 +198,7 @@ fn judge_quorum(
     else {
         verdict.notes.extend(fault.map(|(fault, remedy)| {
             postpone(
-                Ready.because(code::STORE_QUORUM, format!("{title} {fault}"), remedy),
+                Ready.because(Kind::StoreQuorum, format!("{title} {fault}"), remedy),
                 facts.daemon,
             )
         }));
@@ -241,7 +236,7 @@ fn judge_quorum(
         0
     };
     let reason = AtRisk
-        .because(code::STORE_QUORUM, what, remedy)
+        .because(Kind::StoreQuorum, what, remedy)
         .if_lost(machine);
     // Postpone the advice only for a fault: waiting does not help if there are too few servers.
     verdict
@@ -257,7 +252,7 @@ fn not_checked(facts: &Facts<'_>, why: &str, verdict: &mut Verdict) -> bool {
         Some(_) => verdict.unchecked.push(what),
         None => verdict.reasons.push(postpone(
             Unknown.because(
-                code::STORE_QUORUM,
+                Kind::StoreQuorum,
                 format!("it is not known {what}"),
                 wording::store().show_servers,
             ),

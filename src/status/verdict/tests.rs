@@ -121,7 +121,7 @@ fn after<T>(change: impl FnOnce(&mut Site) -> T) -> Verdict {
 }
 
 #[track_caller]
-fn assert_only(verdict: &Verdict, state: State, code: &str, machine: Option<&str>) {
+fn assert_only(verdict: &Verdict, state: State, kind: Kind, machine: Option<&str>) {
     let reasons = verdict.reasons.iter().map(|reason| {
         (
             &*reason.code,
@@ -131,7 +131,7 @@ fn assert_only(verdict: &Verdict, state: State, code: &str, machine: Option<&str
     });
     assert_eq!(
         (verdict.state, verdict.within_ms, Vec::from_iter(reasons)),
-        (state, None, vec![(code, machine, false)])
+        (state, None, vec![(kind.code(), machine, false)])
     );
 }
 
@@ -149,27 +149,27 @@ fn the_time_of_a_sound_site_counts_the_stores_election_only_where_one_is_needed(
 #[test]
 fn the_store_must_keep_its_quorum_without_any_one_machine() {
     let off = after(|site| site.servers.voters[2].is_up = Some(false));
-    assert_only(&off, AtRisk, code::STORE_QUORUM, Some("a"));
+    assert_only(&off, AtRisk, Kind::StoreQuorum, Some("a"));
     assert!(!off.replaces_leader);
     let shared =
         after(|site| site.servers.voters[2].addresses = site.servers.voters[1].addresses.clone());
-    assert_only(&shared, AtRisk, code::STORE_QUORUM, Some("sb"));
+    assert_only(&shared, AtRisk, Kind::StoreQuorum, Some("sb"));
     assert_only(
         &after(|site| site.servers.voters.pop()),
         AtRisk,
-        code::STORE_QUORUM,
+        Kind::StoreQuorum,
         Some("a"),
     );
     assert_only(
         &after(|site| site.servers.voters[2].is_up = None),
         Unknown,
-        code::STORE_QUORUM,
+        Kind::StoreQuorum,
         None,
     );
     assert_only(
         &after(|site| site.servers.alarms = Ok(vec!["NOSPACE".to_owned()])),
         AtRisk,
-        code::STORE_FULL,
+        Kind::StoreFull,
         Some("a"),
     );
 }
@@ -179,7 +179,7 @@ fn a_pair_needs_a_witness_if_its_standby_runs_a_server() {
     assert_only(
         &after(|site| site.stop("c")),
         AtRisk,
-        code::NO_WITNESS,
+        Kind::NoWitness,
         Some("b"),
     );
     let apart = after(|site| (site.stop("c"), site.says("b", "server", Value::Null)));
@@ -192,7 +192,7 @@ fn a_pair_needs_a_witness_if_its_standby_runs_a_server() {
     site.keys.insert("witnesses/c".to_owned(), entry);
     assert_eq!(site.verdict().state, Ready);
     site.stop("b");
-    assert_only(&site.verdict(), AtRisk, code::NO_STANDBY, Some("a"));
+    assert_only(&site.verdict(), AtRisk, Kind::NoStandby, Some("a"));
 }
 
 #[test]
@@ -200,7 +200,7 @@ fn a_report_counts_only_for_the_session_and_the_role_that_it_was_written_in() {
     let reasons =
         json!([{"state": "down", "code": "two-holders", "what": "a\u{1b}[2J\nb", "remedy": "r"}]);
     let down = after(|site| site.says("a", "reasons", reasons.clone()));
-    assert_only(&down, Down, code::TWO_HOLDERS, None);
+    assert_only(&down, Down, Kind::TwoHolders, None);
     assert!(!down.summary().contains(char::is_control));
     for (field, value) in [
         ("session", json!("old")),
@@ -225,7 +225,7 @@ fn a_leader_that_nobody_vouches_for_is_at_risk() {
     assert_only(
         &after(|site| site.keys.remove("voters")),
         AtRisk,
-        code::CLOSED_PORT,
+        Kind::ClosedPort,
         None,
     );
 }
@@ -236,7 +236,7 @@ fn a_host_that_no_longer_writes_is_not_counted_on() {
     assert_only(
         &after(|site| site.says("b", "at", json!(800))),
         Unknown,
-        code::NOT_CHECKED,
+        Kind::NotChecked,
         None,
     );
 }
@@ -250,7 +250,7 @@ fn nothing_is_ready_without_facts() {
             ..Facts::of(None)
         }),
         Unknown,
-        code::STORE_SILENT,
+        Kind::StoreSilent,
         None,
     );
     assert_eq!(check_line(&[]).1, 3);
@@ -337,7 +337,7 @@ fn a_standby_that_has_just_returned_is_not_ready_before_it_was_checked() {
         verdict("b", false, json!({})),
         verdict("b", false, json!({"b": false})),
     ] {
-        assert_only(&pending, Unknown, code::NOT_CHECKED, None);
+        assert_only(&pending, Unknown, Kind::NotChecked, None);
     }
 }
 
@@ -383,17 +383,17 @@ fn a_host_that_runs_is_the_first_remedy_for_the_lack_of_a_standby() {
 
 #[test]
 fn the_codes_that_came_with_0_5_stay() {
-    for (name, codes) in [
-        ("defects", &[code::FIREWALL, code::HOOK][..]),
-        ("disk-full", &[code::DISK_FULL]),
-        ("by-hand", &[code::BY_HAND]),
+    for (name, kinds) in [
+        ("defects", &[Kind::Firewall, Kind::Hook][..]),
+        ("disk-full", &[Kind::DiskFull]),
+        ("by-hand", &[Kind::ByHand]),
     ] {
         let root = env!("CARGO_MANIFEST_DIR");
         let path = format!("{root}/tests/released/280bdfea/command-{name}.json");
         let sample: Value = std::fs::read_to_string(path).unwrap().parse().unwrap();
         let reasons = &sample["groups"][0]["verdict"]["reasons"];
-        for (place, code) in codes.iter().enumerate() {
-            assert_eq!(reasons[place]["code"], *code);
+        for (place, kind) in kinds.iter().enumerate() {
+            assert_eq!(reasons[place]["code"], kind.code());
         }
     }
 }
@@ -442,7 +442,7 @@ fn a_witness_does_not_call_for_the_lost_leader_while_a_host_serves_by_hand() {
         }),
         ..Facts::of(None)
     });
-    assert_only(&verdict, Unknown, code::NO_LEADER, None);
+    assert_only(&verdict, Unknown, Kind::NoLeader, None);
 }
 
 #[test]
@@ -476,7 +476,7 @@ fn an_address_that_misses_one_standby_is_down_only_if_it_answers_no_other() {
                 ttl: Duration::from_secs(10),
                 at: 1000,
             }),
-            found: &[Down.because(code::NO_ADDRESS, "it does not answer", "")],
+            found: &[Down.because(Kind::NoAddress, "it does not answer", "")],
             ..Facts::of(Some(&daemon))
         });
         assert_eq!(verdict.state == Down, is_down, "{verdict:?}");
@@ -485,7 +485,7 @@ fn an_address_that_misses_one_standby_is_down_only_if_it_answers_no_other() {
 
 #[test]
 fn a_worse_group_does_not_hide_an_address_that_is_served_by_hand() {
-    let down = Verdict::of(State::Down.because(code::NO_LEADER, "nobody leads", "switch on lb1"));
+    let down = Verdict::of(State::Down.because(Kind::NoLeader, "nobody leads", "switch on lb1"));
     let mut served = down.clone();
     served.add_hand_made("192.0.2.10", None, true);
     let (line, status) = check_line(&[("vip".to_owned(), served), ("api".to_owned(), down)]);
@@ -493,4 +493,17 @@ fn a_worse_group_does_not_hide_an_address_that_is_served_by_hand() {
         status == 2 && line.contains("BEFORE another host"),
         "{line}"
     );
+}
+
+#[test]
+fn a_reason_from_json_has_the_kind_of_its_code_and_an_unknown_code_is_shown_unchanged() {
+    let written = Down.because(Kind::NotUp, "what", "remedy");
+    let read: Reason = serde_json::from_value(json!(written)).unwrap();
+    assert!(written.is(Kind::NotUp) && written.is(Kind::NoAddress));
+    assert!(!read.is(Kind::NotUp) && read.is(Kind::NoAddress));
+    assert_eq!(read, written);
+
+    let later = json!([{"state": "at-risk", "code": "later", "what": "w", "remedy": "r"}]);
+    let verdict = after(|site| site.says("b", "reasons", later.clone()));
+    assert_eq!(json!(verdict.reasons), later);
 }

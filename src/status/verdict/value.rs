@@ -7,39 +7,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use vip_store::text::{cut, printable};
 
+use super::kind::Kind;
+
 /// The longest sentence, in characters. Sentences quote the store, checks and other hosts.
 const MAX_SENTENCE: usize = 600;
-
-/// The kinds of reasons. Programs read these words, so they stay.
-pub(crate) mod code {
-    pub(crate) const BY_HAND: &str = "by-hand";
-    pub(crate) const CERTIFICATE: &str = "certificate";
-    pub(crate) const CHECK_FAILS: &str = "check-fails";
-    pub(crate) const CLOSED_PORT: &str = "closed-port";
-    pub(crate) const CUT_OFF: &str = "cut-off";
-    pub(crate) const DISK_FULL: &str = "disk-full";
-    pub(crate) const FIREWALL: &str = "firewall";
-    pub(crate) const HOOK: &str = "hook";
-    pub(crate) const KEY_OVERWRITTEN: &str = "key-overwritten";
-    pub(crate) const NO_ADDRESS: &str = "no-address";
-    pub(crate) const NO_FOLLOWER: &str = "no-follower";
-    pub(crate) const NO_LEADER: &str = "no-leader";
-    pub(crate) const NO_STANDBY: &str = "no-standby";
-    pub(crate) const NO_WITNESS: &str = "no-witness";
-    pub(crate) const NOT_CHECKED: &str = "not-checked";
-    pub(crate) const ONE_ENDPOINT: &str = "one-endpoint";
-    pub(crate) const OTHER_ADDRESS: &str = "other-address";
-    pub(crate) const PATRONI_PAUSED: &str = "patroni-paused";
-    pub(crate) const PATRONI_PORT: &str = "patroni-port";
-    pub(crate) const REMOVED: &str = "removed-address";
-    pub(crate) const ROUTE: &str = "route";
-    pub(crate) const SAME_NAME: &str = "same-name";
-    pub(crate) const STORE_FULL: &str = "store-full";
-    pub(crate) const STORE_QUORUM: &str = "store-quorum";
-    pub(crate) const STORE_SILENT: &str = "store-silent";
-    pub(crate) const STORE_TROUBLE: &str = "store-trouble";
-    pub(crate) const TWO_HOLDERS: &str = "two-holders";
-}
 
 /// Whether a failover would work. Worse states compare as greater.
 #[derive(
@@ -59,7 +30,7 @@ pub enum State {
 }
 
 /// Why a group is not ready.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Reason {
     /// The state that this reason puts the group in.
@@ -76,6 +47,9 @@ pub struct Reason {
     /// The remedy to show if the reason [lasts](super::patience).
     #[serde(skip)]
     pub(crate) postponed: Option<String>,
+    /// `None` if it has arrived as JSON.
+    #[serde(skip)]
+    kind: Option<Kind>,
 }
 
 /// The verdict of one group.
@@ -124,22 +98,38 @@ impl State {
 
     pub(crate) fn because(
         self,
-        code: &str,
+        kind: Kind,
         what: impl AsRef<str>,
         remedy: impl AsRef<str>,
     ) -> Reason {
         Reason {
             state: self,
-            code: line(code),
+            code: kind.code().to_owned(),
             what: line(what.as_ref()),
             remedy: line(remedy.as_ref()),
             machine: None,
             postponed: None,
+            kind: Some(kind),
         }
     }
 }
 
 impl Reason {
+    /// Returns its kind; `None` if it has the code of a later version.
+    pub(super) fn kind(&self) -> Option<Kind> {
+        self.kind.or_else(|| Kind::of_code(&self.code))
+    }
+
+    /// Returns whether it is of this kind, or of a finer one.
+    pub(crate) fn is(&self, kind: Kind) -> bool {
+        self.kind == Some(kind)
+            || self.code == kind.code() && Kind::of_code(&self.code) == Some(kind)
+    }
+
+    pub(crate) fn is_any(&self, kinds: &[Kind]) -> bool {
+        kinds.iter().any(|kind| self.is(*kind))
+    }
+
     pub(crate) fn if_lost<'a>(self, machine: impl Into<Option<&'a str>>) -> Self {
         Self {
             machine: machine.into().map(line),
@@ -164,8 +154,22 @@ impl Reason {
         Self {
             machine: self.machine.as_deref().map(line),
             postponed: self.postponed.clone(),
-            ..self.state.because(&self.code, &self.what, &self.remedy)
+            code: line(&self.code),
+            what: line(&self.what),
+            remedy: line(&self.remedy),
+            ..*self
         }
+    }
+}
+
+/// The kind does not count: a reason equals what is read back from its JSON.
+impl PartialEq for Reason {
+    fn eq(&self, other: &Self) -> bool {
+        let [one, other] = [self, other].map(|it| {
+            let texts = [&it.code, &it.what, &it.remedy];
+            (it.state, texts, &it.machine, &it.postponed)
+        });
+        one == other
     }
 }
 
@@ -177,7 +181,7 @@ impl fmt::Display for Reason {
 
 impl Verdict {
     pub(crate) fn unknown(what: impl AsRef<str>, remedy: impl AsRef<str>) -> Self {
-        Self::of(State::Unknown.because(code::NOT_CHECKED, what, remedy))
+        Self::of(State::Unknown.because(Kind::NotChecked, what, remedy))
     }
 
     pub(crate) fn of(reason: Reason) -> Self {
@@ -189,11 +193,17 @@ impl Verdict {
     }
 
     /// Adds why it is not known whether the address is held.
-    pub(super) fn doubt(&mut self, code: &str, what: &str, remedy: &str) {
+    pub(super) fn doubt(&mut self, kind: Kind, what: &str, remedy: &str) {
         self.drop_risks();
-        self.reasons.retain(|reason| reason.code != code);
+        self.reasons.retain(|reason| !reason.is(kind));
         self.reasons
-            .insert(0, State::Unknown.because(code, what, remedy));
+            .insert(0, State::Unknown.because(kind, what, remedy));
+    }
+
+    /// Leaves out the reasons that follow from one of this kind.
+    pub(super) fn hide_symptoms(&mut self, cause: Kind) {
+        self.reasons
+            .retain(|reason| !reason.is_any(cause.rules().hides));
     }
 
     /// Turns each `AtRisk` into `Unknown`, because `AtRisk` would imply that the address is served.
@@ -209,13 +219,12 @@ impl Verdict {
     pub(crate) fn conclude(mut self, takeover: Option<Duration>) -> Self {
         let doubts_service = |reason: &Reason| {
             reason.state == State::Unknown
-                && [code::CUT_OFF, code::FIREWALL, code::HOOK].contains(&&*reason.code)
+                && reason.is_any(&[Kind::CutOff, Kind::Firewall, Kind::Hook])
         };
         if self.reasons.iter().any(doubts_service) {
             // The last machine of a site reaches nobody, although its port works.
-            let is_cause = |reason: &Reason| {
-                reason.state == State::Unknown && reason.code == code::STORE_SILENT
-            };
+            let is_cause =
+                |reason: &Reason| reason.state == State::Unknown && reason.is(Kind::StoreSilent);
             self.reasons
                 .sort_by_key(|reason| (!is_cause(reason), !doubts_service(reason)));
             self.drop_risks();
@@ -225,8 +234,8 @@ impl Verdict {
         reasons.sort_by_key(|reason| {
             (
                 Reverse(reason.state),
-                reason.code != code::REMOVED,
-                reason.code == code::NO_WITNESS,
+                !reason.is(Kind::Removed),
+                reason.is(Kind::NoWitness),
             )
         });
         let state = reasons
@@ -299,7 +308,7 @@ pub(crate) fn check_line(all: &[(String, Verdict)]) -> (String, u8) {
     // The advice for the worst group may be to switch a host on, which must wait until no address is served by hand.
     let others = all.iter().filter(|(other, _)| other != group);
     let mut reasons = others.flat_map(|(_, verdict)| &verdict.reasons);
-    if let Some(by_hand) = reasons.find(|reason| reason.code == code::BY_HAND) {
+    if let Some(by_hand) = reasons.find(|reason| reason.is(Kind::ByHand)) {
         what += &format!("; also, {by_hand}");
     }
     // What follows a bar would be taken for performance data.

@@ -4,7 +4,7 @@ use super::*;
 use crate::cli::style::Style;
 use crate::operate::group::view::GroupView;
 use crate::operate::tests::daemon;
-use crate::status::verdict::{Verdict, code};
+use crate::status::verdict::{Kind, Verdict};
 use crate::status::{RefusedReload, Role};
 
 fn host(name: &str, role: HostRole, health: &str) -> HostView {
@@ -148,7 +148,7 @@ fn after_a_rolling_restart_a_rebalance_is_recommended() {
 }
 
 fn down(what: &str) -> Verdict {
-    let reasons = vec![State::Down.because(code::NO_LEADER, what, "wait")];
+    let reasons = vec![State::Down.because(Kind::NoLeader, what, "wait")];
     Verdict {
         reasons,
         ..Verdict::default()

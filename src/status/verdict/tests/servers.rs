@@ -5,7 +5,7 @@ use vip_store::servers::{Server, StoreHealth};
 
 use super::{AtRisk, Ready, Site, Unknown, assert_only};
 use crate::status::verdict::servers::{Running, ServerFaults};
-use crate::status::verdict::{Facts, Verdict, code, judge, shutdown, store};
+use crate::status::verdict::{Facts, Kind, Verdict, judge, shutdown, store};
 use crate::wording::{PRIVATE_ETCD, RETIMED_PRIVATE_ETCD};
 
 fn health(change: impl FnOnce(&mut StoreHealth)) -> StoreHealth {
@@ -29,7 +29,7 @@ fn switch_c_off(health: &mut StoreHealth) {
 #[test]
 fn a_slow_server_does_not_count() {
     let slow = verdict(|health| health.slow = names("sc"));
-    assert_only(&slow, AtRisk, code::STORE_QUORUM, Some("a"));
+    assert_only(&slow, AtRisk, Kind::StoreQuorum, Some("a"));
     assert!(slow.reasons[0].remedy.contains("busy on sc:"));
     let all = verdict(|health| {
         (health.slow, health.raft_leader) = (names("sa sb sc"), Some("sb".into()))
@@ -40,7 +40,7 @@ fn a_slow_server_does_not_count() {
 #[test]
 fn three_servers_need_every_link_and_five_can_spare_one() {
     let three = verdict(|health| health.deaf = names("sa sc"));
-    assert_only(&three, AtRisk, code::STORE_QUORUM, Some("sb"));
+    assert_only(&three, AtRisk, Kind::StoreQuorum, Some("sb"));
     assert_eq!(verdict(|health| health.deaf = names("sc")).state, AtRisk);
     let five = verdict(|health| {
         let more = names("sd se").into_iter().map(|name| Server {
@@ -77,7 +77,7 @@ fn a_machine_that_is_off_comes_before_its_symptoms() {
     assert!(
         reasons[0].remedy.starts_with("switch on sc;") && !reasons[0].remedy.contains("etcdctl")
     );
-    assert_eq!(reasons[1].code, code::CLOSED_PORT);
+    assert_eq!(reasons[1].code, Kind::ClosedPort.code());
 }
 
 #[test]
@@ -201,11 +201,11 @@ fn the_last_machine_names_those_that_are_off_and_not_its_cable_or_firewall() {
         silent_store: Some("no answer"),
         servers: Some(&Ok(health)),
         store: &PRIVATE_ETCD,
-        found: &[code::CUT_OFF, code::CLOSED_PORT].map(|code| AtRisk.because(code, "?", "?")),
+        found: &[Kind::CutOff, Kind::ClosedPort].map(|kind| AtRisk.because(kind, "?", "?")),
         ..Facts::of(None)
     });
     let codes = Vec::from_iter(verdict.reasons.iter().map(|reason| &*reason.code));
-    assert_eq!(codes, [code::STORE_SILENT, code::CUT_OFF]);
+    assert_eq!(codes, [Kind::StoreSilent, Kind::CutOff].map(Kind::code));
     assert!(verdict.reasons[0].remedy.starts_with("switch on sa or sc;"));
 }
 
