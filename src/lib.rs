@@ -17,6 +17,8 @@ pub mod health;
 mod history;
 pub mod hooks;
 mod interfaces;
+#[doc(hidden)]
+pub mod internal;
 pub mod logging;
 pub mod operate;
 pub mod peers;

@@ -3,7 +3,7 @@
 pub(crate) mod code;
 mod fields;
 mod go;
-mod journald;
+pub(crate) mod journald;
 mod repeats;
 mod standard;
 

@@ -1,9 +1,10 @@
 //! Reads the command line, runs the command or the daemon, and reports errors.
 #![forbid(unsafe_code)]
 
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 
+use vip_elector::internal::print_failure;
 use vip_elector::process::crash;
 use vip_elector::{cli, commands, daemon, logging, operate, setup};
 
@@ -31,7 +32,10 @@ fn main() -> ExitCode {
             {
                 return status;
             }
-            let _ = error.print();
+            let _ = match error.use_stderr() && !io::stderr().is_terminal() {
+                true => print_failure(&error.to_string()),
+                false => error.print(),
+            };
             if error.use_stderr() {
                 commands::tell_systemd(&error.to_string());
             }
@@ -47,7 +51,7 @@ fn main() -> ExitCode {
             let lines = logging::cannot_start_in_go(error.as_ref());
             io::stdout().write_all(lines.as_bytes())
         } else {
-            writeln!(io::stderr(), "vip-elector: {error:#}")
+            print_failure(&format!("vip-elector: {error:#}"))
         };
         commands::exit_code(&error)
     })

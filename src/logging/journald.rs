@@ -35,6 +35,20 @@ pub(super) fn is_behind(stream: impl AsFd) -> bool {
         .is_some_and(|(said, found)| said == format!("{}:{}", found.st_dev, found.st_ino))
 }
 
+/// Prints why the program ends, before there is a log. The journal takes a line without a priority for mere information.
+///
+/// # Errors
+/// When standard error does not take it.
+pub fn print_failure(text: &str) -> io::Result<()> {
+    let prefix = match is_behind(io::stderr()) {
+        true => format!("<{}>", priority(Level::ERROR)),
+        false => String::new(),
+    };
+    let mut stderr = io::stderr().lock();
+    text.lines()
+        .try_for_each(|line| writeln!(stderr, "{prefix}{line}"))
+}
+
 /// The connection to the journal.
 pub(super) struct Journald {
     /// `None` only if this process may not have a socket.

@@ -9,6 +9,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     vec![
         trial("entries_have_fields_and_the_words_of_the_text_log", fields),
         trial("a_log_that_is_asked_for_as_text_or_json_stays_so", shapes),
+        trial("a_failed_start_is_logged_as_an_error", failed_start),
     ]
 }
 
@@ -39,6 +40,22 @@ fn fields(site: &Site) -> Outcome {
     assert_eq!(lost["PRIORITY"], "4", "{lost}");
     let reason = lost["VIP_ELECTOR_REASON"].as_str().unwrap_or_default();
     assert!(reason.starts_with("the trigger key is gone"), "{lost}");
+    Ok(())
+}
+
+fn failed_start(site: &Site) -> Outcome {
+    site.group(
+        "/etc/vip-manager.yml",
+        KEY,
+        "10.77.0.200",
+        "vip-elector: {lock-delay: soon}\n",
+    )?;
+    site.systemctl(&["start", "--no-block", UNIT])?;
+    until("the cause among the errors", LIMIT, || {
+        let errors = site.run(&["journalctl", "--output=cat", "--priority=err"]);
+        let errors = errors.map_err(|error| error.to_string())?;
+        errors.contains("lock-delay").then_some(()).ok_or(errors)
+    })?;
     Ok(())
 }
 
