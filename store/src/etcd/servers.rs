@@ -52,7 +52,12 @@ pub(super) async fn health(
         .iter()
         .filter(|member| !up.contains(&member.id))
         .count();
-    let mut is_sure = unheard <= endpoints.len() - up.len();
+    let ips = endpoints
+        .iter()
+        .map(|it| Endpoint::Http(it.base.clone()).ip());
+    let heard = answers.iter().map(|(id, _)| id.is_some());
+    let left_behind = left_behind(&Vec::from_iter(ips.zip(heard)), &addresses.concat());
+    let mut is_sure = unheard <= endpoints.len() - up.len() - left_behind;
     // Some member is none of the endpoints. Another one knows whether it is connected to it.
     if !is_sure
         && !up.is_empty()
@@ -111,6 +116,20 @@ pub(super) async fn health(
         peer_ports: members.iter().filter_map(peer_port).collect(),
         failed_endpoints: failed.map(|(endpoint, _)| endpoint.number).collect(),
     })
+}
+
+/// Counts the endpoints that no member is at any more, as after one has got a new address. Their silence says nothing about it.
+/// Takes each endpoint's address with whether it has answered, and the addresses at which the members reach each other.
+fn left_behind(endpoints: &[(Option<IpAddr>, bool)], members: &[IpAddr]) -> usize {
+    let elsewhere = endpoints
+        .iter()
+        .filter(|(ip, _)| !ip.is_some_and(|ip| members.contains(&ip)));
+    // Members may serve their clients at other addresses, or be asked by name.
+    let is_proven = endpoints.iter().any(|(_, has_answered)| *has_answered)
+        && elsewhere
+            .clone()
+            .all(|(ip, has_answered)| ip.is_some() && !has_answered);
+    if is_proven { elsewhere.count() } else { 0 }
 }
 
 fn peer_url(member: &wire::Member) -> Option<Url> {
@@ -186,4 +205,26 @@ async fn addresses_of(member: &wire::Member, within: Duration) -> Vec<IpAddr> {
     };
     let found = host.addresses(&[], Deadline::within(within).at).await;
     found.iter().map(|address| address.ip()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_endpoint_is_left_behind_only_if_the_others_are_at_their_members_addresses() {
+        let at = |last: u8| IpAddr::from([192, 0, 2, last]);
+        let count = |endpoints: [(u8, bool); 2]| {
+            let endpoints = endpoints.map(|(last, has_answered)| (Some(at(last)), has_answered));
+            left_behind(&endpoints, &[at(1), at(2)])
+        };
+        assert_eq!(count([(1, true), (22, false)]), 1);
+        assert_eq!(count([(1, true), (2, false)]), 0);
+        assert_eq!(count([(11, true), (22, false)]), 0);
+        assert_eq!(count([(1, false), (22, false)]), 0);
+        assert_eq!(
+            left_behind(&[(Some(at(1)), true), (None, false)], &[at(1)]),
+            0
+        );
+    }
 }
