@@ -25,6 +25,7 @@ mod pauses;
 mod repeats;
 pub mod report;
 pub(crate) mod restart;
+mod series;
 mod service;
 mod speed;
 pub(crate) mod verdict;
@@ -129,6 +130,7 @@ pub(crate) fn run_with(
         }
         open_store::judge(config.store, &open_at, &mut findings);
         service::judge(&gather::service::look(config, &facts.host), &mut findings);
+        health::judge_missing(&gather::health::missing_units(config), &mut findings);
         let health = gather::health::look(config, &facts.host, user, stops.is_empty())
             .map_err(Error::Runtime)?;
         if config.probe.is_some() {
@@ -162,6 +164,9 @@ pub(crate) fn run_with(
     });
     runtime.shutdown_background();
     // Before the health checks, for which capabilities are given up.
+    let missing_units = gather::health::missing_units(config);
+    let is_private = config.wording().is_private;
+    let next_etcd = is_private.then(private_etcd::next_version).flatten();
     let service = gather::service::look(config, &facts.host);
     // A store without a leader got little time above. It counts as silent only after as long as `status` waits.
     let is_unread = facts.groups.iter().any(|(group, _)| group.view.is_none());
@@ -194,7 +199,12 @@ pub(crate) fn run_with(
     judge_loading(config, daemon, &mut shared);
     match &facts.store {
         Any::Consul(consul) => judge_consul(config, consul, &wanted, &mut shared),
-        Any::Etcd(etcd) => etcd::judge(etcd, wanted.longest_answer, is_vouched, &mut shared),
+        Any::Etcd(etcd) => {
+            etcd::judge(etcd, wanted.longest_answer, is_vouched, &mut shared);
+            if is_private {
+                series::judge(&etcd.endpoints, next_etcd, &mut shared);
+            }
+        }
     }
     if let Some((took, terms)) = facts.proof_took.zip(strictest) {
         speed::judge(config.store.name(), took, terms, &mut shared);
@@ -207,6 +217,7 @@ pub(crate) fn run_with(
         pauses::judge(daemon, terms, &mut shared);
     }
     judge_endpoints(config, &mut shared);
+    health::judge_missing(&missing_units, &mut shared);
     health::judge(&health, &mut shared);
     health::judge_stops(stops, &mut shared);
     if config.lacks_health_check() {

@@ -5,16 +5,18 @@
 mod diagnosis;
 mod gather;
 mod last_words;
+pub(crate) mod series;
 #[cfg(test)]
 mod tests;
 
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::{Duration, Instant};
 
 pub(crate) use self::diagnosis::{Effect, MAKE_ROOM, RENEW, Trouble};
-pub(crate) use self::gather::{address_in, has_log};
+pub(crate) use self::gather::{address_in, has_log, wrong_source};
 use crate::system::disk::Disk;
 use crate::system::etcd;
 pub(crate) use crate::system::etcd::ETCD;
@@ -35,10 +37,15 @@ pub(crate) struct Look {
 }
 
 impl Look {
-    /// Begins to look, also at the unit of a daemon if one is named.
-    pub(crate) fn begin(daemon: Option<String>) -> Self {
+    /// Begins to look, also at the unit of a daemon if one is named, and at the way to these `members`.
+    pub(crate) fn begin(daemon: Option<String>, members: Vec<SocketAddr>) -> Self {
         let (sender, found) = mpsc::channel();
-        let look = move || sender.send(diagnosis::troubles(&gather::facts(daemon.as_deref())));
+        let look = move || {
+            sender.send(diagnosis::troubles(&gather::facts(
+                daemon.as_deref(),
+                &members,
+            )))
+        };
         // Without this look, the verdict still says that the member is down.
         let _ = thread::Builder::new().spawn(look);
         Self {
@@ -56,7 +63,7 @@ impl Look {
 
 /// Returns why this machine's member does not run or cannot be used, and what to do.
 pub(crate) fn local_trouble() -> Option<String> {
-    let troubles = Look::begin(None).finish();
+    let troubles = Look::begin(None, Vec::new()).finish();
     let trouble = troubles.iter().find(|trouble| !trouble.effect.is_later())?;
     Some(format!("{}; {}", trouble.what, trouble.remedy))
 }
@@ -64,6 +71,14 @@ pub(crate) fn local_trouble() -> Option<String> {
 /// Returns that this machine's member uses another program than its owner may think. That is no reason against a failover.
 pub(crate) fn passed_over_program() -> Option<Trouble> {
     closed_program().filter(|_| Path::new(SETTINGS).exists() && etcd::program().is_some())
+}
+
+/// Returns the version with which this machine's member would start next, if it has one.
+pub(crate) fn next_version() -> Option<etcd::Version> {
+    Path::new(SETTINGS)
+        .exists()
+        .then(etcd::installed_version)?
+        .ok()
 }
 
 /// Returns that the unit's user may not run the first program etcd on its path.

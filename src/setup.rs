@@ -26,7 +26,6 @@ mod progress;
 mod renumber;
 mod repair;
 mod retry;
-mod series;
 mod services;
 mod site;
 mod system;

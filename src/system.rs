@@ -2,6 +2,7 @@
 
 pub(crate) mod disk;
 pub(crate) mod etcd;
+pub(crate) mod keepalived;
 pub(crate) mod unit;
 
 use std::io;

@@ -105,6 +105,17 @@ fn judge_probe(probe: &Probe, tried: &ProbeResult, facts: &Facts, findings: &mut
     }
 }
 
+/// Names the units that the check would report as stopped for ever.
+pub(super) fn judge_missing(units: &[&str], findings: &mut Findings) {
+    for unit in units {
+        findings.problem(
+            "health",
+            format!("there is no unit {unit} for the health check"),
+            "install it, or correct health-unit and reload",
+        );
+    }
+}
+
 /// Names the lines that keep the health command from failing.
 pub(super) fn judge_stops(stops: Vec<String>, findings: &mut Findings) {
     for stop in stops {

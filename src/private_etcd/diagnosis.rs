@@ -54,9 +54,18 @@ pub(super) struct Facts {
     pub(super) certificates: Vec<Validity>,
     /// The address at which the machine has joined, if no interface has it now.
     pub(super) lost_address: Option<IpAddr>,
+    pub(super) wrong_source: Option<WrongSource>,
     /// `None` on a host that runs none.
     pub(super) member: Option<Member>,
     pub(super) daemon: Option<Unit>,
+}
+
+/// The machine has joined at `own`, and the kernel has since come to send from another address.
+#[derive(Clone, Copy)]
+pub(super) struct WrongSource {
+    pub(super) own: IpAddr,
+    pub(super) to: IpAddr,
+    pub(super) used: IpAddr,
 }
 
 pub(super) struct Member {
@@ -170,7 +179,21 @@ pub(super) fn troubles(facts: &Facts) -> Vec<Trouble> {
         .daemon
         .as_ref()
         .and_then(|unit| unit.trouble(Effect::DaemonDown));
-    clock.into_iter().chain(member).chain(daemon).collect()
+    // Only the port for peers compares the address with the certificate.
+    let source = facts.member.as_ref().and(facts.wrong_source).map(of_source);
+    clock
+        .into_iter()
+        .chain(member)
+        .chain(source)
+        .chain(daemon)
+        .collect()
+}
+
+fn of_source(WrongSource { own, to, used }: WrongSource) -> Trouble {
+    Effect::Later.because(
+        format!("this machine reaches {to} from {used}, and etcd accepts new connections of its member only from {own}"),
+        format!("take {used} off this machine, or give the routes to the other machines `src {own}`; do so in its network configuration, too, and before any machine is restarted"),
+    )
 }
 
 fn of_lost_address(address: IpAddr, has_member: bool) -> Trouble {

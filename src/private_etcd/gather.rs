@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{self, ErrorKind};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::thread::sleep;
@@ -13,7 +13,7 @@ use openssl::x509::X509;
 use vip_store::access::Tls;
 use vip_store::validity::Validity;
 
-use super::diagnosis::{Data, Facts, Member, Run, Unit};
+use super::diagnosis::{Data, Facts, Member, Run, Unit, WrongSource};
 use super::last_words::{self, LastWords};
 use super::{CA, CERTIFICATE, DATA, ETCD, SETTINGS};
 use crate::interfaces::lacks_address;
@@ -22,11 +22,22 @@ use crate::system::{self, etcd};
 
 const LOG: &str = "member/wal";
 
-pub(super) fn facts(daemon: Option<&str>) -> Facts {
+pub(super) fn facts(daemon: Option<&str>, members: &[SocketAddr]) -> Facts {
+    let own = own_address();
     Facts {
         now: SystemTime::now(),
         certificates: [CERTIFICATE, CA].into_iter().filter_map(validity).collect(),
-        lost_address: lost_address(),
+        lost_address: own.filter(|own| lacks_address(*own)),
+        wrong_source: own.and_then(|own| {
+            members.iter().find_map(|&to| {
+                let used = wrong_source(own, to)?;
+                Some(WrongSource {
+                    own,
+                    to: to.ip(),
+                    used,
+                })
+            })
+        }),
         member: (Path::new(SETTINGS).exists() || has_log().unwrap_or_default())
             .then(member)
             .flatten(),
@@ -34,9 +45,16 @@ pub(super) fn facts(daemon: Option<&str>) -> Facts {
     }
 }
 
-fn lost_address() -> Option<IpAddr> {
-    let certificate = X509::from_pem(&fs::read(CERTIFICATE).ok()?).ok()?;
-    address_in(&certificate).filter(|address| lacks_address(*address))
+fn own_address() -> Option<IpAddr> {
+    address_in(&X509::from_pem(&fs::read(CERTIFICATE).ok()?).ok()?)
+}
+
+/// Returns the address from which this machine would connect to another one, unless that is `own`. etcd refuses a peer that
+/// connects from an address that its certificate does not name. Nothing is sent.
+pub(crate) fn wrong_source(own: IpAddr, to: SocketAddr) -> Option<IpAddr> {
+    let socket = UdpSocket::bind(if own.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).ok()?;
+    socket.connect(to).ok()?;
+    Some(socket.local_addr().ok()?.ip()).filter(|source| *source != own && to.ip() != own)
 }
 
 /// Returns the address to which a machine's certificate was issued.

@@ -2,7 +2,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use vip_store::validity::Validity;
 
-use super::diagnosis::{Data, Effect, Facts, Member, Run, Unit, troubles};
+use super::diagnosis::{Data, Effect, Facts, Member, Run, Unit, WrongSource, troubles};
 use super::last_words::{LastWords, find};
 use crate::status::verdict::{Kind, State, Verdict};
 use crate::system::etcd::Version;
@@ -39,6 +39,7 @@ fn machine(today: u64, change: impl FnOnce(&mut Member)) -> Facts {
             until: day(20),
         }],
         lost_address: None,
+        wrong_source: None,
         member: Some(member),
         daemon: None,
     }
@@ -71,6 +72,16 @@ fn the_clock_is_judged_also_without_a_member() {
             .contains("behind: it says 1970-01-01 00:00:00 UTC")
     );
     assert!(on(21)[0].remedy.contains("init --update"));
+}
+
+#[test]
+fn only_a_member_needs_to_send_from_its_own_address() {
+    let [own, to, used] = [11, 12, 99].map(|last| [192, 0, 2, last].into());
+    let mut facts = machine(15, |_| ());
+    facts.wrong_source = Some(WrongSource { own, to, used });
+    assert!(troubles(&facts)[0].what.contains("from 192.0.2.99"));
+    facts.member = None;
+    assert_eq!(troubles(&facts), []);
 }
 
 #[test]

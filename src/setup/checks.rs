@@ -11,10 +11,10 @@ use super::site::JoinFile;
 use super::{files, fitness, keepalived, renumber, system};
 use crate::config::{FenceNeed, Vip};
 use crate::health::script;
-use crate::system::unit::{Unit, has_systemd};
+use crate::private_etcd::wrong_source;
+use crate::system::keepalived::{CONF, addresses_in, named_addresses};
+use crate::system::unit::{has_systemd, is_missing};
 use crate::vip::fence;
-
-pub(super) const KEEPALIVED_CONF: &str = "/etc/keepalived/keepalived.conf";
 
 /// Checks that this is the named machine, and chooses the interface of each of the `new` groups.
 pub(super) async fn network(join: &JoinFile, new: &mut [Group]) -> anyhow::Result<Vec<String>> {
@@ -32,7 +32,7 @@ pub(super) async fn network(join: &JoinFile, new: &mut [Group]) -> anyhow::Resul
                 "the file is for {name} at {address}, and this machine does not have that address; {advice}"
             )];
         }
-        let mut problems = Vec::from_iter(wrong_source(join));
+        let mut problems = Vec::from_iter(source(join));
         for group in new {
             problems.extend(
                 choose_interface(join, group, tables)
@@ -62,16 +62,11 @@ pub(super) async fn interface(old: &Vip, new: &Vip) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// etcd refuses a peer that connects from an address that its certificate does not name.
-fn wrong_source(join: &JoinFile) -> Option<String> {
+fn source(join: &JoinFile) -> Option<String> {
     let own = join.machine.address;
     join.others().find_map(|other| {
-        let socket = UdpSocket::bind(if own.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).ok()?;
-        socket.connect((other.address, join.site.etcd_port)).ok()?;
-        let source = socket.local_addr().ok()?.ip();
-        (source != own).then(|| {
-            format!("this machine reaches {} from {source}, and etcd would only accept {own}; name that address to init, or give the route `src {own}`", other.name)
-        })
+        let source = wrong_source(own, (other.address, join.site.etcd_port).into())?;
+        Some(format!("this machine reaches {} from {source}, and etcd would only accept {own}; name that address to init, or give the route `src {own}`", other.name))
     })
 }
 
@@ -223,7 +218,7 @@ pub(super) fn scripts(group: &Group) -> impl Iterator<Item = String> {
 
 /// Names the scripts that the keepalived of this host runs when it stops.
 pub(super) fn stop_scripts() -> Vec<String> {
-    keepalived::stop_scripts(Path::new(KEEPALIVED_CONF))
+    keepalived::stop_scripts(Path::new(CONF))
 }
 
 /// A host whose `health-unit` is misspelt would never lead.
@@ -237,9 +232,7 @@ fn missing_units(group: &Group) -> impl Iterator<Item = String> {
         .filter_map(|value| value.as_str())
         .flat_map(|list| list.split(','))
         .map(str::trim);
-    let is_missing =
-        |unit: &&str| Unit::named(unit).is_some_and(|unit| unit.get("LoadState") == "not-found");
-    units.filter(is_missing).map(|unit| format!("there is no unit {unit} for the health check; install it, or run init again with the right name"))
+    units.filter(|unit| is_missing(unit)).map(|unit| format!("there is no unit {unit} for the health check; install it, or run init again with the right name"))
 }
 
 /// Returns the groups whose addresses keepalived holds here. As a backup, it would take them when its master stops, and so would
@@ -277,19 +270,11 @@ fn addresses_of_keepalived() -> Vec<IpAddr> {
     {
         return Vec::new();
     }
-    let path = Path::new(KEEPALIVED_CONF);
-    let text = match keepalived::import(path) {
-        Ok(import) => import
-            .groups
-            .iter()
-            .map(|group| group.file(&[], &[]))
-            .collect(),
-        // Every address in the file counts then, unless keepalived only balances load.
-        Err(_) => system::read(path)
-            .ok()
-            .filter(|text| text.contains("vrrp_instance"))
-            .unwrap_or_default(),
-    };
-    let words = text.split(|letter: char| !letter.is_ascii_hexdigit() && !".:".contains(letter));
-    words.filter_map(|word| word.parse().ok()).collect()
+    match keepalived::import(Path::new(CONF)) {
+        Ok(import) => {
+            let files = import.groups.iter().map(|group| group.file(&[], &[]));
+            addresses_in(&String::from_iter(files))
+        }
+        Err(_) => named_addresses(),
+    }
 }

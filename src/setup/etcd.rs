@@ -16,8 +16,8 @@ use vip_store::tls::{Certificates, Server};
 
 use super::membership::{Answer, Member};
 use super::retry::WAIT_LIMIT;
-use super::series::Running;
 use super::site::{JoinFile, Machine};
+use crate::private_etcd::series::Running;
 use crate::system::etcd::Version;
 
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);

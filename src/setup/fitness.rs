@@ -5,8 +5,8 @@ use std::path::Path;
 use super::etcd::Etcd;
 use super::files::{DATA, SET_ASIDE};
 use super::site::JoinFile;
-use super::{series, system};
-use crate::private_etcd::{Trouble, closed_program};
+use super::system;
+use crate::private_etcd::{Trouble, closed_program, series};
 use crate::system::disk::Disk;
 use crate::system::etcd::installed_version;
 

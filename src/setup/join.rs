@@ -225,7 +225,7 @@ async fn report(
         return takeover::prepare(join, etcd, of_keepalived).await;
     }
     if is_complete {
-        if Path::new(checks::KEEPALIVED_CONF).exists() {
+        if Path::new(crate::system::keepalived::CONF).exists() {
             say(
                 "If keepalived still has the address on another host, force nothing, and repeat `join` there.",
             );

@@ -29,6 +29,11 @@ pub(crate) fn show(names: &[&str]) -> Result<Vec<Unit>, String> {
     }
 }
 
+/// Returns whether systemd says that it has no such unit.
+pub(crate) fn is_missing(name: &str) -> bool {
+    Unit::named(name).is_some_and(|unit| unit.get("LoadState") == "not-found")
+}
+
 impl Unit {
     /// Returns `None` if systemd does not answer.
     pub(crate) fn named(name: &str) -> Option<Self> {

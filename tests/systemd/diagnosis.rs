@@ -198,6 +198,28 @@ fn faults(hosts: &mut Hosts) -> Outcome {
         hosts.shows("lb2", CHECK, "READY...")?;
     }
 
+    let (second, route) = (
+        "192.168.227.92/24 dev eth0",
+        "192.168.227.11 dev eth0 src 192.168.227.92",
+    );
+    hosts.run(
+        "lb2",
+        &format!("ip address add {second}; ip route add {route}"),
+    )?;
+    advice(
+        hosts,
+        "this machine reaches 192.168.227.11 from 192.168.227.92",
+    )?;
+    hosts.run(
+        "lb2",
+        &format!("ip route del {route}; ip address del {second}"),
+    )?;
+    hosts.shows(
+        "lb2",
+        "! vip-elector doctor --health-unit haproxi",
+        "...there is no unit haproxi.service...",
+    )?;
+
     // Only a raft leader that has seen the newer data notices a rollback, so the member must catch up under the present one.
     with_data("true")?;
     hosts.shows("lb2", CHECK, "READY...")?;

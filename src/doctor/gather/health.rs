@@ -14,6 +14,7 @@ use crate::health::{script, try_parts};
 use crate::operate::ask_daemon;
 use crate::process::privileges::{self, FileRights};
 use crate::runtime::RuntimeDirectory;
+use crate::system::unit::{has_systemd, is_missing};
 
 /// Reads the scripts of the health command, as the user of the daemon that has named it. Call this before any thread starts.
 pub(in crate::doctor) fn stops_of_keepalived(
@@ -35,6 +36,20 @@ pub(in crate::doctor) fn stops_of_keepalived(
         .map_err(io::Error::other),
         None => Ok(read()),
     }
+}
+
+/// Returns the units of the health check that systemd does not have.
+pub(in crate::doctor) fn missing_units(config: &Config) -> Vec<&str> {
+    let parts = config.probe.iter().flat_map(|probe| probe.what.parts());
+    let units = parts.filter_map(|part| {
+        let ProbeTarget::Unit(name) = part else {
+            return None;
+        };
+        Some(name.as_str())
+    });
+    units
+        .filter(|name| has_systemd() && is_missing(name))
+        .collect()
 }
 
 /// Runs the probe, unless that could stop keepalived, and asks the daemon.

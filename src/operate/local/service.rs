@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use vip_store::access::Endpoint;
+
 use crate::cli::{self, FOLLOWER_FILES};
 use crate::config::{Config, list_directory};
 use crate::operate::text::sentence;
@@ -46,7 +48,18 @@ pub(crate) fn look_at_machine(config: &Config) -> Option<Look> {
     let file =
         file.filter(|file| config.directory.is_none() && file.parent() == Some(Path::new(FILES)));
     let unit = file.and_then(|file| unit_of(file));
-    config.wording().is_private.then(|| Look::begin(unit))
+    let members = config
+        .access
+        .endpoints
+        .iter()
+        .filter_map(|endpoint| match endpoint {
+            Endpoint::Http(url) => Some((endpoint.ip()?, url.port_or_known_default()?).into()),
+            Endpoint::Unix(_) => None,
+        });
+    config
+        .wording()
+        .is_private
+        .then(|| Look::begin(unit, members.collect()))
 }
 
 /// Returns why no daemon runs on this host, and what to do, as far as systemd knows it.

@@ -11,23 +11,23 @@ const OLDEST: Series = Series(3, 4);
 const DEFAULT: Series = Series(3, 5);
 
 /// What a member has answered.
-pub(super) struct Running {
-    pub(super) machine: String,
-    pub(super) version: Version,
+pub(crate) struct Running {
+    pub(crate) machine: String,
+    pub(crate) version: Version,
     /// The series of the cluster's oldest member, which may be off. A new cluster says 3.0, or nothing, until it has heard all.
-    pub(super) cluster: Option<Series>,
+    pub(crate) cluster: Option<Series>,
 }
 
-pub(super) struct Site {
-    pub(super) running: Vec<Running>,
+pub(crate) struct Site {
+    pub(crate) running: Vec<Running>,
     /// Whether this machine is added as a new member. The cluster may move up to the oldest of the others before that, and never back.
-    pub(super) is_added: bool,
+    pub(crate) is_added: bool,
     /// Whether the cluster's series may be that of a member that is off, or of this machine's data.
-    pub(super) may_hide_older: bool,
+    pub(crate) may_hide_older: bool,
 }
 
 /// Says why this machine's program does not fit, on the system of this os-release(5).
-pub(super) fn misfit(own: Result<Version, String>, site: &Site, release: &str) -> Option<String> {
+pub(crate) fn misfit(own: Result<Version, String>, site: &Site, release: &str) -> Option<String> {
     let servers = || site.running.iter().map(|member| member.version.series);
     let clusters = || {
         let all = site.running.iter().filter_map(|member| member.cluster);

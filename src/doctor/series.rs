@@ -1,0 +1,85 @@
+//! Pure: judges whether the members of the private etcd, and the program that this one would start next, have one series.
+
+use vip_store::etcd::probe::Asked;
+
+use super::report::Findings;
+use crate::private_etcd::series::{Running, Site, misfit};
+use crate::system::etcd::Version;
+
+/// `installed` is the version of this machine's program, if it runs a member.
+pub(super) fn judge(members: &[Asked], installed: Option<Version>, findings: &mut Findings) {
+    let running = Vec::from_iter(members.iter().filter_map(|member| {
+        Some(Running {
+            machine: member.label.clone(),
+            version: Version::read(&member.status.as_ref().ok()?.version)?,
+            cluster: None,
+        })
+    }));
+    let all = running.iter().map(|member| member.version.series);
+    let (Some(oldest), Some(newest)) = (all.clone().min(), all.max()) else {
+        return;
+    };
+    let behind = running.iter().filter(|it| it.version.series < newest);
+    let behind = Vec::from_iter(behind.map(|it| it.machine.as_str())).join(" and ");
+    if oldest < newest {
+        findings.warning(
+            "members",
+            format!("an upgrade of etcd to {newest} is half done: an earlier series runs at {behind}"),
+            format!("on one such machine at a time, {}, and run: sudo systemctl restart vip-elector-etcd", oldest.next().how_to_install()),
+        );
+    }
+    // A cluster has the series of its oldest member.
+    let running = running.into_iter().map(|member| Running {
+        cluster: Some(oldest),
+        ..member
+    });
+    let site = Site {
+        running: running.collect(),
+        is_added: false,
+        may_hide_older: false,
+    };
+    if let Some(misfit) = installed.and_then(|own| misfit(Ok(own), &site, "")) {
+        findings.problem(
+            "machine",
+            misfit,
+            "do that before this machine or its etcd is restarted",
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use vip_store::etcd::probe::Status;
+
+    use super::*;
+
+    fn said(running: [&str; 2], installed: &str) -> Vec<String> {
+        let members = running.map(|version| Asked {
+            label: format!("the member with {version}"),
+            took: Duration::ZERO,
+            status: Ok(Status {
+                version: version.to_owned(),
+                has_leader: true,
+                errors: Vec::new(),
+            }),
+        });
+        let mut findings = Findings::of(None);
+        judge(&members, Version::read(installed), &mut findings);
+        findings.done().into_iter().map(|it| it.what).collect()
+    }
+
+    #[test]
+    fn a_program_that_the_next_start_must_not_use_is_named() {
+        assert!(said(["3.4.23", "3.4.30"], "3.5.16").is_empty());
+        assert!(said(["3.4.23"; 2], "3.6.13")[0].contains("would crash it"));
+        assert!(said(["3.5.16"; 2], "3.4.23")[0].contains("would not accept"));
+    }
+
+    #[test]
+    fn a_half_done_upgrade_names_the_members_that_are_left() {
+        let said = said(["3.5.16", "3.4.23"], "3.4.23");
+        assert!(matches!(&said[..], [only] if only.ends_with("at the member with 3.4.23")));
+    }
+}

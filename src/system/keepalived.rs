@@ -1,0 +1,25 @@
+//! Applier: reads whether keepalived runs on this machine, and which addresses it may add.
+
+use std::net::IpAddr;
+use std::path::Path;
+
+pub(crate) const CONF: &str = "/etc/keepalived/keepalived.conf";
+
+/// Returns whether its service runs. The daemon's sandbox hides the process, but not this link, and reading it waits for nothing.
+pub(crate) fn runs() -> bool {
+    Path::new("/run/systemd/units/invocation:keepalived.service").is_symlink()
+}
+
+/// Returns every address in its file, unless it only balances load.
+pub(crate) fn named_addresses() -> Vec<IpAddr> {
+    let bytes = std::fs::read(CONF).unwrap_or_default();
+    match String::from_utf8_lossy(&bytes) {
+        text if text.contains("vrrp_instance") => addresses_in(&text),
+        _ => Vec::new(),
+    }
+}
+
+pub(crate) fn addresses_in(text: &str) -> Vec<IpAddr> {
+    let words = text.split(|letter: char| !letter.is_ascii_hexdigit() && !".:".contains(letter));
+    words.filter_map(|word| word.parse().ok()).collect()
+}
