@@ -252,7 +252,7 @@ pub(crate) fn run_with(
     for ((group, addresses), whose) in facts.groups.iter().zip(&facts.owners) {
         let mut own = Findings::of(Some(&group.key));
         owner::judge(&group.key, whose, &mut own);
-        let mut serves_by_hand = false;
+        let (mut serves_by_hand, mut has_step_left) = (false, false);
         if !matches!(whose, Ok(Ownership::Foreign { .. })) {
             let unjudged = Verdict::unknown("the group was not judged", "see vip-elector status");
             let judged = group
@@ -267,6 +267,8 @@ pub(crate) fn run_with(
                 .view
                 .as_ref()
                 .is_some_and(|view| view.leader.is_some());
+            let steps = [Kind::BesideKeepalived, Kind::HalfSetUp];
+            has_step_left = rest.reasons.iter().any(|reason| reason.is_any(&steps));
             let mut reasons = rest.reasons.iter();
             serves_by_hand = !is_led && reasons.any(|reason| reason.is(Kind::ByHand));
             // Their advice to switch the other machines on would make two holders.
@@ -287,6 +289,10 @@ pub(crate) fn run_with(
             }
         }
         let mut own = own.done();
+        // Their advice to stop whatever has the address would come too early.
+        if has_step_left {
+            own.retain(|finding| !matches!(finding.about, "address" | "rivals"));
+        }
         // The verdict or a trouble has said why nothing can be read.
         if config.wording().is_private && group.lock.is_err() {
             own.retain(|finding| !matches!(finding.about, "lock" | "candidates"));

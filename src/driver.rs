@@ -37,6 +37,7 @@ use self::actions::{ActionRunner, next_answer, next_known};
 pub use crate::compat::renamed::driver::*;
 use crate::peers::{Heard, News, Peers, UNKNOWN_LEADER};
 use crate::status::snapshot::{EventSummary, Snapshot};
+use crate::system::keepalived;
 use crate::wording;
 
 /// How many calls in a row are answered without a wait. One may follow from another, but not for ever.
@@ -516,7 +517,11 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
     /// Publishes the status of the machine.
     fn publish(&self, said: EventSummary, status: Status) {
         let now = self.clock.time_of_day();
-        let update = |snapshot: &mut Snapshot| snapshot.update_status(now, said, status);
+        let update = |snapshot: &mut Snapshot| {
+            let is_in_use = snapshot.has_foreign_address || status.occupant.is_some();
+            snapshot.is_beside_keepalived = is_in_use && keepalived::runs();
+            snapshot.update_status(now, said, status)
+        };
         if self.snapshot_tx.send_if_modified(update)
             && let Some(probes) = &self.runner.probes
         {

@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep, timeout};
 use vip_base::clock;
 use vip_base::clock::tick;
 use vip_core::election::call::{Failure, FailureKind};
+use vip_store::access::Endpoint;
 use vip_store::admin::Admin;
 use vip_store::servers::{Server, StoreHealth};
 
@@ -79,6 +80,7 @@ pub(super) async fn of_store(
             if let Ok(health) = &health {
                 checks.links = memory.confirm(tried, &checks.links);
                 checks.own_server = own_server;
+                checks.unlisted = unlisted(&reach, health);
                 found.reasons.extend(only_endpoint(&reach, health));
             }
             (checks.certificates, checks.reasons, checks.unchecked) =
@@ -188,6 +190,18 @@ fn is_here(server: &Server) -> bool {
         }
     };
     server.addresses.iter().any(is_own)
+}
+
+/// Returns the members of the private etcd that have got an address of which this machine has not been told.
+fn unlisted(reach: &Reach, health: &StoreHealth) -> Vec<String> {
+    // An owner who has written names here keeps them up to date himself.
+    let listed: Option<Vec<_>> = reach.endpoints.iter().map(Endpoint::ip).collect();
+    let Some(listed) = listed.filter(|_| wording::store().is_private) else {
+        return Vec::new();
+    };
+    let servers = health.servers.voters.iter();
+    let unlisted = servers.filter(|server| !server.addresses.iter().any(|it| listed.contains(it)));
+    unlisted.map(|server| server.name.clone()).collect()
 }
 
 /// Returns a reason if this host loses the store with one other machine, although the store goes on.

@@ -80,7 +80,7 @@ pub(super) fn judge(
 fn private_failure(endpoint: &Asked) -> Option<(String, &'static str)> {
     match &endpoint.status {
         Err(failure) if Cause::OtherCluster.is_in(&failure.message) => None,
-        Err(failure) => Some((failure.message.clone(), "a member is also silent while it lacks a quorum; sudo vip-elector status says which machines are missing")),
+        Err(failure) => Some((failure.message.clone(), "a member is also silent while it lacks a quorum; sudo vip-elector status says which machines are missing, or that one has a new address")),
         Ok(status) => (!status.has_leader).then(|| (
             format!("{} answers, and reaches too few of the other machines", endpoint.label),
             "bring those back, and let TCP through between all (port 8580 by default); do not stop or restart any vip-elector meanwhile",

@@ -53,6 +53,24 @@ pub(super) async fn groups(join: &JoinFile, etcd: &Etcd<'_>, services: &Services
     }
 }
 
+/// Says which machines have yet to join with the files of an `init --update`. The verdict may well be ready without them.
+pub(super) async fn join_files(join: &JoinFile, etcd: &Etcd<'_>) {
+    let behind = etcd.with_earlier_files().await.join(" and ");
+    if !behind.is_empty() {
+        say(format!(
+            "Not done yet: join {behind}, too, with the files of the same `init --update`."
+        ));
+    }
+    // They run no member that could be asked.
+    let added = join.neighbours().filter(|it| !join.site.is_member(it));
+    let added = Vec::from_iter(added.map(|it| it.name.as_str())).join(" and ");
+    if !added.is_empty() {
+        say(format!(
+            "Unless you have done so, join {added} with those files, too."
+        ));
+    }
+}
+
 /// Returns whether an address is being added, and a machine that runs the earlier ones lacks it so far.
 pub(super) async fn is_ahead(join: &JoinFile, etcd: &Etcd<'_>, new: &[Group]) -> bool {
     if new.is_empty() || new.len() == join.machine.groups.len() {

@@ -9,10 +9,11 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use vip_store::access::{Identity, Tls};
+use vip_store::access::{Endpoint, Identity, Tls};
 use vip_store::pool;
 use vip_store::text::shorten;
 use vip_store::tls::{Certificates, Server};
+use vip_store::validity::Validity;
 
 use super::membership::{Answer, Member};
 use super::retry::WAIT_LIMIT;
@@ -29,6 +30,8 @@ pub(super) type Hosts = BTreeMap<String, BTreeSet<String>>;
 pub(super) struct Etcd<'a> {
     join: &'a JoinFile,
     client: reqwest::Client,
+    tls: Tls,
+    certificates: Certificates,
 }
 
 impl<'a> Etcd<'a> {
@@ -51,7 +54,12 @@ impl<'a> Etcd<'a> {
             .pool_max_idle_per_host(0)
             .timeout(REQUEST_TIMEOUT)
             .build()?;
-        Ok(Self { join, client })
+        Ok(Self {
+            join,
+            client,
+            tls,
+            certificates,
+        })
     }
 
     /// Returns the answer of each other machine, in their order.
@@ -103,6 +111,20 @@ impl<'a> Etcd<'a> {
                 version: version("etcdserver")?,
                 cluster: version("etcdcluster").map(|version| version.series),
             })
+        }));
+        answers.await.into_iter().flatten().collect()
+    }
+
+    /// Returns the other members whose certificates end before that of the file. Each `init --update` issues later ones.
+    pub(super) async fn with_earlier_files(&self) -> Vec<&'a str> {
+        // One `init` reads the clock for each certificate.
+        const SAME_RUN: Duration = Duration::from_secs(1);
+        let own = Validity::of_client(&self.tls);
+        let answers = join_all(self.join.others().map(async |machine| {
+            let endpoint = Endpoint::Http(self.join.site.peer_url(machine).parse().ok()?);
+            let theirs =
+                Validity::of_server(&endpoint, &self.tls, &self.certificates, REQUEST_TIMEOUT);
+            (theirs.await.ok()??.until + SAME_RUN < own?.until).then_some(machine.name.as_str())
         }));
         answers.await.into_iter().flatten().collect()
     }
@@ -167,6 +189,11 @@ impl<'a> Etcd<'a> {
     /// Returns the hosts that have an entry in each group.
     pub(super) async fn running(&self) -> anyhow::Result<Hosts> {
         self.hosts(&["candidates", "members", "witnesses"]).await
+    }
+
+    /// Returns the hosts that could lead each group.
+    pub(super) async fn candidates(&self) -> anyhow::Result<Hosts> {
+        self.hosts(&["candidates"]).await
     }
 
     /// Returns the hosts that have ever run each group, and were not retired.

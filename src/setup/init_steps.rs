@@ -102,7 +102,7 @@ fn next_steps(site: &Site, commands: &str, flags: &Init) -> String {
         true => "   The order does not matter.",
         false => {
             "   First, where the address is not: sudo systemctl disable --now keepalived\n   \
-             Join the host with the address last; join says when to stop keepalived there."
+             Then the order does not matter. The last join says when to stop keepalived on the host with the address."
         }
     };
     let alone = match site.machines.len() {

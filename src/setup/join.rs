@@ -69,6 +69,7 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
             .context("nothing has changed")?;
     }
 
+    let concerns_all = system::holder().is_ok() || renumber::is_known_elsewhere(&join, &etcd).await;
     let is_first_time = flags.first_time && !system::has_data();
     if let Some(old) = renumber::old_address(&join) {
         renumber::leave_address(&join, &etcd, old).await?;
@@ -90,7 +91,11 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
         .map_err(try_again)?;
     services.start(&join).map_err(try_again)?;
     progress::publish(&join, &etcd, |group| services.is_left_off(group)).await;
-    report(&join, &etcd, &services, &new, &of_keepalived).await
+    report(&join, &etcd, &services, &new, &of_keepalived).await?;
+    if concerns_all {
+        compare::join_files(&join, &etcd).await;
+    }
+    Ok(())
 }
 
 /// A failure is only a warning, because etcd may get its quorum from the next `join`. But no daemon may start on the keys of
@@ -221,19 +226,15 @@ async fn report(
             });
     let absent = Vec::from_iter(absent);
     let is_complete = absent.is_empty();
-    if is_complete && !of_keepalived.is_empty() {
-        return takeover::prepare(join, etcd, of_keepalived).await;
+    let is_ahead = is_complete && compare::is_ahead(join, etcd, new).await;
+    if is_complete && !is_ahead && takeover::prepare(join, etcd, of_keepalived).await? {
+        return Ok(());
     }
     if is_complete {
-        if Path::new(crate::system::keepalived::CONF).exists() {
-            say(
-                "If keepalived still has the address on another host, force nothing, and repeat `join` there.",
-            );
-        }
         let differences = compare::addresses(join, etcd, services).await;
         if !differences.is_empty() {
             differences.iter().for_each(say);
-        } else if compare::is_ahead(join, etcd, new).await {
+        } else if is_ahead {
             say(
                 "This machine is set up for the new address, and waits for the others to join with their new files.",
             );
@@ -252,7 +253,7 @@ async fn report(
         ));
     }
     if !of_keepalived.is_empty() {
-        say("Leave keepalived running here, and repeat this command when they have.");
+        takeover::ask_to_wait();
     }
     Ok(())
 }

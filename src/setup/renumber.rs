@@ -24,6 +24,13 @@ pub(super) fn old_address(join: &JoinFile) -> Option<IpAddr> {
         .filter(|_| old != new && (&old.name, &old.site) == (&new.name, &new.site))
 }
 
+/// Returns whether the others know this machine's member at another address, as when it is replaced by one that has a new one.
+pub(super) async fn is_known_elsewhere(join: &JoinFile, etcd: &Etcd<'_>) -> bool {
+    let members = etcd.served().await;
+    let mut own = members.iter().filter(|it| it.name == join.machine.name);
+    own.any(|member| !member.peer_urls.contains(&join.peer_url()))
+}
+
 /// Says which other machine runs its member at another address than the file has. This machine would lose its way to it.
 pub(super) async fn contradiction(join: &JoinFile, etcd: &Etcd<'_>) -> Option<String> {
     for member in etcd.served().await {

@@ -1,62 +1,136 @@
 //! Applier: the part of `join` that takes the addresses over from a running keepalived.
+//!
+//! The host that has an address is named as its first leader, and so adds it as soon as keepalived stops there. That is only safe
+//! once every other host runs the group, because its `join` has then seen that keepalived is off there. So the last `join` does it.
 
-use anyhow::{anyhow, ensure};
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::etcd::Etcd;
+use anyhow::{Context, anyhow, ensure};
+use serde_json::Value;
+
+use super::etcd::{Etcd, Hosts};
 use super::group::Group;
 use super::retry::retry;
 use super::site::JoinFile;
 use super::{checks, say, system};
+use crate::status::reported::Reported;
 
-/// Names this host as the first leader. Each other host must run the group, because its `join` has then seen that keepalived is off there.
-pub(super) async fn prepare(
-    join: &JoinFile,
-    etcd: &Etcd<'_>,
-    groups: &[&Group],
-) -> anyhow::Result<()> {
-    for group in groups {
-        for host in join.neighbours().filter(|machine| !machine.is_witness) {
-            let runs = retry(async || {
-                let hosts = etcd
-                    .running()
-                    .await?
-                    .remove(&group.name)
-                    .unwrap_or_default();
-                ensure!(
-                    hosts.contains(&host.name),
-                    "{} does not run {}",
-                    host.name,
-                    group.trigger_key()
-                );
-                Ok(())
-            })
-            .await;
-            runs.map_err(|why| anyhow!("{why}; leave keepalived running here, join {} with its newest file, and repeat this command", host.name))?;
-        }
-    }
-    say("all machines have joined; preparing to take over from keepalived");
-    let program = std::env::current_exe()?;
-    for group in groups {
-        let arguments = [
-            "switchover",
-            &join.machine.name,
-            "--daemon",
-            &group.trigger_key(),
-        ];
-        let asked = retry(async || system::run(&program.to_string_lossy(), &arguments)).await;
-        asked.map_err(|error| {
-            anyhow!("{error:#}\nleave keepalived running, mend that, and run join again")
-        })?;
-    }
+/// The host on which keepalived has the address, by the name of the group.
+type Heirs = BTreeMap<String, String>;
+
+/// Says what to do on a host where keepalived has an address, while other machines have yet to join.
+pub(super) fn ask_to_wait() {
+    warn_of_stop_scripts();
+    say("Leave keepalived running here; the last `join` says when to stop it.");
+}
+
+fn warn_of_stop_scripts() {
     let scripts = checks::stop_scripts().join("\n  ");
     if !scripts.is_empty() {
         say(format!(
             "FIRST take these lines out, or keepalived's stop runs them and may end your service:\n  {scripts}\nThen: sudo systemctl reload keepalived\n"
         ));
     }
-    say(
-        "keepalived still has the address. If it is off on all other machines, stop it here: sudo systemctl disable --now keepalived\n\
-         Then take the address out of keepalived.conf on all machines, or put that file aside.",
-    );
-    Ok(())
+}
+
+/// Returns whether keepalived still has an address, and says what is left to do then. It has those of `held_here` on this host.
+pub(super) async fn prepare(
+    join: &JoinFile,
+    etcd: &Etcd<'_>,
+    held_here: &[&Group],
+) -> anyhow::Result<bool> {
+    let heirs = match retry(async || heirs(join, etcd, held_here).await).await {
+        Ok(heirs) if !heirs.is_empty() => heirs,
+        Err(why) if !held_here.is_empty() => {
+            say(format!("{why:#}"));
+            ask_to_wait();
+            return Ok(true);
+        }
+        Ok(_) | Err(_) => return Ok(false),
+    };
+    say("all machines have joined; preparing to take over from keepalived");
+    let program = std::env::current_exe()?;
+    for (group, host) in &heirs {
+        let arguments = ["switchover", host, "--daemon", &format!("vip/{group}")];
+        let asked = retry(async || system::run(&program.to_string_lossy(), &arguments)).await;
+        asked.map_err(|error| {
+            anyhow!("{error:#}\nleave keepalived running, mend that, and run join again")
+        })?;
+    }
+    for host in BTreeSet::from_iter(heirs.values()) {
+        let place = if *host == join.machine.name {
+            warn_of_stop_scripts();
+            "here".to_owned()
+        } else {
+            say(format!(
+                "If `join` on {host} has named lines of keepalived.conf to take out, do that FIRST."
+            ));
+            format!("on {host}")
+        };
+        say(format!(
+            "keepalived still has the address. If it is off on all other machines, stop it {place}: sudo systemctl disable --now keepalived"
+        ));
+    }
+    say("Then take the address out of keepalived.conf on all machines, or put that file aside.");
+    Ok(true)
+}
+
+/// Fails while a host does not run a group that has had no leader, or has not said how it is.
+async fn heirs(join: &JoinFile, etcd: &Etcd<'_>, held_here: &[&Group]) -> anyhow::Result<Heirs> {
+    let (led, running, fit) = tokio::try_join!(etcd.known(), etcd.running(), etcd.candidates())
+        .context("etcd does not answer")?;
+    let mut heirs = Heirs::new();
+    for group in system::installed_groups().into_keys() {
+        let is_here = held_here.iter().any(|held| held.name == group);
+        if !is_here && led.contains_key(&group) {
+            continue;
+        }
+        let folder = format!("vip-elector/daemons/vip/{group}");
+        let records = etcd.values::<Value>(&folder).await?;
+        let mut reasons = Vec::new();
+        for host in join.site.all().filter(|machine| !machine.is_witness) {
+            let name = host.name.as_str();
+            let is_in = |all: &Hosts| all.get(&group).is_some_and(|it| it.contains(name));
+            let why = records.get(name).and_then(|it| it["not_leading"].as_str());
+            ensure!(
+                is_in(&running) && (is_here || is_in(&fit) || why.is_some()),
+                "{name} does not run vip/{group} yet"
+            );
+            reasons.extend(why.map(|why| (name, why)));
+        }
+        let heir = match is_here {
+            true => Some(&*join.machine.name),
+            false => heir(&reasons),
+        };
+        heirs.extend(heir.map(|heir| (group, heir.to_owned())));
+    }
+    Ok(heirs)
+}
+
+/// Chooses by why each host does not lead. A keepalived on a second host may be a backup, and so may any other program's peer.
+fn heir<'a>(reasons: &[(&'a str, &str)]) -> Option<&'a str> {
+    let mut beside = reasons
+        .iter()
+        .filter(|(_, why)| Reported::Keepalived.is_in(why));
+    let (host, why) = beside.next()?;
+    (Reported::is_inheritable(why) && beside.next().is_none()).then_some(*host)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::status::reported::Reported::{ForeignAddress, Keepalived};
+
+    #[test]
+    fn a_host_is_named_only_if_no_other_one_runs_keepalived() {
+        let (foreign, master, backup) = (
+            ForeignAddress.to_string(),
+            format!("{ForeignAddress}; {Keepalived}"),
+            format!("another machine answers; {Keepalived}"),
+        );
+        assert_eq!(heir(&[("a", "drained"), ("b", &master)]), Some("b"));
+        assert_eq!(heir(&[("a", &master), ("b", &backup)]), None);
+        assert_eq!(heir(&[("a", &backup)]), None);
+        assert_eq!(heir(&[("a", &foreign)]), None);
+    }
 }

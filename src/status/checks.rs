@@ -35,6 +35,8 @@ pub(crate) struct Checks {
     /// The server that runs on this host.
     pub(crate) own_server: Option<String>,
     pub(crate) links: Links,
+    /// The members of the private etcd that none of this host's endpoints leads to.
+    pub(crate) unlisted: Vec<String>,
     /// The kinds of reasons that have lasted in some group.
     pub(crate) lasting: Option<BTreeSet<String>>,
     pub(crate) certificates: Vec<Certificate>,

@@ -17,6 +17,8 @@ pub(crate) enum Reported {
     ForeignAddress,
     /// That program may be stopped now.
     Prepared,
+    /// It does not lead because the address is in use, and keepalived runs on it.
+    Keepalived,
     /// It leads, and no other host answers it.
     Unheard,
 }
@@ -28,8 +30,15 @@ impl Reported {
         match self {
             Self::Drained => sentence.starts_with(&words),
             Self::Unheard => sentence == words,
-            Self::Pausing | Self::ForeignAddress | Self::Prepared => sentence.contains(&words),
+            Self::Pausing | Self::ForeignAddress | Self::Prepared | Self::Keepalived => {
+                sentence.contains(&words)
+            }
         }
+    }
+
+    /// Returns whether a sentence about a host says that another program has the address there.
+    pub(crate) fn is_inheritable(sentence: &str) -> bool {
+        Self::ForeignAddress.is_in(sentence) || Self::Prepared.is_in(sentence)
     }
 }
 
@@ -42,6 +51,7 @@ impl fmt::Display for Reported {
             Self::Prepared => f.write_str(
                 "the address is already on this host, which leads as soon as the program that added it is stopped",
             ),
+            Self::Keepalived => f.write_str("keepalived runs on this host"),
             Self::Unheard => NoVotersReason::NobodyAnswers.fmt(f),
         }
     }

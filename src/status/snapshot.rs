@@ -95,6 +95,8 @@ pub struct Snapshot {
     pub held: bool,
     /// Whether another program has the address on this host. The status forgets that from each order until its report.
     pub(crate) has_foreign_address: bool,
+    /// Whether keepalived runs here, while this host does not lead because the address is in use.
+    pub(crate) is_beside_keepalived: bool,
     /// Whether another host has got the lock since this host last led.
     pub replaced: bool,
     /// The latest changes of the role, newest last.
@@ -172,6 +174,7 @@ impl Snapshot {
             moves: MoveObserver::default(),
             held: false,
             has_foreign_address: false,
+            is_beside_keepalived: false,
             replaced: false,
             transitions: VecDeque::new(),
             counters: Counters::default(),

@@ -4,6 +4,7 @@
 //! Nothing in the election depends on it.
 
 mod facts;
+mod first;
 mod host;
 mod kind;
 pub(crate) mod leader;
@@ -68,6 +69,11 @@ fn judge_at_once(facts: &Facts<'_>) -> Verdict {
             (None, Some(election), None) => {
                 if let Some(reason) = removed::of_group(facts, election) {
                     return Verdict::of(reason);
+                }
+                if let Some(reason) = first::step_left(facts, election) {
+                    verdict.hide_symptoms(Kind::NoLeader);
+                    verdict.reasons.insert(0, reason);
+                    return verdict.conclude(None);
                 }
                 let nobody = leader::nobody(facts, election);
                 // That explains why the address does not answer, and there is no leader to switch over from.

@@ -123,7 +123,22 @@ fn follow_the_page(hosts: &Hosts) -> Outcome {
         "! vip-elector doctor",
         "...no longer has...vip-elector init --update...",
     )?;
-    hosts.session(blocks[2].trim_start_matches("console\n"))?;
+    hosts.shows(
+        "lb1",
+        "vip-elector status",
+        "...lb2 missing...replace it...",
+    )?;
+    let steps = blocks[2].trim_start_matches("console\n");
+    let (first, others) = steps.split_at(steps.find("lb1$").ok_or("no step for lb1")?);
+    hosts.session(&format!(
+        "{}Not done yet: join lb1 and arb...",
+        first.trim_end()
+    ))?;
+    for name in NAMES {
+        let left = "READY: ...run `sudo vip-elector join` on arb...";
+        hosts.shows(name, "vip-elector status --check", left)?;
+    }
+    hosts.session(others)?;
     is_ready()?;
     assert_eq!(hosts.run("lb2", files)?, before.replace("227.12", "227.22"));
     assert_eq!(measure::tenures(&addresses.events()?, VIP).len(), 1);

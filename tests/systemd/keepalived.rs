@@ -20,6 +20,16 @@ pub(crate) fn trials() -> Vec<Trial> {
             "/usr/sbin/keepalived",
             without_a_store,
         ),
+        setup::trial(
+            "every_machine_says_which_step_is_left_while_keepalived_serves",
+            ("keepalived.md", ["web1", "web2", "arb"]),
+            Part::Etcd,
+            "/usr/sbin/keepalived",
+            |hosts| {
+                start_keepalived(hosts)?;
+                hosts.stay_connected_during(|| master_last(hosts))
+            },
+        ),
     ]
 }
 
@@ -69,6 +79,29 @@ fn without_a_store(hosts: &mut Hosts) -> Outcome {
     )?;
     hosts.stay_connected("Without a store")?;
     hosts.follow("Try a failover")
+}
+
+fn master_last(hosts: &Hosts) -> Outcome {
+    let init = &hosts.blocks("Without a store")?[0];
+    hosts.run("client", init.trim_start_matches("sh"))?;
+    hosts.run(
+        "web2",
+        "systemctl disable --now keepalived; vip-elector join web2.join",
+    )?;
+    hosts.run("arb", "vip-elector join arb.join")?;
+    let check = "vip-elector status --check || true";
+    for host in ["web2", "arb"] {
+        hosts.shows(host, check, "UNKNOWN: ...join web1...")?;
+    }
+    hosts.shows("web1", "vip-elector join web1.join", "...stop it here: ...")?;
+    for host in ["web1", "web2", "arb"] {
+        let left = "...keepalived still has the address on web1...disable --now keepalived...";
+        hosts.shows(host, check, &format!("AT RISK: {left}"))?;
+        let said = hosts.run(host, "vip-elector doctor || true")?;
+        assert!(!said.contains("stop what adds it"), "{said}");
+    }
+    hosts.run("web1", "systemctl disable --now keepalived")?;
+    hosts.shows("arb", check, "READY: ...")
 }
 
 fn carried_over(hosts: &Hosts) -> Outcome {

@@ -101,6 +101,22 @@ pub(crate) fn judged(
             (host.fit, host.health) = (false, without_session(&voters));
         }
     }
+    let of_store = Facts {
+        servers,
+        ..Facts::of(None)
+    };
+    for host in hosts
+        .iter_mut()
+        .filter(|it| it.role == HostRole::Missing && !it.drained)
+    {
+        host.health += &match of_store.may_retire(&host.host) {
+            true => format!(
+                "; if it is gone for good: vip-elector retire {}",
+                shell_word(&host.host)
+            ),
+            false => "; if it is gone for good, replace it, as setup.md says".to_owned(),
+        };
+    }
     let members = seen
         .below
         .members
@@ -312,13 +328,7 @@ fn health(
         return (false, drained(note.or(seen.host_drains.get(value))));
     }
     if role == HostRole::Missing {
-        return (
-            false,
-            format!(
-                "off, or cut off; if it is gone for good: vip-elector retire {}",
-                shell_word(value)
-            ),
-        );
+        return (false, "off, or cut off".to_owned());
     }
     let check = part.node.as_ref().and_then(|node| seen.checks.get(node));
     match (check_id, check) {

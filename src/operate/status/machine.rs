@@ -12,6 +12,7 @@ use crate::private_etcd::Trouble;
 use crate::status::mistakes::list;
 use crate::status::verdict::Kind;
 use crate::status::{GroupReport, Role};
+use crate::system::keepalived;
 use crate::vip::by_hand;
 
 const CONDITION: &str = "
@@ -113,7 +114,10 @@ fn may_be_last(view: &GroupView, config: &Config) -> bool {
                 .as_ref()
                 .is_some_and(|report| report.address_answers)
     });
-    is_idle_and_fit && view.lock == Lock::Unknown && !config.address_options.is_witness
+    is_idle_and_fit
+        && view.lock == Lock::Unknown
+        && !config.address_options.is_witness
+        && !may_be_keepalived(view)
 }
 
 /// A drain does not count, because it can be neither read nor ended without the store.
@@ -135,12 +139,19 @@ async fn hand_made(view: &GroupView) -> Vec<IpAddr> {
         return Vec::new();
     }
     let present = by_hand::present(&view.addresses).await.ok();
+    let present = present.filter(|_| !may_be_keepalived(view));
     // Without the store, the way back must show even beside a keepalived that only runs virtual servers.
     present
         .filter(|present| {
             !present.is_empty() && (view.lock == Lock::Unknown || !runs_predecessor())
         })
         .unwrap_or_default()
+}
+
+/// Returns whether a keepalived runs here that may add an address of the group, as on a master that has joined first.
+fn may_be_keepalived(view: &GroupView) -> bool {
+    let is_named = |address| view.addresses.contains(address);
+    keepalived::runs() && keepalived::named_addresses().iter().any(is_named)
 }
 
 /// Returns whether keepalived or vip-manager is running. Either may rightly hold the address until vip-elector replaces it.

@@ -1,4 +1,4 @@
-//! Driver: a switchover to this host from another program on it, such as keepalived.
+//! Driver: a switchover to a host from another program on it, such as keepalived.
 //!
 //! The request lets the daemon go through the waits of a first leader while that program still serves the address. It stays
 //! in the store until somebody leads, or the daemon finds that the address has gone to another machine.
@@ -13,7 +13,7 @@ use crate::operate::group::view::GroupView;
 use crate::operate::wait::{self, LIMIT, UNTIL_READY, interruptible};
 use crate::operate::{Error, NAMED, Operator, listed};
 use crate::status::Role;
-use crate::status::reported::Reported::{self, ForeignAddress, Prepared};
+use crate::status::reported::Reported;
 
 impl<S: Admin> Operator<'_, S> {
     /// Waits until the daemon would add the addresses at once. Returns `false`, and writes nothing, if no group is such a case.
@@ -44,38 +44,29 @@ impl<S: Admin> Operator<'_, S> {
             return Err(error);
         }
         self.say(&format!(
-            "{names}: {to} is ready. Now stop keepalived, or what else has added the address: on all other hosts first, then here"
+            "{names}: {to} is ready. Now stop keepalived, or what else has added the address: on all other hosts first, then on {to}"
         ));
         Ok(true)
     }
 
-    /// Returns the groups that nobody leads, and whose address is on this host. Waits a moment for a daemon that starts.
+    /// Returns the groups that nobody leads, and whose address is on that host. Waits a moment for a daemon that starts.
     async fn held_by_another_program(
         &self,
         groups: &[Arc<Group>],
         to: &str,
     ) -> Result<Vec<Arc<Group>>, Error> {
-        let own = Vec::from_iter(
-            groups
-                .iter()
-                .filter(|group| group.trigger_value == to)
-                .cloned(),
-        );
-        if own.is_empty() {
-            return Ok(own);
-        }
+        let is_own = groups.iter().any(|group| group.trigger_value == to);
         let starting = |views: &[GroupView]| {
             views
                 .iter()
-                .filter(|view| view.leader.is_none() && is_starting(view))
+                .filter(|view| is_own && view.leader.is_none() && is_starting(view))
                 .count()
         };
-        let views = self.views_when(&own, UNTIL_READY, starting).await?;
-        let is_held = |view: &GroupView| {
-            view.leader.is_none() && (says(view, ForeignAddress) || says(view, Prepared))
-        };
-        let held = own.into_iter().zip(views).filter(|(_, view)| is_held(view));
-        Ok(held.map(|(group, _)| group).collect())
+        let views = self.views_when(groups, UNTIL_READY, starting).await?;
+        let is_held =
+            |view: &GroupView| view.leader.is_none() && Reported::is_inheritable(why(view, to));
+        let held = groups.iter().zip(views).filter(|(_, view)| is_held(view));
+        Ok(held.map(|(group, _)| Arc::clone(group)).collect())
     }
 
     /// Returns the index of the request. Without a leader, nobody else would delete an earlier one.
@@ -99,7 +90,9 @@ impl<S: Admin> Operator<'_, S> {
             .iter()
             .map(|group| group.session.ttl * 2 + group.session.lock_delay);
         let patience = waits.max().unwrap_or_default() + LIMIT;
-        let waits = |view: &&GroupView| !says(view, Prepared) && view.leader.as_deref() != Some(to);
+        let waits = |view: &&GroupView| {
+            !Reported::Prepared.is_in(why(view, to)) && view.leader.as_deref() != Some(to)
+        };
         // If another host leads, nothing is left to wait for.
         let open = |views: &[GroupView]| {
             views
@@ -123,7 +116,11 @@ fn is_starting(view: &GroupView) -> bool {
     daemon.is_none_or(|daemon| daemon.role == Role::Joining)
 }
 
-fn says(view: &GroupView, state: Reported) -> bool {
-    let why = view.daemon.as_ref().and_then(|daemon| daemon.why.as_ref());
-    why.is_some_and(|why| state.is_in(why))
+/// Returns why a host does not lead, as its daemon says here or through the store.
+fn why<'a>(view: &'a GroupView, host: &str) -> &'a str {
+    let why = match view.daemon.as_ref().filter(|daemon| daemon.value == host) {
+        Some(daemon) => daemon.why.as_deref(),
+        None => view.host(host).map(|host| host.health.as_str()),
+    };
+    why.unwrap_or_default()
 }

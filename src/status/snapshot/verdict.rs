@@ -205,7 +205,10 @@ impl Snapshot {
                 format!("run there: sudo ip address del {address}/{prefix} dev {interface}"),
             ))
         }));
-        let mut unchecked = checks.unchecked.clone();
+        let unlisted = checks.unlisted.iter().map(|server| {
+            format!("etcd on {server}, whose address {host} lacks in dcs-endpoints: run `sudo vip-elector join` on {host} with its newest file")
+        });
+        let mut unchecked = Vec::from_iter(unlisted.chain(checks.unchecked.iter().cloned()));
         self.judge_hooks(checks, &mut reasons, &mut unchecked);
         if leads && !reasons.iter().any(|reason| reason.is(Kind::Route)) {
             let refused = lock(&self.about.address_counters.refused_routes);

@@ -9,12 +9,16 @@ use vip_store::reason::NotLeadingReason;
 
 use super::Snapshot;
 use crate::status::mistakes::CUT_OFF;
+use crate::status::reported::Reported;
 use crate::status::why::NotLeading;
 
 impl Snapshot {
     /// Returns why this host does not lead, as a sentence.
     pub fn why(&self) -> Option<String> {
-        let reason = || self.reason().map(|why| why.to_string());
+        let reason = || {
+            self.reason()
+                .map(|why| self.with_keepalived(why.to_string()))
+        };
         self.failed
             .clone()
             .or_else(|| self.why_not.clone())
@@ -74,9 +78,17 @@ impl Snapshot {
             why: self
                 .reason()?
                 .for_other_hosts()
+                .map(|why| self.with_keepalived(why))
                 .or_else(|| self.status.cut_off.then(|| CUT_OFF.to_owned()))?,
             since: rfc3339(self.why_since),
         })
+    }
+
+    fn with_keepalived(&self, why: String) -> String {
+        match self.is_beside_keepalived {
+            true => format!("{why}; {}", Reported::Keepalived),
+            false => why,
+        }
     }
 
     pub(super) fn reason(&self) -> Option<NotLeading<'_>> {

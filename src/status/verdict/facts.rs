@@ -163,7 +163,38 @@ impl<'a> Facts<'a> {
         Running {
             own: own.or(self.own),
             heard: heard.map(|server| server.name.as_str()).collect(),
+            new: self.newcomers(),
         }
+    }
+
+    /// Returns the members of the private etcd of whose machines the group has no trace. Each of them is meant to run it.
+    pub(super) fn newcomers(&self) -> Vec<&'a Server> {
+        let (Some(election), Some(Ok(health)), true) =
+            (self.election, self.servers, self.store.is_private)
+        else {
+            return Vec::new();
+        };
+        let known = election.entries.known.iter().map(|host| &*host.value);
+        let members = election.entries.members.iter().map(|host| &*host.value);
+        let hosts = election
+            .live()
+            .map(|host| &*host.value)
+            .chain(known)
+            .chain(members)
+            .chain(self.own);
+        let taken = Vec::from_iter(hosts.filter_map(|host| {
+            let last = HostReport::stored(election.entries, host);
+            server_on(&health.servers, host, last.as_ref(), Some(election.entries))
+        }));
+        let servers = health.servers.voters.iter();
+        servers.filter(|server| !taken.contains(server)).collect()
+    }
+
+    /// Returns whether `retire` is the way to give a host up. A member of the private etcd is part of the quorum, and is replaced instead.
+    pub(crate) fn may_retire(&self, host: &str) -> bool {
+        !self.store.is_private
+            || matches!(self.servers, Some(Ok(_)))
+                && self.server_on(host, &Reports::new()).is_none()
     }
 
     /// Returns the server of the store that runs on a host.

@@ -74,6 +74,10 @@ kinds! {
     Stranded => NoAddress.rules().hides(&[ClosedPort, NoAddress, StoreSilent]),
     /// The hosts wait for a lost leader.
     LongWait => NoLeader.rules(),
+    /// Nobody has led yet, and keepalived still has the address on a host of the group.
+    BesideKeepalived => NoLeader.rules(),
+    /// Nobody has led yet, and not all machines take part.
+    HalfSetUp => NoLeader.rules(),
     /// The store is silent, because most of its servers fail. Machines that are off send no heartbeats either.
     MostServersFail => StoreSilent.rules().hides(&[ClosedPort]),
     /// This host has an address that no daemon has added.

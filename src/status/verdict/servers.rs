@@ -200,6 +200,8 @@ pub(super) struct Running<'a> {
     pub(super) own: Option<&'a str>,
     /// The servers whose machines run a daemon that has a session.
     pub(super) heard: Vec<&'a str>,
+    /// The servers whose machines may not have joined yet.
+    pub(super) new: Vec<&'a Server>,
 }
 
 impl Running<'_> {
@@ -209,7 +211,12 @@ impl Running<'_> {
         let (own, others): (Vec<_>, Vec<_>) = names.partition(|name| Some(*name) == self.own);
         let (heard, off): (Vec<_>, Vec<_>) =
             others.into_iter().partition(|it| self.heard.contains(it));
-        let off = (!off.is_empty()).then(|| switch_on(store, &off.join(and)));
+        let is_new = |name: &&str| self.new.iter().any(|new| new.name == *name);
+        let first = match off.iter().any(is_new) {
+            true => "unless it has joined, run there: sudo vip-elector join FILE; else ",
+            false => "",
+        };
+        let off = (!off.is_empty()).then(|| format!("{first}{}", switch_on(store, &off.join(and))));
         let heard = heard
             .iter()
             .map(|name| format!("{name} is on, so {}", store.revive_server));

@@ -79,6 +79,7 @@ pub(crate) fn relies_on<'a>(
     let heard = live.filter_map(|entry| server_of(&entry.value));
     let running = Running {
         own: daemon.and_then(|report| report.server.as_deref()),
+        new: Vec::new(),
         heard: heard.map(|server| server.name.as_str()).collect(),
     };
     let remedy = match (

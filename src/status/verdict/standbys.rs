@@ -8,6 +8,7 @@ use vip_core::internal::Answerer;
 use vip_store::text::shell_word;
 
 use super::facts::{Election, Facts, HostReport, Reports};
+use super::first::lacking;
 use super::kind::Kind;
 use super::network::{self, NetworkReport};
 use super::patience::postpone;
@@ -92,11 +93,13 @@ pub(super) fn judge(
                 }
                 false => "start vip-elector on a second host, with the same file",
             };
+            let lacking = lacking(facts);
+            let why = why + &String::from_iter(lacking.iter().map(|it| format!("; {}", it.what)));
             let what = format!("there is no standby to take over from {leader}{why}");
             verdict.reasons.push(
                 AtRisk
                     .because(Kind::NoStandby, what, second_host)
-                    .caused_by(first)
+                    .caused_by(first.or(lacking.as_ref()))
                     .if_lost(leader),
             );
         }
@@ -241,10 +244,9 @@ pub(super) fn absent(
     hosts.into_iter().map(move |host| {
         let word = shell_word(host);
         let server = facts.server_on(host, &Reports::new());
-        // A member of the private etcd is part of the quorum, and is replaced instead.
-        let or_retire = |when| match wording::store().is_private && server.is_some() {
-            true => String::new(),
-            false => format!("; if it {when}: vip-elector retire {word}"),
+        let or_retire = |when| match facts.may_retire(host) {
+            true => format!("; if it {when}: vip-elector retire {word}"),
+            false => String::new(),
         };
         let (what, remedy) = match election.unfit.get(host) {
             why if drained.contains(host)
@@ -388,7 +390,12 @@ fn judge_vouching(
         verdict.reasons.push(
             AtRisk
                 .because(Kind::NoWitness, what, remedy)
-                .caused_by(absent(facts, election, leader).last().as_ref())
+                .caused_by(
+                    absent(facts, election, leader)
+                        .last()
+                        .or_else(|| lacking(facts))
+                        .as_ref(),
+                )
                 .if_lost(only.as_str()),
         );
     }

@@ -1,5 +1,6 @@
 //! The verdict of sound and unsound sites. `cargo lab verdicts` compares it with what then happens.
 
+mod first;
 mod servers;
 
 use std::collections::BTreeMap;

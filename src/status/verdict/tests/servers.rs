@@ -257,7 +257,7 @@ fn a_server_without_a_raft_leader_is_not_sent_to_its_own_doctor_or_disk() {
     let faults = ServerFaults::of(&health(|health| health.leaderless = names("sc")), None);
     let running = Running {
         own: Some("sc"),
-        heard: Vec::new(),
+        ..Running::default()
     };
     let (_, remedy) = faults.explain(&PRIVATE_ETCD, None, &running).unwrap();
     assert!(

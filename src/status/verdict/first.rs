@@ -1,0 +1,104 @@
+//! Pure: which step is left, and on which machine, while a group is being set up or taken over from keepalived.
+
+use vip_core::election::lock::{LockState, VACANT};
+use vip_store::servers::Server;
+use vip_store::text::shell_word;
+
+use super::facts::{Election, Facts};
+use super::kind::Kind;
+use super::value::Reason;
+use super::value::State::{AtRisk, Unknown};
+use crate::status::reported::Reported;
+
+/// Returns the step that a group is waiting for before its first leader.
+pub(super) fn step_left(facts: &Facts<'_>, election: Election<'_>) -> Option<Reason> {
+    let is_vacant = matches!(election.lock, LockState::Abandoned { value, .. } if value == VACANT);
+    if !is_vacant && *election.lock != LockState::Missing {
+        return None;
+    }
+    let lacking = lacking(facts);
+    let mut unfit = election.unfit.iter();
+    if let Some((host, why)) =
+        unfit.find(|(_, why)| Reported::Keepalived.is_in(why) && Reported::is_inheritable(why))
+    {
+        let remedy = match lacking {
+            _ if Reported::Prepared.is_in(why) => format!(
+                "if it is off on all other machines, stop it on {host}: sudo systemctl disable --now keepalived"
+            ),
+            Some(lacking) => format!("leave it running there, and {}", lacking.remedy),
+            None => format!(
+                "leave it running there, and stop it on all other machines; then run `sudo vip-elector switchover {}`, which says when to stop it there",
+                shell_word(host)
+            ),
+        };
+        let what = format!(
+            "keepalived still has the address on {host}, and vip-elector has not taken over yet"
+        );
+        return Some(
+            AtRisk
+                .because(Kind::BesideKeepalived, what, remedy)
+                .if_lost(host.as_str()),
+        );
+    }
+    if !election.unfit.is_empty() {
+        return None;
+    }
+    // Any machine that has not said how it is may be keepalived's master.
+    let occupied = facts.daemon.and_then(|daemon| daemon.occupied.as_ref());
+    let begin = occupied.map_or_else(|| "nobody has led yet".to_owned(), ToString::to_string);
+    if let Some(Reason { what, remedy, .. }) = lacking {
+        let or = occupied.map_or(
+            "",
+            |_| "; if that is done, compare trigger-key and ip with the other hosts",
+        );
+        return Some(Unknown.because(Kind::HalfSetUp, format!("{begin}; {what}"), remedy + or));
+    }
+    // A daemon does not read why other hosts cannot lead, and a witness does not ask for the address.
+    let is_own = |host: &str| facts.own == Some(host);
+    let is_witness = election
+        .entries
+        .witnesses
+        .iter()
+        .any(|it| is_own(&it.value));
+    let mut members = election.entries.members.iter().map(|it| &it.value);
+    let other =
+        members.find(|host| !is_own(host) && election.live().all(|it| it.value != **host))?;
+    (occupied.is_some() || is_witness).then(|| {
+        Unknown.because(
+            Kind::HalfSetUp,
+            format!("{begin}; {other} cannot lead, as while keepalived has the address there"),
+            "vip-elector status says why, and which step is left",
+        )
+    })
+}
+
+/// Returns that machines of the private etcd have never run the group, with what starts it there.
+pub(super) fn lacking(facts: &Facts<'_>) -> Option<Reason> {
+    let (off, on): (Vec<_>, Vec<_>) = facts
+        .newcomers()
+        .into_iter()
+        .partition(|server| server.is_up == Some(false));
+    let names =
+        |servers: &[&Server]| Vec::from_iter(servers.iter().map(|it| &*it.name)).join(" and ");
+    let name = facts
+        .daemon
+        .and_then(|daemon| daemon.group.rsplit('/').next());
+    let name = name.unwrap_or("NAME");
+    let (names, remedy) = match (names(&off), names(&on)) {
+        (off, _) if !off.is_empty() => {
+            let remedy = format!(
+                "join {off} (sudo vip-elector join FILE), or switch on a machine that has joined"
+            );
+            (off, remedy)
+        }
+        (_, on) if !on.is_empty() => {
+            let remedy = format!(
+                "on {on}, install {name}.yml and run `sudo systemctl enable --now vip-elector@{name}`, or join with a file that has this address"
+            );
+            (on, remedy)
+        }
+        _ => return None,
+    };
+    let what = format!("vip-elector has not run for this address on {names} yet");
+    Some(Unknown.because(Kind::HalfSetUp, what, remedy))
+}

@@ -1,0 +1,106 @@
+//! The verdict of sites that are half set up.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use vip_core::election::lock::LockState;
+
+use super::{AtRisk, Down, Site, Unknown};
+use crate::status::reported::Reported::{ForeignAddress, Keepalived, Prepared};
+use crate::status::verdict::{Election, Facts, Verdict, judge};
+use crate::wording::PRIVATE_ETCD;
+
+/// Returns a site of `init` in which the group has never run on these machines.
+fn without(hosts: &[&str]) -> Site {
+    let mut site = Site::sound();
+    site.keys
+        .retain(|key, _| !hosts.iter().any(|host| key.ends_with(&format!("/{host}"))));
+    for (server, name) in site.servers.voters.iter_mut().zip(["a", "b", "c"]) {
+        name.clone_into(&mut server.name);
+    }
+    for report in site.keys.values_mut().filter_map(|it| it.as_object_mut()) {
+        report.remove("server");
+    }
+    site
+}
+
+/// Judges before the first leader. `of_a` is why the host `a` cannot lead.
+fn before_first(mut site: Site, of_a: Option<String>) -> Verdict {
+    site.keys.remove("candidates/a");
+    judge(&Facts {
+        election: Some(Election {
+            lock: &LockState::Missing,
+            entries: &site.entries(),
+            unfit: &BTreeMap::from_iter(of_a.map(|why| ("a".to_owned(), why))),
+            ttl: Duration::from_secs(10),
+            at: 1000,
+        }),
+        servers: Some(&Ok(site.servers.clone().into())),
+        store: &PRIVATE_ETCD,
+        ..Facts::of(None)
+    })
+}
+
+#[test]
+fn beside_keepalived_the_next_step_is_named() {
+    let mut half = without(&["b"]);
+    half.servers.voters[1].is_up = Some(false);
+    for (site, state, step) in [
+        (half, ForeignAddress, "leave it running there, and join b"),
+        (without(&[]), ForeignAddress, "vip-elector switchover a"),
+        (without(&[]), Prepared, "stop it on a: "),
+    ] {
+        let verdict = before_first(site, Some(format!("{state}; {Keepalived}")));
+        let said = verdict.reasons[0].to_string();
+        assert!(verdict.state == AtRisk && said.contains(step), "{said}");
+    }
+    let own_address = before_first(without(&[]), Some(ForeignAddress.to_string()));
+    assert_eq!(own_address.state, Down);
+}
+
+#[test]
+fn a_machine_that_lacks_the_address_is_named_unless_a_host_has_a_fault() {
+    let verdict = before_first(without(&["a", "b"]), None);
+    let said = verdict.reasons[0].to_string();
+    assert!(
+        verdict.state == Unknown && said.contains("on a and b, install"),
+        "{said}"
+    );
+    let ill = before_first(without(&["b"]), Some("its check fails".to_owned()));
+    assert_eq!(ill.state, Down);
+
+    for (lacking, step) in [
+        (&["b", "c"][..], "on b and c, install"),
+        (&["c"], "on c, install"),
+    ] {
+        let site = without(lacking);
+        let verdict = site.verdict_on(&PRIVATE_ETCD, site.servers.clone().into());
+        let said = verdict.reasons[0].to_string();
+        assert!(verdict.state == AtRisk && said.contains(step), "{said}");
+    }
+}
+
+#[test]
+fn a_machine_that_has_never_taken_part_may_need_its_join() {
+    let mut site = without(&["c"]);
+    site.servers.voters[2].is_up = Some(false);
+    let verdict = site.verdict_on(&PRIVATE_ETCD, site.servers.clone().into());
+    let said = verdict.reasons[0].to_string();
+    assert!(
+        said.contains("down on c") && said.contains("join FILE"),
+        "{said}"
+    );
+}
+
+#[test]
+fn no_member_of_the_private_etcd_is_to_be_retired() {
+    let (known, unknown) = (Ok(without(&[]).servers.into()), Err(String::new()));
+    let facts = |servers| Facts {
+        servers: Some(servers),
+        store: &PRIVATE_ETCD,
+        ..Facts::of(None)
+    };
+    assert!(facts(&known).may_retire("added"));
+    assert!(!facts(&known).may_retire("b"));
+    assert!(!facts(&unknown).may_retire("b"));
+}
