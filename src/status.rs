@@ -214,8 +214,7 @@ impl GroupReport {
 pub(crate) fn twin_words(value: &str, twin: SocketAddr) -> (String, &'static str) {
     (
         format!("two hosts use the name {value}: this one, and the one at {twin}"),
-        "stop vip-elector on one of them, and give that host a trigger-value, or --hostname, of its own; a clone also needs \
-         a new /etc/machine-id",
+        mistakes::IF_SAME_NAME,
     )
 }
 

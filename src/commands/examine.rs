@@ -14,6 +14,7 @@ use crate::cli::style::Style;
 use crate::config::Problems;
 use crate::doctor::{self, report::Level};
 use crate::operate::{self, Settings};
+use crate::status::verdict::{Reason, drift};
 
 /// The exit status if `--before` forbids a restart: `EX_DATAERR` of sysexits.h.
 const EXIT_NO_RESTART: u8 = 65;
@@ -26,8 +27,14 @@ pub(super) fn run(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
         true => Vec::new(),
         false => Settings::of_each(&typed, cli)?,
     };
+    let broken = Vec::from_iter(each.iter().filter_map(|settings| {
+        match target::find(settings, Purpose::Examine, host_name).ok()? {
+            Ok(target) => target.broken_file,
+            Err(problems) => drift::broken_file(&problems),
+        }
+    }));
     match each.is_empty() {
-        true => examine(&Settings::of(&typed, cli.clone())?, cli, host_name),
+        true => examine(&Settings::of(&typed, cli.clone())?, cli, host_name, &[]),
         false => for_each(&each, |settings| {
             let groups = Vec::from_iter(
                 settings
@@ -37,16 +44,23 @@ pub(super) fn run(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
                     .take(1),
             );
             print(&format!("the daemon of {}:\n", printable(&groups.concat())))?;
-            examine(settings, cli, host_name)
+            examine(settings, cli, host_name, &broken)
         }),
     }
 }
 
-fn examine(settings: &Settings, cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
+/// `broken` has a reason for each daemon of this host that would refuse its files.
+fn examine(
+    settings: &Settings,
+    cli: &Cli,
+    host_name: &str,
+    broken: &[Reason],
+) -> anyhow::Result<ExitCode> {
     let Target {
         config,
         mistakes,
         store,
+        ..
     } = target::find(settings, Purpose::Examine, host_name)?.map_err(|it| advise(it, settings))?;
     let before = cli.flags.follow.later.before;
     let has = |word| config.describe().contains(word);
@@ -67,6 +81,11 @@ fn examine(settings: &Settings, cli: &Cli, host_name: &str) -> anyhow::Result<Ex
         false => doctor::judge_failed_starts(&operate::failed_starts()),
     };
     report.findings.splice(..0, of_services);
+    match mistakes {
+        Some(_) => doctor::verdict::withdraw_ready(&[], &mut report.findings),
+        None if broken.is_empty() => {}
+        None => doctor::verdict::withdraw_ready(broken, &mut report.findings),
+    }
     let may_restart = before.map(|restart| doctor::restart::judge(restart, &mut report.findings));
     let (flags, style) = (&settings.cli.flags, Style::of_output());
     print(&match (flags.json, flags.verbose) {

@@ -122,10 +122,22 @@ fn of_daemon(settings: &Settings, target: &Target) -> anyhow::Result<Verdicts> {
         who: "",
         has_daemon: settings.has_daemon(),
     };
-    Ok(operate::verdicts(
+    let mut verdicts = operate::verdicts(
         &target.config,
         target.mistakes.as_ref(),
         settings.cli.groups(),
         &place,
-    )?)
+    )?;
+    // The daemon looks at its files only now and then, and a large one never.
+    if let (Some(mut risk), None, Some(group)) = (
+        target.broken_file.clone(),
+        &target.mistakes,
+        target.config.groups.first(),
+    ) {
+        risk.what = format!("{}: {}", group.trigger_value, risk.what);
+        for (_, verdict) in &mut verdicts {
+            verdict.add_risk(&risk);
+        }
+    }
+    Ok(verdicts)
 }

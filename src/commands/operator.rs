@@ -117,6 +117,7 @@ fn carry_out(settings: &Settings, host_name: &str) -> anyhow::Result<ExitCode> {
                 config,
                 mistakes,
                 store,
+                ..
             }),
             _,
         ) => {

@@ -1,7 +1,7 @@
 //! No command: restricts the process, starts the log, and runs the daemon.
 
 use std::process::ExitCode;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
 use anyhow::Context;
 
@@ -21,7 +21,13 @@ pub fn tell_systemd(why: &str) {
 pub(super) fn run(cli: &Cli, host_name: String) -> anyhow::Result<ExitCode> {
     let config = for_daemon(load(cli, &host_name)?);
     let (again, store) = (cli.clone(), config.store.name());
-    let reread = move || Ok(for_daemon(reload(&again, &host_name, store)?));
+    let reread = move || {
+        // So that the daemon can take the problems out of it.
+        let boxed = anyhow::Error::reallocate_into_boxed_dyn_error_without_backtrace;
+        reload(&again, &host_name, store)
+            .map(for_daemon)
+            .map_err(boxed)
+    };
     let reread: daemon::Reread = Arc::new(move || reader::run(reread.clone())?);
     if cli.follows() {
         // vip-manager's file names keys that belong to Patroni's user.
@@ -83,6 +89,8 @@ fn for_daemon(config: Config) -> Config {
 /// Loads the configuration again with the host name from the start of the process, because
 /// vip-manager also keeps that name. `store` is the one that the process uses.
 fn reload(cli: &Cli, host_name: &str, store: &str) -> anyhow::Result<Config> {
+    // The daemon also reads its files between reloads.
+    static WARNING: Once = Once::new();
     let mut config = load(cli, host_name);
     if !cli.follows() && !config.as_ref().is_ok_and(|it| !it.groups.is_empty()) {
         // When the last file of a directory is gone, none names the store any more, and it stays.
@@ -100,10 +108,10 @@ fn reload(cli: &Cli, host_name: &str, store: &str) -> anyhow::Result<Config> {
             .collect::<Vec<_>>()
     };
     if now != host_name && load(cli, &now).is_ok_and(|other| values(&other) != values(&config)) {
-        tracing::warn!(
+        WARNING.call_once(|| tracing::warn!(
             "this host is called {now} by now, and goes on as {host_name} here; restart vip-elector, and vip-manager where it \
              runs beside it, for both to take the new name"
-        );
+        ));
     }
     Ok(config)
 }

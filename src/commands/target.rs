@@ -9,6 +9,7 @@ use crate::config::{self, Config, Problems};
 use crate::daemon::store::{self, AccessError, AdminClient};
 use crate::operate::{self, Settings};
 use crate::process::privileges;
+use crate::status::verdict::{Reason, drift};
 use crate::wording;
 
 /// What a command wants the configuration for.
@@ -26,6 +27,8 @@ pub(super) struct Target {
     pub(super) config: Config,
     /// The problems of the files that `config` leaves out.
     pub(super) mistakes: Option<Problems>,
+    /// That the daemon would not start again with its files as they are now.
+    pub(super) broken_file: Option<Reason>,
     /// The store, to which nothing has been sent yet. An error only ends a command that needs the store.
     pub(super) store: Result<AdminClient, AccessError>,
 }
@@ -54,8 +57,12 @@ pub(super) fn find(
     let environment = |name: &str| settings.environment(name).filter(|_| !key.hides(name));
     let sources = typed::sources(host_name, &environment, &read, &networks);
     let mut loaded = settings.reading(|| config::load_usable(&cli, &sources))?;
+    let mistakes = loaded.as_ref().map_or_else(Some, |(_, some)| some.as_ref());
+    // The daemon may have had more rights at its start.
+    let broken_file = mistakes
+        .filter(|it| !it.lack_permission())
+        .and_then(drift::broken_file);
     if purpose == Purpose::Operate {
-        let mistakes = loaded.as_ref().map_or_else(Some, |(_, some)| some.as_ref());
         let typed = typed::arguments();
         let in_force = operate::configuration_in_force(settings, &typed, &cli, &sources, mistakes);
         loaded = in_force.map_or(loaded, |config| Ok((config, None)));
@@ -69,6 +76,7 @@ pub(super) fn find(
         store: store::client(&config),
         config,
         mistakes,
+        broken_file,
     }))
 }
 

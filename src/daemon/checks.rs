@@ -33,7 +33,7 @@ use crate::vip::shared_kernel::SharedKernel;
 use crate::wording;
 
 /// The time between two looks at other machines, and between two at this host. While there is a fault, the first is as short as the second.
-const REMOTE_PACE: Duration = Duration::from_secs(15);
+pub(super) const REMOTE_PACE: Duration = Duration::from_secs(15);
 pub(super) const OWN_PACE: Duration = Duration::from_secs(2);
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(3);

@@ -16,6 +16,7 @@ use vip_base::calendar::rfc3339;
 use vip_base::error_chain::Chain;
 
 use super::descriptors::OpenFiles;
+use super::own_files::{OwnFiles, Reread};
 use super::reload_guard;
 use super::store::AccessError;
 use crate::config::{Config, Group, HealthTls, Hooks, MetricsDetail, Texts};
@@ -24,9 +25,6 @@ use crate::logging::{Logging, TRANSITION};
 use crate::status::RefusedReload;
 use crate::status::board::Board;
 use crate::systemd::{Notification, Systemd};
-
-/// Reads the configuration again, from where it was read at the start. May block.
-pub type Reread = Arc<dyn Fn() -> Result<Config, Box<dyn Error + Send + Sync>> + Send + Sync>;
 
 /// The warnings of a reload that is done, or the reasons why it was refused.
 type Outcome = Result<Vec<String>, Vec<String>>;
@@ -105,11 +103,16 @@ impl<A: Send + 'static> Reloading<A> {
         mut hangup: Signal,
         mut requests: mpsc::Receiver<ReloadRequest>,
     ) {
+        let mut files = OwnFiles::new(self.board.clone(), &self.in_force);
         loop {
             let request = tokio::select! {
+                biased;
                 Some(()) = hangup.recv() => None,
                 Some(request) = requests.recv() => Some(request),
-                else => return,
+                () = files.due() => {
+                    files.look(&self.reread).await;
+                    continue;
+                }
             };
             info!("reading the configuration again");
             self.systemd.reloading();
@@ -122,9 +125,11 @@ impl<A: Send + 'static> Reloading<A> {
                 Ok(Err(refused)) => Err(refused.lines()),
                 Err(error) => Err(vec![format!("reading the configuration failed: {error}")]),
             };
-            if let Err(why) = &outcome {
-                self.refuse(why);
+            match &outcome {
+                Ok(_) => files.publish(&self.in_force),
+                Err(why) => self.refuse(why),
             }
+            files.look(&self.reread).await;
             self.systemd.tell(&Notification::Ready);
             if let Some(request) = request {
                 let _ = request.tell.send(outcome);

@@ -8,12 +8,14 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::control::ControlSocket;
-use super::reload::{ReloadRequest, Reloading, Reread, Settings};
+use super::own_files::Reread;
+use super::reload::{ReloadRequest, Reloading, Settings};
 use super::shutdown::Shutdown;
 use super::store::AccessError;
 use super::{Error, setup, unblock_hangup};
 use crate::config::Config;
 use crate::logging::Logging;
+use crate::peers::own;
 use crate::runtime::RuntimeDirectory;
 use crate::runtime::disk::Disk;
 use crate::status::RefusedReload;
@@ -55,6 +57,7 @@ impl Services {
             settings.metrics.subscribe(),
             snapshots.subscribe(),
         );
+        board.update_checks(|checks| checks.machine = own::machine());
         Ok(Self {
             systemd,
             directory: RuntimeDirectory::of(RuntimeDirectory::variable().as_deref()),

@@ -1,6 +1,6 @@
 //! Pure: the verdict of a group as findings.
 
-use super::report::Findings;
+use super::report::{Finding, Findings};
 use crate::status::verdict::{Kind, Reason, State, Verdict};
 
 /// `is_new` says that no host has taken part yet. That nobody leads is no problem then.
@@ -51,6 +51,20 @@ pub(crate) fn add(reason: &Reason, findings: &mut Findings) {
             findings.problem(about, what, remedy(reason))
         }
     }
+}
+
+/// Calls no group ready on a host with a broken file. `others` are the reasons of other daemons there.
+pub(crate) fn withdraw_ready(others: &[Reason], findings: &mut Vec<Finding>) {
+    findings.retain(|finding| !finding.is_ready());
+    let mut problems = Findings::of(None);
+    for Reason { what, .. } in others {
+        problems.problem(
+            "configuration",
+            format!("beside this one, {what}"),
+            "correct that file, and reload its daemon",
+        );
+    }
+    findings.splice(..0, problems.done());
 }
 
 fn remedy(reason: &Reason) -> String {

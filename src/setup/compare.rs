@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use anyhow::ensure;
 use vip_core::election::candidate::GroupRead;
 use vip_store::admin::Admin;
 use vip_store::text::printable;
@@ -13,13 +12,14 @@ use super::change::{Change, Kind};
 use super::etcd::{Etcd, REQUEST_TIMEOUT};
 use super::group::Group;
 use super::progress::Progress;
-use super::retry::retry_briefly;
 use super::services::Services;
 use super::site::JoinFile;
 use super::{files, say, system};
-use crate::config::{self, duration::Go};
+use crate::config;
 use crate::daemon::store;
 use crate::status::mistakes::list;
+use crate::status::verdict::drift::{self, Settings};
+use crate::status::verdict::{HostReport, State};
 
 /// Says which machine lacks a group that another one runs, because its file is older.
 pub(super) async fn groups(join: &JoinFile, etcd: &Etcd<'_>, services: &Services) {
@@ -101,7 +101,7 @@ pub(super) async fn addresses(
         if services.is_left_off(&name) {
             continue;
         }
-        let Some((own, read)) = read(&name).await else {
+        let Some((own, _, read)) = read(&name).await else {
             break;
         };
         let ours = own.addresses();
@@ -150,32 +150,35 @@ async fn left_behind<'a>(
     Some((host, old.into()))
 }
 
-/// Warns of each `new` group whose leader has another lock-delay.
-pub(super) async fn lock_delays(new: &[Group]) {
-    // Every leader uses the long lock-delay for a moment when a host comes, so only a difference that stays counts.
-    let compared = retry_briefly(async || {
-        let mut warnings = Vec::new();
-        for Group { name, .. } in new {
-            let Some((own, read)) = read(name).await else {
-                break;
-            };
-            let ours = own.session.shown_lock_delay();
-            let theirs = read.voters.map(|read| read.voters.lock_delay);
-            if let Some(theirs) =
-                theirs.filter(|theirs| ![ours, own.session.lock_delay].contains(theirs))
-            {
-                warnings.push(format!(
-                    "warning: {name} has a lock-delay of {} here, but its leader uses {}; if the leader's file has another value than this one, {}",
-                    Go(ours),
-                    Go(theirs),
-                    correct(name)
-                ));
+/// Returns warnings of the settings in which the hosts differ: those that keep the site from being ready, and the others.
+pub(super) async fn settings(services: &Services) -> (Vec<String>, Vec<String>) {
+    let (mut risks, mut notes) = (Vec::new(), Vec::new());
+    for name in system::installed_groups().into_keys() {
+        if services.is_left_off(&name) {
+            continue;
+        }
+        let Some((own, ours, read)) = read(&name).await else {
+            break;
+        };
+        let live = read.candidates.iter().chain(&read.witnesses);
+        let reports = Vec::from_iter(live.filter_map(|entry| {
+            let report = HostReport::stored(&read, &entry.value)?;
+            (report.session == entry.session.as_str()).then_some((entry.value.as_str(), report))
+        }));
+        let leader = reports.iter().find(|(_, report)| report.leads);
+        let theirs = reports
+            .iter()
+            .filter_map(|(host, report)| Some((*host, report.settings.as_ref()?)));
+        let hosts = theirs.chain([(own.trigger_value.as_str(), &ours)]);
+        for reason in drift::compare(leader.map_or("", |(host, _)| host), &hosts.collect()) {
+            let warning = format!("warning: {name}: {reason}");
+            match reason.state == State::Ready {
+                true => notes.push(warning),
+                false => risks.push(warning),
             }
         }
-        ensure!(warnings.is_empty(), warnings.join("\n"));
-        Ok(())
-    });
-    compared.await.unwrap_or_else(say);
+    }
+    (risks, notes)
 }
 
 fn correct(group: &str) -> String {
@@ -187,12 +190,16 @@ fn correct(group: &str) -> String {
 }
 
 /// Returns this machine's settings of a group, and what etcd has of it. The verdict says why that fails.
-async fn read(name: &str) -> Option<(config::Group, GroupRead)> {
+async fn read(name: &str) -> Option<(config::Group, Settings, GroupRead)> {
     let config = system::load_installed(name).ok()?;
     let own = config.groups.first()?;
     let entries = store::client(&config)
         .ok()?
         .read_entries(own.name(), REQUEST_TIMEOUT)
         .await;
-    Some((config::Group::clone(own), entries.ok()?.read))
+    Some((
+        config::Group::clone(own),
+        Settings::of(&config, own),
+        entries.ok()?.read,
+    ))
 }

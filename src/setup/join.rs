@@ -231,7 +231,9 @@ async fn report(
         return Ok(());
     }
     if is_complete {
-        let differences = compare::addresses(join, etcd, services).await;
+        let mut differences = compare::addresses(join, etcd, services).await;
+        let (risks, notes) = compare::settings(services).await;
+        differences.extend(risks);
         if !differences.is_empty() {
             differences.iter().for_each(say);
         } else if is_ahead {
@@ -245,7 +247,7 @@ async fn report(
             say("all machines have joined; an address is left off here, as the note above says");
         }
         compare::groups(join, etcd, services).await;
-        compare::lock_delays(new).await;
+        notes.iter().for_each(say);
     } else {
         say(format!(
             "This machine is set up, and waits for {} to join.",

@@ -6,9 +6,11 @@ use std::time::{Duration, SystemTime};
 
 use vip_base::calendar::{rfc3339, whole_seconds};
 use vip_core::election::time::Timestamp;
+use vip_core::election::voters::MachineId;
 use vip_store::servers::StoreHealth;
 use vip_store::validity::Validity;
 
+use crate::status::verdict::drift::Settings;
 use crate::status::verdict::links::Links;
 use crate::status::verdict::network::NetworkReport;
 use crate::status::verdict::servers::ServerFaults;
@@ -47,6 +49,12 @@ pub(crate) struct Checks {
     pub(crate) of_servers: Vec<Reason>,
     /// What would keep this host from serving each group.
     pub(crate) of_groups: BTreeMap<String, Vec<Reason>>,
+    pub(crate) machine: Option<MachineId>,
+    /// What the configuration in force says of each group, and what is wrong with it.
+    pub(crate) settings: BTreeMap<String, Settings>,
+    pub(crate) of_settings: Vec<Reason>,
+    /// Why the next start would refuse the files as they are now.
+    pub(crate) broken_file: Option<Reason>,
     /// What this host sees on the network of each group; `None` if it holds no address by an election.
     pub(crate) network: Option<Arc<BTreeMap<String, NetworkReport>>>,
     /// The hooks of a takeover, each with the reason why it could not run, if there is one.

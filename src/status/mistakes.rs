@@ -24,6 +24,10 @@ pub(crate) const IF_UNANSWERED: &str = "see the leader's switch port, VLAN and f
 /// What to do if hosts have different addresses.
 pub(crate) const IF_MISMATCHED: &str = "compare `ip` and `addresses` in the files of the hosts";
 
+/// What to do if two hosts have one name.
+pub(crate) const IF_SAME_NAME: &str = "stop vip-elector on one of them, and give that host a trigger-value, or --hostname, of its own; \
+    a copied file may also have the other host's address in peer-listen, and a clone also needs a new /etc/machine-id";
+
 /// What to do if a leader leaves out an address.
 pub(crate) const IF_WITHHELD: &str = "take the address off that machine, and the leader adds it by itself; or take it out of the \
     files of the hosts";

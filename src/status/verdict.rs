@@ -3,6 +3,7 @@
 //! Everything that shows a verdict gets it from `judge`. A daemon and a command differ only in where their facts come from.
 //! Nothing in the election depends on it.
 
+pub(crate) mod drift;
 mod facts;
 mod first;
 mod host;
@@ -64,7 +65,9 @@ fn judge_at_once(facts: &Facts<'_>) -> Verdict {
                 if matches!(election.lock, LockState::Abandoned { .. }) {
                     verdict.reasons.push(leader::without_session(leader));
                 }
-                standbys::judge(facts, election, leader, &reports, &mut verdict)
+                let takeover = standbys::judge(facts, election, leader, &reports, &mut verdict);
+                add_differences(leader, &reports, &mut verdict);
+                takeover
             }
             (None, Some(election), None) => {
                 if let Some(reason) = removed::of_group(facts, election) {
@@ -113,4 +116,16 @@ fn judge_at_once(facts: &Facts<'_>) -> Verdict {
         }
     }
     verdict.conclude(takeover)
+}
+
+fn add_differences(leader: &str, reports: &facts::Reports<'_>, verdict: &mut Verdict) {
+    let hosts = reports
+        .iter()
+        .filter_map(|(host, report)| Some((*host, report.settings.as_ref()?)));
+    for reason in drift::compare(leader, &hosts.collect()) {
+        match reason.state == State::Ready {
+            true => verdict.notes.push(reason),
+            false => verdict.reasons.push(reason),
+        }
+    }
 }

@@ -20,6 +20,7 @@ mod cut_off;
 mod daemon;
 mod dead_ports;
 mod doctor;
+mod drift;
 mod duplicates;
 mod endings;
 mod etcd;
@@ -94,6 +95,7 @@ fn main() -> ExitCode {
         .chain(switch::trials())
         .chain(adoption::trials())
         .chain(hidden_defects::trials())
+        .chain(drift::trials())
         .chain(takeover::trials())
         .chain(pauses::trials())
         .chain(cut_off::trials())

@@ -222,7 +222,7 @@ fn obstacles(hosts: &mut Hosts) -> Outcome {
     hosts.shows(
         "lb2",
         "vip-elector join lb2.join",
-        "...warning: web has...227.209 on lb1...warning: vip has a lock-delay of 2s here, but its leader uses 3s...",
+        "...warning: web has...227.209 on lb1...warning: vip: lock-delay is 2s on ...lb2, but 3s on lb1...",
     )
 }
 

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use vip_base::lock::lock;
 use vip_core::election::call::FailureKind;
+use vip_core::election::candidate::Candidate;
 use vip_core::election::health::Health;
 use vip_core::election::status::{Feature, StoreOperation, StoreProblem};
 use vip_core::election::time::Timestamp;
@@ -17,7 +18,7 @@ use vip_store::text::shell_word;
 use super::Snapshot;
 use crate::status::checks::Checks;
 use crate::status::leader::{Asker, who_leads};
-use crate::status::mistakes::{IF_WITHHELD, withheld};
+use crate::status::mistakes::{IF_SAME_NAME, IF_WITHHELD, withheld};
 use crate::status::verdict::State::{AtRisk, Down};
 use crate::status::verdict::network::NetworkReport;
 use crate::status::verdict::servers::is_refused;
@@ -184,6 +185,9 @@ impl Snapshot {
 
     fn own_report(&self, now: Timestamp, checks: &Checks) -> GroupReport {
         let mut report = self.plain_report(now);
+        let machine = checks.machine.map(|id| format!("{id:?}"));
+        let namesake = machine.as_deref().and_then(|own| self.namesake(own));
+        report.twin = report.twin.or_else(|| Some(namesake?.contact?.address));
         let (host, leads) = (&report.value, self.role == Role::Leader);
         let of_group = checks.of_groups.get(&report.group).into_iter().flatten();
         let of_group = of_group.filter(|reason| leads || !reason.is(Kind::NoAddress));
@@ -220,6 +224,17 @@ impl Snapshot {
                 )
             }));
         }
+        if namesake.is_some() && report.twin.is_none() {
+            let what = "another machine uses this name, too";
+            reasons.push(AtRisk.because(Kind::SameName, what, IF_SAME_NAME));
+        }
+        reasons.extend(
+            checks
+                .of_settings
+                .iter()
+                .chain(&checks.broken_file)
+                .cloned(),
+        );
         // All hosts see the same certificate of a server, and it is named once.
         for reason in reasons
             .iter_mut()
@@ -242,6 +257,8 @@ impl Snapshot {
             session: report.session.clone().unwrap_or_default(),
             at: None,
             leads,
+            machine,
+            settings: checks.settings.get(&report.group).cloned(),
             server: checks.own_server.clone(),
             links: checks.links.clone(),
             lasting: checks.lasting.clone(),
@@ -267,6 +284,26 @@ impl Snapshot {
             removed: lock(&self.others).removed().to_vec(),
         });
         report
+    }
+
+    /// Returns the entry with this host's name, if another machine holds it. The election tells twins apart by their ports for
+    /// heartbeats, and a host has none if its file was copied with the other one's `peer-listen`.
+    fn namesake(&self, own_machine: &str) -> Option<&Candidate> {
+        let (entries, name) = (self.entries.as_deref()?, &self.about.value);
+        let mut live = entries.candidates.iter().chain(&entries.witnesses);
+        live.find(|entry| {
+            if entry.value != *name || self.status.session.as_ref() == Some(&entry.session) {
+                return false;
+            }
+            // Only a host that vouches names its machine in its entry.
+            let machine = entry.machine.map(|id| format!("{id:?}")).or_else(|| {
+                let report = HostReport::stored(entries, name)?;
+                report
+                    .machine
+                    .filter(|_| report.session == entry.session.as_str())
+            });
+            machine.is_some_and(|machine| machine != own_machine)
+        })
     }
 
     /// Returns this daemon's own trouble with the store.

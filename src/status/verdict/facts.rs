@@ -11,6 +11,7 @@ use vip_core::election::voters::Voters;
 use vip_core::follow::Seen;
 use vip_store::servers::{Server, Servers, StoreHealth};
 
+use super::drift::Settings;
 use super::links::Links;
 use super::network::NetworkReport;
 use super::servers::{Running, ServerFaults};
@@ -78,6 +79,11 @@ pub struct HostReport {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) at: Option<u64>,
     pub(crate) leads: bool,
+    /// A hash of the machine's id, which tells a twin from this host's last process.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) machine: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) settings: Option<Settings>,
     /// The server of the store that runs on this host.
     pub(crate) server: Option<String>,
     /// The state of the links from that server to the others.
@@ -146,8 +152,10 @@ impl<'a> Facts<'a> {
                 (report.session == session.as_str()).then_some((host, report))
             })
         });
+        // The name of an idle twin may stand for the leader.
         let own = self
             .daemon
+            .filter(|daemon| !daemon.is_idle_twin())
             .map(|daemon| daemon.value.as_str())
             .zip(self.own_report().cloned());
         stored.chain(own).collect()

@@ -36,15 +36,18 @@ macro_rules! kinds {
 }
 
 kinds! {
+    BrokenFile => code("broken-file"),
     ByHand => code("by-hand"),
     Certificate => code("certificate"),
     CheckFails => code("check-fails"),
+    ChecksAddress => code("checks-address"),
     ClosedPort => code("closed-port").waits(),
     CutOff => code("cut-off").waits(),
     DiskFull => code("disk-full"),
     Firewall => code("firewall").waits(),
     Hook => code("hook"),
     KeyOverwritten => code("key-overwritten"),
+    LacksCheck => code("lacks-check"),
     NoAddress => code("no-address").lasts_as(StoreQuorum),
     NoFollower => code("no-follower"),
     NoLeader => code("no-leader").lasts_as(NoStandby).hides(&[Unanswered]),
@@ -53,6 +56,7 @@ kinds! {
     NotChecked => code("not-checked"),
     OneEndpoint => code("one-endpoint"),
     OtherAddress => code("other-address"),
+    OtherLockDelay => code("other-lock-delay"),
     PatroniPaused => code("patroni-paused"),
     PatroniPort => code("patroni-port"),
     Removed => code("removed-address"),

@@ -1,7 +1,7 @@
 //! Pure: adds the troubles that a command has found on its own machine to a verdict, and removes their symptoms.
 
 use super::kind::Kind;
-use super::value::{State, Verdict};
+use super::value::{Reason, State, Verdict};
 use crate::private_etcd::{Effect, Trouble};
 
 impl From<Effect> for Kind {
@@ -110,6 +110,17 @@ impl Verdict {
         };
         self.reasons.insert(0, reason);
         self.rank();
+    }
+
+    /// Adds a risk that a command has found, unless a daemon has already named one of its kind.
+    pub(crate) fn add_risk(&mut self, risk: &Reason) {
+        if self.reasons.iter().all(|reason| reason.code != risk.code) {
+            self.reasons.push(risk.clone());
+            if self.state == State::Unknown {
+                self.drop_risks();
+            }
+            self.rank();
+        }
     }
 
     fn rank(&mut self) {

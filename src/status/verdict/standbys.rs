@@ -273,7 +273,7 @@ pub(super) fn absent(
             None if server.is_some_and(|server| server.is_up == Some(true)) => (
                 "is missing".to_owned(),
                 format!(
-                    "{host} is on, so start vip-elector there{}",
+                    "{host} is on, so start vip-elector there; if it runs, see vip-elector status there{}",
                     or_retire("is not to return")
                 ),
             ),

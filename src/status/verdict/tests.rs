@@ -1,5 +1,6 @@
 //! The verdict of sound and unsound sites. `cargo lab verdicts` compares it with what then happens.
 
+mod drift;
 mod first;
 mod servers;
 

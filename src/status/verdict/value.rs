@@ -311,6 +311,19 @@ pub(crate) fn check_line(all: &[(String, Verdict)]) -> (String, u8) {
     if let Some(by_hand) = reasons.find(|reason| reason.is(Kind::ByHand)) {
         what += &format!("; also, {by_hand}");
     }
+    let mut notes = all
+        .iter()
+        .flat_map(|(group, verdict)| verdict.notes.iter().map(move |note| (group, note)));
+    if worst.state == State::Ready
+        && let Some((group, note)) = notes.find(|(_, note)| note.is(Kind::LacksCheck))
+    {
+        let group = if all.len() > 1 {
+            &format!(" on {group}")
+        } else {
+            ""
+        };
+        what += &format!("; note{group}: {}", note.what);
+    }
     // What follows a bar would be taken for performance data.
     let text = format!("{}: {subject}{what}", worst.state.name().to_uppercase()).replace('|', "/");
     (printable(&text), worst.state.number())

@@ -214,3 +214,28 @@ fn check_config_names_the_files_that_it_skips() {
     assert!(text.contains("warning: file \"./web.conf\""), "{text}");
     assert!(text.contains("skipped: ./db.yml.bak"), "{text}");
 }
+
+#[test]
+fn doctor_names_a_broken_file_beside_every_daemon_of_the_host() {
+    // Only root may use the flags of a daemon.
+    if !geteuid().is_root() {
+        return;
+    }
+    let (consul, folder) = (Consul::with(led(&GROUPS)), folder([]));
+    let folder = folder.path();
+    let _daemons = ["a", "b"].map(|name| {
+        let text = format!(
+            "dcs-type: consul\ntrigger-key: vip/{name}\ndcs-endpoints: [{}]\n",
+            consul.url
+        );
+        write(folder, name, &text);
+        let flag = format!("--vip-manager-config={name}.yml");
+        let daemon = spawn(command(folder, &[&flag]));
+        until_it_says(folder, &["status", "--json", &flag], "\"daemon\": {");
+        daemon
+    });
+    write(folder, "a", "[");
+    let (_, text) = run(folder, &["doctor"]);
+    let beside = "beside this one, the daemon would not start again";
+    assert!(text.contains(beside) && !text.contains("ready:"), "{text}");
+}

@@ -28,6 +28,7 @@ const HARMLESS: &[&str] = &[
 /// Right if a daemon was stopped, alone or with its machine.
 const IF_STOPPED: &[&str] = &[
     "AWAY is on, so start vip-elector there",
+    "if it runs, see vip-elector status there",
     "if it is not to return: vip-elector retire AWAY",
     "if it is gone for good: vip-elector retire AWAY",
 ];

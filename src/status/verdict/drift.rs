@@ -1,0 +1,120 @@
+//! Pure: mistakes in the hosts' files that show only at the next fault, and what hosts publish to find them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use url::Url;
+
+use super::kind::Kind;
+use super::value::Reason;
+use super::value::State::{AtRisk, Ready};
+use crate::config::duration::Go;
+use crate::config::{Config, Group, Origin, Problems, WarningKind};
+
+const TO_EACH: &str = "if the machines share one file, copy it to each";
+
+/// The settings of a group that its hosts compare. A command or a URL may hold a secret, so none is among them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", default)]
+pub(crate) struct Settings {
+    /// As the file has it. The one in force differs for a moment whenever a host comes.
+    lock_delay_ms: Option<u64>,
+    sets_lock_delay: bool,
+    /// The options by which the host has a health check; `None` on a witness.
+    checks: Option<BTreeSet<String>>,
+}
+
+impl Settings {
+    pub(crate) fn of(config: &Config, group: &Group) -> Self {
+        let session = &group.session;
+        let probes = config.probe.iter().flat_map(|probe| probe.what.parts());
+        let checks = probes
+            .map(|part| part.option())
+            .chain(session.check_id.as_ref().map(|_| "check-id"));
+        Self {
+            lock_delay_ms: session.shown_lock_delay().as_millis().try_into().ok(),
+            sets_lock_delay: session.chose_lock_delay,
+            checks: (!config.address_options.is_witness)
+                .then(|| checks.map(str::to_owned).collect()),
+        }
+    }
+}
+
+/// Returns how the hosts differ. A check that only some have may be meant, so its reason has the state `Ready`.
+pub(crate) fn compare(leader: &str, hosts: &BTreeMap<&str, &Settings>) -> Vec<Reason> {
+    let wanted = hosts.get(leader).and_then(|it| it.checks.as_ref());
+    let lacks = hosts.iter().filter_map(|(host, settings)| {
+        let lacking = wanted?.difference(settings.checks.as_ref()?);
+        let lacking = Vec::from_iter(lacking.map(String::as_str)).join(", ");
+        (!lacking.is_empty()).then(|| {
+            Ready.because(
+                Kind::LacksCheck,
+                format!("{host} lacks {lacking}, which {leader} has, so it may lead without a working service"),
+                format!("unless that is meant, add it on {host} and reload; {TO_EACH}"),
+            )
+        })
+    });
+    lock_delays(hosts).into_iter().chain(lacks).collect()
+}
+
+fn lock_delays(hosts: &BTreeMap<&str, &Settings>) -> Option<Reason> {
+    let mut users = BTreeMap::<_, Vec<_>>::new();
+    for (host, settings) in hosts {
+        if let Some(millis) = settings.lock_delay_ms {
+            users.entry(millis).or_default().push(*host);
+        }
+    }
+    // The default is another one beside vip-manager, which is replaced on one host at a time.
+    let differ = users.len() > 1 && hosts.values().any(|it| it.sets_lock_delay);
+    let each = users.iter().map(|(millis, hosts)| {
+        let delay = Go(Duration::from_millis(*millis));
+        format!("{delay} on {}", hosts.join(", "))
+    });
+    differ.then(|| {
+        AtRisk.because(
+            Kind::OtherLockDelay,
+            format!("lock-delay is {}", Vec::from_iter(each).join(", but ")),
+            format!("write the same value on each machine and reload; {TO_EACH}"),
+        )
+    })
+}
+
+/// Returns a reason for each health check that asks a virtual IP. Of a URL, it names only the address and the port.
+pub(crate) fn checks_of_address(config: &Config) -> Vec<Reason> {
+    // A witness runs no check.
+    let warnings = config.warnings.iter().filter(|_| config.probe.is_some());
+    let warnings = warnings.filter(|warning| warning.kind == WarningKind::ProbesVirtualIp);
+    let reasons = warnings.filter_map(|warning| {
+        let (option, value) = (&warning.setting, warning.value.as_ref()?);
+        let asked = match Url::parse(value) {
+            Ok(url) => format!("{}:{}", url.host()?, url.port_or_known_default()?),
+            Err(_) => value.clone(),
+        };
+        Some(AtRisk.because(
+            Kind::ChecksAddress,
+            format!("its {option} asks the virtual IP at {asked}, so once that is down, no host gets healthy again"),
+            format!("name 127.0.0.1 there, or an address that the host keeps, and reload; {TO_EACH}"),
+        ))
+    });
+    reasons.collect()
+}
+
+/// Returns the reason of a host whose files have these problems. It says where the first one is, and quotes no value.
+pub(crate) fn broken_file(problems: &Problems) -> Option<Reason> {
+    let first = problems.0.first()?;
+    let place = match &first.origin {
+        origin @ (Origin::Key { .. } | Origin::File(_)) => origin.to_string(),
+        Origin::Flag(_)
+        | Origin::Environment(_)
+        | Origin::Credential(_)
+        | Origin::HostName
+        | Origin::Default
+        | Origin::Scale => first.setting.clone(),
+    };
+    Some(AtRisk.because(
+        Kind::BrokenFile,
+        format!("the daemon would not start again, because it refuses its configuration: {place}"),
+        format!("correct what sudo vip-elector doctor names there, and reload; {TO_EACH}"),
+    ))
+}

@@ -1,0 +1,53 @@
+//! The verdict of sites whose files differ.
+
+use serde_json::{Value, json};
+
+use super::{after, assert_only};
+use crate::status::verdict::State::{AtRisk, Ready};
+use crate::status::verdict::{Kind, Verdict, check_line};
+
+/// Returns the verdict if `a`, `b` and `c` publish these settings.
+fn with(settings: [Value; 3]) -> Verdict {
+    after(|site| {
+        for (host, settings) in ["a", "b", "c"].into_iter().zip(settings) {
+            site.says(host, "settings", settings);
+        }
+    })
+}
+
+#[test]
+fn lock_delays_that_differ_are_a_risk_if_somebody_has_set_one() {
+    let set = |millis: u64| json!({"lock-delay-ms": millis, "sets-lock-delay": true});
+    let default = |millis: u64| json!({"lock-delay-ms": millis});
+    let differing = with([set(2000), default(850), set(2000)]);
+    assert_only(&differing, AtRisk, Kind::OtherLockDelay, None);
+    assert_eq!(
+        differing.summary(),
+        "lock-delay is 850ms on b, but 2s on a, c"
+    );
+    assert!(differing.replaces_leader);
+    for alike in [
+        [set(850), default(850), set(850)],
+        [default(850), default(2000), default(850)],
+        [set(2000), Value::Null, json!({})],
+    ] {
+        assert_eq!(with(alike).state, Ready);
+    }
+}
+
+#[test]
+fn ready_names_a_host_that_lacks_a_kind_of_check_of_the_leader() {
+    let has = |checks: &[&str]| json!({"checks": checks});
+    let (port, both) = (has(&["health-port"]), has(&["health-port", "check-id"]));
+    let lacking = with([both.clone(), port.clone(), both.clone()]);
+    let sound = with([port.clone(), both.clone(), port]);
+    let (line, status) = check_line(&[("x".to_owned(), sound.clone()), ("y".to_owned(), lacking)]);
+    assert!(
+        status == 0 && line.contains("; note on y: b lacks check-id, which a has"),
+        "{line}"
+    );
+    let (witness, released) = (json!({"checks": null}), Value::Null);
+    for quiet in [sound, with([both, witness, released])] {
+        assert_eq!((quiet.state, quiet.notes), (Ready, Vec::new()));
+    }
+}

@@ -1,0 +1,161 @@
+//! Tests of mistakes in the hosts' files that would otherwise show only at the next fault.
+
+use std::error::Error;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::time::Duration;
+
+use libtest_mimic::{Failed, Trial};
+use vip_lab::cluster::{Cluster, Program, Setup, Store};
+use vip_lab::time::until;
+use vip_lab::verdict::{Verdict, read};
+
+use crate::changed_checks::configure;
+use crate::{DAEMON, site_daemon};
+
+type Tried = Result<(), Box<dyn Error>>;
+
+/// It gets the leader and a standby.
+type Test = fn(&mut Cluster, &str, &str) -> Tried;
+
+const LIMIT: Duration = Duration::from_secs(45);
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let tests: [(&str, Test); 3] = [
+        ("drift_in_the_settings_shows_on_all_hosts", settings),
+        ("drift_by_a_typo_shows_without_a_reload", typo),
+        ("drift_by_a_copied_name_shows_on_the_copy", copied_name),
+    ];
+    let trials = [Store::Consul, Store::Etcd].map(|store| {
+        tests.map(|(name, test)| {
+            Trial::test(format!("{name}_on_{}", store.name()), move || {
+                let setup = Setup::new().store(store).daemon(site_daemon());
+                let tried = setup.run(|cluster, leader| {
+                    let standby = cluster.others(leader).next().ok_or("no standby")?;
+                    let standby = standby.name().to_owned();
+                    until_ready(cluster)?;
+                    test(cluster, leader, &standby)
+                });
+                tried.map_err(Failed::from)
+            })
+        })
+    });
+    trials.into_iter().flatten().collect()
+}
+
+fn settings(cluster: &mut Cluster, leader: &str, standby: &str) -> Tried {
+    reload(cluster, leader, "health-command: sleep 0")?;
+    let lack = format!("{standby} lacks health-command, which {leader} has");
+    until_all(cluster, |verdict| {
+        let mut notes = verdict.notes.iter();
+        verdict.state == "ready" && notes.any(|note| note.what.starts_with(&lack))
+    })?;
+    assert_check(cluster, standby, 0, &lack)?;
+    reload(cluster, leader, "")?;
+
+    let asked = format!("{}:81", cluster.vip());
+    let options = format!("health-url: 'http://{asked}/SECRET', health-mode: prefer");
+    reload(cluster, standby, &options)?;
+    let what = format!("{standby}: its health-url asks the virtual IP at {asked},");
+    until_all(cluster, |it| has_risk(it, "checks-address", &what))?;
+    reload(cluster, standby, "")?;
+
+    restart(cluster, standby, site_daemon().args(["--lock-delay=4s"]))?;
+    let what = format!("but 4s on {standby}");
+    until_all(cluster, |it| has_risk(it, "other-lock-delay", &what))?;
+    restart(cluster, standby, site_daemon())?;
+    until_ready(cluster)
+}
+
+fn typo(cluster: &mut Cluster, _: &str, standby: &str) -> Tried {
+    configure(cluster.host(standby)?, "helth-command: SECRET")?;
+    let what = format!("{standby}: the daemon would not start again");
+    assert_check(cluster, standby, 1, &what)?;
+    let host = cluster.host(standby)?;
+    for other in cluster.others(standby) {
+        until("the verdict of another host", LIMIT, || {
+            std::thread::sleep(Duration::from_millis(500));
+            let (_, said) = other
+                .output(&["status", "--check"])
+                .map_err(|it| it.to_string())?;
+            let is_right = said.starts_with("AT RISK")
+                && said.contains(&what)
+                && said.contains("helth-command");
+            assert!(!said.contains("SECRET"), "{said}");
+            is_right.then_some(()).ok_or(said)
+        })?;
+    }
+    configure(host, "")?;
+    until_ready(cluster)
+}
+
+/// The copy has the leader's `peer-listen`, too, and so no port for heartbeats.
+fn copied_name(cluster: &mut Cluster, leader: &str, copy: &str) -> Tried {
+    // All hosts of the lab have one machine id.
+    let directory = cluster.host(copy)?.directory().to_owned();
+    let (id, program) = (directory.join("machine-id"), directory.join("elsewhere"));
+    fs::write(&id, "0123456789abcdef0123456789abcdef\n")?;
+    let mount = format!("mount --bind {} /etc/machine-id", id.display());
+    let script =
+        format!("#!/bin/sh\nexec unshare -m sh -c '{mount} && exec \"$@\"' - {DAEMON} \"$@\"\n");
+    fs::write(&program, script)?;
+    fs::set_permissions(&program, Permissions::from_mode(0o755))?;
+    let original = format!("{}:8547", cluster.host(leader)?.address());
+    let program = Program::manager(program)
+        .with_site_times()
+        .args([format!("--peer-listen={original}")])
+        .env("VIP_TRIGGER_VALUE", leader);
+    restart(cluster, copy, program)?;
+    let what = format!("two hosts use the name {leader}: this one, and the one at {original}");
+    until("the verdict of the copy", LIMIT, || {
+        std::thread::sleep(Duration::from_millis(500));
+        let mut readings = read(cluster);
+        readings.retain(|reading| reading.host == copy);
+        let says = |verdict: &Verdict| has_risk(verdict, "same-name", &what);
+        let agree = readings.len() == 2
+            && readings
+                .iter()
+                .all(|it| it.verdict.as_ref().is_ok_and(says));
+        agree.then_some(()).ok_or(format!("{readings:?}"))
+    })?;
+    Ok(())
+}
+
+fn reload(cluster: &Cluster, host: &str, options: &str) -> Tried {
+    let host = cluster.host(host)?;
+    configure(host, options)?;
+    let output = host.command(DAEMON).arg("reload").output()?;
+    assert!(output.status.success(), "{output:?}");
+    Ok(())
+}
+
+fn restart(cluster: &mut Cluster, host: &str, program: Program) -> Tried {
+    cluster.stop_daemon(host)?;
+    cluster.install_daemon(host, program)?;
+    Ok(cluster.start_daemon(host)?)
+}
+
+fn assert_check(cluster: &Cluster, host: &str, status: i32, what: &str) -> Tried {
+    let (exit, said) = cluster.host(host)?.output(&["status", "--check"])?;
+    assert!(exit.code() == Some(status) && said.contains(what), "{said}");
+    Ok(())
+}
+
+fn has_risk(verdict: &Verdict, code: &str, what: &str) -> bool {
+    let mut reasons = verdict.reasons.iter();
+    verdict.state == "at-risk" && reasons.any(|it| it.code == code && it.what.contains(what))
+}
+
+fn until_ready(cluster: &Cluster) -> Tried {
+    until_all(cluster, |it| it.state == "ready" && it.notes.is_empty())
+}
+
+/// Waits until each daemon, and `status` beside it, gives such a verdict.
+fn until_all(cluster: &Cluster, is_right: impl Fn(&Verdict) -> bool) -> Tried {
+    Ok(until("the verdict", LIMIT, || {
+        std::thread::sleep(Duration::from_millis(500));
+        let mut readings = read(cluster).into_iter();
+        let wrong = readings.find(|it| !it.verdict.as_ref().is_ok_and(&is_right));
+        wrong.map_or(Ok(()), |reading| Err(reading.to_string()))
+    })?)
+}
