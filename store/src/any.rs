@@ -1,6 +1,7 @@
 //! Driver: the store that is chosen at run time. Each call is passed on to it.
 
 mod history;
+pub(crate) mod marks;
 
 use std::collections::BTreeMap;
 use std::future::Future;

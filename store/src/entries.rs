@@ -3,6 +3,7 @@
 //! ```text
 //! <trigger key>/candidates/<trigger value>   a candidate, as JSON; held by its host's session
 //! <trigger key>/drain/<trigger value>        this host must not lead, whatever the key contains
+//! <trigger key>/held/<IP address>            a leader has had this address, unless the key is empty
 //! <trigger key>/history                      the last moves; see `history.rs`
 //! <trigger key>/hosts/<trigger value>        this host belongs to the group; has the time of the write
 //! <trigger key>/members/<trigger value>      a host that is no candidate now, as JSON; held by no session
@@ -29,7 +30,7 @@ use vip_core::election::candidate::{
 use vip_core::election::lease::MAX_LOCK_DELAY;
 use vip_core::election::session::SessionId;
 use vip_core::election::voters::{Host, ListNumber, MachineId, UNLISTED_WAIT, Voters, VotersRead};
-use vip_core::internal::REMOVED;
+use vip_core::internal::{HELD, REMOVED};
 
 use crate::text::{is_name, shorten};
 
@@ -99,7 +100,12 @@ pub(crate) fn report_key(trigger_key: &str, value: &str) -> String {
 }
 
 pub(crate) mod internal {
-    use super::{IpAddr, REMOVED};
+    use super::{HELD, IpAddr, REMOVED};
+
+    /// Returns the key that says whether a group has held an address.
+    pub fn held_key(trigger_key: &str, address: IpAddr) -> String {
+        format!("{trigger_key}/{HELD}{address}")
+    }
 
     /// Returns the key whose existence says that a group has given an address up.
     pub fn removed_key(trigger_key: &str, address: IpAddr) -> String {
@@ -287,10 +293,12 @@ pub fn read(
                 group.reports.push((value.to_owned(), entry.value.into()));
             }
             Ok(())
-        } else if let Some(address) = name.strip_prefix(REMOVED) {
+        } else if let Some(address) = name.strip_prefix(REMOVED).or(name.strip_prefix(HELD)) {
             // As for drains, only the length of the answer limits their number: none may be overlooked.
             let address = address.parse::<IpAddr>().map_err(|why| why.to_string());
-            address.map(|_| marks.push((name.to_owned(), Arc::default())))
+            // Of the content, it only counts whether there is any.
+            let content = entry.value.iter().take(1).copied().collect();
+            address.map(|_| marks.push((name.to_owned(), content)))
         } else if let Some(value) = name.strip_prefix(DRAIN) {
             trigger_value(value).map(|value| group.drained.push(value.to_owned()))
         } else {

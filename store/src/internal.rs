@@ -1,5 +1,6 @@
 //! What the other crates of vip-elector need. It is not offered to other programs, and may change in any version.
 
-pub use crate::entries::internal::removed_key;
+pub use crate::any::marks::set_mark;
+pub use crate::entries::internal::{held_key, removed_key};
 pub use crate::servers::internal::peer_port;
 pub use crate::tls::authority::has_unfit_ca;

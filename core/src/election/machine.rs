@@ -33,6 +33,7 @@ mod leading;
 mod liveness;
 mod member;
 mod member_entry;
+pub(crate) mod new_addresses;
 mod notice;
 mod old_holder;
 mod params;
@@ -449,6 +450,7 @@ impl Machine {
         self.core.wants_turn = false;
         self.core.look_at_setbacks(now);
         self.core.look_at_skipped_wait(now);
+        self.core.look_at_new_addresses(now);
         self.core.forget_old_answers(now);
         self.core.forget_old_silence(now);
         self.core.check_carried(now);

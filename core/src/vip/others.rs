@@ -1,5 +1,6 @@
 //! Pure: what one group knows of the other machines on its network, and which of its addresses stay off because of them.
-//! [`duplicates`](super::duplicates) has the argument. An address that the group has removed stays off, too.
+//! [`duplicates`](super::duplicates) has the argument. An address that the group has removed stays off, too, and so does a new
+//! one until it is known to be free.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -9,6 +10,7 @@ use super::aggregate;
 use super::duplicates::{Duplicates, Reply, holders};
 use super::survey::MOST_ADDRESSES;
 use crate::election::candidate::GroupRead;
+use crate::election::machine::new_addresses::NewAddresses;
 use crate::election::status::Occupant;
 use crate::election::target::{VipOrder, VipReport, VipTarget};
 
@@ -20,6 +22,7 @@ pub struct OtherMachines {
     /// Those that the group has removed, and whether that has yet to be read.
     removed: Vec<IpAddr>,
     lacks_marks: bool,
+    never_held: NewAddresses,
     /// Those that are up on this host.
     up: Vec<IpAddr>,
     duplicates: Duplicates,
@@ -69,6 +72,20 @@ impl OtherMachines {
         is_news
     }
 
+    /// Takes the election's `new_addresses`. Returns whether that is news.
+    pub fn note_never_held(&mut self, new: &NewAddresses) -> bool {
+        let is_news = self.never_held != *new;
+        if is_news {
+            self.never_held = new.clone();
+        }
+        is_news
+    }
+
+    /// Returns the addresses that the group has never held.
+    pub const fn never_held(&self) -> &NewAddresses {
+        &self.never_held
+    }
+
     /// Returns the addresses that the group has removed.
     pub fn removed(&self) -> &[IpAddr] {
         &self.removed
@@ -84,13 +101,13 @@ impl OtherMachines {
     /// Returns whether a leader goes without an address.
     pub fn leaves_out(&self, address: IpAddr) -> bool {
         self.duplicates.withholds(address).is_some()
-            || self.may_be_removed(address) && !self.up.contains(&address)
+            || self.is_barred(address) && !self.up.contains(&address)
     }
 
-    /// Returns the machine that should give an address up for this leader. Whoever has a removed address may keep it.
+    /// Returns the machine that should give an address up for this leader. Whoever has a removed or a new one may keep it.
     pub fn rival_for(&self, address: IpAddr) -> Option<Occupant> {
         let found = self.duplicates.withholds(address);
-        found.filter(|it| !self.removed.contains(&address) && !self.removed.contains(&it.address))
+        found.filter(|it| self.is_wanted(address) && self.is_wanted(it.address))
     }
 
     /// Returns which addresses other machines have.
@@ -138,7 +155,7 @@ impl OtherMachines {
         question: &HolderQuestion,
         replies: &[(IpAddr, Reply)],
     ) -> Option<Occupant> {
-        let is_wanted = |(address, _): &(IpAddr, Reply)| !self.removed.contains(address);
+        let is_wanted = |(address, _): &(IpAddr, Reply)| self.is_wanted(*address);
         let replies = &Vec::from_iter(replies.iter().copied().filter(is_wanted));
         match question.spares_others {
             true => self
@@ -220,12 +237,16 @@ impl OtherMachines {
 
     /// Returns whether an address must not be added, because another machine has it or may have it.
     fn stays_off(&self, number: usize, reports: &[Option<VipReport>]) -> bool {
-        let is_barred = |address: &IpAddr| !self.is_free(*address) || self.may_be_removed(*address);
-        self.addresses.get(number).is_some_and(is_barred) && !is_up(&reports[number])
+        let is_off = |address: &IpAddr| !self.is_free(*address) || self.is_barred(*address);
+        self.addresses.get(number).is_some_and(is_off) && !is_up(&reports[number])
     }
 
-    fn may_be_removed(&self, address: IpAddr) -> bool {
-        self.lacks_marks || self.removed.contains(&address)
+    fn is_barred(&self, address: IpAddr) -> bool {
+        self.lacks_marks || !self.is_wanted(address)
+    }
+
+    fn is_wanted(&self, address: IpAddr) -> bool {
+        !self.removed.contains(&address) && !self.never_held.awaited().contains(&address)
     }
 
     fn is_free(&self, address: IpAddr) -> bool {
@@ -284,6 +305,23 @@ mod tests {
         let question = others.holder_question(None, None);
         let replies = [(address(0), Reply::Host([2; 6]))];
         assert_eq!(others.old_holder(&question, &replies), None);
+    }
+
+    #[test]
+    fn a_new_address_is_added_once_it_is_free_and_holds_no_other_back() {
+        let mut others = OtherMachines::new(vec![address(0), address(1)], false);
+        let mut new = NewAddresses {
+            all: vec![address(1)],
+            ..NewAddresses::default()
+        };
+        others.note_never_held(&new);
+        assert_eq!(ordered(&others, 2), [0]);
+        let question = others.holder_question(None, None);
+        let replies = [(address(1), Reply::Stranger([2; 6]))];
+        assert_eq!(others.old_holder(&question, &replies), None);
+        new.are_free = true;
+        others.note_never_held(&new);
+        assert_eq!(ordered(&others, 2), [0, 1]);
     }
 
     #[test]

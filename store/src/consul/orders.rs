@@ -182,6 +182,19 @@ impl Client {
         done.into_iter().try_for_each(|done| done.map(drop))
     }
 
+    pub(crate) async fn set_mark(
+        &self,
+        group: &str,
+        key: &str,
+        content: Option<&[u8]>,
+        doing: &str,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        let operation = content.map_or(Op::Delete(key), |content| Op::Set(plain(key, content)));
+        let done = self.order(group, &[operation], doing, timeout).await;
+        done.map(drop)
+    }
+
     pub(super) async fn retire(
         &self,
         keys: &[&str],

@@ -340,6 +340,19 @@ impl Client {
         index(doing, self.transact_alone((doing, &txn), timeout).await)
     }
 
+    pub(crate) async fn set_mark(
+        &self,
+        key: &str,
+        content: Option<&[u8]>,
+        doing: &str,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        let put = |content: &[u8]| Op::put(key, content.to_vec(), NO_LEASE);
+        let operation = content.map_or_else(|| Op::Delete(key.to_owned()), put);
+        let txn = Txn::new(Vec::new(), vec![operation]);
+        self.order(doing, txn, timeout).await.map(drop)
+    }
+
     async fn order_each(
         &self,
         doing: &str,

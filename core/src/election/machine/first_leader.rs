@@ -227,14 +227,18 @@ impl MachineContext {
     }
 
     /// The other group cannot fail over while the store is silent, so that time must not count.
-    fn lacks_store(&self) -> bool {
+    pub(super) fn lacks_store(&self) -> bool {
         self.troubles.contains_key(&StoreOperation::Renewing)
+    }
+
+    fn needed_silence(&self) -> Duration {
+        self.silence_after(self.first_leader.answered)
     }
 
     /// Once the other group is known to be there, its slowest failover counts. The longer it has been there, the less likely
     /// it has gone for good: its hosts may wait for a service to be promoted, or for a leader whose voters are lost.
-    fn needed_silence(&self) -> Duration {
-        match self.first_leader.answered {
+    pub(super) fn silence_after(&self, answered: Option<(Timestamp, Timestamp)>) -> Duration {
+        match answered {
             _ if !self.keeps(FeatureRule::FirstLeaderWaits) => Duration::ZERO,
             Some((first, last)) if self.keeps(FeatureRule::AnswerLengthensWait) => {
                 self.failover_time(None) + last.since(first).min(self.params.terms.unlisted_wait())
@@ -250,7 +254,7 @@ impl MachineContext {
         liveness_ttl.unwrap_or(terms.ttl() * 2) + terms.lock_delay() + MARGIN
     }
 
-    fn probe_interval(&self) -> Duration {
+    pub(super) fn probe_interval(&self) -> Duration {
         self.failover_time(self.liveness_ttl()) / (PROBES - 1)
     }
 }

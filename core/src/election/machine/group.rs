@@ -13,6 +13,7 @@ use core::net::IpAddr;
 use core::time::Duration;
 
 use super::MachineContext;
+use super::new_addresses::NewAddressWait;
 use super::removed::Removed;
 use crate::election::call::{Failure, FailureKind, Successor};
 use crate::election::candidate::{Candidate, GroupRead, Member, NamedVips, Request, is_demoted};
@@ -63,6 +64,7 @@ pub(super) struct Group {
     pub(super) leader_vips: Option<Arc<[IpAddr]>>,
     pub(super) drain: Drain,
     pub(super) removed: Removed,
+    pub(super) new_addresses: NewAddressWait,
 }
 
 /// Whether somebody has drained this host.

@@ -108,6 +108,7 @@ impl GroupWatch {
         core.look_for_end_of_pause(&read);
         core.history.note_list(&read);
         core.record_marks(&read);
+        core.record_new_addresses(&read);
         core.group.update(now, read);
         core.record_group();
         core.meet_voters(now);

@@ -33,7 +33,7 @@ pub fn removed_addresses(machine: &Machine) -> Option<&[IpAddr]> {
 #[derive(Debug, Default)]
 pub(super) struct Removed {
     is_read: bool,
-    addresses: Vec<IpAddr>,
+    pub(super) addresses: Vec<IpAddr>,
     /// Set if no address is left.
     blocker: Option<Blocker>,
 }
@@ -60,13 +60,17 @@ impl MachineContext {
         !self.group.removed.is_read && self.has_candidates() && !self.addresses_to_hold().is_empty()
     }
 
-    /// Returns why this host cannot lead, if all its addresses are removed and off.
+    /// Returns why this host cannot lead, if all its addresses are off, and removed or not known to be free.
     pub(super) fn blocker_of_marks(&self) -> Option<&Blocker> {
         let report = self.vip.as_ref()?.report.as_ref()?;
-        self.group.removed.blocker.as_ref().filter(|_| !report.held)
+        let removed = self.group.removed.blocker.as_ref();
+        // A lost carrier says more than the wait that it has interrupted.
+        let new = self.group.new_addresses.blocker.as_ref();
+        let new = new.map(|new| report.blocker.as_ref().unwrap_or(new));
+        removed.or(new).filter(|_| !report.held)
     }
 
-    fn addresses_to_hold(&self) -> &[IpAddr] {
+    pub(super) fn addresses_to_hold(&self) -> &[IpAddr] {
         match self.params.options.witness {
             true => &[],
             false => &self.params.options.vips,

@@ -16,6 +16,7 @@ mod large;
 mod lists;
 mod lock_delay;
 mod members;
+mod new_addresses;
 mod old_holder;
 mod peers;
 mod predecessor;

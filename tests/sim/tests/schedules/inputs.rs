@@ -9,12 +9,15 @@ use vip_sim::tally::Given;
 use vip_sim::world::RunOptions;
 
 /// Only real tests give these.
-const NEVER_GIVEN: [&str; 6] = [
+const NEVER_GIVEN: [&str; 9] = [
     "Looked",
     "Moved",
     "Withdraw",
+    "begin_new_address_probe",
+    "end_new_address_probe",
     "has_vouched",
     "set_words",
+    "wait_for_new_addresses",
     "was_running",
 ];
 

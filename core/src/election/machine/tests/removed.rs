@@ -14,7 +14,7 @@ fn host(previous_session: PreviousSession) -> Bench {
     })
 }
 
-fn beside_a_free_lock() -> Bench {
+pub(super) fn beside_a_free_lock() -> Bench {
     let mut bench = host(PreviousSession::Nothing);
     bench.off();
     bench.answer_read(released(5));
@@ -34,10 +34,14 @@ fn answer_next_look(bench: &mut Bench, answer: Result<Answer, Failure>) {
 
 fn show_marks(bench: &mut Bench, index: u64, last_bytes: &[u8]) {
     let mark = |last| (format!("removed/10.0.0.{last}"), Arc::default());
+    show_keys(bench, index, last_bytes.iter().map(mark).collect());
+}
+
+pub(super) fn show_keys(bench: &mut Bench, index: u64, reports: Vec<(String, Arc<[u8]>)>) {
     let read = GroupRead {
         voters: None,
         candidates: Vec::new(),
-        reports: last_bytes.iter().map(mark).collect(),
+        reports,
         ..listing(index, NUMBER, &[], D)
     };
     answer_next_look(bench, Ok(Answer::Group(read)));
