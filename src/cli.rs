@@ -87,6 +87,22 @@ impl Cli {
         self.names.first()?.parse().ok().filter(|pid| *pid > 0)
     }
 
+    /// Returns the address of `retire --ip` or `resume --ip`.
+    pub(crate) fn marked_address(&self) -> Option<std::net::IpAddr> {
+        let (address, prefix) = self
+            .marked()?
+            .split_once('/')
+            .unwrap_or((self.marked()?, "0"));
+        prefix.parse::<u8>().ok().and(address.parse().ok())
+    }
+
+    /// With `--interface`, the flag describes a group without a file, as in the flags of a daemon.
+    fn marked(&self) -> Option<&str> {
+        let marks = matches!(self.command, Some(Command::Retire | Command::Resume));
+        let is_alone = self.flags.interface.is_none() && !self.follows();
+        self.flags.ip.as_deref().filter(|_| marks && is_alone)
+    }
+
     /// Returns the groups that were named behind the command.
     pub fn groups(&self) -> &[String] {
         match self.command {
@@ -128,7 +144,7 @@ pub struct Flags {
     #[arg(long, value_name = "STORE", help_heading = "Instead of a file")]
     pub dcs_type: Option<String>,
 
-    /// The address to hold, such as 192.0.2.10/24
+    /// The address to hold, such as 192.0.2.10/24; for retire and resume, the one that is meant
     #[arg(long, value_name = "ADDRESS", help_heading = "Instead of a file")]
     pub ip: Option<String>,
 
@@ -609,7 +625,10 @@ fn misplaced(cli: &Cli) -> Option<String> {
     if let Some(name) = names.get(max_names) {
         return Some(format!("'{name}' is not expected here"));
     }
-    if is(Command::Retire) && names.is_empty() {
+    if cli.marked().is_some() && (cli.marked_address().is_none() || !names.is_empty()) {
+        return Some("--ip takes one address here, such as 192.0.2.10, and no host".to_owned());
+    }
+    if is(Command::Retire) && names.is_empty() && flags.ip.is_none() {
         return Some("name the host that is gone: vip-elector retire HOST".to_owned());
     }
     if flags.to.is_some() && !is(Command::Switchover) {
@@ -669,7 +688,7 @@ fn misplaced(cli: &Cli) -> Option<String> {
     }
     let of_group = [
         ("--trigger-key", &flags.trigger_key),
-        ("--ip", &flags.ip),
+        ("--ip", &flags.ip.clone().filter(|_| cli.marked().is_none())),
         ("--interface", &flags.interface),
     ];
     if has_files && let Some((flag, _)) = of_group.iter().find(|(_, typed)| typed.is_some()) {

@@ -6,6 +6,7 @@
 mod check;
 mod examine;
 mod key_alone;
+mod marks;
 mod monitor;
 mod operator;
 mod serve;
@@ -32,6 +33,9 @@ pub fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         return Ok(monitor::run(cli));
     }
     let host_name = prepare(cli)?;
+    if let Some(address) = cli.marked_address() {
+        return marks::run(cli, address, &host_name);
+    }
     let done = match cli.command {
         None | Some(Command::Follow) => serve::run(cli, host_name),
         Some(Command::CheckConfig) => print(&check::description(cli, &host_name)?),

@@ -20,7 +20,9 @@ mod group;
 mod hooks;
 mod ignored_checks;
 mod layers;
+mod machine_file;
 mod misplaced;
+mod network;
 pub(crate) mod options;
 mod origin;
 mod peers;
@@ -28,6 +30,7 @@ mod private_etcd;
 mod probe;
 mod process;
 mod relations;
+mod repetitions;
 mod report;
 mod resolver;
 mod route;
@@ -61,6 +64,7 @@ use self::file::variables::Variables;
 pub(crate) use self::follow::Follow;
 pub use self::hooks::{HookKind, Hooks};
 use self::layers::ConfigLayers;
+pub(crate) use self::machine_file::local_file;
 pub use self::options::CHOICES;
 pub use self::origin::Origin;
 pub use self::peers::Peers;
@@ -133,6 +137,8 @@ pub struct Config {
     has_copied_password: bool,
     /// Whether the process gives up no privileges, so that its commands have them.
     pub(crate) keeps_privileges: bool,
+    /// Whether a file names a machine's file. An address is then only added at once if the group has held it before.
+    pub(crate) has_machine_file: bool,
     /// What a follower has beside all this. Its one group holds no lock.
     pub(crate) follow: Option<Follow>,
     /// The files of the groups, as they were read.
@@ -359,6 +365,9 @@ fn load_up_to(
     let manage_vip = process.manages();
     let has_address = manage_vip && !address_options.is_witness();
     let groups = group::resolve(&layers, manage_vip, has_address, &mut findings);
+    if let ([file], true) = (&files[..], manage_vip && !layers.has_many_groups()) {
+        repetitions::refuse(file, sources, &mut findings);
+    }
     let long_times = relations::check(&process, &groups, probe.as_ref(), &mut findings);
     let long_times = long_times.filter(|_| manage_vip);
     let follow = follow.and_then(|follow| {
@@ -445,6 +454,7 @@ fn load_up_to(
             probe: probe.filter(|_| !is_witness).map(|probe| probe.value),
             hooks,
             keeps_privileges,
+            has_machine_file: files.iter().any(|file| file.machine_file().is_some()),
             peers,
             spread: process.spread.is_some_and(|spread| spread.value),
             reclaim_after: process.reclaim_after,

@@ -10,6 +10,7 @@ mod enrol;
 mod follow;
 mod group_runtime;
 mod groups;
+mod held;
 mod history;
 mod host;
 mod knock;
@@ -293,6 +294,7 @@ async fn supervise(
         health,
         checks: checks.clone(),
         hooks: settings.hooks.subscribe(),
+        has_machine_file: settings.has_machine_file.subscribe(),
         histories: Arc::clone(&history.histories),
         reservations: reservations.clone(),
         presence: presence.clone(),
@@ -319,6 +321,11 @@ async fn supervise(
         // A large process would double the keys that every host reads.
         beside.spawn(enrol::run(board.clone(), store.clone()));
     }
+    beside.spawn(held::run(
+        board.clone(),
+        store.admin(),
+        settings.has_machine_file.subscribe(),
+    ));
     beside.spawn(store.clone().follow_credentials());
     beside.spawn(moves::run(
         board.clone(),

@@ -27,7 +27,7 @@ use vip_core::election::session::SessionId;
 use vip_core::election::status::{Occupant, Outcome, Phase, Status};
 use vip_core::election::target::{VipOrder, VipReport, VipTarget};
 use vip_core::election::time::Timestamp;
-use vip_core::internal::{FenceNotes, removed_addresses};
+use vip_core::internal::{FenceNotes, NewAddressProbes, removed_addresses};
 use vip_store::Store;
 
 pub(crate) use self::actions::Probes;
@@ -114,6 +114,12 @@ pub(crate) fn run_with_probes<S: Store, C: Clock, M: SessionRecorder, O: Peers>(
     let (mut machine, actions) =
         Machine::start_paced(params, Arc::clone(&pacing), clock.now(), seed);
     machine.set_words(&wording::store().core);
+    if probes
+        .as_ref()
+        .is_some_and(|it| it.waits_for_new_addresses())
+    {
+        machine.wait_for_new_addresses();
+    }
     let mut runner = ActionRunner::new(group, store, memory, peers, probes);
     runner.carry_out(&machine, actions);
     runner.write_note();
@@ -135,6 +141,7 @@ pub(crate) fn run_with_probes<S: Store, C: Clock, M: SessionRecorder, O: Peers>(
         turns,
         turn: None,
         claims: None,
+        new_address_probe: None,
     };
     // The future of an async function would hold its arguments twice. An async block does not.
     async move { driver.run().await }
@@ -164,6 +171,8 @@ struct Driver<S, C, M, O> {
     turn: Option<HandoverPermit>,
     /// The machines that claim an address, while this host would give way to them.
     claims: Option<mpsc::Receiver<Occupant>>,
+    /// The question who has an address that the group has never held.
+    new_address_probe: Option<BoxFuture<'static, Option<Option<Occupant>>>>,
 }
 
 /// What a step of the machine has led to.
@@ -226,6 +235,7 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             if self.machine.only_vouches() && !self.stopping {
                 self.runner.peers.give_proxy();
             }
+            self.probe_new_addresses();
             let deadline = self.machine.deadline();
             let is_reported = self.is_silence_reported(deadline);
             let asleep_at = self.clock.now();
@@ -263,7 +273,8 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
     async fn next_event(&mut self, deadline: Option<Timestamp>) -> Option<Event> {
         let now = self.clock.now();
         let pulse = now + self.pacing.loop_interval;
-        let wake_at = [deadline, self.notice_ends].into_iter().flatten();
+        let probe = self.machine.next_new_address_probe();
+        let wake_at = [deadline, self.notice_ends, probe].into_iter().flatten();
         // A deadline may be long past when the machine names it, which is no pause.
         let wake_at = wake_at.fold(pulse, Timestamp::min).max(now);
         let event = self.event_before(wake_at).await;
@@ -310,7 +321,20 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             },
             found = next_answer(&mut self.runner.neighbours) => Some(Event::Neighbours(found)),
             found = next_answer(&mut self.runner.probe) => Some(found),
+            found = next_answer(&mut self.new_address_probe) => {
+                self.machine.end_new_address_probe(self.clock.now(), found);
+                Some(Event::DeadlineReached)
+            }
             () = self.clock.sleep_until(wake_at) => None,
+        }
+    }
+
+    fn probe_new_addresses(&mut self) {
+        if let Some(probes) = &self.runner.probes
+            && self.machine.begin_new_address_probe(self.clock.now())
+        {
+            let answer = probes.occupant_among(&self.machine.new_addresses().all);
+            self.new_address_probe = Some(answer.map(Some).boxed());
         }
     }
 
@@ -453,6 +477,7 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         self.listen_for_claims();
         if let Some(probes) = &self.runner.probes {
             probes.note_removed(removed_addresses(&self.machine));
+            probes.note_never_held(self.machine.new_addresses());
         }
         // This comes last, so that a heartbeat is sent before the address is prolonged.
         if let (Some(link), Some(order)) = (&self.link, self.machine.vip_order()) {

@@ -148,13 +148,15 @@ const fn page(command: super::Command) -> (&'static str, &'static str, &'static 
         ),
         Of::Resume => (
             " [HOST]",
-            "The host becomes a standby. The address does not return to it by itself.",
-            &["config", "trigger_key", "daemon"],
+            "The host becomes a standby. The address does not return to it by itself.\n\
+             With --ip, the group may have an address again that retire has removed.",
+            &["ip", "config", "trigger_key", "daemon"],
         ),
         Of::Retire => (
-            " HOST",
-            "Stop and disable vip-elector on that host first. If it runs there again, the host is back.",
-            &["config", "trigger_key", "daemon"],
+            " HOST|--ip ADDRESS",
+            "Stop and disable vip-elector on that host first. If it runs there again, the host is back.\n\
+             With --ip, no host adds that virtual IP any more, not even one that is off now and has it in its file.",
+            &["ip", "config", "trigger_key", "daemon"],
         ),
         Of::Rebalance => (
             "",

@@ -8,7 +8,7 @@ use super::options::LABEL;
 use super::origin::{Origin, Sourced, Written};
 use super::report::{Fault, Findings, WarningKind};
 use super::text::separates_words;
-use super::{Vip, announce};
+use super::{Vip, announce, network};
 
 /// The longest label: `IFNAMSIZ`, which also limits labels (if_arp.h, rtnetlink(7)), without the
 /// NUL at the end.
@@ -39,6 +39,8 @@ pub(super) struct Reader<'a> {
     pub(super) manage_vip: bool,
     /// Whether this host may get them, and needs their interfaces.
     pub(super) has_address: bool,
+    /// Whether an interface that is not named follows from the address's network.
+    pub(super) finds_interface: bool,
     pub(super) findings: &'a mut Findings,
 }
 
@@ -55,7 +57,7 @@ impl Reader<'_> {
         if ip.is_none() && self.manage_vip {
             self.missing("ip", place, "ip: 192.168.0.10");
         }
-        if interface.is_none() && self.manage_vip {
+        if interface.is_none() && self.manage_vip && !self.finds_interface {
             self.missing("interface", place, "interface: eth0");
         }
         let ip = ip.filter(|written| {
@@ -92,6 +94,8 @@ impl Reader<'_> {
         {
             self.check_interface(written);
         }
+        let interface =
+            interface.or_else(|| self.find_interface(address.as_ref()?, label.as_ref()));
         let named = interface.as_ref().map(|interface| interface.value.as_str());
         let address = address
             .filter(|address| self.is_one_hosts(address, prefix.as_ref(), interface.as_ref()));
@@ -106,6 +110,34 @@ impl Reader<'_> {
             label,
             announcing: announcing.read(self.findings),
         }
+    }
+
+    /// Returns the only interface in the network of an address. Without one the daemon does not start, and its unit tries again.
+    fn find_interface(
+        &mut self,
+        address: &Sourced<IpAddr>,
+        label: Option<&Written>,
+    ) -> Option<Written> {
+        if !self.finds_interface || !self.manage_vip {
+            return None;
+        }
+        if !self.has_address {
+            // A witness uses none, and need not be in that network.
+            let name = label.and_then(|label| label.value.split(':').next());
+            return Some(Written::default(name.unwrap_or("eth0").to_owned()));
+        }
+        let mut found = network::interfaces(address.value, self.layers.sources).into_iter();
+        let range = match (found.next(), found.next()) {
+            (Some(only), None) => return Some(address.with_value(only)),
+            (None, _) => "an address in a network that this host is in, or name its `interface`",
+            (Some(_), Some(_)) => {
+                "an address in the network of only one interface, or name its `interface`"
+            }
+        };
+        let written = address.with_value(address.value.to_string());
+        self.findings
+            .problem("ip", &written, Fault::OutOfRange { range });
+        None
     }
 
     /// Takes the prefix length off an address that is written with one.

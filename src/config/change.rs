@@ -45,6 +45,7 @@ impl Config {
             probe: _,
             hooks: _,
             keeps_privileges,
+            has_machine_file: _,
             peers,
             spread: _,
             reclaim_after: _,

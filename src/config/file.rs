@@ -16,7 +16,7 @@ use vip_base::encoding::decode;
 
 pub(super) use self::addresses::AddressEntry;
 use self::yaml::{Content, Node};
-use super::options::{self, ADDRESSES, CONFIG, OWN_OPTIONS, VIP_MANAGER_CONFIG};
+use super::options::{self, ADDRESSES, CONFIG, MACHINE_FILE, OWN_OPTIONS, VIP_MANAGER_CONFIG};
 use super::origin::{Origin, Written};
 use super::report::{Fault, Findings, WarningKind};
 use crate::cli::keepalived::instead_of;
@@ -163,6 +163,43 @@ impl File {
     /// Returns the further addresses, in addition to vip-manager's.
     pub(super) fn addresses(&self) -> &[AddressEntry] {
         &self.addresses
+    }
+
+    /// Returns the machine's file that this one names.
+    pub(super) fn machine_file(&self) -> Option<Written> {
+        self.own(MACHINE_FILE.name)?.single_value()
+    }
+
+    pub(super) fn set_own(&mut self, name: &'static str, entry: Entry) {
+        self.own.insert(name, entry);
+    }
+
+    pub(super) fn retain_own(&mut self, is_kept: impl Fn(&str) -> bool) {
+        self.own.retain(|name, _| is_kept(name));
+    }
+
+    /// Returns each key that another file has, too: its name, this file's entry and the other's.
+    pub(super) fn shared_with<'a>(
+        &'a self,
+        other: &'a Self,
+    ) -> impl Iterator<Item = (&'static str, &'a Entry, &'a Entry)> {
+        let maps = |file: &'a Self| [&file.settings, &file.own, &file.unchecked];
+        let pairs = maps(self).into_iter().zip(maps(other));
+        pairs.flat_map(|(own, theirs)| {
+            own.iter()
+                .filter_map(move |(name, entry)| Some((*name, entry, theirs.get(name)?)))
+        })
+    }
+
+    /// Takes the keys of another file, which win.
+    pub(super) fn overlay(&mut self, other: Self) {
+        self.settings.extend(other.settings);
+        self.own.extend(other.own);
+        self.unchecked.extend(other.unchecked);
+        self.conversions.extend(other.conversions);
+        if !other.addresses.is_empty() {
+            self.addresses = other.addresses;
+        }
     }
 
     fn take(&mut self, node: Node, follows: bool, findings: &mut Findings) {

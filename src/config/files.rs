@@ -2,7 +2,6 @@
 
 use std::path::{Path, PathBuf};
 
-use super::Sources;
 use super::describe::Lines;
 use super::file::File;
 use super::file::variables::{self, Variables};
@@ -10,6 +9,7 @@ use super::options::{CONFIG, CONFIG_DIR, VIP_MANAGER_CONFIG};
 use super::origin::{Origin, Written};
 use super::report::{Fault, Findings, WarningKind};
 use super::texts::Texts;
+use super::{Sources, machine_file};
 use crate::cli::Flags;
 
 /// Stand for the file of a group that is described by environment variables or by flags alone.
@@ -50,7 +50,8 @@ pub(super) fn read(
     let read = |(path, origin): (PathBuf, Origin)| match (sources.read)(&path) {
         Ok(bytes) => {
             texts.add(&path, &bytes);
-            File::parse(&path, &bytes, false, findings)
+            let file = File::parse(&path, &bytes, false, findings)?;
+            machine_file::complete(file, sources, findings, texts)
         }
         Err(error) => {
             let written = Written::new(path.display().to_string(), origin);
@@ -137,9 +138,7 @@ fn listed(
     paths.retain(|path| !is_hidden(path));
     paths.sort();
     // What editors and package managers leave there describes no group.
-    let (groups, skipped): (Vec<_>, Vec<_>) = paths
-        .into_iter()
-        .partition(|path| ends_in(path, &["yml", "yaml"]));
+    let (groups, skipped): (Vec<_>, Vec<_>) = paths.into_iter().partition(|path| is_group(path));
     for path in skipped {
         let written = Written::new(path.display().to_string(), flag.clone());
         // Other programs read such files from their directories, so it is probably meant to be read.
@@ -152,6 +151,11 @@ fn listed(
         .into_iter()
         .map(|path| (path, flag.clone()))
         .collect()
+}
+
+/// Returns whether a file in a directory of groups describes one.
+pub(super) fn is_group(path: &Path) -> bool {
+    !is_hidden(path) && ends_in(path, &["yml", "yaml"])
 }
 
 fn is_hidden(path: &Path) -> bool {

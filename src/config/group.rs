@@ -201,6 +201,7 @@ impl Reader<'_> {
             layers: self.layers,
             manage_vip: self.manage_vip,
             has_address: self.has_address,
+            finds_interface: self.file.machine_file().is_some(),
             findings: self.findings,
         };
         let first = reader.read(first, &self.file.origin());

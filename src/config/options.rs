@@ -96,6 +96,7 @@ option_table! {
         "debug" => Level::DEBUG,
         "trace" => Level::TRACE
     };
+    MACHINE_FILE = "machine-file", Applies, ELECTOR;
     MANAGE_VIP = "manage-vip" in manage_vip, NeedsRestart(ADDRESS), ELECTOR;
     METRICS = "metrics" in metrics, Applies, BOTH, MetricsDetail {
         "groups" => MetricsDetail::Groups,

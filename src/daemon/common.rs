@@ -61,6 +61,7 @@ pub(super) struct ProcessContext {
     pub(super) health: watch::Receiver<Health>,
     pub(super) checks: GroupChecks,
     pub(super) hooks: watch::Receiver<Hooks>,
+    pub(super) has_machine_file: watch::Receiver<bool>,
     pub(super) histories: Arc<Histories>,
     pub(super) reservations: AddressReservations,
     /// `None` if this process cannot lock anything against other processes of this host.
@@ -173,6 +174,7 @@ impl ProcessContext {
             previous_session: before,
             process: self.process,
             prober: Arc::clone(&self.prober),
+            waits_for_new_addresses: *self.has_machine_file.borrow(),
             clock: self.clock.clone(),
             snapshot_tx: snapshot_tx.clone(),
             turns: Arc::clone(&self.turns),

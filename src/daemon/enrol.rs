@@ -11,8 +11,8 @@ use vip_store::connection::Connection;
 use crate::status::Role;
 use crate::status::board::Board;
 
-const PACE: Duration = Duration::from_secs(1);
-const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const PACE: Duration = Duration::from_secs(1);
+pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The pause after a failure. The election says what is wrong with the store.
 const PAUSE: Duration = Duration::from_secs(10);

@@ -51,6 +51,7 @@ pub(super) struct GroupRuntime {
     /// A random number of this process, which is part of its session names.
     pub(super) process: u64,
     pub(super) prober: Arc<Prober>,
+    pub(super) waits_for_new_addresses: bool,
     pub(super) clock: BootClock,
     pub(super) snapshot_tx: watch::Sender<Snapshot>,
     /// Permits to give up locks, shared by all groups of the process.
@@ -76,6 +77,7 @@ impl GroupRuntime {
             previous_session: before,
             process,
             prober,
+            waits_for_new_addresses,
             clock,
             snapshot_tx,
             turns,
@@ -103,6 +105,7 @@ impl GroupRuntime {
         let others = Arc::new(Mutex::new(OtherMachines::new(group.addresses(), asks)));
         snapshot_tx.send_if_modified(|snapshot| {
             snapshot.others = Arc::clone(&others);
+            snapshot.waits_for_new_addresses = waits_for_new_addresses;
             false
         });
         let probes = Box::new(GroupProbes {
@@ -110,6 +113,7 @@ impl GroupRuntime {
             group,
             others,
             marks_changed: Arc::default(),
+            waits_for_new_addresses,
             answers: peers.as_ref().and_then(GroupPeers::leader_watch),
         });
         let left_out = LeftOut {

@@ -8,15 +8,16 @@ use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinSet;
-use tracing::warn;
+use tracing::{info, warn};
 use vip_base::clock;
 use vip_base::lock::lock;
 use vip_core::election::machine::Event;
 use vip_core::election::status::Occupant;
-use vip_core::internal::{Answerer, LeaderReport, LeaderWatch, OtherMachines};
+use vip_core::internal::{Answerer, LeaderReport, LeaderWatch, NewAddresses, OtherMachines};
 
 use crate::config::Group;
 use crate::driver::Probes;
+use crate::status::mistakes::list;
 use crate::status::snapshot::Snapshot;
 use crate::vip::ask::Asker;
 use crate::vip::duplicates::DuplicateWatch;
@@ -28,6 +29,7 @@ pub(super) struct GroupProbes {
     pub(super) others: Arc<Mutex<OtherMachines>>,
     /// Wakes the VIP task.
     pub(super) marks_changed: Arc<Notify>,
+    pub(super) waits_for_new_addresses: bool,
     /// `None` where this host does not ask for the addresses of its leader.
     pub(super) answers: Option<Arc<Mutex<LeaderWatch>>>,
 }
@@ -64,6 +66,16 @@ impl Probes for GroupProbes {
             }
             prober.occupant(&group, is_urgent).await
         })
+    }
+
+    fn waits_for_new_addresses(&self) -> bool {
+        self.waits_for_new_addresses
+    }
+
+    fn occupant_among(&self, addresses: &[IpAddr]) -> BoxFuture<'static, Option<Occupant>> {
+        let (prober, mut group) = (Arc::clone(&self.prober), Group::clone(&self.group));
+        group.vips.retain(|vip| addresses.contains(&vip.address));
+        Box::pin(async move { prober.occupant(&group, false).await })
     }
 
     fn old_holder(
@@ -108,6 +120,26 @@ impl Probes for GroupProbes {
         }
     }
 
+    fn note_never_held(&self, new: &NewAddresses) {
+        if !lock(&self.others).note_never_held(new) {
+            return;
+        }
+        self.marks_changed.notify_one();
+        let (group, all) = (self.group.name(), list(&new.all));
+        match (new.occupant, new.are_free) {
+            _ if new.all.is_empty() => {}
+            (Some(occupant), _) => warn!(
+                group,
+                "the group has never held {all}, and {occupant}, so this host does not add it; free the address, or correct the file"
+            ),
+            (None, false) => info!(
+                group,
+                "the group has never held {all}; asking whether another machine has it"
+            ),
+            (None, true) => info!(group, "no other machine has answered for {all}"),
+        }
+    }
+
     fn hear_reports(&self, snapshot: &Snapshot) {
         let (reports, mut others) = (snapshot.network_reports(), lock(&self.others));
         let leader = snapshot.leader().and_then(|host| reports.get(host));
@@ -132,6 +164,7 @@ impl Probes for GroupProbes {
         }
         report.left_out.extend(snapshot.unknown_to_leader());
         report.left_out.extend(others.removed());
+        report.left_out.extend(&others.never_held().all);
         let mut standbys = snapshot.ready.iter().filter_map(|it| reports.get(&it.0));
         if standbys.any(|standby| standby.answered_by == Answerer::Host) {
             report.reaches_neighbour.get_or_insert(true);

@@ -39,6 +39,7 @@ pub(super) struct ReloadRequest {
 /// The settings in force, for the tasks that follow them.
 pub(super) struct Settings {
     pub(super) groups: watch::Sender<Vec<Arc<Group>>>,
+    pub(super) has_machine_file: watch::Sender<bool>,
     pub(super) health: watch::Sender<health::Sources>,
     pub(super) health_tls: watch::Sender<HealthTls>,
     pub(super) hooks: watch::Sender<Hooks>,
@@ -53,6 +54,7 @@ impl Settings {
     pub(super) fn take_from(config: &mut Config) -> Self {
         Self {
             groups: watch::Sender::new(config.groups.clone()),
+            has_machine_file: watch::Sender::new(config.has_machine_file),
             health: watch::Sender::new(health::Sources::of(config)),
             health_tls: watch::Sender::new(config.health_tls.clone()),
             hooks: watch::Sender::new(config.hooks.clone()),
@@ -66,6 +68,8 @@ impl Settings {
     }
 
     fn replace(&self, config: &Config) {
+        // A group reads this when it starts.
+        self.has_machine_file.send_replace(config.has_machine_file);
         self.groups.send_replace(config.groups.clone());
         self.health_tls.send_replace(config.health_tls.clone());
         self.health.send_replace(health::Sources::of(config));

@@ -17,6 +17,7 @@ use vip_core::election::machine::{Action, Event, Machine};
 use vip_core::election::note::SessionRecord;
 use vip_core::election::peer::Neighbours;
 use vip_core::election::status::Occupant;
+use vip_core::internal::NewAddresses;
 use vip_store::Store;
 
 use super::journal;
@@ -56,6 +57,12 @@ pub(crate) trait Probes: Send {
     /// Carries out [`Action::Probe`].
     fn occupant(&self, is_urgent: bool) -> BoxFuture<'static, Option<Occupant>>;
 
+    /// Returns whether an address that the group has never held has to be found free first.
+    fn waits_for_new_addresses(&self) -> bool;
+
+    /// Returns a machine that has one of these addresses.
+    fn occupant_among(&self, addresses: &[IpAddr]) -> BoxFuture<'static, Option<Occupant>>;
+
     /// Carries out [`Action::AskForHolder`]. `met` is [`Machine::hosts_beside_duplicates`].
     fn old_holder(
         &self,
@@ -72,6 +79,9 @@ pub(crate) trait Probes: Send {
 
     /// Takes the addresses that the group has removed, if they are known.
     fn note_removed(&self, removed: Option<&[IpAddr]>);
+
+    /// Takes the addresses that the group has never held.
+    fn note_never_held(&self, new: &NewAddresses);
 
     /// Takes what the other hosts have written about the network, for later questions.
     fn hear_reports(&self, snapshot: &Snapshot);

@@ -85,6 +85,8 @@ fn choose_interface(
             .links()
             .filter(|link| is_covered(vip.address, tables.networks(link.index)));
         match Vec::from_iter(links).as_slice() {
+            // The daemon finds it in the same way.
+            [_] if join.site.shares_files => return Ok(()),
             [only] => group.interface = Some(only.name.clone()),
             links => {
                 let count = links.len();

@@ -10,7 +10,7 @@ use vip_store::text::printable;
 
 use super::change::{Change, Kind};
 use super::etcd::{Etcd, REQUEST_TIMEOUT};
-use super::group::Group;
+use super::group::{Group, trigger_key};
 use super::progress::Progress;
 use super::services::Services;
 use super::site::JoinFile;
@@ -23,8 +23,26 @@ use crate::status::verdict::{HostReport, State};
 
 /// Says which machine lacks a group that another one runs, because its file is older.
 pub(super) async fn groups(join: &JoinFile, etcd: &Etcd<'_>, services: &Services) {
-    let installed = system::installed_groups();
+    let texts = system::installed_groups();
+    let is_shared = join.site.shares_files || texts.values().any(|text| files::is_shared(text));
+    // A file may have been renamed.
+    let key_of = |(name, text): (&String, &String)| {
+        system::load_group(name, text)
+            .map_or_else(|_| trigger_key(name), |it| it.trigger_key.clone())
+    };
+    let installed = BTreeSet::from_iter(texts.iter().map(key_of));
     for (group, hosts) in etcd.running().await.unwrap_or_default() {
+        let is_installed = installed.contains(&trigger_key(&group));
+        let (here, there) = match is_shared {
+            true => (
+                "if this machine is to run it, copy its file to /etc/vip-elector, and enable its service",
+                "copy its file there and enable its service, or after an `init --update` join there with the newest file",
+            ),
+            false => (
+                "make a new one with `init --update` from the newest folder ca",
+                "join there with the newest file",
+            ),
+        };
         if services.is_left_off(&group) {
             continue;
         }
@@ -33,7 +51,7 @@ pub(super) async fn groups(join: &JoinFile, etcd: &Etcd<'_>, services: &Services
             .filter(|machine| !hosts.contains(&machine.name));
         let lacking = Vec::from_iter(lacking.map(|machine| machine.name.as_str())).join(" and ");
         let mut removed = join.site.changes.iter().filter_map(Change::removed_group);
-        if !installed.contains_key(&group) && removed.any(|(name, _)| name == group) {
+        if !is_installed && removed.any(|(name, _)| name == group) {
             let late = join.neighbours().map(|machine| machine.name.as_str());
             let late = Vec::from_iter(late.filter(|name| hosts.contains(*name))).join(" and ");
             if !late.is_empty() {
@@ -41,14 +59,12 @@ pub(super) async fn groups(join: &JoinFile, etcd: &Etcd<'_>, services: &Services
                     "{group} still runs on {late}; join there with the newest file."
                 ));
             }
-        } else if !installed.contains_key(&group) {
+        } else if !is_installed {
             say(format!(
-                "warning: the others also run {group:?}, which this file lacks; make a new one with `init --update` from the newest folder ca"
+                "warning: the others also run {group:?}, which this file lacks; {here}"
             ));
         } else if !lacking.is_empty() {
-            say(format!(
-                "{group} does not run on {lacking} yet; join there with the newest file."
-            ));
+            say(format!("{group} does not run on {lacking} yet; {there}."));
         }
     }
 }

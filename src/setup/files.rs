@@ -8,12 +8,15 @@ use serde_json::Value;
 
 use super::change::Change;
 use super::group::{self, Group};
-use super::site::JoinFile;
+use super::shared;
+use super::site::{JoinFile, Site};
 use crate::cli;
 use crate::config::{self, Config, Sources};
 pub(super) use crate::private_etcd::{CA, CERTIFICATE, DATA, ETCD, KEY, SETTINGS};
 
 pub(super) const FOLDER: &str = "/etc/vip-elector/etcd";
+/// What belongs to this machine, for the files of the addresses to name.
+pub(super) const MACHINE: &str = "/etc/vip-elector/etcd/machine.yml";
 /// The groups that `join` has started here, one on each line. It is in [`FOLDER`], so `leave` and a purge delete it.
 pub(super) const STARTED: &str = "/etc/vip-elector/etcd/started";
 /// The changes of virtual IPs that `join` has made here.
@@ -34,6 +37,26 @@ pub(super) fn unit(group: &str) -> String {
 
 pub(super) fn configuration(group: &str) -> String {
     format!("/etc/vip-elector/{group}.yml")
+}
+
+pub(super) fn local(group: &str) -> String {
+    let path = config::local_file(configuration(group).as_ref());
+    path.to_string_lossy().into_owned()
+}
+
+/// Returns whether a configuration is for the private etcd, even if the daemon would refuse it.
+pub(super) fn is_for_site(text: &str) -> bool {
+    names(text, CA) || is_shared(text)
+}
+
+/// Returns whether a configuration is the same on all machines. It may name the machine's file by a relative path.
+pub(super) fn is_shared(text: &str) -> bool {
+    names(text, "etcd/machine.yml")
+}
+
+fn names(text: &str, path: &str) -> bool {
+    let mut settings = text.lines().filter_map(|line| line.split('#').next());
+    settings.any(|setting| setting.contains(path))
 }
 
 pub(super) fn scripts_drop_in(group: &str) -> String {
@@ -125,33 +148,72 @@ ETCD_LOG_LEVEL=error
     (SETTINGS.to_owned(), text)
 }
 
-/// Returns a group's files. The configuration comes last, because it marks the group as installed.
-pub(super) fn of_group(join: &JoinFile, group: &Group) -> Vec<File> {
-    let top = [
+/// Returns the machine's file. An address's file has its own port for the heartbeats.
+pub(super) fn machine(join: &JoinFile) -> File {
+    let heartbeats = SocketAddr::new(join.machine.address, group::FIRST_PORT);
+    let (top, own) = of_machine(join, heartbeats);
+    let mut text = "# `vip-elector join` writes this file anew. What else differs on this machine belongs in ../local/.\n".to_owned();
+    text.extend(top.iter().map(|(key, value)| group::line(key, value)));
+    text += "\nvip-elector:\n";
+    for (key, value) in own
+        .iter()
+        .chain([&("witness", join.machine.is_witness.into())])
+    {
+        text += &format!("  {}", group::line(key, value));
+    }
+    (MACHINE.to_owned(), text)
+}
+
+type Pairs = Vec<(&'static str, Value)>;
+
+/// Returns the machine's keys at the top of a configuration, and those below `vip-elector:`.
+fn of_machine(join: &JoinFile, heartbeats: SocketAddr) -> (Pairs, Pairs) {
+    let top = vec![
         ("trigger-value", join.machine.name.as_str().into()),
         ("dcs-type", "etcd".into()),
         ("dcs-endpoints", endpoints(join)),
     ];
-    let mut own = vec![
+    let own = vec![
         ("etcd-ca-file", CA.into()),
         ("etcd-cert-file", CERTIFICATE.into()),
         ("etcd-key-file", KEY.into()),
-        ("peer-listen", heartbeats(join, group).to_string().into()),
+        ("peer-listen", heartbeats.to_string().into()),
     ];
+    (top, own)
+}
+
+/// Returns a group's files. The configuration comes last, because it marks the group as installed.
+pub(super) fn of_group(join: &JoinFile, group: &Group) -> Vec<File> {
+    let (site, name) = (&join.site, &group.name);
+    let mut files = Vec::new();
+    if group.runs_as_root {
+        let scripts = include_str!("../../systemd/vip-elector.service.d/scripts.conf");
+        files.push((scripts_drop_in(name), scripts.to_owned()));
+    }
+    if site.shares_files && !join.machine.is_witness {
+        files.extend(shared::local_text(site, group).map(|text| (local(name), text)));
+    }
+    let text = match site.shares_files {
+        true => shared_text(site, group),
+        false => whole_text(join, group),
+    };
+    files.push((configuration(name), text));
+    files
+}
+
+pub(super) fn shared_text(site: &Site, group: &Group) -> String {
+    shared::text(site, group, MACHINE)
+}
+
+/// Returns a configuration that has the machine's settings, too, as on the sites of 0.6 and earlier.
+fn whole_text(join: &JoinFile, group: &Group) -> String {
+    let (top, mut own) = of_machine(join, heartbeats(join, group));
     own.extend(join.machine.is_witness.then(|| ("witness", true.into())));
-    let text = format!(
+    format!(
         "# After a change: sudo systemctl reload {}\n# `vip-elector join` keeps your edits, and only updates IP addresses.\n{}",
         unit(&group.name),
         group.file(&top, &own)
-    );
-    let scripts = include_str!("../../systemd/vip-elector.service.d/scripts.conf");
-    let scripts = group
-        .runs_as_root
-        .then(|| (scripts_drop_in(&group.name), scripts.to_owned()));
-    scripts
-        .into_iter()
-        .chain([(configuration(&group.name), text)])
-        .collect()
+    )
 }
 
 pub(super) const fn heartbeats(join: &JoinFile, group: &Group) -> SocketAddr {
@@ -173,11 +235,12 @@ fn endpoints(join: &JoinFile) -> Value {
     all.map(|machine| join.site.client_url(machine)).collect()
 }
 
-/// Loads a group as its daemon will, before any file exists.
+/// Loads a group's settings, before any file exists, and on any machine.
 pub(super) fn load(join: &JoinFile, group: &Group) -> Result<Config, Vec<String>> {
     let mut group = group.clone();
     group.interface.get_or_insert_with(|| "eth0".to_owned());
-    let files = Vec::from_iter(access(join).into_iter().chain(of_group(join, &group)));
+    let text = (configuration(&group.name), whole_text(join, &group));
+    let files = Vec::from_iter(access(join).into_iter().chain([text]));
     let read = |path: &Path| {
         let found = files.iter().find(|(name, _)| Path::new(name) == path);
         found

@@ -19,6 +19,9 @@ pub(super) const PATIENT: [(&str, &str); 3] = [
 pub(super) const PATIENT_MEANS: &str =
     "a pause of up to 1.5 s, as for a snapshot, moves nothing, and a dead host costs 2 s";
 
+/// The UDP port of the first group.
+pub(super) const FIRST_PORT: u16 = 8547;
+
 /// The addresses that move together. One file and one service run them.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Group {
@@ -118,7 +121,11 @@ pub(super) fn address_of(ip: &str) -> Option<IpAddr> {
 
 /// Returns the UDP port of a host's group at this position. The manual keeps 8548 for the status page.
 pub(super) const fn heartbeat_port(position: usize) -> usize {
-    if position == 0 { 8547 } else { 8548 + position }
+    if position == 0 {
+        FIRST_PORT as usize
+    } else {
+        8548 + position
+    }
 }
 
 /// Gives each group without a port the next one, or else the one that a `removed` group of its name had.

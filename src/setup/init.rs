@@ -3,15 +3,16 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::IpAddr;
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 
 use super::certificates::KeyPair;
-use super::site::{FORMAT, JoinFile, Machine, Site};
+use super::site::{ADDRESSES, FORMAT, JoinFile, Machine, Site};
 use super::{files, init_changes, init_groups, init_steps, refuse, say, system};
 use crate::cli::setup::Init;
+use crate::config::{Origin, Warning, WarningKind};
 
 const CA_KEY: &str = "ca-key.pem";
 const SITE: &str = "site.json";
@@ -27,7 +28,7 @@ pub(super) fn run(flags: &Init) -> anyhow::Result<()> {
     let mut problems = add_machines(&mut site, flags);
     // A machine that was mistyped is not missing.
     let can_count = problems.is_empty();
-    let (warnings, more) = init_groups::add(&mut site, flags, can_count);
+    let (mut warnings, more) = init_groups::add(&mut site, flags, can_count);
     problems.extend(more);
     if can_count {
         problems.extend(site.shortage());
@@ -58,7 +59,7 @@ pub(super) fn run(flags: &Init) -> anyhow::Result<()> {
             certificate,
             key,
         };
-        problems.extend(configuration_problems(&join, &before));
+        problems.extend(configuration_problems(&join, &before, &mut warnings));
         let path = flags.output.join(format!("{}.join", machine.name));
         written.push((path, serde_json::to_string_pretty(&join)? + "\n"));
     }
@@ -80,7 +81,8 @@ pub(super) fn run(flags: &Init) -> anyhow::Result<()> {
         );
     }
     refuse(&problems)?;
-    create_all(&flags.output, &written)?;
+    let shared = shared_files(&site, &before, &flags.output, &mut warnings);
+    create_all(&flags.output, &written, &shared)?;
     if !warnings.is_empty() {
         say(warnings.join("\n") + "\n");
     }
@@ -100,6 +102,7 @@ fn new_site(etcd_port: u16) -> anyhow::Result<(Site, KeyPair)> {
         machines: Vec::new(),
         further_hosts: Vec::new(),
         changes: Vec::new(),
+        shares_files: true,
         ca: ca.to_pem()?.0,
     };
     Ok((site, ca))
@@ -179,8 +182,35 @@ fn name_and_address<'a>(
     parsed
 }
 
+/// Returns the files of the new addresses, for the owner to keep. One that he has already stays as it is.
+fn shared_files(
+    site: &Site,
+    before: &Site,
+    output: &Path,
+    warnings: &mut Vec<String>,
+) -> Vec<(PathBuf, String)> {
+    let mut shared = Vec::new();
+    for group in site.groups_since(before).filter(|_| site.shares_files) {
+        let path = output.join(format!("{ADDRESSES}/{}.yml", group.name));
+        let text = files::shared_text(site, group);
+        match path.symlink_metadata() {
+            Err(_) => shared.push((path, text)),
+            Ok(_) if system::read(&path).is_ok_and(|kept| kept == text) => {}
+            Ok(_) => warnings.push(format!(
+                "warning: {} exists and stays as it is, but the .join files have other settings; copy it to the machines if it is the right one, or else copy it from there after their join",
+                path.display()
+            )),
+        }
+    }
+    shared
+}
+
 /// A machine that is renumbered still has its address from `before`.
-fn configuration_problems(join: &JoinFile, before: &Site) -> Vec<String> {
+fn configuration_problems(
+    join: &JoinFile,
+    before: &Site,
+    warnings: &mut Vec<String>,
+) -> Vec<String> {
     let mut taken = BTreeSet::from_iter(
         join.site
             .all()
@@ -191,6 +221,21 @@ fn configuration_problems(join: &JoinFile, before: &Site) -> Vec<String> {
     for group in &join.machine.groups {
         match files::load(join, group) {
             Ok(config) => {
+                let all = config.warnings.iter();
+                for found in all.filter(|it| it.kind == WarningKind::ProbesVirtualIp) {
+                    // Without the line of a file that does not exist yet.
+                    let origin = Origin::Default;
+                    let warning = format!(
+                        "warning: {}",
+                        Warning {
+                            origin,
+                            ..found.clone()
+                        }
+                    );
+                    if !warnings.contains(&warning) {
+                        warnings.push(warning);
+                    }
+                }
                 let addresses = config
                     .groups
                     .iter()
@@ -205,17 +250,30 @@ fn configuration_problems(join: &JoinFile, before: &Site) -> Vec<String> {
     problems
 }
 
-/// Creates all files or none.
-fn create_all(folder: &Path, files: &[(PathBuf, String)]) -> anyhow::Result<()> {
-    let folder = folder.join("ca");
-    let made = fs::DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(&folder);
-    made.with_context(|| format!("creating {}", folder.display()))?;
-    for (done, (path, text)) in files.iter().enumerate() {
-        if let Err(error) = system::create_private(path, text) {
-            for (path, _) in &files[..done] {
+/// Creates all files or none. Only the `shared` ones are for others to read: they get copied with their mode.
+fn create_all(
+    output: &Path,
+    private: &[(PathBuf, String)],
+    shared: &[(PathBuf, String)],
+) -> anyhow::Result<()> {
+    let for_shared = (!shared.is_empty()).then_some((ADDRESSES, 0o755));
+    for (name, mode) in [("ca", 0o700)].into_iter().chain(for_shared) {
+        let folder = output.join(name);
+        let made = fs::DirBuilder::new()
+            .recursive(true)
+            .mode(mode)
+            .create(&folder);
+        made.with_context(|| format!("creating {}", folder.display()))?;
+    }
+    let all = || private.iter().chain(shared);
+    for (done, (path, text)) in all().enumerate() {
+        let created =
+            system::create_private(path, text).and_then(|file| match done < private.len() {
+                true => Ok(()),
+                false => file.set_permissions(fs::Permissions::from_mode(0o644)),
+            });
+        if let Err(error) = created {
+            for (path, _) in all().take(done) {
                 let _ = fs::remove_file(path);
             }
             return Err(error).with_context(|| format!("writing {}", path.display()));

@@ -49,6 +49,12 @@ pub(super) fn add(
             warnings.push(unchecked);
         }
     }
+    // A group's position decides its port, which a shared file has once for all hosts.
+    if let (Some((first, others)), true) = (lists.split_first_mut(), site.shares_files) {
+        for list in others {
+            list.sort_by_key(|group| first.iter().position(|it| it.name == group.name));
+        }
+    }
     if let Some(first) = lists.first() {
         // Under two names, one address would have two leaders.
         if lists.iter().any(|list| addresses(list) != addresses(first)) {

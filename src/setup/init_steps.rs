@@ -1,7 +1,7 @@
 //! Pure: what `init` tells the administrator to do next.
 
 use super::init_groups;
-use super::site::{Machine, Site};
+use super::site::{ADDRESSES, Machine, Site};
 use crate::cli::setup::Init;
 
 /// `before` is the site as `init` has found it.
@@ -17,6 +17,11 @@ pub(super) fn text(before: &Site, site: &Site, flags: &Init) -> String {
     let mut text = String::new();
     for change in site.changes.iter().skip(before.changes.len()) {
         text += &format!("With these files, {change}.\n");
+    }
+    if site.shares_files && site.changes.len() > before.changes.len() {
+        text += &format!(
+            "Make the same change in your folder {ADDRESSES}, or the next copy undoes it.\n"
+        );
     }
     for Machine { name, address, .. } in &moved {
         text += &format!(
@@ -39,11 +44,20 @@ pub(super) fn text(before: &Site, site: &Site, flags: &Init) -> String {
         in_order.map(|machine| format!("     {}$ sudo vip-elector join {0}.join\n", machine.name)),
     );
     let adds_groups = !flags.ip.is_empty() || !flags.from.is_empty();
-    text + &match (adds_groups, changes_addresses, changes_hosts) {
+    text += &match (adds_groups, changes_addresses, changes_hosts) {
         (false, true, false) => steps_for_changes(&commands, flags),
         (false, false, true) => steps_for_further_hosts(site, flags),
         _ => next_steps(site, &commands, flags),
+    };
+    for group in site.groups_since(before).filter(|_| site.shares_files) {
+        text += &format!(
+            "\n\n{}/{ADDRESSES}/{1}.yml is what join installs as /etc/vip-elector/{1}.yml, the same on all machines.\n\
+             Keep it, in git for example. To change the address or its checks, edit it, copy it to each machine, and reload.",
+            flags.output.components().as_path().display(),
+            group.name
+        );
     }
+    text
 }
 
 fn steps_for_changes(commands: &str, flags: &Init) -> String {
@@ -87,10 +101,18 @@ fn steps_for_further_hosts(site: &Site, flags: &Init) -> String {
             "\n\n{name} needs vip-elector, and no etcd. Open TCP {}, {} and UDP {} between it and the others.\n\
              Copy its file there and join. Delete all .join files afterwards: they hold private keys.\n     \
              {name}$ sudo vip-elector join {name}.join\n\
-             Then repeat there what you have edited in /etc/vip-elector on the other hosts.",
+             {}",
             site.etcd_port,
             site.peer_port(),
-            udp_ports(site)
+            udp_ports(site),
+            match site.shares_files {
+                true => format!(
+                    "Before that, copy the files of your folder {ADDRESSES} to /etc/vip-elector there."
+                ),
+                false =>
+                    "Then repeat there what you have edited in /etc/vip-elector on the other hosts."
+                        .to_owned(),
+            }
         );
     }
     text

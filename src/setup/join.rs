@@ -33,10 +33,23 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
     let etcd = Etcd::new(&join)?;
     let pending = Pending::find(&join)?;
     let mut services = Services::find(&join, &etcd, &pending).await;
-    let mut installed = system::installed_groups();
-    installed.retain(|name, _| !pending.removes(name));
-    let is_new = |name: &str| !installed.contains_key(name) && !services.is_left_off(name);
+    let installed = pending.installed_afterwards();
+    let is_new = |group: &Group| match installed.get(&group.name) {
+        None => !services.is_left_off(&group.name),
+        Some(text) => {
+            services.starts_anew(&group.name) && *text == files::shared_text(&join.site, group)
+        }
+    };
     let (new, mut problems) = prepare(&join, flags, is_new).await?;
+    let mut written = Vec::from_iter(new.iter().flat_map(|group| files::of_group(&join, group)));
+    written.retain(|(path, _)| !is_owners(path, &new));
+    for (name, text) in installed.iter().filter(|(_, text)| files::is_shared(text)) {
+        if services.starts_anew(name) && !new.iter().any(|group| group.name == *name) {
+            written.extend(beside_owners_file(&join, flags, name));
+            let loaded = system::load_for(&join, name, text, &written, true);
+            problems.extend(loaded.err().iter().flat_map(lines));
+        }
+    }
     if join.is_member() {
         problems.extend(fitness::version(&join, &etcd, false).await);
     }
@@ -63,7 +76,7 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
                 .await
                 .context("nothing has changed")?
     };
-    if installed.is_empty() && !system::has_data() {
+    if system::is_new_machine(&installed) && !system::has_data() {
         progress::start_anew(&join, &etcd, needs_quorum)
             .await
             .context("nothing has changed")?;
@@ -78,7 +91,7 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
     services.name_those_left_off();
     services.note().map_err(try_again)?;
     pending.apply().await.map_err(try_again)?;
-    install(&join, &new).map_err(try_again)?;
+    install(&join, &written).map_err(try_again)?;
     if join.is_member() && system::has_data() {
         member::resume(&join, &etcd).await?;
     } else if join.is_member() {
@@ -137,16 +150,42 @@ fn read(file: &Path) -> anyhow::Result<JoinFile> {
 async fn prepare(
     join: &JoinFile,
     flags: &Join,
-    is_new: impl Fn(&str) -> bool,
+    is_new: impl Fn(&Group) -> bool,
 ) -> anyhow::Result<(Vec<Group>, Vec<String>)> {
     let mut new = join.machine.groups.clone();
-    new.retain(|group| is_new(&group.name));
+    new.retain(is_new);
     for group in &mut new {
         group.interface = flags.interface.clone().or_else(|| group.interface.take());
     }
     let mut problems = checks::network(join, &mut new).await?;
     problems.extend(new.iter().flat_map(checks::scripts));
     Ok((new, problems))
+}
+
+/// Returns whether a path is that of a local file which is there already.
+fn is_owners(path: &str, groups: &[Group]) -> bool {
+    groups.iter().any(|it| files::local(&it.name) == path) && Path::new(path).exists()
+}
+
+/// Returns what a group still needs whose file the owner has edited and copied here: an imported priority, or a drop-in.
+fn beside_owners_file(join: &JoinFile, flags: &Join, name: &str) -> Vec<files::File> {
+    let Some(mut group) = join
+        .machine
+        .groups
+        .iter()
+        .find(|it| it.name == name)
+        .cloned()
+    else {
+        return Vec::new();
+    };
+    group.interface = flags.interface.clone().or(group.interface);
+    let mut all = files::of_group(join, &group);
+    all.retain(|(path, _)| !Path::new(path).exists());
+    all
+}
+
+fn lines(error: &anyhow::Error) -> Vec<String> {
+    format!("{error:#}").lines().map(str::to_owned).collect()
 }
 
 fn warn_of(join: &JoinFile, groups: &[Group]) {
@@ -176,6 +215,7 @@ fn write_below(root: &Path, join: &JoinFile, groups: &[Group]) -> anyhow::Result
         .chain(join.is_member().then(|| files::settings(join)))
         .chain(first_start)
         .chain((!changes.is_empty()).then(|| files::changes(changes)))
+        .chain([files::machine(join)])
         .chain(files::access(join));
     for (path, text) in all.chain(groups.iter().flat_map(|group| files::of_group(join, group))) {
         let mode = if path == files::KEY { 0o600 } else { 0o644 };
@@ -186,14 +226,16 @@ fn write_below(root: &Path, join: &JoinFile, groups: &[Group]) -> anyhow::Result
     Ok(())
 }
 
-fn install(join: &JoinFile, new: &[Group]) -> anyhow::Result<()> {
+fn install(join: &JoinFile, of_groups: &[files::File]) -> anyhow::Result<()> {
     put(&files::user())?;
     system::run("systemd-sysusers", &[files::USER])?;
     if join.is_member() && !Path::new(files::SETTINGS).exists() {
         put(&files::settings(join))?;
     }
+    put(&files::machine(join))?;
     files::access(join).iter().try_for_each(put)?;
-    for (name, text) in system::installed_groups() {
+    let installed = system::installed_groups().into_iter();
+    for (name, text) in installed.filter(|(_, text)| !files::is_shared(text)) {
         let path = files::configuration(&name);
         match files::with_endpoints(join, &text) {
             Some(text) => put(&(path, text))?,
@@ -202,9 +244,7 @@ fn install(join: &JoinFile, new: &[Group]) -> anyhow::Result<()> {
             )),
         }
     }
-    for group in new {
-        files::of_group(join, group).iter().try_for_each(put)?;
-    }
+    of_groups.iter().try_for_each(put)?;
     systemctl(&["daemon-reload"])
 }
 

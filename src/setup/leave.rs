@@ -29,9 +29,13 @@ pub(super) async fn run(is_forced: bool) -> anyhow::Result<()> {
             .map(|group| files::unit(group))
             .chain(further_host.is_none().then(|| ETCD.to_owned())),
     );
-    let of_groups = groups
-        .iter()
-        .flat_map(|group| [files::scripts_drop_in(group), files::configuration(group)]);
+    let of_groups = groups.iter().flat_map(|group| {
+        [
+            files::scripts_drop_in(group),
+            files::local(group),
+            files::configuration(group),
+        ]
+    });
     let of_etcd = [
         files::FIRST_START,
         files::DATA,

@@ -4,12 +4,13 @@
 //! has a number that follows from the site's changes, and [`STEPS`] has the highest one so far: no write is repeated, or undone
 //! by an older one. Daemons read only the marks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
 use vip_core::election::lock::VACANT;
+use vip_core::internal::{HELD, REMOVED};
 use vip_store::entries::{prefix, voters_key};
 use vip_store::etcd::lock::LockNames;
 use vip_store::internal::removed_key;
@@ -19,7 +20,7 @@ use super::etcd::Etcd;
 use super::group::trigger_key;
 use super::retry::retry_briefly;
 use super::site::JoinFile;
-use super::system;
+use super::{files, system};
 
 /// It has a folder for each group, with a key for each address that was ever given up, and one for the group's name.
 const STEPS: &str = "vip-elector-steps";
@@ -72,12 +73,13 @@ pub(super) async fn take_back(etcd: &Etcd<'_>, changes: &[Change]) -> anyhow::Re
     carry_out(etcd, &operations).await
 }
 
-/// The owner may also have written the address into the installed file again.
+/// The owner may also have written the address into the installed file again. A shared file may be an old copy, so it does not count.
 fn is_back(join: &JoinFile, name: &str, address: IpAddr) -> bool {
     let mut listed = join.machine.groups.iter().filter(|it| it.name == name);
     listed.any(|group| group.addresses().any(|it| it == address))
         || system::installed_groups()
             .get(name)
+            .filter(|text| !files::is_shared(text))
             .and_then(|text| system::load_group(name, text).ok())
             .is_some_and(|group| group.addresses().contains(&address))
 }
@@ -123,6 +125,50 @@ async fn carry_out(etcd: &Etcd<'_>, operations: &[Value]) -> anyhow::Result<()> 
     Ok(())
 }
 
+/// The keys below a trigger key, each with its content if that is JSON.
+pub(super) struct GroupKeys(BTreeMap<String, Value>);
+
+impl GroupKeys {
+    pub(super) async fn read(etcd: &Etcd<'_>, name: &str) -> anyhow::Result<Self> {
+        let key = trigger_key(name);
+        let answer = etcd.post("kv/range", folder(&key)).await?;
+        let decode = |field: &Value| BASE64_STANDARD.decode(field.as_str()?).ok();
+        let read = |entry: &Value| {
+            let name = String::from_utf8(decode(&entry["key"])?).ok()?;
+            let content = decode(&entry["value"]).and_then(|it| serde_json::from_slice(&it).ok());
+            Some((
+                name.strip_prefix(&prefix(&key))?.to_owned(),
+                content.unwrap_or_default(),
+            ))
+        };
+        let entries = answer["kvs"].as_array().into_iter().flatten();
+        Ok(Self(entries.filter_map(read).collect()))
+    }
+
+    pub(super) fn is_removed(&self, address: IpAddr) -> bool {
+        self.0.contains_key(&format!("{REMOVED}{address}"))
+    }
+
+    /// Returns whether a leader has had a shared file.
+    pub(super) fn has_records(&self) -> bool {
+        self.0.keys().any(|name| name.starts_with(HELD))
+    }
+
+    /// Returns the addresses of the hosts that could lead, in their order, and if wanted those of the last leader.
+    pub(super) fn named_addresses(&self, with_leader: bool) -> Vec<IpAddr> {
+        let keys = self
+            .0
+            .iter()
+            .filter(|(name, _)| with_leader || *name != "voters");
+        let all = BTreeSet::from_iter(keys.filter_map(|(_, content)| vips(content)).flatten());
+        all.into_iter().collect()
+    }
+}
+
+fn vips(content: &Value) -> Option<Vec<IpAddr>> {
+    serde_json::from_value(content.get("vips")?.clone()).ok()
+}
+
 /// What the keys of a group say about who has its addresses.
 pub(super) enum Leader {
     /// Nobody has led, or the last leader has said that its addresses are off.
@@ -135,23 +181,11 @@ pub(super) enum Leader {
 
 impl Leader {
     pub(super) async fn read(etcd: &Etcd<'_>, name: &str) -> anyhow::Result<Self> {
-        let key = trigger_key(name);
-        let answer = etcd.post("kv/range", folder(&key)).await?;
-        let find = |name: &str| {
-            let wanted = encode(&(prefix(&key) + name));
-            answer["kvs"]
-                .as_array()?
-                .iter()
-                .find(|it| it["key"] == wanted)
-        };
-        let content = |name: &str| {
-            let bytes = BASE64_STANDARD.decode(find(name)?["value"].as_str()?);
-            serde_json::from_slice::<Value>(&bytes.ok()?).ok()
-        };
-        let vips = |name: &str| serde_json::from_value(content(name)?.get("vips")?.clone()).ok();
-        let holder = content("holder").unwrap_or_default();
+        let keys = GroupKeys::read(etcd, name).await?;
+        let holder = keys.0.get("holder").cloned().unwrap_or_default();
         let host = holder["value"].as_str().unwrap_or_default();
-        Ok(if find("lock").is_some() {
+        let vips = |name: &str| vips(keys.0.get(name)?);
+        Ok(if keys.0.contains_key("lock") {
             Self::With(vips(&format!("candidates/{host}")).or_else(|| vips("voters")))
         } else if ["", VACANT].contains(&host) {
             Self::Nobody

@@ -23,6 +23,8 @@ use crate::operate::failover::place_of;
 pub(super) struct Pending<'a> {
     join: &'a JoinFile,
     done: usize,
+    /// The files on such a machine are the owner's copies, which have the changes already.
+    is_new_machine: bool,
 }
 
 impl<'a> Pending<'a> {
@@ -41,6 +43,7 @@ impl<'a> Pending<'a> {
         Ok(Self {
             join,
             done: done.len(),
+            is_new_machine: system::is_new_machine(&system::installed_groups()),
         })
     }
 
@@ -51,12 +54,30 @@ impl<'a> Pending<'a> {
     /// Returns whether a group is about to be removed here. The file may list a new one of that name.
     pub(super) fn removes(&self, group: &str) -> bool {
         let mut removed = self.changes().iter().filter_map(Change::removed_group);
-        removed.any(|(name, _)| name == group)
+        !self.is_new_machine && removed.any(|(name, _)| name == group)
+    }
+
+    /// Returns the files of the groups as they will be after the changes.
+    pub(super) fn installed_afterwards(&self) -> BTreeMap<String, String> {
+        let mut texts = system::installed_groups();
+        for change in self.changes().iter().filter(|_| !self.is_new_machine) {
+            let edited = texts.remove(&change.group).and_then(|it| change.edit(&it));
+            texts.extend(edited.map(|text| (change.group.clone(), text)));
+        }
+        texts
+    }
+
+    /// Returns the files that the changes are made in.
+    fn installed(&self) -> BTreeMap<String, String> {
+        match self.is_new_machine {
+            true => BTreeMap::new(),
+            false => system::installed_groups(),
+        }
     }
 
     /// Finds out whether the file's addresses are safe to use, and tries the changes on copies of the installed files.
     pub(super) async fn problems(&self, etcd: &Etcd<'_>, new: &[Group]) -> Vec<String> {
-        let mut texts = system::installed_groups();
+        let mut texts = self.installed();
         let mut problems = Vec::new();
         if !texts.is_empty() && self.join.site.changes.is_empty() {
             return Vec::new();
@@ -244,7 +265,7 @@ impl<'a> Pending<'a> {
             "another join has changed this machine meanwhile"
         );
         for (count, change) in (self.done + 1..).zip(self.changes()) {
-            let text = system::installed_groups().remove(&change.group);
+            let text = self.installed().remove(&change.group);
             match text.as_deref().and_then(|text| change.edit(text)) {
                 Some(edited) => system::put(&(files::configuration(&change.group), edited))?,
                 None if change.removed_group().is_some() => remove(change, text).await?,

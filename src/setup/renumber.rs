@@ -110,7 +110,11 @@ fn rewrite(join: &JoinFile, old: IpAddr) -> anyhow::Result<()> {
     for (name, text) in system::installed_groups() {
         // A reload does not move the heartbeats to another address.
         systemctl(&["stop", &files::unit(&name)])?;
-        system::put(&(files::configuration(&name), edit(join, old, &text)))?;
+        if !files::is_shared(&text) {
+            system::put(&(files::configuration(&name), edit(join, old, &text)))?;
+        } else if let Ok(text) = system::read(files::local(&name).as_ref()) {
+            system::put(&(files::local(&name), edit(join, old, &text)))?;
+        }
     }
     match system::read(SETTINGS.as_ref()) {
         Ok(text) => system::put(&(SETTINGS.to_owned(), edit(join, old, &text))),

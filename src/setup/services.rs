@@ -11,9 +11,9 @@ use super::files::{self, STARTED};
 use super::membership::Member;
 use super::pending::Pending;
 use super::retry::retry_briefly;
-use super::say;
 use super::site::JoinFile;
 use super::system::{self, systemctl};
+use super::{outdated, say};
 use crate::system::unit::Unit;
 
 pub(super) struct Services {
@@ -25,25 +25,27 @@ pub(super) struct Services {
 /// Returns whether a join has come to its last step on this machine.
 pub(super) fn has_started_any() -> bool {
     noted().is_some_and(|started| !started.is_empty())
-        || system::installed_groups()
-            .keys()
-            .any(|group| is_enabled(group))
+        || Path::new(files::CERTIFICATE).exists()
+            && system::installed_groups()
+                .keys()
+                .any(|group| is_enabled(group))
 }
 
 impl Services {
     /// Changes nothing.
     pub(super) async fn find(join: &JoinFile, etcd: &Etcd<'_>, pending: &Pending<'_>) -> Self {
-        let mut installed = system::installed_groups();
+        let is_new_machine = system::is_new_machine(&system::installed_groups());
+        let installed = pending.installed_afterwards();
+        let outdated = outdated::find(join, etcd, &installed).await;
         let listed = BTreeSet::from_iter(join.machine.groups.iter().map(|group| &group.name));
         let (mut started, is_guess) = match noted() {
             Some(started) => (started, false),
-            None if installed.is_empty() && !Path::new(files::CERTIFICATE).exists() => {
+            None if is_new_machine && !Path::new(files::CERTIFICATE).exists() => {
                 (BTreeSet::new(), false)
             }
             None => started_by_earlier_version(join, etcd).await,
         };
         started.retain(|name| !pending.removes(name));
-        installed.retain(|name, _| !pending.removes(name));
         let mut left_off = BTreeMap::new();
         for &name in &BTreeSet::from_iter(installed.keys().chain(listed.iter().copied())) {
             let unit = files::unit(name);
@@ -52,9 +54,19 @@ impl Services {
             let unmask = is_masked.then(|| format!("sudo systemctl unmask {unit}"));
             let (was_started, has_file) = (started.contains(name), installed.contains_key(name));
             let file = files::configuration(name);
+            if let Some(why) = outdated.get(name) {
+                let sentence = format!(
+                    "join does not start the address {name} here, because {why}. If that address is still in use, and no other file here is for it, copy your {name}.yml to {file}, and run `sudo systemctl enable --now {unit}`"
+                );
+                left_off.insert(name.clone(), sentence);
+                continue;
+            }
+            // The owner has copied such a file here for the first join to start it.
+            let is_wanted = listed.contains(name)
+                || started.is_empty() && installed.get(name).is_some_and(|it| files::is_shared(it));
             let why = if is_masked {
                 format!("{unit} is masked")
-            } else if has_file && (was_started || !listed.contains(name)) && !is_enabled(name) {
+            } else if has_file && (was_started || !is_wanted) && !is_enabled(name) {
                 format!("{unit} is disabled")
             } else if has_file || !was_started {
                 continue;
@@ -87,6 +99,11 @@ impl Services {
 
     pub(super) fn is_left_off(&self, group: &str) -> bool {
         self.left_off.contains_key(group)
+    }
+
+    /// Returns whether this `join` starts a group here for the first time, if it has a file.
+    pub(super) fn starts_anew(&self, group: &str) -> bool {
+        !self.started.contains(group) && !self.is_left_off(group)
     }
 
     /// Returns whether the verdict can get ready. It covers every file and every daemon, also those of a group that is left off.

@@ -16,6 +16,9 @@ const FORMAT_WITH_FURTHER_HOSTS: u32 = 2;
 /// The format of a file that 0.5 has to refuse: it would keep an address that was removed or changed.
 const FORMAT_WITH_CHANGES: u32 = 3;
 
+/// The folder into which `init` writes the files that are the same on all machines.
+pub(super) const ADDRESSES: &str = "addresses";
+
 /// etcd's advice: each further member slows every write.
 const MOST_MACHINES: usize = 7;
 const MOST_FURTHER_HOSTS: usize = 25;
@@ -38,6 +41,10 @@ pub(super) struct Site {
     /// All changes of virtual IPs since the first `init`, oldest first. The machines' groups already show their result.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) changes: Vec<Change>,
+    /// Whether an address's file is the same on all machines. A version that ignores this installs files of its own form,
+    /// which work beside those.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) shares_files: bool,
     pub(super) ca: String,
 }
 
@@ -92,6 +99,12 @@ impl Site {
         self.machines
             .iter()
             .any(|member| member.name == machine.name)
+    }
+
+    /// Returns the groups that an earlier state of the site lacks.
+    pub(super) fn groups_since<'a>(&'a self, before: &'a Self) -> impl Iterator<Item = &'a Group> {
+        let groups = |site: &'a Self| site.all().take(1).flat_map(|machine| &machine.groups);
+        groups(self).filter(move |new| groups(before).all(|old| old.name != new.name))
     }
 
     pub(super) fn give_ports(&mut self) {

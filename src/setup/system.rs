@@ -16,6 +16,7 @@ use serde::de::DeserializeOwned;
 use super::certificates::Holder;
 use super::files::{self, ETCD, File};
 use super::say;
+use super::site::JoinFile;
 use crate::config::{self, Config, Sources, list_directory};
 use crate::private_etcd::has_log;
 use crate::system::PATH;
@@ -131,14 +132,17 @@ pub(super) fn installed_groups() -> BTreeMap<String, String> {
     let groups = paths.iter().filter_map(|path| {
         let name = path.file_name()?.to_str()?.strip_suffix(".yml")?;
         let text = fs::read_to_string(path).ok()?;
-        let uses_it = text.lines().any(|line| {
-            line.split('#')
-                .next()
-                .is_some_and(|setting| setting.contains(files::CA))
-        });
-        uses_it.then(|| (name.to_owned(), text))
+        files::is_for_site(&text).then(|| (name.to_owned(), text))
     });
     groups.collect()
+}
+
+/// Returns whether `join` has installed nothing for the daemons yet. The owner may have copied shared files here first.
+pub(super) fn is_new_machine(installed: &BTreeMap<String, String>) -> bool {
+    let has_joined = Path::new(files::MACHINE).exists();
+    installed
+        .values()
+        .all(|text| files::is_shared(text) && !has_joined)
 }
 
 /// Returns whether a group has a file, for any store. The package's example is none.
@@ -157,19 +161,50 @@ pub(super) fn load_installed(name: &str) -> anyhow::Result<Config> {
     load(name, &read(files::configuration(name).as_ref())?)
 }
 
-/// Loads a group as its daemon would if its file had this text. This command's environment is not the daemon's.
 fn load(name: &str, text: &str) -> anyhow::Result<Config> {
+    load_with(
+        name,
+        &[(files::configuration(name), text.to_owned())],
+        false,
+    )
+}
+
+/// Loads a group as its daemon would after this `join`, which also writes `more`.
+pub(super) fn load_for(
+    join: &JoinFile,
+    name: &str,
+    text: &str,
+    more: &[File],
+    is_strict: bool,
+) -> anyhow::Result<Config> {
+    let own = [
+        (files::configuration(name), text.to_owned()),
+        files::machine(join),
+    ];
+    load_with(
+        name,
+        &[&own, &files::access(join)[..], more].concat(),
+        is_strict,
+    )
+}
+
+/// Loads a group as if these files had been written. This command's environment is not the daemon's. Unless it `is_strict`,
+/// neither the other groups' files count, nor whether a named interface exists.
+fn load_with(name: &str, written: &[File], is_strict: bool) -> anyhow::Result<Config> {
     let own = files::configuration(name);
     let typed = cli::parse(["vip-elector", "--config", &own].map(Into::into))?;
     let host_name = nix::unistd::gethostname()?;
     let sources = Sources {
         environment: &|_| None,
-        read: &|path| match *path == *own {
-            true => Ok(text.into()),
-            false => fs::read(path),
+        read: &|path| match written.iter().find(|(name, _)| *path == **name) {
+            Some((_, text)) => Ok(text.clone().into()),
+            None => fs::read(path),
         },
-        list: &list_directory,
-        interface_exists: &|_| true,
+        list: &|folder| match is_strict {
+            true => list_directory(folder),
+            false => Ok(Vec::new()),
+        },
+        interface_exists: &|name| !is_strict || nix::net::if_::if_nametoindex(name).is_ok(),
         networks: &config::networks(),
         host_name: &host_name.to_string_lossy(),
     };
@@ -234,12 +269,12 @@ pub(super) fn remove(path: &str) -> anyhow::Result<()> {
     };
     removed.with_context(|| format!("removing {path}"))?;
     say(format!("removed {path}"));
-    if let Some(drop_ins) = place
+    if let Some(folder) = place
         .parent()
-        .filter(|folder| folder.starts_with("/etc/systemd"))
+        .filter(|folder| folder.starts_with("/etc/systemd") || folder.ends_with("local"))
     {
         // Fails unless it is empty.
-        let _ = fs::remove_dir(drop_ins);
+        let _ = fs::remove_dir(folder);
     }
     if path == files::configuration("vip") {
         write(place, include_str!("../../packaging/vip.yml"), 0o644, None)?;

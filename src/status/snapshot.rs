@@ -27,7 +27,7 @@ use vip_core::election::status::{Ending, Occupant, Phase, Status, VoterSupport};
 use vip_core::election::target::{Blocker, VipReport};
 use vip_core::election::time::Timestamp;
 use vip_core::follow::Seen;
-use vip_core::internal::OtherMachines;
+use vip_core::internal::{OtherMachines, is_removed, was_held};
 
 pub(crate) use self::follow::Following;
 use super::pauses::Pauses;
@@ -41,6 +41,7 @@ use crate::status::counters::{AddressCounters, Counters, HookRuns, Timed};
 use crate::status::roster::Roster;
 use crate::status::sight::ObservedHosts;
 use crate::status::takeover::{self, Obstacles, Takeover};
+use crate::status::verdict::HostReport;
 use crate::status::why::NotLeading;
 use crate::status::{Address, Role, TRANSITIONS};
 
@@ -128,6 +129,7 @@ pub struct Snapshot {
     /// The lock and the keys below it, as they were last read.
     lock: Option<LockState>,
     entries: Option<Arc<GroupRead>>,
+    pub(crate) waits_for_new_addresses: bool,
     /// Whether the store has refused a request since the session was created.
     was_refused: bool,
     /// When the store had last confirmed the lock.
@@ -191,6 +193,7 @@ impl Snapshot {
             why_not: None,
             lock: None,
             entries: None,
+            waits_for_new_addresses: false,
             was_refused: false,
             confirmed_at: now,
             chosen: None,
@@ -496,6 +499,26 @@ impl Snapshot {
 
     pub(super) fn holds(&self, address: IpAddr) -> bool {
         self.held && !lock(&self.others).leaves_out(address)
+    }
+
+    /// Returns the addresses that the group holds, and that the store shows neither as held nor as removed. A leader answers for
+    /// itself. Its standbys answer for one that waits for no address, because it may keep no record.
+    pub(crate) fn unrecorded_addresses(&self) -> Vec<IpAddr> {
+        let Some(read) = self.entries.as_deref() else {
+            return Vec::new();
+        };
+        let mut held = Vec::new();
+        if self.role == Role::Leader {
+            held.extend(self.addresses().filter(|it| it.held).map(|it| it.address));
+        } else if let Some((leader, holder)) = self.leader().zip(self.status.holder.as_ref())
+            && let Some(report) = HostReport::stored(read, leader)
+            && report.session == holder.session.as_str()
+            && !report.waits_for_new_addresses
+        {
+            held.extend(read.vips.of(&holder.session).iter());
+        }
+        held.retain(|it| was_held(read, *it) != Some(true) && !is_removed(read, *it));
+        held
     }
 
     /// Returns the machine because of which this leader does not add an address.

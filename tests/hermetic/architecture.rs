@@ -72,7 +72,9 @@ fn the_pure_core_imports_nothing_that_acts() {
     assert!(root.contains("#![cfg_attr(not(test), no_std)]"));
     for (path, text) in sources("core/src") {
         for word in ["extern crate std", "async fn", ".await"] {
-            assert!(!text.contains(word), "{} has {word}", path.display());
+            let mut behind = text.split(word).skip(1);
+            let is_there = behind.any(|rest| !rest.starts_with(char::is_alphanumeric));
+            assert!(!is_there, "{} has {word}", path.display());
         }
     }
 }
@@ -304,6 +306,8 @@ fn every_library_has_one_home() {
             // Only for the type of a route.
             "src/config.rs",
             "src/config/route.rs",
+            // Only for whether a network has an address.
+            "src/config/network.rs",
             "src/vip/takeover.rs",
             "src/vip/conflict_monitor.rs",
             "src/vip/conflict_questions.rs",

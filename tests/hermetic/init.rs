@@ -57,6 +57,39 @@ fn each_machine_gets_a_private_file_with_only_its_own_key() {
 }
 
 #[test]
+fn an_address_gets_one_file_for_all_machines_which_stays_the_owners() {
+    let folder = tempfile::tempdir().unwrap();
+    let read = |path| fs::read_to_string(folder.path().join(path));
+    let alone = "init --ip 127.0.0.9/8 --host one=127.0.0.1";
+    let said = run(
+        folder.path(),
+        &format!("{alone} --health-port 127.0.0.9:80"),
+    )
+    .unwrap();
+    assert!(said.starts_with("warning: health-port"), "{said}");
+    let shared = read("addresses/vip.yml").unwrap();
+    insta::assert_snapshot!(shared);
+    run(folder.path(), "join one.join --output root --interface lo").unwrap();
+    assert_eq!(read("root/etc/vip-elector/vip.yml").unwrap(), shared);
+    let local = read("root/etc/vip-elector/local/vip.yml").unwrap();
+    assert!(local.contains("\ninterface: lo\n"), "{local}");
+
+    let update = "init --update ca --output new --name api --ip 127.0.0.8/8";
+    run(folder.path(), update).unwrap();
+    assert!(read("new/addresses/api.yml").unwrap().contains("8549"));
+    assert!(read("new/addresses/vip.yml").is_err());
+
+    fs::remove_dir_all(folder.path().join("ca")).unwrap();
+    fs::remove_file(folder.path().join("one.join")).unwrap();
+    assert!(
+        run(folder.path(), alone)
+            .unwrap()
+            .contains("stays as it is")
+    );
+    assert_eq!(read("addresses/vip.yml").unwrap(), shared);
+}
+
+#[test]
 fn all_problems_are_named_and_nothing_is_written() {
     let folder = tempfile::tempdir().unwrap();
     run(folder.path(), THREE).unwrap();

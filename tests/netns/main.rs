@@ -44,6 +44,7 @@ mod migration;
 mod mistakes;
 mod moved_store;
 mod network;
+mod new_addresses;
 mod old_holder;
 mod operate;
 mod pauses;
@@ -119,6 +120,7 @@ fn main() -> ExitCode {
         .chain(imported::trials())
         .chain(mistakes::trials())
         .chain(duplicates::trials())
+        .chain(new_addresses::trials())
         .chain(removed::trials())
         .chain(old_holder::trials())
         .chain(interference::trials())

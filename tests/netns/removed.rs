@@ -146,7 +146,7 @@ fn restart(cluster: &mut Cluster, host: &str) -> Outcome {
     until_says(cluster, host, "AT RISK", "")
 }
 
-fn until_says(cluster: &Cluster, host: &str, state: &str, words: &str) -> Outcome {
+pub(crate) fn until_says(cluster: &Cluster, host: &str, state: &str, words: &str) -> Outcome {
     Ok(until(&format!("{state}: {words}"), LIMIT, || {
         match run(cluster, host, &["status", "--check"]) {
             Ok((_, said)) if said.starts_with(state) && said.contains(words) => Ok(()),

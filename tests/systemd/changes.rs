@@ -1,4 +1,4 @@
-//! Changes and removes an address, and renumbers a machine, with the commands of docs/setup.md.
+//! Changes and removes addresses with `init --update`, renumbers a machine, and brings an older site to shared files.
 
 use std::fs;
 
@@ -14,6 +14,10 @@ use crate::site::Outcome;
 /// The variable with the path of a released version's deb.
 const RELEASED: &str = "VIP_RELEASED_DEB";
 
+/// Makes `init` write what 0.6 did.
+pub(crate) const AS_OLDER_SITE: &str =
+    r#"vip-elector() { "$DAEMON" "$@"; sed -i /shares_files/d ca/site.json *.join; }"#;
+
 /// Kills the command that starts, stops or reloads a service, once for each such step.
 const INTERRUPTER: &str = r#"#!/bin/sh
 /usr/bin/systemctl "$@" || exit
@@ -25,10 +29,10 @@ pub(crate) fn trials() -> Vec<Trial> {
     let of = |name, etcd, test| trial(name, ("setup.md", NAMES), etcd, HAPROXY, test);
     vec![
         of(
-            "changes::a_running_site_follows_the_page",
+            "changes::an_older_site_follows_the_page",
             Part::Etcd,
             |hosts| {
-                set_up(hosts, "")?;
+                set_up(hosts, AS_OLDER_SITE)?;
                 follow_the_page(hosts)
             },
         ),
@@ -48,9 +52,10 @@ pub(crate) fn trials() -> Vec<Trial> {
 
 /// Makes the site with two addresses, of which the folder `second/ca` knows. `prelude` may choose another `init`.
 pub(crate) fn set_up(hosts: &Hosts, prelude: &str) -> Outcome {
-    hosts.run("client", "ln -s . renewed")?;
-    for section in ["Three machines", "Add an address"] {
-        let block = &hosts.blocks(section)?[0];
+    let second = "sh
+        vip-elector init --update ca --output second --name api --ip 192.168.227.201/24 --health-port 8080
+        for machine in lb1 lb2 arb; do scp second/$machine.join $machine:; done";
+    for block in [&hosts.blocks("Three machines")?[0], second] {
         hosts.run("client", &block.replacen("sh", prelude, 1))?;
         hosts.everywhere("vip-elector join $(hostname).join")?;
     }
@@ -78,12 +83,7 @@ fn upgraded(hosts: &mut Hosts) -> Outcome {
     follow_the_page(hosts)
 }
 
-fn follow_the_page(hosts: &Hosts) -> Outcome {
-    let is_ready = || {
-        NAMES
-            .iter()
-            .try_for_each(|name| hosts.shows(name, "vip-elector status --check", "READY..."))
-    };
+fn follow_the_page(hosts: &mut Hosts) -> Outcome {
     hosts.shows(
         "lb1",
         "vip-elector switchover lb1 --daemon=vip/vip || true; ip -brief address",
@@ -92,24 +92,31 @@ fn follow_the_page(hosts: &Hosts) -> Outcome {
     let addresses = watch(hosts)?;
     let files = "cat /etc/vip-elector/{vip,api}.yml";
     let before = hosts.run("lb2", files)?;
-    hosts.follow("Change an address")?;
-    is_ready()?;
+    hosts.run("client", "rm -r ca; cp -r second/ca .")?;
+    update(hosts, "--change-ip 192.168.227.201=192.168.227.202/24")?;
+    let still_old = "...warning: api has 192.168.227.202 here, but 192.168.227.201 on lb1...";
+    join_in_turn(hosts, ["...wrote /etc/vip-elector/api.yml...", still_old])?;
+    is_ready(hosts)?;
     assert_eq!(
         hosts.run("lb2", files)?,
         before.replace("227.201", "227.202")
     );
     assert_eq!([holders(hosts, 201)?, holders(hosts, 202)?], [0, 1]);
 
-    hosts.follow("Remove an address")?;
-    is_ready()?;
+    update(hosts, "--remove-ip 192.168.227.202")?;
+    join_in_turn(
+        hosts,
+        [
+            "...api still runs on lb1 and lb2...",
+            "...api still runs on lb1...",
+        ],
+    )?;
+    is_ready(hosts)?;
     assert_eq!(holders(hosts, 202)?, 0);
     hosts.everywhere(
         "grep mine /etc/vip-elector/etcd/removed-api.yml; ! systemctl is-enabled vip-elector@api",
     )?;
-    hosts.run(
-        "client",
-        "scp second/lb1.join lb1:; rm -r ca; mv removed/ca .",
-    )?;
+    hosts.run("client", "scp second/lb1.join lb1:")?;
     is_refused(hosts, "lb1", "lb1.join", &["lacks a change"])?;
 
     let files = "cat /etc/vip-elector/{vip.yml,etcd/etcd.env}";
@@ -139,8 +146,31 @@ fn follow_the_page(hosts: &Hosts) -> Outcome {
         hosts.shows(name, "vip-elector status --check", left)?;
     }
     hosts.session(others)?;
-    is_ready()?;
+    is_ready(hosts)?;
     assert_eq!(hosts.run("lb2", files)?, before.replace("227.12", "227.22"));
+
+    let before = hosts.run("lb2", files)?;
+    follow_for_older_sites(hosts, "Bring an older site to the shared file")?;
+    hosts.run(
+        "client",
+        "scp lb1:../etc/vip-elector/vip.yml .; scp vip.yml lb2:; scp vip.yml arb:",
+    )?;
+    for name in ["arb", "lb2"] {
+        hosts.run(
+            name,
+            "install -m 644 vip.yml /etc/vip-elector; systemctl reload vip-elector@vip",
+        )?;
+    }
+    // A file of the older site keeps the shared one.
+    hosts.shows(
+        "lb2",
+        "vip-elector join lb2.join; cmp {.,/etc/vip-elector}/vip.yml",
+        "...READY: ...",
+    )?;
+    is_ready(hosts)?;
+    follow_for_older_sites(hosts, "Go back to the older files")?;
+    is_ready(hosts)?;
+    assert_eq!(hosts.run("lb2", files)?, before);
     assert_eq!(measure::tenures(&addresses.events()?, VIP).len(), 1);
 
     // The renumbered machine counts for the quorum, and takes over.
@@ -151,8 +181,27 @@ fn follow_the_page(hosts: &Hosts) -> Outcome {
     hosts.shows("lb2", "ip -brief address", "...227.200/32...")
 }
 
+pub(crate) fn is_ready(hosts: &Hosts) -> Outcome {
+    let is_ready = |name: &&str| hosts.shows(name, "vip-elector status --check", "READY...");
+    NAMES.iter().try_for_each(is_ready)
+}
+
+/// Joins the witness and the standby, which say this, and then the leader.
+fn join_in_turn(hosts: &Hosts, [arb, lb2]: [&str; 2]) -> Outcome {
+    hosts.shows("arb", "vip-elector join arb.join", arb)?;
+    hosts.shows("lb2", "vip-elector join lb2.join", lb2)?;
+    hosts.shows("lb1", "vip-elector join lb1.join", "...READY: ...")
+}
+
+pub(crate) fn follow_for_older_sites(hosts: &mut Hosts, section: &str) -> Outcome {
+    let page = std::mem::replace(&mut hosts.page, "older-sites.md");
+    let followed = hosts.follow(section);
+    hosts.page = page;
+    followed
+}
+
 fn obstacles(hosts: &mut Hosts) -> Outcome {
-    set_up(hosts, "")?;
+    set_up(hosts, AS_OLDER_SITE)?;
     lead(hosts, "lb1")?;
     hosts.run("client", "rm -r ca; cp -r second/ca .")?;
 
@@ -277,7 +326,7 @@ fn renumber(hosts: &Hosts, name: &str, last: u8) -> Outcome {
 }
 
 /// Counts the machines that have the address with this last number.
-fn holders(hosts: &Hosts, last: u8) -> Result<usize, Box<dyn std::error::Error>> {
+pub(crate) fn holders(hosts: &Hosts, last: u8) -> Result<usize, Box<dyn std::error::Error>> {
     let lists: Result<String, _> = NAMES
         .iter()
         .map(|name| hosts.run(name, "ip -brief address"))

@@ -29,13 +29,14 @@ fn comes_and_goes(hosts: &mut Hosts) -> Outcome {
         assert!(!said.contains("DOWN"), "{said}");
     }
     hosts.run("lb3", "install -D /bin/false /usr/local/sbin/etcd")?;
-    hosts.run("client", "ln -s . second")?;
     let before = hosts.run("lb3", STATE)?;
     // The first machine to see a changed address has to check it, although it has no file to change.
     hosts.run("client", "ip address add 192.168.227.209/32 dev eth0")?;
     hosts.run("client", &format!("vip-elector init --update ca --add-host lb3=192.168.227.14 --change-ip {VIP}=192.168.227.209 --output taken; scp taken/lb3.join lb3:taken.join"))?;
     is_refused(hosts, "lb3", "taken.join", &["227.209 is in use"])?;
     hosts.follow("Add a host")?;
+    // The page has kept the package's example.
+    hosts.run("lb3", "rm /etc/vip-elector/vip.yml~")?;
     assert_eq!(measure::tenures(&addresses.events()?, VIP).len(), 1);
     hosts.run("lb3", "test ! -e /var/lib/vip-elector-etcd")?;
     // A certificate from 1970 with 20 days left is new, and no cause for a warning.

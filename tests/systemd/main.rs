@@ -30,6 +30,7 @@ mod repair;
 mod scripts;
 mod service;
 mod setup;
+mod shared;
 mod site;
 mod template;
 mod trouble;
@@ -50,6 +51,7 @@ fn main() -> ExitCode {
         .chain(further_host::trials())
         .chain(reboot::trials())
         .chain(setup::trials())
+        .chain(shared::trials())
         .chain(changes::trials())
         .chain(removed::trials())
         .chain(ansible::trials())

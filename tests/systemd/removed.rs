@@ -9,7 +9,7 @@ use crate::setup::{HAPROXY, NAMES, is_refused, trial, until_ready};
 use crate::site::Outcome;
 
 const JOIN: &str = "vip-elector join $(hostname).join";
-const VERDICT: &str = "vip-elector status --check --daemon=vip/api || true";
+pub(crate) const VERDICT: &str = "vip-elector status --check --daemon=vip/api || true";
 const WAITS: &str = "DOWN: ...nobody leads: the machine with the MAC...";
 
 pub(crate) fn trials() -> Vec<Trial> {
@@ -167,7 +167,7 @@ fn two_groups(hosts: &Hosts) -> Outcome {
 }
 
 /// Adds or deletes the address with this last digit on a machine that answers no ping.
-fn other_server(hosts: &Hosts, verb: &str, digit: u8) -> Outcome {
+pub(crate) fn other_server(hosts: &Hosts, verb: &str, digit: u8) -> Outcome {
     let script = format!(
         "echo 1 >/proc/sys/net/ipv4/icmp_echo_ignore_all; ip address {verb} 192.168.227.20{digit}/32 dev eth0"
     );
@@ -175,7 +175,7 @@ fn other_server(hosts: &Hosts, verb: &str, digit: u8) -> Outcome {
 }
 
 /// Waits until a host has exactly those addresses of `api` that end in these digits.
-fn until_has(hosts: &Hosts, host: &str, digits: &str) -> Outcome {
+pub(crate) fn until_has(hosts: &Hosts, host: &str, digits: &str) -> Outcome {
     let list = r#"echo "<$(ip -brief address | grep -oP '227\.20\K[1-9]' | sort | tr -d '\n')>""#;
     hosts.shows(host, list, &format!("<{digits}>"))
 }

@@ -188,7 +188,9 @@ fn whole_life(hosts: &mut Hosts) -> Outcome {
     hosts.machines[1].power_on()?;
     until_ready(hosts)?;
 
-    // A file from before the second address.
+    // A file that lacks the second address, and one that has it.
+    hosts.run("client", "vip-elector init --update ca --output second --name api --ip 192.168.227.201/24; scp second/arb.join arb:")?;
+    hosts.run("lb1", "vip-elector join lb1.join")?;
     hosts.run("client", "scp renewed/lb1.join lb1:")?;
     hosts.run(
         "lb1",
@@ -305,7 +307,7 @@ fn one_cluster(hosts: &mut Hosts) -> Outcome {
     for name in NAMES.iter().rev() {
         hosts.run(
             name,
-            "vip-elector join $(hostname).join; grep 'endpoints.*227.14' /etc/vip-elector/vip.yml",
+            "vip-elector join $(hostname).join; grep 'endpoints.*227.14' /etc/vip-elector/etcd/machine.yml",
         )?;
     }
     until_ready(hosts)?;

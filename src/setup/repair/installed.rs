@@ -65,13 +65,15 @@ fn from_files() -> anyhow::Result<JoinFile> {
         machine(peer.ip(), setting("ETCD_NAME")?),
         peer.port().saturating_sub(1),
     );
-    let groups = system::installed_groups();
+    let mut texts = Vec::from_iter(system::installed_groups().into_values());
+    texts.retain(|text| !files::is_shared(text));
+    texts.extend(system::read(files::MACHINE.as_ref()));
     ensure!(
-        !groups.is_empty(),
+        !texts.is_empty(),
         "no file in /etc/vip-elector names the other machines; join with a new file from `init --update`"
     );
-    let endpoints = groups
-        .values()
+    let endpoints = texts
+        .iter()
         .flat_map(|text| urls(text))
         .filter(|endpoint| endpoint.port() == etcd_port);
     Ok(JoinFile {
@@ -82,6 +84,7 @@ fn from_files() -> anyhow::Result<JoinFile> {
             machines: machines(&own, endpoints.map(|endpoint| (endpoint.ip(), ""))),
             further_hosts: Vec::new(),
             changes: Vec::new(),
+            shares_files: false,
             ca: read(files::CA)?,
         },
         machine: own,

@@ -18,7 +18,7 @@ use vip_store::text::shell_word;
 use super::Snapshot;
 use crate::status::checks::Checks;
 use crate::status::leader::{Asker, who_leads};
-use crate::status::mistakes::{IF_SAME_NAME, IF_WITHHELD, withheld};
+use crate::status::mistakes::{IF_SAME_NAME, IF_WITHHELD, list, withheld};
 use crate::status::verdict::State::{AtRisk, Down};
 use crate::status::verdict::network::NetworkReport;
 use crate::status::verdict::servers::is_refused;
@@ -209,6 +209,7 @@ impl Snapshot {
                 format!("run there: sudo ip address del {address}/{prefix} dev {interface}"),
             ))
         }));
+        reasons.extend(self.of_new_addresses());
         let unlisted = checks.unlisted.iter().map(|server| {
             format!("etcd on {server}, whose address {host} lacks in dcs-endpoints: run `sudo vip-elector join` on {host} with its newest file")
         });
@@ -282,6 +283,7 @@ impl Snapshot {
                 .filter(|ms| *ms > 0),
             network,
             removed: lock(&self.others).removed().to_vec(),
+            waits_for_new_addresses: self.waits_for_new_addresses,
         });
         report
     }
@@ -304,6 +306,25 @@ impl Snapshot {
             });
             machine.is_some_and(|machine| machine != own_machine)
         })
+    }
+
+    /// Returns why this host would not add an address that the group has never held.
+    fn of_new_addresses(&self) -> Option<Reason> {
+        let new = lock(&self.others).never_held().clone();
+        let mut awaited = new.awaited().to_vec();
+        awaited.retain(|it| !self.holds(*it));
+        let what = format!("the group has never held {}", list(&awaited));
+        let (what, remedy) = match new.occupant {
+            Some(occupant) => (
+                format!("{what}, and {occupant}"),
+                "free the address and restart the daemon there, or correct the file",
+            ),
+            None => (
+                format!("{what}, so it first makes sure that no other machine has it"),
+                "ask again in some seconds",
+            ),
+        };
+        (!awaited.is_empty()).then(|| AtRisk.because(Kind::NewAddress, what, remedy))
     }
 
     /// Returns this daemon's own trouble with the store.

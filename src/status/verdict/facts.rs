@@ -115,6 +115,9 @@ pub struct HostReport {
     /// The addresses in the host's file that the group has removed. Not kept in the store.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) removed: Vec<IpAddr>,
+    /// Whether the host may lead without an address of its file, because the group has never held that.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) waits_for_new_addresses: bool,
 }
 
 pub(super) type Reports<'a> = BTreeMap<&'a str, HostReport>;

@@ -84,7 +84,9 @@ pub(crate) fn reasons(daemon: &GroupReport) -> Vec<Reason> {
     }
     // A leader that withholds an address says why. Moving the group would not help.
     let mut reported = daemon.host_report.iter().flat_map(|report| &report.reasons);
-    let withholds = reported.any(|reason| reason.state == Down && reason.is(Kind::NoAddress));
+    let withholds = reported.any(|reason| {
+        reason.state == Down && reason.is(Kind::NoAddress) || reason.is(Kind::NewAddress)
+    });
     if let Some(lacking) = daemon
         .addresses
         .iter()

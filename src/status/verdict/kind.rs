@@ -48,6 +48,7 @@ kinds! {
     Hook => code("hook"),
     KeyOverwritten => code("key-overwritten"),
     LacksCheck => code("lacks-check"),
+    NewAddress => code("new-address"),
     NoAddress => code("no-address").lasts_as(StoreQuorum),
     NoFollower => code("no-follower"),
     NoLeader => code("no-leader").lasts_as(NoStandby).hides(&[Unanswered]),

@@ -40,11 +40,13 @@ fn reason(state: State, host: &str, removed: &[IpAddr], result: &str) -> Reason 
     let removed = list(removed);
     let what =
         format!("{host}: its file is out of date: the group has removed {removed}, {result}");
-    let remedy = match wording::store().is_private {
-        true => format!("run `sudo vip-elector join {host}.join` on {host} with the newest file"),
-        false => format!(
-            "take that out of the file on {host} and run `sudo vip-elector reload`, or stop the daemon if no address is left"
-        ),
-    };
+    let mut remedy = format!(
+        "take that out of the file on {host} and reload, or stop the daemon if no address is left; if you want the address back, run `sudo vip-elector resume --ip ADDRESS`"
+    );
+    if wording::store().is_private {
+        remedy += &format!(
+            "; after `init --update`, run `sudo vip-elector join {host}.join` there with the newest file instead"
+        );
+    }
     state.because(Kind::Removed, what, remedy)
 }

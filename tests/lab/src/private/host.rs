@@ -17,6 +17,7 @@ use super::network::{CLIENTS, Network};
 
 /// What `join` writes, below the machine's root.
 const CONFIGURATION: &str = "etc/vip-elector/vip.yml";
+const MACHINE: &str = "etc/vip-elector/etcd/machine.yml";
 const ETCD: &str = "etc/vip-elector/etcd";
 /// etcd's variables. The second file overrides the first, and is gone after a loss of power.
 const VARIABLES: [&str; 2] = ["etc/vip-elector/etcd/etcd.env", "run/vip-elector-etcd.env"];
@@ -98,7 +99,9 @@ impl Host {
                 .arg("--output")
                 .arg(&self.root),
         )?;
-        for file in VARIABLES.into_iter().chain([CONFIGURATION]) {
+        // Released versions write no file for the machine.
+        let machine = self.root.join(MACHINE).exists().then_some(MACHINE);
+        for file in VARIABLES.into_iter().chain([CONFIGURATION]).chain(machine) {
             let file = self.root.join(file);
             let mut text = fs::read_to_string(&file)
                 .with_context(|| format!("cannot read {}", file.display()))?;

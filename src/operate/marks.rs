@@ -1,0 +1,86 @@
+//! Driver: `retire --ip` marks an address as removed from its group, and `resume --ip` lifts that mark.
+
+use std::net::IpAddr;
+
+use vip_core::election::candidate::GroupRead;
+use vip_core::internal::{is_removed, was_held};
+use vip_store::admin::Admin;
+use vip_store::internal::{held_key, removed_key, set_mark};
+
+use super::group::inspect::PATIENCE;
+use super::{Error, runtime, write};
+use crate::config::Group;
+use crate::daemon::store::AdminClient;
+
+/// Does that in those of the groups that know the address, and returns whether one does. With `is_named`, the only group
+/// is meant in any case.
+pub(crate) fn mark(
+    store: &AdminClient,
+    groups: &[std::sync::Arc<Group>],
+    address: IpAddr,
+    removes: bool,
+    is_named: bool,
+) -> Result<bool, Error> {
+    let runtime = runtime()?;
+    let done = runtime.block_on(async {
+        let mut is_known = false;
+        for group in groups {
+            let read = store.read_entries(group.name(), PATIENCE).await?.read;
+            let has_run = !read.known.is_empty() || !read.candidates.is_empty();
+            if knows(group, &read, address) || is_named && groups.len() == 1 && has_run {
+                is_known = true;
+                write(&change(store, group.name(), &read, address, removes).await?)?;
+            }
+        }
+        Ok(is_known)
+    });
+    // Does not wait for name lookups that are still running.
+    runtime.shutdown_background();
+    done
+}
+
+fn knows(group: &Group, read: &GroupRead, address: IpAddr) -> bool {
+    group.unmanaged.contains(&address)
+        || !hosts_with(read, address).is_empty()
+        || was_held(read, address).is_some()
+        || is_removed(read, address)
+}
+
+/// Returns the hosts that could lead, and whose files have the address.
+fn hosts_with(read: &GroupRead, address: IpAddr) -> Vec<&str> {
+    let all = read.candidates.iter();
+    let with = all.filter(|it| read.vips.of(&it.session).contains(&address));
+    with.map(|it| it.value.as_str()).collect()
+}
+
+/// Returns what to say.
+async fn change(
+    store: &AdminClient,
+    group: &str,
+    read: &GroupRead,
+    address: IpAddr,
+    removes: bool,
+) -> Result<String, Error> {
+    if is_removed(read, address) == removes {
+        let state = if removes {
+            "removed already"
+        } else {
+            "not removed"
+        };
+        return Ok(format!("{group}: {address} is {state}\n"));
+    }
+    let set = async |key: String, content| set_mark(store, group, &key, content, PATIENCE).await;
+    // The address may go to another server while it is marked, so it is new when the mark is gone.
+    if !removes {
+        set(held_key(group, address), Some(&[])).await?;
+    }
+    set(removed_key(group, address), removes.then_some(&[][..])).await?;
+    Ok(match (removes, &hosts_with(read, address)[..]) {
+        (false, _) => format!("{group}: {address} may be added again\n"),
+        (true, []) => format!("{group}: {address} is removed, and no host adds it any more\n"),
+        (true, hosts) => format!(
+            "{group}: {address} is removed, and no host adds it any more. A leader keeps it until it is out of its file, which is still to do on {}\n",
+            hosts.join(" and ")
+        ),
+    })
+}

@@ -1,0 +1,114 @@
+//! Applier: finds the addresses of a `.join` file that the owner has changed or removed since, by editing their shared files.
+//!
+//! A folder `ca` knows nothing of such edits, and any one with the right machines must do for `join`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::etcd::Etcd;
+use super::group::Group;
+use super::marks::{self, GroupKeys};
+use super::progress::Progress;
+use super::retry::retry_briefly;
+use super::site::JoinFile;
+use super::{files, system};
+use crate::config::Config;
+use crate::status::mistakes::list;
+
+/// Returns why each group that is not among the `installed` ones must not be installed as the file has it.
+pub(super) async fn find(
+    join: &JoinFile,
+    etcd: &Etcd<'_>,
+    installed: &BTreeMap<String, String>,
+) -> BTreeMap<String, String> {
+    let mut missing = Vec::from_iter(&join.machine.groups);
+    missing.retain(|group| !installed.contains_key(&group.name));
+    let mut found = BTreeMap::new();
+    if missing.is_empty() {
+        return found;
+    }
+    for (name, text) in installed.iter().filter(|(_, text)| files::is_shared(text)) {
+        let Ok(config) = system::load_for(join, name, text, &[], false) else {
+            continue;
+        };
+        for own in &missing {
+            let why = |what| format!("{} has its {what}", files::configuration(name));
+            found.extend(repeated(own, &config).map(|what| (own.name.clone(), why(what))));
+        }
+    }
+    // Before there is a cluster, a read would only wait for its timeout.
+    if etcd.served().await.is_empty() {
+        return found;
+    }
+    // The marks of a change that only a replaced machine had made are about to be lifted.
+    let progress = Progress::read(join, etcd).await;
+    missing.retain(|group| {
+        progress
+            .taken_back()
+            .iter()
+            .all(|it| it.group != group.name)
+    });
+    let mut failure = None;
+    for group in missing {
+        let keys = match failure.take() {
+            Some(why) => Err(why),
+            None => retry_briefly(async || GroupKeys::read(etcd, &group.name).await).await,
+        };
+        let why = match keys {
+            Ok(keys) => in_store(join, group, &keys, &progress),
+            Err(why) => {
+                let why = failure.insert(why);
+                (join.site.shares_files && join.has_cluster)
+                    .then(|| format!("etcd does not say whether it has changed ({why})"))
+            }
+        };
+        found.extend(why.map(|why| (group.name.clone(), why)));
+    }
+    found
+}
+
+fn repeated(own: &Group, config: &Config) -> Option<&'static str> {
+    let theirs = config.groups.first()?;
+    if theirs.trigger_key == own.trigger_key() {
+        Some("trigger key")
+    } else if own.addresses().any(|it| theirs.addresses().contains(&it)) {
+        Some("IP address")
+    } else {
+        (config.peers?.listen.port() == own.port).then_some("UDP port")
+    }
+}
+
+fn in_store(
+    join: &JoinFile,
+    group: &Group,
+    keys: &GroupKeys,
+    progress: &Progress<'_>,
+) -> Option<String> {
+    // What `init --update` changes, `join` checks and marks itself.
+    let changes = (0..)
+        .zip(&join.site.changes)
+        .filter(|(_, it)| it.group == group.name);
+    let own = Vec::from_iter(BTreeSet::from_iter(group.addresses()));
+    let is_returning = |address| {
+        changes
+            .clone()
+            .any(|(_, it)| it.given_up().contains(address))
+    };
+    if let Some(removed) = own
+        .iter()
+        .find(|it| keys.is_removed(**it) && !is_returning(it))
+    {
+        return Some(format!("{removed} was removed from it"));
+    }
+    let is_under_way = changes.clone().any(|(position, change)| {
+        let mut hosts = change.hosts.iter();
+        hosts.any(|host| {
+            join.neighbours().any(|it| it.name == *host) && progress.is_behind(host, position)
+        })
+    });
+    // The last leader of a name that is used again was that of another group.
+    let mut theirs = keys.named_addresses(marks::last_removal(join, &group.name).is_none());
+    theirs.retain(|it| own.contains(it) || !keys.is_removed(*it));
+    let has_changed = !theirs.is_empty() && theirs != own && !is_under_way;
+    (has_changed && (join.site.shares_files || keys.has_records()))
+        .then(|| format!("it has {} by now, and not {}", list(&theirs), list(&own)))
+}

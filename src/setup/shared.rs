@@ -1,0 +1,70 @@
+//! Pure: splits a group into the file that is the same on all machines, and the local file of a host.
+
+use serde_json::Value;
+
+use super::group::{Group, line};
+use super::site::Site;
+
+/// Returns what the hosts have in common of a group, and the addresses as the first one lists them.
+fn common(site: &Site, own: &Group) -> Group {
+    let hosts = site.all().filter(|machine| !machine.is_witness);
+    let all = Vec::from_iter(
+        hosts
+            .flat_map(|host| &host.groups)
+            .filter(|it| it.name == own.name),
+    );
+    let mut common = all.first().copied().unwrap_or(own).clone();
+    common
+        .interface
+        .take_if(|first| all.iter().any(|it| it.interface.as_ref() != Some(first)));
+    common
+        .options
+        .retain(|pair| pair.0 == "addresses" || all.iter().all(|it| it.options.contains(pair)));
+    common
+}
+
+/// Returns the text that is the same on all machines. `vip-elector:` comes last, because people append to it.
+pub(super) fn text(site: &Site, group: &Group, machine_file: &str) -> String {
+    let common = common(site, group);
+    let own = [
+        ("machine-file", machine_file.into()),
+        ("peer-listen", common.port.into()),
+    ];
+    format!(
+        "# This file is the same on all machines. After a change, copy it to each, and reload its service there.\n{}",
+        common.file(&[], &own)
+    )
+}
+
+/// Returns the local file of the host that has this group, if it needs one.
+pub(super) fn local_text(site: &Site, own: &Group) -> Option<String> {
+    let (common, mut text) = (common(site, own), String::new());
+    // A local list would hide later changes of the addresses, so their order alone is no reason for one.
+    let lists_addresses = !is_plain(own) || !is_plain(&common);
+    if lists_addresses && own.ip != common.ip {
+        text += &line("ip", &own.ip.as_str().into());
+    }
+    if let Some(name) = own
+        .interface
+        .as_deref()
+        .filter(|_| own.interface != common.interface)
+    {
+        text += &line("interface", &name.into());
+    }
+    let options = own.options.iter().filter(|pair| {
+        !common.options.contains(pair) && (lists_addresses || pair.0 != "addresses")
+    });
+    let options = String::from_iter(options.map(|(key, value)| format!("  {}", line(key, value))));
+    (!text.is_empty() || !options.is_empty()).then(|| {
+        format!(
+            "# What differs on this host from ../{}.yml. It wins, and `vip-elector join` keeps it.\n{text}vip-elector:\n{options}",
+            own.name
+        )
+    })
+}
+
+/// Returns whether no address has an interface or a label of its own.
+fn is_plain(group: &Group) -> bool {
+    let more = group.option("addresses").and_then(Value::as_array);
+    group.option("label").is_none() && more.into_iter().flatten().all(Value::is_string)
+}

@@ -1,0 +1,104 @@
+//! Tests of a file that is the same on all machines.
+
+use super::Host;
+
+const SHARED: &str = "ip: 10.1.9.9/16\ntrigger-key: vip/api\nvip-elector:\n  manage-vip: true\n  \
+                      machine-file: /etc/v/etcd/machine.yml\n  peer-listen: 8549\n  health-port: 80\n  on-leader: 'true'\n";
+const MACHINE: &str = "trigger-value: lb1\ndcs-type: consul\nvip-elector:\n  peer-listen: 10.1.2.3:8547\n  witness: false\n";
+
+fn host(shared: &str) -> Host {
+    Host::new()
+        .file("/etc/v/api.yml", shared)
+        .file("/etc/v/etcd/machine.yml", MACHINE)
+        .argument("--config=/etc/v/api.yml")
+}
+
+#[test]
+fn the_machine_adds_its_name_its_address_and_its_interface() {
+    let config = host(SHARED).good();
+    assert_eq!(config.groups[0].trigger_value, "lb1");
+    assert_eq!(config.groups[0].vips[0].interface, "bond1");
+    assert_eq!(config.peers.unwrap().listen.to_string(), "10.1.2.3:8549");
+    assert!(config.probe.is_some());
+}
+
+#[test]
+fn an_interface_follows_from_a_network_only_with_that_line_and_once_the_network_is_there() {
+    let whole = SHARED.replace("machine-file", "#") + "dcs-type: consul\n";
+    assert!(host(&whole).refusal().contains("interface"));
+
+    let host = host(&SHARED.replace("10.1.9.9/16", "fd00::9/64"));
+    assert!(host.refusal().contains("a network that this host is in"));
+    let line =
+        |prefix, name| format!("fd000000000000000000000000000001 02 {prefix} 00 80 {name}\n");
+    let host = host.file(
+        "/proc/net/if_inet6",
+        line("40", "bond0") + &line("80", "lo"),
+    );
+    assert_eq!(host.good().groups[0].vips[0].interface, "bond0");
+    let host = host.file(
+        "/proc/net/if_inet6",
+        line("40", "bond0") + &line("40", "bond1"),
+    );
+    assert!(host.refusal().contains("only one interface"));
+}
+
+#[test]
+fn a_local_file_wins_but_keeps_the_key() {
+    let with = |local| host(SHARED).file("/etc/v/local/api.yml", local);
+    let config =
+        with("interface: bond0\nvip-elector: {priority: 7, peer-listen: '10.2.0.1:9'}").good();
+    let group = &config.groups[0];
+    assert_eq!((&*group.vips[0].interface, group.priority), ("bond0", 7));
+    assert_eq!(config.peers.unwrap().listen.to_string(), "10.2.0.1:9");
+    with("# nothing yet\r\n").good();
+    assert!(with("trigger-key: other").refusal().contains("contradicts"));
+}
+
+#[test]
+fn a_file_must_not_name_a_machine() {
+    for shared in [
+        format!("trigger-value: lb2\n{SHARED}"),
+        format!("{SHARED}  witness: true\n"),
+        SHARED.replace("8549", "10.1.2.4:8549"),
+    ] {
+        let said = host(&shared).refusal();
+        assert!(
+            said.contains("contradicts /etc/v/etcd/machine.yml"),
+            "{said}"
+        );
+    }
+}
+
+#[test]
+fn a_witness_ignores_checks_and_hooks_and_needs_no_interface() {
+    let config = host(&SHARED.replace("10.1.9.9", "10.8.9.9"))
+        .file("/etc/v/etcd/machine.yml", MACHINE.replace("false", "true"))
+        .good();
+    assert!(config.address_options.is_witness && config.probe.is_none());
+    assert!(
+        !config.describe().contains("on-leader"),
+        "{}",
+        config.describe()
+    );
+}
+
+#[test]
+fn two_files_with_one_key_port_or_address_are_refused() {
+    let parts = [("vip/api", "vip/web"), ("8549", "8550"), ("9.9/", "9.8/")];
+    let beside = |same: &str| {
+        let others = parts.iter().filter(|(old, _)| *old != same);
+        let text = others.fold(SHARED.to_owned(), |text, (old, new)| text.replace(old, new));
+        host(SHARED)
+            .file("/etc/v/web.yml", text)
+            .file("/etc/v/api.yml~", SHARED)
+    };
+    beside("").good();
+    for (same, _) in parts {
+        let said = beside(same).refusal();
+        assert!(
+            said.contains("web.yml too") && said.lines().count() == 1,
+            "{said}"
+        );
+    }
+}

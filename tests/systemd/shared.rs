@@ -1,0 +1,119 @@
+//! Adds, changes and removes addresses by their shared files, without the folder `ca`.
+
+use libtest_mimic::Trial;
+use vip_lab::observer::measure;
+use vip_lab::parts::Part;
+
+use crate::changes::{holders, is_ready};
+use crate::hosts::{Hosts, VIP};
+use crate::removed::{VERDICT, other_server, until_has};
+use crate::setup::{HAPROXY, NAMES, install, lead, trial, watch};
+use crate::site::Outcome;
+
+const RELOAD: &str = "systemctl reload vip-elector@api";
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let of = |name, etcd, test| trial(name, ("setup.md", NAMES), etcd, HAPROXY, test);
+    vec![
+        of("shared::a_running_site_follows_the_page", Part::Etcd, page),
+        of(
+            "shared::no_old_file_brings_back_an_address_of_another_server",
+            Part::Etcd34,
+            old_files,
+        ),
+    ]
+}
+
+fn page(hosts: &mut Hosts) -> Outcome {
+    hosts.follow("Three machines")?;
+    lead(hosts, "lb1")?;
+    let addresses = watch(hosts)?;
+    hosts.run("client", "mv ca first")?;
+    hosts.follow("Change a setting")?;
+    hosts.follow("Add an address")?;
+    hosts.shows(
+        "lb1",
+        "vip-elector switchover lb1 --daemon=vip/api || true; ip -brief address",
+        "...227.201/32...",
+    )?;
+    hosts.follow("Change an address")?;
+    assert_eq!([holders(hosts, 201)?, holders(hosts, 202)?], [0, 1]);
+
+    // A copy is refused. A renamed file is the same group.
+    let copy =
+        "cd /etc/vip-elector; cp api.yml web.yml; ! vip-elector check-config --config web.yml";
+    hosts.shows("lb2", copy, "...api.yml too...")?;
+    let rename = |from: &str, to: &str| {
+        format!(
+            "cd /etc/vip-elector; systemctl disable --now vip-elector@{from}; mv {from}.yml {to}.yml; systemctl enable --now vip-elector@{to}"
+        )
+    };
+    hosts.run("lb2", &rename("api", "web"))?;
+    is_ready(hosts)?;
+    let said = hosts.run("lb2", "vip-elector join lb2.join")?;
+    assert!(
+        said.contains("READY") && !said.contains("warning"),
+        "{said}"
+    );
+    hosts.run("lb2", &rename("web", "api"))?;
+
+    hosts.follow("Remove an address")?;
+    is_ready(hosts)?;
+    assert_eq!(holders(hosts, 202)?, 0);
+    assert_eq!(measure::tenures(&addresses.events()?, VIP).len(), 1);
+    Ok(())
+}
+
+fn old_files(hosts: &mut Hosts) -> Outcome {
+    crate::changes::set_up(hosts, "")?;
+    is_ready(hosts)?;
+
+    // lb2 is off while the address changes, at first to that of a server which answers no ping.
+    hosts.machines[1].shut_down()?;
+    until_has(hosts, "lb1", "1")?;
+    other_server(hosts, "add", 2)?;
+    change(hosts, "227.201", "227.202")?;
+    let is_taken = "DOWN: ...never held 192.168.227.202, and the machine with the MAC...";
+    hosts.shows("lb1", VERDICT, is_taken)?;
+    until_has(hosts, "lb1", "")?;
+    change(hosts, "227.202", "227.203")?;
+    until_has(hosts, "lb1", "3")?;
+    hosts.run("lb1", "vip-elector retire --ip 192.168.227.201/24")?;
+    other_server(hosts, "add", 1)?;
+    hosts.machines[1].power_on()?;
+    hosts.shows("lb2", VERDICT, "AT RISK: ...has removed 192.168.227.201...")?;
+
+    // Its replacement gets a file from a folder that knows of neither change.
+    hosts.machines[1].power_off();
+    hosts.machines[1].reinstall()?;
+    install(hosts, "lb2")?;
+    hosts.run(
+        "client",
+        "vip-elector init --update second/ca --output new; scp new/lb2.join lb2:",
+    )?;
+    let join = "vip-elector join lb2.join; test ! -e /etc/vip-elector/api.yml";
+    hosts.shows(
+        "lb2",
+        join,
+        "...does not start the address api here, because 192.168.227.201 was removed...api.yml...",
+    )?;
+    hosts.run("lb1", "vip-elector resume --ip 192.168.227.201")?;
+    hosts.shows(
+        "lb2",
+        join,
+        "...does not start the address api here, because it has 192.168.227.203 by now...",
+    )?;
+    hosts.run(
+        "client",
+        "scp lb1:../etc/vip-elector/api.yml lb2:../etc/vip-elector/",
+    )?;
+    hosts.run("lb2", "systemctl enable --now vip-elector@api")?;
+    is_ready(hosts)
+}
+
+/// Edits `api` on the machines that run.
+fn change(hosts: &Hosts, old: &str, new: &str) -> Outcome {
+    let script = format!("sed -i s/{old}/{new}/ /etc/vip-elector/api.yml; {RELOAD}");
+    hosts.run("arb", &script)?;
+    hosts.run("lb1", &script).map(drop)
+}
