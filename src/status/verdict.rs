@@ -56,7 +56,11 @@ fn judge_at_once(facts: &Facts<'_>) -> Verdict {
             .flat_map(|report| report.unchecked.clone()),
     );
     if let Some(why) = facts.silent_store {
-        store::judge_silent(facts, why, &mut verdict);
+        match first::without_store(facts, why) {
+            // Its other reasons rest on the silence, or on questions for an address that this very host has.
+            Some(reason) => return Verdict::of(reason),
+            None => store::judge_silent(facts, why, &mut verdict),
+        }
     } else {
         let reports = facts.reports();
         takeover = match (facts.patroni, facts.election, facts.leader) {

@@ -77,8 +77,22 @@ fn without_a_store(hosts: &mut Hosts) -> Outcome {
         "! vip-elector join backup.join",
         "...keepalived could add 192.168.227.200 here...",
     )?;
-    hosts.stay_connected("Without a store")?;
+    hosts.stay_connected_during(|| master_first(hosts))?;
     hosts.follow("Try a failover")
+}
+
+/// Follows the section, and asks the master while it is the only machine that has joined.
+fn master_first(hosts: &Hosts) -> Outcome {
+    let blocks = hosts.blocks("Without a store")?;
+    hosts.script(blocks[0].trim_start_matches("sh\n"))?;
+    let steps = blocks[1].trim_start_matches("console\n");
+    let second = steps.find("web2$ sudo vip-elector join");
+    let (first, rest) = steps.split_at(second.ok_or("no join of web2")?);
+    hosts.session(first)?;
+    let left = "AT RISK: ...leave keepalived running, and join the other machines...";
+    hosts.shows("web1", "vip-elector status --check || true", left)?;
+    hosts.session(rest)?;
+    hosts.session(blocks[2].trim_start_matches("console\n"))
 }
 
 fn master_last(hosts: &Hosts) -> Outcome {

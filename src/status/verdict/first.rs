@@ -8,6 +8,7 @@ use super::facts::{Election, Facts};
 use super::kind::Kind;
 use super::value::Reason;
 use super::value::State::{AtRisk, Unknown};
+use crate::status::Role;
 use crate::status::reported::Reported;
 
 /// Returns the step that a group is waiting for before its first leader.
@@ -70,6 +71,26 @@ pub(super) fn step_left(facts: &Facts<'_>, election: Election<'_>) -> Option<Rea
             "vip-elector status says why, and which step is left",
         )
     })
+}
+
+/// Returns the step that is left on keepalived's master while the store is silent, as before a second machine has joined.
+pub(super) fn without_store(facts: &Facts<'_>, why: &str) -> Option<Reason> {
+    // A daemon that has taken part may know of a leader, beside which keepalived is a second holder.
+    let daemon = facts
+        .daemon
+        .filter(|it| it.role == Role::Joining && it.occupied.is_none() && facts.leader.is_none())?;
+    Reported::Keepalived
+        .is_in(daemon.why.as_ref()?)
+        .then_some(())?;
+    let step = match facts.store.is_private {
+        true => "join the other machines (sudo vip-elector join FILE); if they have joined, see sudo vip-elector doctor there".to_owned(),
+        false => format!("see that this host reaches {}", facts.store.title),
+    };
+    Some(AtRisk.because(
+        Kind::BesideKeepalived,
+        format!("this host has the address and runs keepalived, and vip-elector cannot take over yet: {why}"),
+        format!("leave keepalived running, and {step}"),
+    ))
 }
 
 /// Returns that machines of the private etcd have never run the group, with what starts it there.

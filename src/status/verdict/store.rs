@@ -24,7 +24,13 @@ pub(crate) fn keep_running() -> String {
 pub(super) fn judge_silent(facts: &Facts<'_>, why: &str, verdict: &mut Verdict) {
     let store = wording::store().title;
     let is_held = sees_address(facts);
+    let is_starting = facts
+        .daemon
+        .is_some_and(|daemon| daemon.role == Role::Joining);
     let remedy = match facts.store.is_private {
+        true if is_starting => {
+            switch_on(facts.store, "another machine") + "; in a new site, join the others"
+        }
         true => switch_on(facts.store, "another machine"),
         false => format!("see that this host reaches {store}, and that most of its servers run"),
     } + "; do not stop any vip-elector meanwhile";
