@@ -25,7 +25,9 @@ pub(super) fn judge(troubles: &[Trouble], mut others: Vec<Finding>) -> Vec<Findi
     } in troubles
     {
         match effect {
-            Effect::DiskFills | Effect::Later => causes.warning("machine", what, remedy),
+            Effect::Refused | Effect::DiskFills | Effect::Later => {
+                causes.warning("machine", what, remedy)
+            }
             Effect::DaemonDown => causes.problem("machine", what, remedy),
             Effect::LockedOut | Effect::MemberDown => {
                 causes.problem("machine", what, remedy);

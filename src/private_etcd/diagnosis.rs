@@ -43,6 +43,8 @@ pub(crate) enum Effect {
     LockedOut,
     MemberDown,
     DaemonDown,
+    /// The other members refuse this one's new connections. It may still have old ones.
+    Refused,
     /// The member still has room.
     DiskFills,
     /// Nothing fails yet.
@@ -190,7 +192,7 @@ pub(super) fn troubles(facts: &Facts) -> Vec<Trouble> {
 }
 
 fn of_source(WrongSource { own, to, used }: WrongSource) -> Trouble {
-    Effect::Later.because(
+    Effect::Refused.because(
         format!("this machine reaches {to} from {used}, and etcd accepts new connections of its member only from {own}"),
         format!("take {used} off this machine, or give the routes to the other machines `src {own}`; do so in its network configuration, too, and before any machine is restarted"),
     )

@@ -28,7 +28,7 @@ pub(super) fn facts(daemon: Option<&str>, members: &[SocketAddr]) -> Facts {
         now: SystemTime::now(),
         certificates: [CERTIFICATE, CA].into_iter().filter_map(validity).collect(),
         lost_address: own.filter(|own| lacks_address(*own)),
-        wrong_source: own.and_then(|own| {
+        wrong_source: own.filter(|_| checks_source()).and_then(|own| {
             members.iter().find_map(|&to| {
                 let used = wrong_source(own, to)?;
                 Some(WrongSource {
@@ -43,6 +43,14 @@ pub(super) fn facts(daemon: Option<&str>, members: &[SocketAddr]) -> Facts {
             .flatten(),
         daemon: daemon.and_then(unit),
     }
+}
+
+/// An owner may have switched that off. The name of the setting differs between etcd's series.
+fn checks_source() -> bool {
+    let settings = fs::read_to_string(SETTINGS).unwrap_or_default();
+    !settings.lines().any(|line| {
+        line.starts_with("ETCD_") && line.ends_with("PEER_SKIP_CLIENT_SAN_VERIFICATION=true")
+    })
 }
 
 fn own_address() -> Option<IpAddr> {

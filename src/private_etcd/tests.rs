@@ -79,7 +79,9 @@ fn only_a_member_needs_to_send_from_its_own_address() {
     let [own, to, used] = [11, 12, 99].map(|last| [192, 0, 2, last].into());
     let mut facts = machine(15, |_| ());
     facts.wrong_source = Some(WrongSource { own, to, used });
-    assert!(troubles(&facts)[0].what.contains("from 192.0.2.99"));
+    let mut silent = Verdict::unknown("silence", "wait");
+    silent.explain_by(&troubles(&facts), true);
+    assert!(silent.summary().contains("from 192.0.2.99"));
     facts.member = None;
     assert_eq!(troubles(&facts), []);
 }

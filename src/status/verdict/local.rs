@@ -11,7 +11,7 @@ impl From<Effect> for Kind {
             Effect::MemberDown => Self::MemberDown,
             Effect::DaemonDown => Self::DaemonDown,
             Effect::DiskFills => Self::DiskFills,
-            Effect::Later => Self::FailsLater,
+            Effect::Refused | Effect::Later => Self::FailsLater,
         }
     }
 }
@@ -28,7 +28,7 @@ impl Verdict {
                     || all.any(|reason| reason.is_any(&of_store))
             }
             Effect::DaemonDown => !has_daemon,
-            Effect::LockedOut | Effect::DiskFills | Effect::Later => true,
+            Effect::LockedOut | Effect::Refused | Effect::DiskFills | Effect::Later => true,
         }
     }
 
