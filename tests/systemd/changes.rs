@@ -151,14 +151,11 @@ fn follow_the_page(hosts: &mut Hosts) -> Outcome {
 
     let before = hosts.run("lb2", files)?;
     follow_for_older_sites(hosts, "Bring an older site to the shared file")?;
-    hosts.run(
-        "client",
-        "scp lb1:../etc/vip-elector/vip.yml .; scp vip.yml lb2:; scp vip.yml arb:",
-    )?;
     for name in ["arb", "lb2"] {
+        copy_file(hosts, "vip", name)?;
         hosts.run(
             name,
-            "install -m 644 vip.yml /etc/vip-elector; systemctl reload vip-elector@vip",
+            "cp /etc/vip-elector/vip.yml .; systemctl reload vip-elector@vip",
         )?;
     }
     // A file of the older site keeps the shared one.
@@ -184,6 +181,15 @@ fn follow_the_page(hosts: &mut Hosts) -> Outcome {
 pub(crate) fn is_ready(hosts: &Hosts) -> Outcome {
     let is_ready = |name: &&str| hosts.shows(name, "vip-elector status --check", "READY...");
     NAMES.iter().try_for_each(is_ready)
+}
+
+/// Installs lb1's file of an address on another machine.
+pub(crate) fn copy_file(hosts: &Hosts, group: &str, host: &str) -> Outcome {
+    let path = format!("/etc/vip-elector/{group}.yml");
+    let text = hosts.run("lb1", &format!("cat {path}"))?;
+    hosts
+        .run(host, &format!("cat >{path} <<'END'\n{text}END"))
+        .map(drop)
 }
 
 /// Joins the witness and the standby, which say this, and then the leader.

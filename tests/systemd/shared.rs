@@ -4,7 +4,7 @@ use libtest_mimic::Trial;
 use vip_lab::observer::measure;
 use vip_lab::parts::Part;
 
-use crate::changes::{holders, is_ready};
+use crate::changes::{copy_file, holders, is_ready};
 use crate::hosts::{Hosts, VIP};
 use crate::removed::{VERDICT, other_server, until_has};
 use crate::setup::{HAPROXY, NAMES, install, lead, trial, watch};
@@ -103,10 +103,7 @@ fn old_files(hosts: &mut Hosts) -> Outcome {
         join,
         "...does not start the address api here, because it has 192.168.227.203 by now...",
     )?;
-    hosts.run(
-        "client",
-        "scp lb1:../etc/vip-elector/api.yml lb2:../etc/vip-elector/",
-    )?;
+    copy_file(hosts, "api", "lb2")?;
     hosts.run("lb2", "systemctl enable --now vip-elector@api")?;
     is_ready(hosts)
 }

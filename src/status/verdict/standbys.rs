@@ -14,7 +14,7 @@ use super::network::{self, NetworkReport};
 use super::patience::postpone;
 use super::value::State::{AtRisk, Ready, Unknown};
 use super::value::{Reason, State, Verdict};
-use crate::status::mistakes::list;
+use crate::status::mistakes::{IF_MISMATCHED, list};
 use crate::status::reported::Reported;
 use crate::wording;
 
@@ -419,10 +419,6 @@ fn other_addresses(entries: &GroupRead) -> Option<Reason> {
             "{} and {others} have different virtual IPs for this key",
             name(first)
         );
-        AtRisk.because(
-            Kind::OtherAddress,
-            what,
-            "compare `ip` and `addresses` in their files",
-        )
+        AtRisk.because(Kind::OtherAddress, what, IF_MISMATCHED)
     })
 }
