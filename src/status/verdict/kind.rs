@@ -55,7 +55,7 @@ kinds! {
     NoStandby => code("no-standby"),
     NoWitness => code("no-witness").lasts_as(NoStandby),
     NotChecked => code("not-checked"),
-    OneEndpoint => code("one-endpoint"),
+    OneEndpoint => code("one-endpoint").waits(),
     OtherAddress => code("other-address"),
     OtherLockDelay => code("other-lock-delay"),
     PatroniPaused => code("patroni-paused"),
