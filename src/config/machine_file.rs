@@ -12,8 +12,7 @@ use super::file::{Entry, File};
 use super::options::{self, MACHINE_FILE, PEER_LISTEN, WITNESS};
 use super::origin::{Origin, Written};
 use super::report::{Fault, Findings};
-use super::resolver::boolean;
-use super::text::{is_about_health, is_command};
+use super::text::{is_about_health, is_command, parse_bool};
 use super::texts::Texts;
 
 /// Returns where the local file of an address's file would be.
@@ -62,7 +61,7 @@ pub(super) fn complete(
     }
     let is_witness = [&local, &machine, &file]
         .into_iter()
-        .find_map(|file| boolean(&file.own(WITNESS.name)?.single_value()?.value).ok());
+        .find_map(|file| parse_bool(&file.own(WITNESS.name)?.single_value()?.value));
     if is_witness == Some(true) {
         file.retain_own(|name| !is_for_the_service(name));
     }

@@ -11,7 +11,7 @@ use super::layers::ConfigLayers;
 use super::options::OwnOption;
 use super::origin::{Origin, Sourced, Written};
 use super::report::{Fault, Findings, WarningKind};
-use super::text::separates_words;
+use super::text::{parse_bool, separates_words};
 
 /// Looks up options and reports what is wrong with them.
 pub(super) struct Resolver<'a> {
@@ -117,15 +117,10 @@ impl Time {
     }
 }
 
-/// Parses a boolean like Go's `strconv.ParseBool`, which Consul uses for its variables.
 pub(super) fn boolean(text: &str) -> Result<bool, Fault> {
-    match text {
-        "1" | "t" | "T" | "TRUE" | "true" | "True" => Ok(true),
-        "0" | "f" | "F" | "FALSE" | "false" | "False" => Ok(false),
-        _ => Err(Fault::NotOneOf {
-            known: "true or false",
-        }),
-    }
+    parse_bool(text).ok_or(Fault::NotOneOf {
+        known: "true or false",
+    })
 }
 
 /// Parses `ADDR:PORT`, or a port alone, which is then on `usual`. The port is never 0.

@@ -1,4 +1,13 @@
-//! Pure: finds placeholders and gaps in a text of the configuration, and makes such a text safe to print.
+//! Pure: finds booleans, placeholders and gaps in a text of the configuration, and makes such a text safe to print.
+
+/// Parses a boolean like Go's `strconv.ParseBool`, which Consul uses for its variables.
+pub(super) fn parse_bool(text: &str) -> Option<bool> {
+    match text {
+        "1" | "t" | "T" | "TRUE" | "true" | "True" => Some(true),
+        "0" | "f" | "F" | "FALSE" | "false" | "False" => Some(false),
+        _ => None,
+    }
+}
 
 /// Returns whether a text still contains placeholders of an Ansible, Salt or Helm template.
 pub(super) fn is_template(text: &str) -> bool {
