@@ -476,8 +476,8 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         self.runner.write_note();
         self.listen_for_claims();
         if let Some(probes) = &self.runner.probes {
-            probes.note_removed(removed_addresses(&self.machine));
-            probes.note_never_held(self.machine.new_addresses());
+            let machine = &self.machine;
+            probes.note_marks(removed_addresses(machine), machine.new_addresses());
         }
         // This comes last, so that a heartbeat is sent before the address is prolonged.
         if let (Some(link), Some(order)) = (&self.link, self.machine.vip_order()) {

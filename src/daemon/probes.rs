@@ -106,28 +106,26 @@ impl Probes for GroupProbes {
         Some(conflicts.pass_claims_on(self.group.name()))
     }
 
-    fn note_removed(&self, removed: Option<&[IpAddr]>) {
-        if !lock(&self.others).note_removed(removed) {
+    fn note_marks(&self, removed: Option<&[IpAddr]>, new: &NewAddresses) {
+        // An address may pass from one list to the other. Under one lock, no other thread finds it on neither, and adds it.
+        let (has_removed_changed, has_new_changed) = {
+            let mut others = lock(&self.others);
+            (others.note_removed(removed), others.note_never_held(new))
+        };
+        if !has_removed_changed && !has_new_changed {
             return;
         }
         self.marks_changed.notify_one();
-        for address in removed.into_iter().flatten() {
+        for address in removed.filter(|_| has_removed_changed).unwrap_or_default() {
             warn!(
                 group = self.group.name(),
                 %address,
                 "the group has given this address up, so this host will not add it; `vip-elector status` says how to update its file"
             );
         }
-    }
-
-    fn note_never_held(&self, new: &NewAddresses) {
-        if !lock(&self.others).note_never_held(new) {
-            return;
-        }
-        self.marks_changed.notify_one();
         let (group, all) = (self.group.name(), list(&new.all));
         match (new.occupant, new.are_free) {
-            _ if new.all.is_empty() => {}
+            _ if new.all.is_empty() || !has_new_changed => {}
             (Some(occupant), _) => warn!(
                 group,
                 "the group has never held {all}, and {occupant}, so this host does not add it; free the address, or correct the file"

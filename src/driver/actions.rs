@@ -77,11 +77,8 @@ pub(crate) trait Probes: Send {
     /// Returns the machines that claim an address from now on. Nobody answers them for as long as the receiver lives.
     fn claims(&self) -> Option<mpsc::Receiver<Occupant>>;
 
-    /// Takes the addresses that the group has removed, if they are known.
-    fn note_removed(&self, removed: Option<&[IpAddr]>);
-
-    /// Takes the addresses that the group has never held.
-    fn note_never_held(&self, new: &NewAddresses);
+    /// Takes the addresses that the group has removed, if they are known, and those that it has never held.
+    fn note_marks(&self, removed: Option<&[IpAddr]>, new: &NewAddresses);
 
     /// Takes what the other hosts have written about the network, for later questions.
     fn hear_reports(&self, snapshot: &Snapshot);
