@@ -1,10 +1,14 @@
 //! Runs the package's playbook with the real Ansible. A script that enters the machines takes the place of ssh.
 
+mod addresses;
+
+use std::error::Error;
 use std::fs;
 
 use libtest_mimic::Trial;
 use vip_lab::parts::Part;
 
+use crate::changes::RELEASED;
 use crate::hosts::Hosts;
 use crate::setup::{NAMES, STATE, trial, until_ready};
 use crate::site::Outcome;
@@ -14,44 +18,81 @@ const SSH: &str = r#"#!/bin/bash
 exec $(cat "/run/enter-${@: -2:1}") -c "${@: -1}"
 "#;
 
-const ENVIRONMENT: &str = "export LC_ALL=C.UTF-8 ANSIBLE_HOME=/run/ansible ANSIBLE_REMOTE_TMP=/run/ansible/remote ANSIBLE_VERBOSITY=4
+const ENVIRONMENT: &str = "export LC_ALL=C.UTF-8 ANSIBLE_HOME=/run/ansible ANSIBLE_REMOTE_TMP=/run/ansible/remote
 export ANSIBLE_SSH_EXECUTABLE=/run/ssh ANSIBLE_SSH_TRANSFER_METHOD=piped ANSIBLE_PYTHON_INTERPRETER=/usr/bin/python3 ANSIBLE_REMOTE_USER=root
 ansible-playbook() { /usr/bin/ansible-playbook --extra-vars '{\"etcd_packages\": []}' \"$@\"; }";
 
+const PLAY: &str = "ansible-playbook --inventory inventory site.yml";
+
 pub(crate) fn trials() -> Vec<Trial> {
-    vec![trial(
-        "the_playbook_sets_a_site_up_once_and_leaves_no_key",
-        ("setup.md", NAMES),
-        Part::Etcd,
-        "/usr/bin/ansible-playbook",
-        twice,
-    )]
+    let of = |name, test| {
+        let needs = "/usr/bin/ansible-playbook";
+        trial(name, ("setup.md", NAMES), Part::Etcd, needs, test)
+    };
+    let mut all = vec![
+        of(
+            "ansible::the_playbook_adds_changes_and_removes_addresses_and_replaces_a_host",
+            addresses::new_site,
+        ),
+        of(
+            "ansible::the_playbook_stops_at_a_mistake_and_completes_what_is_left",
+            addresses::mistakes,
+        ),
+        of(
+            "ansible::the_playbook_sets_a_site_up_once_and_leaves_no_key",
+            twice,
+        ),
+    ];
+    let released = of(
+        "ansible::the_playbook_does_the_same_on_a_released_site",
+        addresses::released_site,
+    );
+    let is_ignored = released.has_ignored_flag() || std::env::var_os(RELEASED).is_none();
+    all.push(released.with_ignored_flag(is_ignored));
+    all
 }
 
 fn twice(hosts: &mut Hosts) -> Outcome {
     prepare(hosts)?;
-    let play = |script: &str| hosts.run("client", &format!("{ENVIRONMENT}\n{script}"));
+    let play = |script: &str| workstation(hosts, &format!("export ANSIBLE_VERBOSITY=4\n{script}"));
     let steps =
         hosts.blocks("Set up with Ansible")?[0].replace("/usr/share", "/run/unpacked/usr/share");
-    let first = play(steps.trim_start_matches("sh"))?;
+    let steps = steps.trim_start_matches("sh").trim_end();
+    let before = hosts.run("lb1", STATE)?;
+    let preview = play(&format!("{steps} --check --diff"))?;
+    assert_eq!(preview.matches("+ip: 192.168.227.200/24").count(), 3);
+    assert_eq!(hosts.run("lb1", STATE)?, before);
+
+    let first = play(steps.lines().last().unwrap_or_default())?;
     until_ready(hosts)?;
-    let again = "ansible-playbook --inventory inventory site.yml";
     let state = format!(
         "{STATE} | grep -v member/; systemctl show -p MainPID vip-elector-etcd vip-elector@vip"
     );
     let before = hosts.run("lb1", &state)?;
-    let second = play(again)?;
+    let second = play(PLAY)?;
     assert_eq!(second.matches(" changed=0 ").count(), 3, "{second}");
     assert_eq!(hosts.run("lb1", &state)?, before);
 
     // A file that is refused stays on the workstation, and the reason is shown.
     let refused = play(&format!(
         "vip-elector init --update ca --output wrong; cp wrong/arb.join wrong/lb1.join
-        ! {again} --limit lb1 --extra-vars join_folder=wrong; rm wrong/lb1.join; rm -r wrong"
+        ! {PLAY} --limit lb1 --extra-vars join_folder=wrong; rm wrong/lb1.join; rm -r wrong"
     ))?;
     assert!(refused.contains("use lb1.join here"), "{refused}");
 
-    assert!(![first, second, refused].concat().contains("PRIVATE KEY"));
+    // A folder without files is a mistake, also in group_vars.
+    for (name, why) in [
+        ("join_folder", "has no file HOST.join"),
+        ("address_folder", "has no file NAME.yml"),
+    ] {
+        let said = play(&format!(
+            "mkdir -p group_vars; echo '{name}: typo' >group_vars/vip_elector.yml; ! {PLAY} --limit lb1"
+        ))?;
+        assert!(said.contains(&format!("/typo {why}")), "{said}");
+    }
+
+    let said = [preview, first, second, refused].concat();
+    assert!(!said.contains("PRIVATE KEY"));
     let keys = "grep -rlsD skip 'PRIVATE KEY'";
     hosts.shows(
         "client",
@@ -67,18 +108,25 @@ fn twice(hosts: &mut Hosts) -> Outcome {
     Ok(())
 }
 
-/// Takes the package off the machines, and tells their apt which libraries they have.
+/// Runs a script in the playbook's folder.
+fn workstation(hosts: &Hosts, script: &str) -> Result<String, Box<dyn Error>> {
+    hosts.run("client", &format!("{ENVIRONMENT}\n{script}"))
+}
+
 fn prepare(hosts: &Hosts) -> Outcome {
-    hosts.everywhere("dpkg --purge vip-elector; mkdir -p /etc/apt/{apt.conf,preferences,sources.list}.d /var/lib/apt/lists/partial /var/cache/apt/archives/partial")?;
-    for name in NAMES {
-        let machine = hosts.machine(name)?;
-        fs::copy("/var/lib/dpkg/status", machine.path("/var/lib/dpkg/status"))?;
-        let shell = machine.command("sh");
-        let words = [shell.get_program()].into_iter().chain(shell.get_args());
-        let line = Vec::from_iter(words.map(|word| word.to_string_lossy()));
-        fs::write(format!("/run/enter-{name}"), line.join(" "))?;
-    }
+    NAMES.iter().try_for_each(|name| make_fresh(hosts, name))?;
     fs::write("/run/ssh", SSH)?;
     let unpack = "chmod +x /run/ssh; cp /run/packages/*.deb vip-elector.deb; dpkg-deb --extract vip-elector.deb /run/unpacked";
     hosts.run("client", unpack).map(drop)
+}
+
+/// Takes the package off a machine, tells its apt which libraries it has, and lets Ansible in.
+fn make_fresh(hosts: &Hosts, name: &str) -> Outcome {
+    hosts.run(name, "dpkg --purge vip-elector; mkdir -p /etc/apt/{apt.conf,preferences,sources.list}.d /var/lib/apt/lists/partial /var/cache/apt/archives/partial")?;
+    let machine = hosts.machine(name)?;
+    fs::copy("/var/lib/dpkg/status", machine.path("/var/lib/dpkg/status"))?;
+    let shell = machine.command("sh");
+    let words = [shell.get_program()].into_iter().chain(shell.get_args());
+    let line = Vec::from_iter(words.map(|word| word.to_string_lossy()));
+    Ok(fs::write(format!("/run/enter-{name}"), line.join(" "))?)
 }

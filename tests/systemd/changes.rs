@@ -12,7 +12,7 @@ use crate::setup::{HAPROXY, NAMES, is_refused, lead, trial, until_ready, watch};
 use crate::site::Outcome;
 
 /// The variable with the path of a released version's deb.
-const RELEASED: &str = "VIP_RELEASED_DEB";
+pub(crate) const RELEASED: &str = "VIP_RELEASED_DEB";
 
 /// Makes `init` write what 0.6 did.
 pub(crate) const AS_OLDER_SITE: &str =
