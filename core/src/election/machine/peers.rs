@@ -409,8 +409,10 @@ impl MachineContext {
             Message::Given { .. } | Message::GivingWay { .. } | Message::Asked { .. } => {}
             Message::Heartbeat { patience, .. } => {
                 if said.from == said.leader {
-                    self.peers.cut_off = false;
                     hearing.heartbeat(came, said.sequence, patience);
+                    // A heartbeat shows only that the port receives. A reply shows that it sends, too.
+                    let leader = self.peers.hearing.as_ref().map(|it| &it.leader);
+                    self.peers.cut_off &= self.address_answers(leader) != Some(true);
                 }
             }
             Message::Question => {

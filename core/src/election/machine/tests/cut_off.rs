@@ -167,6 +167,21 @@ fn a_standby_that_reaches_nobody_is_cut_off_although_it_hears_the_leader() {
 }
 
 #[test]
+fn a_host_that_nobody_answers_stays_cut_off_although_heartbeats_arrive() {
+    for found in [Neighbours::Nobody, Neighbours::Alone] {
+        let mut bench = standby(false);
+        bench.step(Event::Neighbours(Neighbours::Nobody));
+        assert!(!deposes(&mut bench, true, |_| found));
+        assert!(bench.machine.status().cut_off, "{found:?}");
+        let (leader, found) = (SessionId::new("theirs"), Some(Reachability::Answers));
+        bench.step(Event::Reachability { leader, found });
+        bench.pass(ms(50));
+        bench.step(heartbeat(bench.now.sequence()));
+        assert!(!bench.machine.status().cut_off, "the address answers");
+    }
+}
+
+#[test]
 fn a_leader_that_was_isolated_as_a_standby_goes_by_its_neighbours() {
     let mut bench = leader(all());
     bench.machine.core.peers.is_isolated = true;

@@ -66,6 +66,23 @@ fn a_deposed_leader_that_was_cut_off_won_the_lock_again() {
     assert_stays_right(&schedule(Consul, &hosts, &faults));
 }
 
+/// Its port receives but does not send. It took its successor's heartbeats for a sign that the port works, so
+/// preemption gave it the lock back.
+#[test]
+fn a_deposed_leader_with_a_mute_port_stood_again() {
+    let hosts = [0, 1, 2].map(|number| HostPlan {
+        lock_delay: ms(2_000),
+        priority: if number == 0 { 2 } else { 0 },
+        preempt_after: Some(ms(2_500)),
+        ..host(number)
+    });
+    let faults = [(10_000, 40_000, Fault::CutPort { whom: Leader })];
+    let mut schedule = schedule(Consul, &hosts, &faults);
+    schedule.surroundings.asks_leader = true;
+    schedule.surroundings.one_way_ports = Some(Ways::Out);
+    assert_stays_right(&schedule);
+}
+
 /// It learns that it is cut off while it leads without the lock. That left it a deadline which it never met.
 #[test]
 fn a_deposed_leader_that_was_cut_off_spun() {
