@@ -54,6 +54,17 @@ pub(crate) fn is_arp_request(frame: &[u8]) -> bool {
     matches!(frame.get(12..22), Some([0x08, 0x06, .., 0, 1]))
 }
 
+/// Returns whether a frame is a gratuitous ARP packet, or an advertisement without the S flag. The reply to a probe may be one, too.
+pub(crate) fn is_announcement(frame: &[u8]) -> bool {
+    match frame.get(12..14) {
+        Some([0x08, 0x06]) => frame.get(28..32) == frame.get(38..42),
+        Some([0x86, 0xdd]) => {
+            matches!(frame.get(54..59), Some([136, .., flags]) if flags & SOLICITED == 0)
+        }
+        _ => false,
+    }
+}
+
 fn arp(body: &[u8]) -> Option<Claim> {
     // The hardware type is Ethernet and the protocol IPv4, followed by the lengths of their
     // addresses.
@@ -190,9 +201,14 @@ mod tests {
         let [mut request, mut reply] = wire::gratuitous_arp(MAC, V4).unwrap();
         for frame in [&mut request, &mut reply] {
             frame[..6].copy_from_slice(&[2, 0, 0, 0, 0, 1]);
-            assert!(!is_arp_answer(frame));
+            assert!(!is_arp_answer(frame) && is_announcement(frame));
             frame[38..42].copy_from_slice(&[192, 0, 2, 1]);
+            assert!(!is_announcement(frame));
         }
+        let mut advertisement = advertised();
+        assert!(is_announcement(&advertisement));
+        advertisement[58] |= SOLICITED;
+        assert!(!is_announcement(&advertisement));
         assert!(is_arp_answer(&reply) && !is_arp_answer(&request));
         assert!(is_arp_request(&request) && !is_arp_request(&reply));
     }

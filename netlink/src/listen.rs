@@ -10,7 +10,7 @@ use tokio::runtime::Handle;
 
 use self::internal::{HeardClaim, next_claim};
 use crate::announce::link_address;
-use crate::claim::{Claim, is_arp_answer, is_arp_request};
+use crate::claim::{Claim, is_announcement, is_arp_answer, is_arp_request};
 use crate::error::{Error, Operation};
 
 /// How many frames are read before other tasks get their turn.
@@ -100,6 +100,8 @@ pub(crate) mod internal {
         pub claim: Claim,
         /// Whether it stood in an ARP request.
         pub is_request: bool,
+        /// Whether its machine may have sent it without being asked.
+        pub is_announcement: bool,
     }
 
     /// Does what [`Listener::next`] does, and tells requests from replies.
@@ -171,6 +173,7 @@ fn receive(
         interface,
         claim,
         is_request: is_arp_request(frame),
+        is_announcement: is_announcement(frame),
     }))
 }
 

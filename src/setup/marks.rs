@@ -13,7 +13,7 @@ use vip_core::election::lock::VACANT;
 use vip_core::internal::{HELD, REMOVED};
 use vip_store::entries::{prefix, voters_key};
 use vip_store::etcd::lock::LockNames;
-use vip_store::internal::removed_key;
+use vip_store::internal::{held_key, removed_key};
 
 use super::change::Change;
 use super::etcd::Etcd;
@@ -54,7 +54,7 @@ pub(super) async fn write(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<()
         let key = removed_key(&trigger_key(name), address);
         let (number, operation) = match is_back(join, name, address) {
             false => (2 * position, put(&key, "")),
-            true => (2 * position + 1, delete(&key)),
+            true => (2 * position + 1, lift(name, address)),
         };
         steps.push(once(name, &address.to_string(), number, &operation));
     }
@@ -65,12 +65,22 @@ pub(super) async fn write(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<()
 pub(super) async fn take_back(etcd: &Etcd<'_>, changes: &[Change]) -> anyhow::Result<()> {
     let mut operations = Vec::new();
     for change in changes {
-        let mark = |address| delete(&removed_key(&trigger_key(&change.group), address));
-        operations.extend(change.given_up().into_iter().map(mark));
+        let lift = |address| lift(&change.group, address);
+        operations.extend(change.given_up().into_iter().map(lift));
         let steps = folder(&format!("{STEPS}/{}", change.group));
         operations.push(json!({"request_delete_range": steps}));
     }
     carry_out(etcd, &operations).await
+}
+
+/// The address may have gone to another server while it was marked, so the record that the group has held it goes, too.
+fn lift(name: &str, address: IpAddr) -> Value {
+    let [mark, held] = [removed_key, held_key].map(|key| key(&trigger_key(name), address));
+    json!({"request_txn": {
+        "compare": [{"key": encode(&held), "target": "VERSION", "result": "GREATER", "version": "0"}],
+        "success": [put(&held, ""), delete(&mark)],
+        "failure": [delete(&mark)],
+    }})
 }
 
 /// The owner may also have written the address into the installed file again. A shared file may be an old copy, so it does not count.

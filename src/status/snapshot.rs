@@ -516,6 +516,9 @@ impl Snapshot {
             && !report.waits_for_new_addresses
         {
             held.extend(read.vips.of(&holder.session).iter());
+            // The leader may have left out an address that another machine has.
+            let disputed = report.network.unwrap_or_default().duplicates;
+            held.retain(|it| !disputed.iter().any(|(address, _)| address == it));
         }
         held.retain(|it| was_held(read, *it) != Some(true) && !is_removed(read, *it));
         held

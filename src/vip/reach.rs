@@ -128,8 +128,8 @@ impl Reach {
         others.retain(is_third);
         // If only the leader's host was asked, its silence says nothing about this host.
         let nobody = match others.is_empty() {
-            true => (link.arp && link.mac.is_some()).then_some(Neighbours::Alone),
-            false => Some(Neighbours::Nobody),
+            true => Neighbours::Alone,
+            false => Neighbours::Nobody,
         };
         // An idle standby has spoken to nobody. A port in a wrong VLAN hears machines, too, but those of another network.
         let mut overheard = self.asker.overheard(&link);
@@ -162,7 +162,8 @@ impl Reach {
         match (leader, others) {
             (Some(_), _) => Some(Neighbours::LeaderHost),
             (None, Some(other)) => Some(Neighbours::Others(other.at)),
-            (None, None) => nobody,
+            // No question can be sent through a tunnel.
+            (None, None) => (link.arp && link.mac.is_some()).then_some(nobody),
         }
     }
 

@@ -11,6 +11,7 @@ use vip_lab::time::until;
 
 use crate::DAEMON;
 use crate::answers::report;
+use crate::changed_checks::configure;
 
 type Outcome = Result<(), Box<dyn Error>>;
 type Test = fn(&mut Cluster, &str) -> Outcome;
@@ -51,6 +52,11 @@ fn run(test: Test) -> Result<(), Failed> {
         {
             let listen = format!("--peer-listen={address}:8547");
             cluster.install_daemon(&host, program.clone().args([listen]))?;
+            // So many announcements that one arrives during each question for the address.
+            configure(
+                cluster.host(&host)?,
+                "announce-count: 100, announce-interval: 100ms",
+            )?;
             cluster.stop_daemon(&host)?;
             cluster.start_daemon(&host)?;
         }
@@ -76,8 +82,14 @@ fn until_ready(cluster: &Cluster, leader: &str) -> Outcome {
 }
 
 fn mute(cluster: &mut Cluster, leader: &str) -> Outcome {
+    let from = cluster.host(leader)?.log().len();
     cluster.degrade_in(leader, Network::Clients, Losses::MUTE)?;
     cluster.wait_for_successor(Instant::now(), leader, LIMIT)?;
+    let log = cluster.host(leader)?.log();
+    log.wait_for("nobody answers this host", from, LIMIT)?;
+    // It receives its successor's heartbeats and announcements. Neither shows that anybody hears it.
+    let again = log.wait_for("of the address again", from, Duration::from_secs(8));
+    assert!(again.is_err(), "it has stood again");
     Ok(())
 }
 

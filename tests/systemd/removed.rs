@@ -72,6 +72,8 @@ fn missed_changes(hosts: &mut Hosts) -> Outcome {
     other_server(hosts, "del", 1)?;
     hosts.run("lb1", JOIN)?;
     until_has(hosts, "lb1", "13")?;
+    let log = "journalctl --unit vip-elector@api";
+    hosts.shows("lb1", log, "...never held 192.168.227.201...")?;
     hosts.run("lb2", JOIN)?;
     hosts.run("arb", JOIN)?;
     until_ready(hosts)

@@ -78,8 +78,8 @@ impl Asker {
         self.collect(answers, within, |_| true, is_enough).await
     }
 
-    /// Does the same, but passes over the requests of those machines. Only a reply shows that frames pass both ways: a port
-    /// that sends nothing may still receive.
+    /// Does the same, but passes over the requests and announcements of those machines. Only a reply shows that frames pass
+    /// both ways: a port that sends nothing may still receive.
     pub(crate) async fn who_replies(
         &self,
         link: &Link,
@@ -89,15 +89,17 @@ impl Asker {
         is_enough: impl Fn(&Claim) -> bool,
     ) -> Result<Vec<Claim>, Error> {
         let answers = self.ask(link, source, address)?;
-        self.collect(answers, within, |heard| !heard.is_request, is_enough)
-            .await
+        // The reply to a probe may look like an announcement.
+        let is_reply =
+            |heard: &HeardClaim| !(heard.is_request || heard.is_announcement && source.is_some());
+        self.collect(answers, within, is_reply, is_enough).await
     }
 
     async fn collect(
         &self,
         mut answers: ExpectedAnswers,
         within: Duration,
-        counts: fn(&HeardClaim) -> bool,
+        counts: impl Fn(&HeardClaim) -> bool,
         is_enough: impl Fn(&Claim) -> bool,
     ) -> Result<Vec<Claim>, Error> {
         let (until, mut claims) = (Instant::now() + within, Vec::new());

@@ -31,11 +31,13 @@ impl Machine {
     pub fn set_isolated(&mut self, is_isolated: bool) {
         let peers = &mut self.core.peers;
         // A leader that is not heard may be dead, and have been the only other machine.
-        let is_heard = peers
-            .hearing
-            .as_ref()
-            .is_some_and(|hearing| !hearing.is_missed());
-        peers.is_isolated = is_isolated && (is_heard || peers.is_isolated);
+        peers.is_isolated = is_isolated && (peers.is_leader_heard() || peers.is_isolated);
+    }
+}
+
+impl super::Peers {
+    fn is_leader_heard(&self) -> bool {
+        self.hearing.as_ref().is_some_and(|it| !it.is_missed())
     }
 }
 
@@ -56,8 +58,8 @@ impl MachineContext {
             Neighbours::Others(_) | Neighbours::LeaderHost => false,
             Neighbours::Nobody => true,
             Neighbours::Alone if leads => self.standby_host().is_some(),
-            // The leader may be dead.
-            Neighbours::Alone => self.peers.cut_off,
+            // A leader that is not heard may be dead. One that is heard may be the host that does not answer.
+            Neighbours::Alone => self.peers.cut_off && !self.peers.is_leader_heard(),
         };
         let peers = &mut self.peers;
         // The groups of a process share a question, so its answer may be a little older than this group's.

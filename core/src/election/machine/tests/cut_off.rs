@@ -168,11 +168,12 @@ fn a_standby_that_reaches_nobody_is_cut_off_although_it_hears_the_leader() {
 
 #[test]
 fn a_host_that_nobody_answers_stays_cut_off_although_heartbeats_arrive() {
-    for found in [Neighbours::Nobody, Neighbours::Alone] {
+    // Without a third machine, the silent port may be the leader's.
+    for (found, stays) in [(Neighbours::Nobody, true), (Neighbours::Alone, false)] {
         let mut bench = standby(false);
         bench.step(Event::Neighbours(Neighbours::Nobody));
         assert!(!deposes(&mut bench, true, |_| found));
-        assert!(bench.machine.status().cut_off, "{found:?}");
+        assert_eq!(bench.machine.status().cut_off, stays, "{found:?}");
         let (leader, found) = (SessionId::new("theirs"), Some(Reachability::Answers));
         bench.step(Event::Reachability { leader, found });
         bench.pass(ms(50));
