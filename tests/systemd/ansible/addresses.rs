@@ -50,7 +50,8 @@ pub(super) fn released_site(hosts: &mut Hosts) -> Outcome {
 
     hosts.page = "older-sites.md";
     hosts.follow("Bring an older site to the shared file")?;
-    let copy = "mkdir addresses; cp /run/machines/lb1/etc/vip-elector/*.yml addresses";
+    let copy =
+        "mkdir addresses; /run/ssh lb1 'cd /etc/vip-elector; tar -c *.yml' | tar -xC addresses";
     play(hosts, copy, "")?;
     for last in [200, 201] {
         assert!(is_steady(&addresses, last)?);
@@ -95,7 +96,7 @@ pub(super) fn mistakes(hosts: &mut Hosts) -> Outcome {
     let reloads = "journalctl -u vip-elector@vip | grep -c 'was reloaded' || true";
     let count: u32 = hosts.run("lb1", reloads)?.trim().parse()?;
     let copy = "mv kept addresses; sed -i 's/health-port: 9/health-port: 8080/' addresses/vip.yml
-        cp addresses/vip.yml /run/machines/lb1/etc/vip-elector";
+        /run/ssh lb1 'cat >/etc/vip-elector/vip.yml' <addresses/vip.yml";
     play(hosts, copy, "--start-at-task Join")?;
     hosts.shows("lb1", reloads, &(count + 1).to_string())?;
     hosts.shows(
@@ -185,12 +186,12 @@ fn life(hosts: &mut Hosts) -> Outcome {
     assert!(matches!(api[..], [Span { until: Some(_), .. }]), "{api:?}");
     hosts.shows(
         "lb2",
-        "touch /run/sick; vip-elector status --json",
+        "touch /run/sick; vip-elector status --daemon=vip/vip --json",
         r#"..."lock-delay-ms": 1500...test ! -e /run/sick..."#,
     )?;
     hosts.shows(
         "lb1",
-        "vip-elector status web --json",
+        "vip-elector status --daemon=vip/web --json",
         r#"..."priority": 7..."#,
     )
 }
