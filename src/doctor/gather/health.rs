@@ -1,7 +1,8 @@
 //! Applier: runs the health probe once, as the daemon does, and asks a running daemon how it judges
 //! this host's health.
 
-use std::io;
+use std::panic::resume_unwind;
+use std::{io, thread};
 
 use nix::unistd::Uid;
 use tokio::runtime::Builder;
@@ -53,10 +54,23 @@ pub(in crate::doctor) fn missing_units(config: &Config) -> Vec<&str> {
 }
 
 /// Runs the probe, unless that could stop keepalived, and asks the daemon.
-///
+pub(in crate::doctor) fn look(
+    config: &Config,
+    host: &host::Facts,
+    user: Option<(u32, u32)>,
+    is_harmless: bool,
+) -> io::Result<Facts> {
+    // The caller may go on to examine another daemon.
+    thread::scope(|scope| {
+        let look = || look_as_daemon(config, host, user, is_harmless);
+        let thread = thread::Builder::new().spawn_scoped(scope, look)?;
+        thread.join().unwrap_or_else(|panic| resume_unwind(panic))
+    })
+}
+
 /// Afterwards this thread has no capabilities, unless it needed them to run the probe command as
 /// the daemon's user, and it may see the daemon's mounts instead of the host's.
-pub(in crate::doctor) fn look(
+fn look_as_daemon(
     config: &Config,
     host: &host::Facts,
     user: Option<(u32, u32)>,
