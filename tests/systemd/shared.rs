@@ -31,6 +31,13 @@ fn page(hosts: &mut Hosts) -> Outcome {
     hosts.run("client", "mv ca first")?;
     hosts.follow("Change a setting")?;
     hosts.follow("Add an address")?;
+    // The doctor tries a command in the sandbox of one daemon, and must still reach the next one.
+    let examine = "cd /etc/vip-elector; mkdir -p local; for name in api vip; do
+        echo 'vip-elector: {health-command: exit 0}' >local/$name.yml; systemctl reload vip-elector@$name; done
+        vip-elector doctor --verbose; rm local/*; systemctl reload vip-elector@{api,vip}";
+    let said = hosts.run("lb2", &format!("set +e; {examine}"))?;
+    assert_eq!(said.matches("'exit 0' passes").count(), 2, "{said}");
+    assert!(!said.contains("does not answer"), "{said}");
     hosts.shows(
         "lb1",
         "vip-elector switchover lb1 --daemon=vip/api || true; ip -brief address",
@@ -68,10 +75,24 @@ fn old_files(hosts: &mut Hosts) -> Outcome {
     crate::changes::set_up(hosts, "")?;
     is_ready(hosts)?;
 
-    // lb2 is off while the address changes, at first to that of a server which answers no ping.
-    hosts.machines[1].shut_down()?;
+    // Nobody is told to go on to the leader while another server has the new address. That one answers no ping.
+    hosts.run("lb1", "vip-elector switchover lb1 --daemon=vip/api || true")?;
     until_has(hosts, "lb1", "1")?;
     other_server(hosts, "add", 2)?;
+    let edit = |how: &str| format!("sed -i {how} /etc/vip-elector/api.yml; {RELOAD}");
+    hosts.run("lb2", &edit("s/227.201/227.202/"))?;
+    let status = "vip-elector status --daemon=vip/api";
+    hosts.shows(
+        "lb2",
+        status,
+        "...never held 192.168.227.202, and the machine...",
+    )?;
+    let said = hosts.run("lb2", VERDICT)?;
+    assert!(!said.contains("the leader last"), "{said}");
+    hosts.run("lb2", &edit("s/227.202/227.201/"))?;
+
+    // lb2 is off while the address changes, at first to that one.
+    hosts.machines[1].shut_down()?;
     change(hosts, "227.201", "227.202")?;
     let is_taken = "DOWN: ...never held 192.168.227.202, and the machine with the MAC...";
     hosts.shows("lb1", VERDICT, is_taken)?;

@@ -48,7 +48,7 @@ kinds! {
     Hook => code("hook"),
     KeyOverwritten => code("key-overwritten"),
     LacksCheck => code("lacks-check"),
-    NewAddress => code("new-address"),
+    NewAddress => code("new-address").hides(&[OtherAddress]),
     NoAddress => code("no-address").lasts_as(StoreQuorum),
     NoFollower => code("no-follower"),
     NoLeader => code("no-leader").lasts_as(NoStandby).hides(&[Unanswered]),

@@ -229,6 +229,10 @@ impl Verdict {
                 .sort_by_key(|reason| (!is_cause(reason), !doubts_service(reason)));
             self.drop_risks();
         }
+        // The advice to go on with a change of addresses is right only once the new one is known to be free.
+        if self.reasons.iter().any(|it| it.is(Kind::NewAddress)) {
+            self.hide_symptoms(Kind::NewAddress);
+        }
         let mut reasons = distinct(self.reasons.iter().map(Reason::bounded));
         // A file that is out of date is why hosts differ, or have no standby.
         reasons.sort_by_key(|reason| {
