@@ -98,6 +98,9 @@
         case " $names $removals " in *" $name "*) continue ;; esac
         [ -z "$names" ] || ! is_filled "$name" || echo "note: $file is not in your folder, and stays as it is"
       done
+      for name in $names; do
+        [ -e "local/$name.yml" ] || [ ! -e "$etc/local/$name.yml" ] || echo "note: $etc/local/$name.yml is not in your folder, and stays as it is"
+      done
       # The package leaves the old process running if the new version refuses its configuration.
       for unit in $(systemctl list-units --plain --no-legend --full --state=active,reloading \
         vip-elector.service 'vip-elector@*.service' 'vip-elector-follow@*.service' | cut -d ' ' -f 1); do

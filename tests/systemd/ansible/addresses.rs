@@ -117,7 +117,10 @@ pub(super) fn mistakes(hosts: &mut Hosts) -> Outcome {
             "rm addresses/api.yml; sed -i s/227.200/227.209/ addresses/vip.yml; ! {PLAY} --start-at-task Join"
         ),
     )?;
-    for words in ["api.yml is not in your folder", "given up 192.168.227.209"] {
+    for words in [
+        "api.yml is not in your folder",
+        "has removed 192.168.227.209",
+    ] {
         assert!(said.contains(words), "{said}");
     }
     for last in [200, 201] {
