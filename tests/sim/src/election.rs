@@ -104,6 +104,10 @@ pub struct Election {
     pub knew: bool,
     /// The index at which the machine has last named a holder. It may be shown later ones by watches that it has given up.
     pub knew_holder_at: Option<u64>,
+    /// When the last proof was sent that had arrived by the last answer that the machine has handled.
+    pub proof_handled: Duration,
+    /// The same, as it was when the machine last asked for a list.
+    pub proof_at_list: Duration,
     /// How far a requested stop has come.
     pub stop: Stop,
     /// Since when it has been running without a break.
@@ -271,6 +275,8 @@ impl Election {
             has_heard: [false; NODES],
             last_heartbeat: None,
             knew: false,
+            proof_handled: Duration::ZERO,
+            proof_at_list: Duration::ZERO,
             knew_holder_at: None,
             stop: Stop::No,
             running_since: now,

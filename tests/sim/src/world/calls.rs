@@ -182,6 +182,8 @@ impl World<'_> {
         ) = call
         {
             election.shown_at_change = election.shown_index();
+        } else if let Call::Change(Change::SetVoters { .. }) = call {
+            election.proof_at_list = election.proof_handled;
         }
         let asked = || Some((op, election.machine.status().session));
         if let Call::SessionLockDelay(_) = call {

@@ -106,6 +106,7 @@ impl World<'_> {
             election.deadline = election.machine.deadline().map(|(at, _)| at);
             if is_answer {
                 election.note_known_holder();
+                election.proof_handled = self.groups[seat.group].invariants.last_proof(seat.host);
             }
             self.do_all(seat, actions);
         }

@@ -44,11 +44,12 @@ impl World<'_> {
         let direct = voters.as_ref().filter(|it| it.is_direct);
         let group = &mut self.groups[part.seat.group];
         group.direct_lists.extend(direct.map(|it| it.number));
-        // Until its next proof, a leader goes by an index that a restored store has forgotten, and may use again.
-        let (restored, proof) = (
-            &group.invariants.restored,
-            group.invariants.last_proof(request.host),
-        );
+        // Until it has handled its next proof, a leader goes by an index that a restored store has forgotten, and may use again (H12).
+        let restored = &group.invariants.restored;
+        let proof = match &self.hosts[part.seat].election {
+            Some(election) => election.proof_at_list,
+            None => group.invariants.last_proof(request.host),
+        };
         if restored.as_ref().is_some_and(|it| it.came_after(proof)) {
             return;
         }

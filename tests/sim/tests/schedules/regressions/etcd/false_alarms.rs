@@ -134,3 +134,22 @@ fn an_answer_that_was_handled_after_an_acquire_counted_as_seen_before() {
     ];
     assert_stays_right(&schedule(Etcd, &hosts, &faults));
 }
+
+/// Host 0 handles a report on its address just before its first proof after a restore, and sends a list by an index that etcd
+/// has forgotten (H12). The proof had arrived, and so passed for something that the host had known.
+#[test]
+fn a_proof_that_was_handled_after_a_list_counted_as_seen_before() {
+    let hosts = [0, 1].map(|number| HostPlan {
+        direct: Some(ms(2_000)),
+        liveness_ttl: Some(ms(4_000)),
+        peer_interval: Some(ms(150)),
+        ..host(number)
+    });
+    let cut = Fault::CutPeers {
+        whom: Host(1),
+        with: 0,
+        ways: Ways::Out,
+    };
+    let faults = [(6_750, 7_660, cut), (6_750, 7_805, Fault::Restore)];
+    assert_stays_right(&schedule(Etcd, &hosts, &faults));
+}
