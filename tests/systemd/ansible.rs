@@ -7,6 +7,7 @@ use std::fs;
 
 use libtest_mimic::Trial;
 use vip_lab::parts::Part;
+use vip_lab::runner::ALONE;
 
 use crate::changes::RELEASED;
 use crate::hosts::Hosts;
@@ -29,15 +30,18 @@ pub(crate) fn trials() -> Vec<Trial> {
         let needs = "/usr/bin/ansible-playbook";
         trial(name, ("setup.md", NAMES), Part::Etcd, needs, test)
     };
+    // Ansible and the daemons of several addresses take a whole core.
     let mut all = vec![
         of(
             "ansible::the_playbook_adds_changes_and_removes_addresses_and_replaces_a_host",
             addresses::new_site,
-        ),
+        )
+        .with_kind(ALONE),
         of(
             "ansible::the_playbook_stops_at_a_mistake_and_completes_what_is_left",
             addresses::mistakes,
-        ),
+        )
+        .with_kind(ALONE),
         of(
             "ansible::the_playbook_sets_a_site_up_once_and_leaves_no_key",
             twice,
@@ -48,7 +52,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         addresses::released_site,
     );
     let is_ignored = released.has_ignored_flag() || std::env::var_os(RELEASED).is_none();
-    all.push(released.with_ignored_flag(is_ignored));
+    all.push(released.with_kind(ALONE).with_ignored_flag(is_ignored));
     all
 }
 

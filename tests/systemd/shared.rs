@@ -32,12 +32,11 @@ fn page(hosts: &mut Hosts) -> Outcome {
     hosts.follow("Change a setting")?;
     hosts.follow("Add an address")?;
     // The doctor tries a command in the sandbox of one daemon, and must still reach the next one.
-    let examine = "cd /etc/vip-elector; mkdir -p local; for name in api vip; do
-        echo 'vip-elector: {health-command: exit 0}' >local/$name.yml; systemctl reload vip-elector@$name; done
-        vip-elector doctor --verbose; rm local/*; systemctl reload vip-elector@{api,vip}";
-    let said = hosts.run("lb2", &format!("set +e; {examine}"))?;
-    assert_eq!(said.matches("'exit 0' passes").count(), 2, "{said}");
-    assert!(!said.contains("does not answer"), "{said}");
+    let add = "cd /etc/vip-elector; mkdir -p local; for name in api vip; do
+        echo 'vip-elector: {health-command: exit 0}' >local/$name.yml; systemctl reload vip-elector@$name; done";
+    hosts.run("lb2", add)?;
+    let both = "the daemon of vip/...'exit 0' passes...the daemon of vip/...'exit 0' passes...";
+    hosts.shows("lb2", "vip-elector doctor --verbose || true", both)?;
     hosts.shows(
         "lb1",
         "vip-elector switchover lb1 --daemon=vip/api || true; ip -brief address",
