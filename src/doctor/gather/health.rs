@@ -61,11 +61,14 @@ pub(in crate::doctor) fn look(
     is_harmless: bool,
 ) -> io::Result<Facts> {
     // The caller may go on to examine another daemon.
-    thread::scope(|scope| {
-        let look = || look_as_daemon(config, host, user, is_harmless);
-        let thread = thread::Builder::new().spawn_scoped(scope, look)?;
-        thread.join().unwrap_or_else(|panic| resume_unwind(panic))
-    })
+    let look = || look_as_daemon(config, host, user, is_harmless);
+    thread::scope(
+        |scope| match thread::Builder::new().spawn_scoped(scope, look) {
+            Ok(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
+            // At the limit of processes, the findings say so.
+            Err(_) => look(),
+        },
+    )
 }
 
 /// Afterwards this thread has no capabilities, unless it needed them to run the probe command as
