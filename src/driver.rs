@@ -27,7 +27,7 @@ use vip_core::election::session::SessionId;
 use vip_core::election::status::{Occupant, Outcome, Phase, Status};
 use vip_core::election::target::{VipOrder, VipReport, VipTarget};
 use vip_core::election::time::Timestamp;
-use vip_core::internal::{FenceNotes, NewAddressProbes, removed_addresses};
+use vip_core::internal::{FenceNotes, LifetimeNotes, NewAddressProbes, removed_addresses};
 use vip_store::Store;
 
 pub(crate) use self::actions::Probes;
@@ -114,6 +114,7 @@ pub(crate) fn run_with_probes<S: Store, C: Clock, M: SessionRecorder, O: Peers>(
     let (mut machine, actions) =
         Machine::start_paced(params, Arc::clone(&pacing), clock.now(), seed);
     machine.set_words(&wording::store().core);
+    machine.note_lifetime(probes.as_ref().is_some_and(|it| it.has_chosen_lifetime()));
     if probes
         .as_ref()
         .is_some_and(|it| it.waits_for_new_addresses())

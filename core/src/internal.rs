@@ -1,6 +1,7 @@
 //! What the other crates of vip-elector need. It is not offered to other programs, and may change in any version.
 
 pub use crate::election::machine::new_addresses::{HELD, NewAddressProbes, NewAddresses, was_held};
+pub use crate::election::machine::old_holder::LifetimeNotes;
 pub use crate::election::machine::removed::{REMOVED, is_removed, removed_addresses};
 pub use crate::election::machine::slow_store::{FenceNotes, longest_fenced_answer};
 pub use crate::election::moves::{Balancer, Reclaim, Standing};

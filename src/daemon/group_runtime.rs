@@ -114,6 +114,7 @@ impl GroupRuntime {
             others,
             marks_changed: Arc::default(),
             waits_for_new_addresses,
+            has_chosen_lifetime: addresses.lifetime.is_some(),
             answers: peers.as_ref().and_then(GroupPeers::leader_watch),
         });
         let left_out = LeftOut {

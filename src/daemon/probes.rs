@@ -30,6 +30,7 @@ pub(super) struct GroupProbes {
     /// Wakes the VIP task.
     pub(super) marks_changed: Arc<Notify>,
     pub(super) waits_for_new_addresses: bool,
+    pub(super) has_chosen_lifetime: bool,
     /// `None` where this host does not ask for the addresses of its leader.
     pub(super) answers: Option<Arc<Mutex<LeaderWatch>>>,
 }
@@ -70,6 +71,10 @@ impl Probes for GroupProbes {
 
     fn waits_for_new_addresses(&self) -> bool {
         self.waits_for_new_addresses
+    }
+
+    fn has_chosen_lifetime(&self) -> bool {
+        self.has_chosen_lifetime
     }
 
     fn occupant_among(&self, addresses: &[IpAddr]) -> BoxFuture<'static, Option<Occupant>> {

@@ -60,6 +60,9 @@ pub(crate) trait Probes: Send {
     /// Returns whether an address that the group has never held has to be found free first.
     fn waits_for_new_addresses(&self) -> bool;
 
+    /// Returns whether `address-lifetime` is set.
+    fn has_chosen_lifetime(&self) -> bool;
+
     /// Returns a machine that has one of these addresses.
     fn occupant_among(&self, addresses: &[IpAddr]) -> BoxFuture<'static, Option<Occupant>>;
 

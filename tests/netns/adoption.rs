@@ -39,7 +39,13 @@ pub(crate) fn trials() -> Vec<Trial> {
     let short = Setup::new().daemon(beating("--peer-interval=170ms"));
     // With this lock-delay the kernel keeps the address for at least 3 s without a daemon.
     let patient = Setup::new().daemon(program().args(["--lock-delay=6s"]));
-    let tests: [(&str, Setup, Test); 5] = [
+    let quiet = Setup::new().daemon(program().args(["--lock-delay=6s", "--address-lifetime=15s"]));
+    let tests: [(&str, Setup, Test); 6] = [
+        (
+            "a_restarted_daemon_with_a_chosen_lifetime_adds_its_address_anew",
+            quiet.supervised(Duration::from_millis(200)),
+            restarted_with_a_lifetime,
+        ),
         (
             "a_killed_daemon_that_is_restarted_leads_on_and_nobody_notices",
             patient.supervised(Duration::from_millis(200)),
@@ -70,6 +76,23 @@ pub(crate) fn trials() -> Vec<Trial> {
         Trial::test(name, move || setup.run(test).map_err(Failed::from))
     };
     tests.map(trial).into()
+}
+
+/// A ping for an address that this host still has would show no other holder.
+fn restarted_with_a_lifetime(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
+    let (from, start) = (cluster.host(leader)?.log().len(), Instant::now());
+    cluster.kill_supervised_daemon(leader)?;
+    let log = cluster.host(leader)?.log();
+    for line in [
+        "went on with the session",
+        "address removed",
+        "address added",
+    ] {
+        log.wait_for(line, from, LIMIT)?;
+    }
+    let successor = cluster.wait_for_successor(start, leader, Duration::from_secs(2));
+    assert!(successor.is_err(), "the address has moved");
+    Ok(())
 }
 
 pub(crate) fn restarted(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {

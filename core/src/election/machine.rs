@@ -35,7 +35,7 @@ mod member;
 mod member_entry;
 pub(crate) mod new_addresses;
 mod notice;
-mod old_holder;
+pub(crate) mod old_holder;
 mod params;
 mod peers;
 mod predecessor;

@@ -28,13 +28,14 @@ pub enum Given {
     Stop,
     Turn,
     NoteFence,
+    NoteLifetime,
     SetIsolated,
     SetAddressMissed,
 }
 
 impl Given {
     /// All of them, each with its name in the machine.
-    pub const ALL: [(Self, &str); 19] = [
+    pub const ALL: [(Self, &str); 20] = [
         (Self::DeadlineReached, "DeadlineReached"),
         (Self::Completed, "Completed"),
         (Self::Vip, "Vip"),
@@ -52,6 +53,7 @@ impl Given {
         (Self::Stop, "Stop"),
         (Self::Turn, "Turn"),
         (Self::NoteFence, "note_fence"),
+        (Self::NoteLifetime, "note_lifetime"),
         (Self::SetIsolated, "set_isolated"),
         (Self::SetAddressMissed, "set_address_missed"),
     ];

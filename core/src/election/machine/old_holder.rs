@@ -50,6 +50,21 @@ pub(super) struct OldHolder {
     silent_since: Option<Timestamp>,
     /// The last host that has answered, until somebody leads.
     found: Option<Occupant>,
+    /// Whether the previous process's address may have stayed on the interface, mute, through another host's tenure.
+    pub(super) is_lifetime_long: bool,
+}
+
+/// Tells a machine before its first step how the kernel keeps the address.
+pub trait LifetimeNotes {
+    /// Records whether an operator has chosen the address's lifetime. The previous process's address is then taken off, and
+    /// spares no question.
+    fn note_lifetime(&mut self, is_chosen: bool);
+}
+
+impl LifetimeNotes for Machine {
+    fn note_lifetime(&mut self, is_chosen: bool) {
+        self.core.old_holder.is_lifetime_long = is_chosen;
+    }
 }
 
 /// What has to happen before a request that makes this host lead.

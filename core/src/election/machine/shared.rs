@@ -235,6 +235,8 @@ impl MachineContext {
         // off, it stays off.
         let target = match (target, &vip.order.target) {
             (VipTarget::Kept, VipTarget::Absent | VipTarget::HeldUntil(_)) => VipTarget::Absent,
+            // While it is here, the kernel drops the reply to a ping for it.
+            (VipTarget::Kept, _) if self.old_holder.is_lifetime_long => VipTarget::Absent,
             (target, _) => target,
         };
         let kind = |target: &VipTarget| {

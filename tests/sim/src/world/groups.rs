@@ -12,6 +12,7 @@ use vip_core::election::pacing::Pacing;
 use vip_core::election::peer::GroupId;
 use vip_core::election::rules::Rule;
 use vip_core::election::session::SessionId;
+use vip_core::internal::LifetimeNotes;
 use vip_core::sharing::{LocalGroupId, SessionClass};
 use vip_core::vip::announce::Announcing;
 use vip_core::vip::reconcile::Reconciler;
@@ -25,6 +26,7 @@ use crate::kernel::Setup;
 use crate::process::STOP_TIMEOUT;
 use crate::rules::InternalRule;
 use crate::schedule::HostPlan;
+use crate::tally::Given;
 use crate::trace::Who;
 
 pub(super) const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
@@ -108,6 +110,8 @@ impl World<'_> {
         let (first, local) = (params.first_order(), self.hosts[host].clock.read(self.now));
         let (mut machine, actions) =
             Machine::start_paced(params, self.pacing(&plan).into(), local, self.draw.u64(..));
+        self.tally.gave(Given::NoteLifetime);
+        machine.note_lifetime(plan.address_lifetime > 0);
         if let Some(InternalRule::Feature(rule)) = self.game.broken_internal {
             machine.break_rule(rule);
         }

@@ -186,7 +186,8 @@ impl Standby {
     /// Returns whether the address has stayed here while the session or the process has changed.
     fn has_address(&self, core: &MachineContext) -> bool {
         let report = core.vip.as_ref().and_then(|vip| vip.report.as_ref());
-        core.carried.is_some() || self.adopted && report.is_some_and(|report| report.held)
+        let is_kept = self.adopted && !core.old_holder.is_lifetime_long;
+        core.carried.is_some() || is_kept && report.is_some_and(|report| report.held)
     }
 
     /// Returns the next request, when to send it, and why then.

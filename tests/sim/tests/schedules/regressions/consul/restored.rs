@@ -179,3 +179,23 @@ fn clones_ended_each_others_sessions() {
         tally.count("candidates registered") == 2
     });
 }
+
+/// Host 0 is restarted and cut off while host 1 leads, and its mute address outlasts that. The restore gives it its session
+/// and its lock back. It took the address for one that had answered all along, and asked nobody.
+#[test]
+fn an_adopted_address_that_had_long_been_mute_spared_the_question() {
+    let hosts = [0, 1].map(|number| HostPlan {
+        address_lifetime: 15,
+        ..host(number)
+    });
+    let isolate = Fault::Isolate {
+        whom: Host(0),
+        ways: Ways::Both,
+    };
+    let faults = [
+        (8_000, 16_000, Fault::Restore),
+        (8_200, 16_010, isolate),
+        (8_300, 8_400, kill(Host(0), Record::Kept)),
+    ];
+    assert_stays_right(&schedule(Consul, &hosts, &faults));
+}
