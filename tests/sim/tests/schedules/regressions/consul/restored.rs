@@ -180,7 +180,7 @@ fn clones_ended_each_others_sessions() {
     });
 }
 
-/// Host 0 is restarted and cut off while host 1 leads, and its mute address outlasts that. The restore gives it its session
+/// Host 0 has no daemon while host 1 leads, and its mute address outlasts that. The restore gives it its session
 /// and its lock back. It took the address for one that had answered all along, and asked nobody.
 #[test]
 fn an_adopted_address_that_had_long_been_mute_spared_the_question() {
@@ -188,14 +188,9 @@ fn an_adopted_address_that_had_long_been_mute_spared_the_question() {
         address_lifetime: 15,
         ..host(number)
     });
-    let isolate = Fault::Isolate {
-        whom: Host(0),
-        ways: Ways::Both,
-    };
     let faults = [
         (8_000, 16_000, Fault::Restore),
-        (8_200, 16_010, isolate),
-        (8_300, 8_400, kill(Host(0), Record::Kept)),
+        (8_300, 16_020, kill(Host(0), Record::Kept)),
     ];
     assert_stays_right(&schedule(Consul, &hosts, &faults));
 }
