@@ -123,6 +123,11 @@ pub(super) fn nobody(facts: &Facts<'_>, election: Election<'_>) -> Reason {
     if !election.entries.candidates.is_empty() {
         return down(&format!("nobody leads: {why}"), WAIT);
     }
+    // A host is no candidate while it waits for a new address, and the lock says nothing about that.
+    let mut own_reasons = facts.own_report().into_iter().flat_map(|it| &it.reasons);
+    if let Some(wait) = own_reasons.find(|reason| reason.is(Kind::NewAddress)) {
+        return down(&format!("nobody leads: {}", wait.what), &wait.remedy);
+    }
     let cause = absent(facts, election, "").next().map(|mut host| {
         host.remedy = host.to_string();
         host.postponed = host
