@@ -1,5 +1,7 @@
 //! Lists the TCP connections of this host and ends them, as `ss --tcp` and `ss --kill` do.
 
+mod filter;
+
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::{AsRawFd, OwnedFd};
@@ -81,7 +83,15 @@ impl Connections {
     ///
     /// Returns [`Error::NoAnswer`] or [`Error::Refused`]. `show` may have been called for some
     /// connections by then.
-    pub fn list(&mut self, mut show: impl FnMut(Connection)) -> Result<(), Error> {
+    pub fn list(&mut self, show: impl FnMut(Connection)) -> Result<(), Error> {
+        self.list_filtered(Vec::new(), show)
+    }
+
+    fn list_filtered(
+        &mut self,
+        filter: Vec<u8>,
+        mut show: impl FnMut(Connection),
+    ) -> Result<(), Error> {
         let states = StateFlags::ESTABLISHED
             | StateFlags::SYN_SENT
             | StateFlags::SYN_RECV
@@ -91,7 +101,12 @@ impl Connections {
             | StateFlags::LAST_ACK
             | StateFlags::CLOSING
             | StateFlags::from_bits_retain(HALF_OPEN);
-        let listed = self.ask(Listing { states, port: 0 }, NLM_F_DUMP, &mut |message| {
+        let listing = Listing {
+            states,
+            port: 0,
+            filter,
+        };
+        let listed = self.ask(listing, NLM_F_DUMP, &mut |message| {
             if let SockDiagMessage::InetResponse(found) = message {
                 let family = found.header.family;
                 let id = found.header.socket_id;
@@ -168,8 +183,22 @@ pub(crate) mod internal {
     use std::net::IpAddr;
 
     use super::{
-        Connections, Error, Listing, NLM_F_DUMP, Operation, SockDiagMessage, StateFlags, Timer,
+        Connection, Connections, Error, Listing, NLM_F_DUMP, Operation, SockDiagMessage,
+        StateFlags, Timer, filter,
     };
+
+    /// Does what [`Connections::list`] does for the connections to these addresses. It may also show some to addresses near them.
+    ///
+    /// # Errors
+    ///
+    /// The same.
+    pub fn list_connections_at(
+        connections: &mut Connections,
+        addresses: &[IpAddr],
+        show: impl FnMut(Connection),
+    ) -> Result<(), Error> {
+        connections.list_filtered(filter::of(addresses), show)
+    }
 
     /// Returns the clients of a TCP port that have not acknowledged what was sent to them, each with how often it was sent again.
     /// It blocks.
@@ -179,17 +208,21 @@ pub(crate) mod internal {
     /// Returns [`Error::NoAnswer`] or [`Error::Refused`].
     pub fn retransmissions(port: u16) -> Result<Vec<(IpAddr, u8)>, Error> {
         let (states, mut clients) = (StateFlags::ESTABLISHED, Vec::new());
-        let listed =
-            Connections::open()?.ask(Listing { states, port }, NLM_F_DUMP, &mut |message| {
-                if let SockDiagMessage::InetResponse(found) = message
-                    && let Some(Timer::Retransmit(_, count)) = found.header.timer
-                {
-                    clients.push((
-                        found.header.socket_id.destination_address.to_canonical(),
-                        count,
-                    ));
-                }
-            });
+        let listing = Listing {
+            states,
+            port,
+            filter: Vec::new(),
+        };
+        let listed = Connections::open()?.ask(listing, NLM_F_DUMP, &mut |message| {
+            if let SockDiagMessage::InetResponse(found) = message
+                && let Some(Timer::Retransmit(_, count)) = found.header.timer
+            {
+                clients.push((
+                    found.header.socket_id.destination_address.to_canonical(),
+                    count,
+                ));
+            }
+        });
         listed.map_err(|failure| failure.during(Operation::Connections))?;
         Ok(clients)
     }
@@ -257,6 +290,8 @@ struct Listing {
     states: StateFlags,
     /// The port on this host, or 0 for all.
     port: u16,
+    /// An attribute from [`filter`], or nothing.
+    filter: Vec<u8>,
 }
 
 /// `TCPDIAG_GETSOCK`, and the length of its `inet_diag_req`, and where the port and the states
@@ -272,7 +307,7 @@ impl NetlinkSerializable for Listing {
     }
 
     fn buffer_len(&self) -> usize {
-        LISTING_LENGTH
+        LISTING_LENGTH + self.filter.len()
     }
 
     fn serialize(&self, buffer: &mut [u8]) {
@@ -280,6 +315,7 @@ impl NetlinkSerializable for Listing {
         buffer[LISTING_PORT..][..2].copy_from_slice(&self.port.to_be_bytes());
         let states = self.states.bits().to_ne_bytes();
         buffer[LISTING_STATES..][..states.len()].copy_from_slice(&states);
+        buffer[LISTING_LENGTH..][..self.filter.len()].copy_from_slice(&self.filter);
     }
 }
 

@@ -14,6 +14,7 @@ use tracing::{debug, info, warn};
 use vip_base::clock;
 use vip_base::error_chain::Chain;
 use vip_core::election::time::Timestamp;
+use vip_netlink::internal::list_connections_at;
 use vip_netlink::{Connections, Error, Netlink, Resets, Tables, list_forwarded};
 
 use super::address::{Address, Stage};
@@ -119,20 +120,19 @@ impl Worker {
 
     pub(super) fn run(mut self) {
         loop {
-            let wait = self.work();
-            let mut word = match self.commands.recv_timeout(wait) {
-                Ok(word) => Some(word),
-                Err(RecvTimeoutError::Timeout) => None,
-                Err(RecvTimeoutError::Disconnected) => return,
-            };
-            while let Some(next) = word {
-                if let Command::Finish(done) = next {
-                    self.finish();
-                    let _ = done.send(());
-                    return;
+            let (rested_at, mut work_at) = self.work();
+            loop {
+                match self.commands.recv_timeout(work_at.since(clock::now())) {
+                    Ok(Command::Finish(done)) => {
+                        self.finish();
+                        let _ = done.send(());
+                        return;
+                    }
+                    Ok(word) => self.hear(word),
+                    Err(RecvTimeoutError::Timeout) => break,
+                    Err(RecvTimeoutError::Disconnected) => return,
                 }
-                self.hear(next);
-                word = self.commands.try_recv().ok();
+                work_at = work_at.min(rested_at);
             }
         }
     }
@@ -182,19 +182,21 @@ impl Worker {
         }
     }
 
-    /// Does what is due, and returns how long to wait before the next call.
-    fn work(&mut self) -> Duration {
+    /// Does what is due. Returns when to call again after a command, and when without one.
+    fn work(&mut self) -> (Timestamp, Timestamp) {
         if self.reset() {
-            return PAUSE;
+            return (Timestamp::ZERO, clock::now() + PAUSE);
         }
         let begun = clock::worked();
-        let wait = self.look();
-        let rest = clock::worked().saturating_sub(begun) * REST_AFTER_LOOK;
-        thread::sleep(rest.min(wait));
-        wait.saturating_sub(rest)
+        let of_connections = self.look();
+        let next = self.next();
+        // A crowd of clients must not delay the last list, nor the resets.
+        let of_addresses = clock::worked().saturating_sub(begun + of_connections);
+        let now = clock::now();
+        (now + of_addresses * REST_AFTER_LOOK, next.max(now + PAUSE))
     }
 
-    /// Does what is due for any address except resets, and returns how long to wait before the next call.
+    /// Does what is due for any address except resets. Returns for how long it has worked on their connections.
     fn look(&mut self) -> Duration {
         // Removes the addresses of groups that are gone.
         self.addresses.retain(|_, place| {
@@ -204,9 +206,7 @@ impl Worker {
         self.remembered = places.map(|place| place.address.parts()).sum();
         let now = clock::now();
         let last: Vec<_> = self.due(|place| place.address.last_list_at(), now);
-        if !last.is_empty() {
-            self.list(now, &last);
-        }
+        let mut worked = self.work_on(&last, Self::list);
         let now = clock::now();
         if now >= self.list_at {
             let here = |place: &ListedAddress| {
@@ -214,18 +214,22 @@ impl Worker {
                 (place.address.stage() == Stage::Here && leads()).then_some(now)
             };
             let here: Vec<_> = self.due(here, now);
-            let begun = clock::worked();
-            if !here.is_empty() {
-                self.list(now, &here);
-            }
-            let worked = clock::worked().saturating_sub(begun);
-            self.list_at = clock::now() + INTERVAL.max(worked * REST);
+            let listed = self.work_on(&here, Self::list);
+            self.list_at = clock::now() + INTERVAL.max(listed * REST);
+            worked += listed;
         }
         let ended: Vec<_> = self.due(ListedAddress::end_at, clock::now());
-        if !ended.is_empty() {
-            self.end(&ended);
+        worked + self.work_on(&ended, Self::end)
+    }
+
+    /// Returns the processor time that it has taken.
+    fn work_on(&mut self, addresses: &[IpAddr], work: fn(&mut Self, &[IpAddr])) -> Duration {
+        if addresses.is_empty() {
+            return Duration::ZERO;
         }
-        self.next().since(clock::now()).max(PAUSE)
+        let begun = clock::worked();
+        work(self, addresses);
+        clock::worked().saturating_sub(begun)
     }
 
     /// Does the remaining work early, but not so early that a client could reconnect to this host.
@@ -234,14 +238,12 @@ impl Worker {
             |place| place.address.last_list_at().map(|_| Timestamp::ZERO),
             Timestamp::ZERO,
         );
-        if !last.is_empty() {
-            self.list(clock::now(), &last);
-        }
+        self.work_on(&last, Self::list);
         let ends = ListedAddress::end_at;
         if let Some(last) = self.addresses.values().filter_map(ends).max() {
             thread::sleep(last.since(clock::now()));
             let replaced = self.due(ends, last);
-            self.end(&replaced);
+            self.work_on(&replaced, Self::end);
         }
     }
 
@@ -333,7 +335,8 @@ impl Worker {
     }
 
     /// Tells the other hosts who is connected to these addresses.
-    fn list(&mut self, now: Timestamp, addresses: &[IpAddr]) {
+    fn list(&mut self, addresses: &[IpAddr]) {
+        let now = clock::now();
         let mut found: BTreeMap<IpAddr, Vec<Connection>> =
             addresses.iter().map(|ip| (*ip, Vec::new())).collect();
         let mut add = |server: SocketAddr, client: SocketAddr| {
@@ -345,7 +348,9 @@ impl Worker {
                 connections.push(Connection { port, client });
             }
         };
-        let listed = self.connections.list(|one| add(one.local, one.remote));
+        let listed = list_connections_at(&mut self.connections, addresses, |one| {
+            add(one.local, one.remote)
+        });
         // Most hosts that track connections forward none, so this is no reason to warn.
         if let Err(error) = list_forwarded(add) {
             debug!(%error, "cannot list the connections that are forwarded, as to containers");
@@ -391,7 +396,7 @@ impl Worker {
     /// Ends the connections to addresses that another host has.
     fn end(&mut self, addresses: &[IpAddr]) {
         let mut found = Vec::new();
-        let listed = self.connections.list(|one| {
+        let listed = list_connections_at(&mut self.connections, addresses, |one| {
             if addresses.contains(&one.local.ip()) {
                 found.push(one);
             }

@@ -4,6 +4,7 @@ use std::io::{ErrorKind, Read};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
 
+use vip_netlink::internal::list_connections_at;
 use vip_netlink::{Connection, Connections, Error, Netlink, Resets};
 
 use crate::world::{Outcome, PATIENCE, World, host, link, seconds};
@@ -15,6 +16,43 @@ fn of(connections: &mut Connections, client: SocketAddr) -> Result<Vec<Connectio
     connections.list(|one| found.push(one))?;
     found.retain(|one| one.remote == client);
     Ok(found)
+}
+
+pub(crate) async fn filtered(world: World) -> Outcome {
+    let netlink = Netlink::open()?;
+    let eth0 = link(&netlink, "eth0").await?;
+    let _both_families = TcpListener::bind("[::]:5432")?;
+    let _only_ipv4 = TcpListener::bind("0.0.0.0:5433")?;
+    let (mut all, mut clients) = (Vec::new(), Vec::new());
+    for address in [
+        "192.0.2.8",
+        "192.0.2.9",
+        "192.0.2.77",
+        "2001:db8::9",
+        "2001:db8::77",
+    ] {
+        let vip = host(address)?;
+        netlink.add(&eth0, vip, seconds(60)?)?;
+        for port in 5432..=5432 + u16::from(vip.address().is_ipv4()) {
+            let at = SocketAddr::new(vip.address(), port);
+            clients.push(world.peer.enter(|| TcpStream::connect(at))??);
+        }
+        all.push(vip.address());
+    }
+    let mut connections = Connections::open()?;
+    for wanted in [&[1][..], &[0, 1], &[3], &[3, 4], &[2, 4], &[0, 1, 3]] {
+        let wanted = Vec::from_iter(wanted.iter().map(|it| all[*it]));
+        let mut found = Vec::new();
+        list_connections_at(&mut connections, &wanted, |one| found.push(one.local))?;
+        found.sort();
+        let mut expected: Vec<_> = clients
+            .iter()
+            .map(TcpStream::peer_addr)
+            .collect::<Result<_, _>>()?;
+        expected.retain(|at| wanted.contains(&at.ip()));
+        assert_eq!(found, expected, "{wanted:?}");
+    }
+    Ok(())
 }
 
 /// A client whose server has vanished notices nothing until it receives a reset.

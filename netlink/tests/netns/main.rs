@@ -113,6 +113,10 @@ fn main() -> ExitCode {
             clients::given_up,
         ),
         trial(
+            "the_kernel_lists_only_the_connections_that_are_asked_for",
+            clients::filtered,
+        ),
+        trial(
             "an_address_in_a_vrf_is_muted_and_its_clients_are_reset",
             vrf::muted_and_reset,
         )
