@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use vip_core::election::call::Failure;
+use vip_core::election::call::{Failure, FailureKind};
 use vip_core::election::health::Health;
 use vip_store::admin::{Check, CheckState};
 use vip_store::cause::Cause;
@@ -39,6 +39,20 @@ pub struct Facts {
     /// Whether maintenance mode, of this host's node or of the check's service, keeps it from
     /// leading.
     pub maintenance: Result<Health, Failure>,
+}
+
+impl Facts {
+    /// Records that a check exists, because a daemon takes part that could not do so without it.
+    pub(super) fn know_of_check(&mut self, known: &str) {
+        let has_acl = !matches!(self.token, Ok(None)) && !self.lacks_daemons_token;
+        for (id, check) in &mut self.checks {
+            if has_acl && id == known && matches!(check, Ok(None)) {
+                let message = format!("the daemon has check '{id}', which this token may not read");
+                let kind = FailureKind::Denied;
+                *check = Err(Failure { kind, message });
+            }
+        }
+    }
 }
 
 /// One Consul endpoint, with its answer to the question for the raft leader.

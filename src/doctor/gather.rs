@@ -74,7 +74,7 @@ pub(super) async fn look(config: &Config, store: &AdminClient, host_name: &str) 
         Any::Etcd(_) => config.access.http_auth.is_some() || config.access.tls.identity.is_some(),
     };
     let lacks_token = !has_credentials && host.daemons.iter().any(runs);
-    let (of_store, patience) = match store {
+    let (mut of_store, patience) = match store {
         Any::Consul(client) => {
             let consul = consul::shared(config, client, own.as_deref(), lacks_token).await;
             let patience = consul::patience(&consul.endpoints);
@@ -123,6 +123,14 @@ pub(super) async fn look(config: &Config, store: &AdminClient, host_name: &str) 
     {
         sleep(SETTLED).await;
         elections = reader.look(&config.groups).await;
+    }
+    if let Any::Consul(facts) = &mut of_store {
+        for (group, election) in config.groups.iter().zip(&elections) {
+            let takes_part = election.daemon.as_ref().is_some_and(|it| it.candidate);
+            if let Some(id) = group.session.check_id.as_ref().filter(|_| takes_part) {
+                facts.consul.know_of_check(id);
+            }
+        }
     }
     let looks = config.groups.iter().zip(&host.daemons).zip(elections);
     let looks = looks.map(|((group, (_, daemon)), facts)| async move {

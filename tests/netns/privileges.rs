@@ -13,7 +13,7 @@ use vip_lab::process::{Log, Process};
 use vip_lab::time::until;
 
 use crate::DAEMON;
-use crate::alone::{LIMIT, Test, run};
+use crate::alone::{LIMIT, Test, command, release_lock, run};
 
 /// CAP_NET_ADMIN and CAP_NET_RAW are 12 and 13 in linux/capability.h.
 const NET_ADMIN_AND_RAW: u64 = 1 << 12 | 1 << 13;
@@ -27,13 +27,31 @@ const SECRETS: [&str; 4] = [
 ];
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let tests: [(&str, Test); 1] = [(
-        "a_process_keeps_what_its_work_takes_before_consul_says_a_word",
-        little_from_the_start,
-    )];
+    let tests: [(&str, Test); 2] = [
+        (
+            "a_process_keeps_what_its_work_takes_before_consul_says_a_word",
+            little_from_the_start,
+        ),
+        (
+            "a_command_in_a_container_finds_the_settings_of_process_1",
+            in_container,
+        ),
+    ];
     tests
         .map(|(name, test)| Trial::test(name, move || run(test)))
         .into()
+}
+
+/// Root has only the two capabilities there, so the kernel hides the daemon's environment from it.
+fn in_container(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
+    let script = r#"for _ in $(seq 40); do sleep 0.5; "$0" status; done & exec "$0" "$@""#;
+    let container = "--pid --fork --kill-child --mount-proc setpriv --bounding-set=-all,+net_admin,+net_raw --inh-caps=-all sh -c";
+    let arguments = Vec::from_iter(container.split(' ').chain([script, DAEMON, "--manage-vip"]));
+    release_lock(host)?;
+    let (log, command) = (Log::default(), command(host, "unshare", &arguments));
+    let _container = Process::start(command, &log, &host.directory().join("container.log"))?;
+    log.wait_for("no standby", 0, LIMIT)?;
+    Ok(())
 }
 
 /// Consul is replaced by a socket that accepts a connection and never answers. So the daemon has

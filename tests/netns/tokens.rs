@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 
 use libtest_mimic::Trial;
 use serde_json::json;
-use vip_lab::cluster::{Cluster, Host, Setup};
+use vip_lab::cluster::{CHECK_ID, Cluster, Host, Setup};
 use vip_lab::parts;
 use vip_lab::time::until;
 
-use crate::LOCK_FLAG;
-use crate::alone::{LIMIT, lead, run_on, until_up};
+use crate::alone::{LIMIT, command, lead, run_on, until_up};
+use crate::{DAEMON, LOCK_FLAG};
 
 /// A token with all rights. It is also the default for requests without a token: those of the agent
 /// itself and of the test's observers.
@@ -26,9 +26,46 @@ pub(crate) fn trials() -> Vec<Trial> {
         "tokens": { "master": ROOT, "agent": ROOT, "default": ROOT },
     }}));
     let name = "a_token_that_rotates_costs_nothing_and_one_that_is_revoked_the_address_until_there_is_another";
-    vec![Trial::test(name, move || {
-        run_on(setup, rotation_and_revocation)
-    })]
+    let other = setup.clone();
+    vec![
+        Trial::test(name, move || run_on(setup, rotation_and_revocation)),
+        Trial::test(
+            "a_check_that_a_token_cannot_see_is_not_missing",
+            move || run_on(other, hidden_check),
+        ),
+    ]
+}
+
+/// The token has the rights that the Go tool needs, and none to services.
+fn hidden_check(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
+    let rules = format!(
+        r#"key_prefix "{}" {{ policy = "write" }}
+           session_prefix "" {{ policy = "write" }}
+           agent_prefix "" {{ policy = "read" }}
+           node_prefix "" {{ policy = "read" }}"#,
+        cluster.key()
+    );
+    Token::new(host, 1, &rules)?.install(host)?;
+    let token = format!("--token-file={}", file(host).display());
+    let check = format!("--check-id={CHECK_ID}");
+    let _daemon = lead(host, &[&token, &check])?;
+    for (name, wanted) in [
+        ("status", "healthy"),
+        ("doctor", "which this token may not read"),
+    ] {
+        let output = command(host, DAEMON, &[name, "--manage-vip", &token, &check]).output()?;
+        let said = Vec::from_iter(
+            String::from_utf8(output.stdout)?
+                .split_whitespace()
+                .map(str::to_owned),
+        )
+        .join(" ");
+        assert!(
+            said.contains(wanted) && !said.contains("no check"),
+            "{said}"
+        );
+    }
+    Ok(())
 }
 
 fn rotation_and_revocation(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {

@@ -343,7 +343,13 @@ fn health(
             let state = format!("check {id} is critical{}", since.unwrap_or_default());
             return (false, with(&state, &check.output));
         }
-        (Some(id), Some(None)) => {
+        // A host without its check would not take part, so in one that does, the check is only hidden from this token.
+        (Some(id), Some(None))
+            if !matches!(
+                role,
+                HostRole::Leader | HostRole::Candidate | HostRole::Witness
+            ) =>
+        {
             return (false, format!("no check {id} is visible on its node"));
         }
         (_, _) => {}

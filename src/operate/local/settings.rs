@@ -7,15 +7,17 @@
 //!
 //! The daemon's user could have forged both, and must gain nothing by that. So the files that they name
 //! are read with the rights of that user, and the variables of this process, which may hold another
-//! token, do not count beside them.
+//! token, do not count beside them. The exception is a container whose process 1 is a daemon of root.
 
 use std::collections::BTreeMap;
+use std::env;
 use std::ffi::{OsStr, OsString};
 use std::fs;
 use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 
+use nix::unistd::geteuid;
 use thiserror::Error;
 
 use super::PATIENCE;
@@ -227,6 +229,10 @@ impl Settings {
 }
 
 pub(crate) fn not_root(cli: &Cli) -> SettingsError {
+    if geteuid().is_root() {
+        let why = "this root may not see how vip-elector was started, as in a container";
+        return SettingsError::NoneRuns(why.to_owned(), String::new());
+    }
     let command = cli.command.map(Command::name).into_iter();
     let words = Vec::from_iter(command.chain(cli.names.iter().map(|name| one_line(name))));
     SettingsError::NotRoot {
@@ -306,12 +312,22 @@ impl Startup {
     fn of(pid: u32) -> io::Result<Self> {
         let about = PathBuf::from(format!("/proc/{pid}"));
         let words = |name: &str| fs::read(about.join(name)).map(|bytes| words(&bytes));
-        let variables = words("environ")?.into_iter();
+        let rights = FileRights::of(pid)?;
+        let is_container = pid == 1 && rights.user().0 == 0 && geteuid().is_root();
+        let (environment, directory) = match words("environ") {
+            Ok(variables) => (
+                variables.into_iter().filter_map(variable).collect(),
+                fs::read_link(about.join("cwd"))?,
+            ),
+            // A container's root lacks CAP_SYS_PTRACE. But a command there gets the surroundings that process 1 has got.
+            Err(_) if is_container => (env::vars_os().collect(), env::current_dir()?),
+            Err(error) => return Err(error),
+        };
         Ok(Self {
             arguments: words("cmdline")?,
-            environment: variables.filter_map(variable).collect(),
-            directory: fs::read_link(about.join("cwd"))?,
-            rights: FileRights::of(pid)?,
+            environment,
+            directory,
+            rights,
         })
     }
 
