@@ -109,6 +109,16 @@ impl ConsulGroup {
     /// See [`Failure`]. An operation on a key that is no longer ours fails with
     /// [`FailureKind::Changed`].
     pub async fn call(&self, call: Call, timeout: Duration) -> Result<Answer, Failure> {
+        let is_for_servers = matches!(call, Call::Read | Call::Change(_));
+        let sent = tokio::time::Instant::now();
+        let outcome = self.carry_out(call, timeout).await;
+        if let Some(liveness) = self.liveness.as_ref().filter(|_| is_for_servers) {
+            liveness.record_answer(sent.elapsed());
+        }
+        outcome
+    }
+
+    async fn carry_out(&self, call: Call, timeout: Duration) -> Result<Answer, Failure> {
         match call {
             Call::CreateSession { name, liveness } => {
                 let deadline = Deadline::within(timeout);

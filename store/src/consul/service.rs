@@ -96,6 +96,24 @@ impl Client {
             .map(drop)
     }
 
+    /// Returns whether the agent has a service with this tag and content. It does not ask the servers.
+    pub(super) async fn has_service(
+        &self,
+        new: NewService<'_>,
+        timeout: Duration,
+    ) -> Result<bool, Failure> {
+        let doing = format!("look up service '{}'", new.id);
+        let request = Request::get(Operation::ReadChecks, "agent/services", doing)
+            .query("filter", format!("Service == \"{}\"", new.name));
+        let reply = self.send(&request, Deadline::within(timeout)).await?;
+        let mut all: BTreeMap<String, WireServiceRead> = reply.json()?;
+        Ok(all.remove(new.id).is_some_and(|it| {
+            let meta = serde_json::to_value(it.meta).ok();
+            it.tags.iter().flatten().eq([new.tag])
+                && meta == serde_json::to_value(meta_of(new)).ok()
+        }))
+    }
+
     /// Passes a check with a TTL. Always sends the same text, so that the agent informs the servers
     /// only when the state changes.
     ///
@@ -159,11 +177,7 @@ fn body(new: NewService<'_>) -> serde_json::Result<Vec<u8>> {
         id: new.id,
         name: new.name,
         tags: [new.tag],
-        meta: WireMeta {
-            since: new.since,
-            why: new.not_leading.map(|word| fitting(&word.why)),
-            why_since: new.not_leading.map(|word| word.since.as_str()),
-        },
+        meta: meta_of(new),
         check: WireCheck {
             id: new.check,
             name: new.name,
@@ -176,6 +190,14 @@ fn body(new: NewService<'_>) -> serde_json::Result<Vec<u8>> {
             deregister_critical_service_after: format!("{}ms", new.abandoned_after.as_millis()),
         },
     })
+}
+
+fn meta_of(new: NewService<'_>) -> WireMeta<'_> {
+    WireMeta {
+        since: new.since,
+        why: new.not_leading.map(|word| fitting(&word.why)),
+        why_since: new.not_leading.map(|word| word.since.as_str()),
+    }
 }
 
 fn fitting(text: &str) -> String {

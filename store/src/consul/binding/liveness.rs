@@ -13,11 +13,17 @@
 //! The agent reports the check to the servers with the token that the service was registered with,
 //! and does not tell us when they refuse it. So the service is registered again as soon as there is
 //! another token.
+//!
+//! Until the servers have written a registration, the agent neither answers it nor passes a check. So beside slow servers, a new
+//! role or reason could cost the session, and is registered later. And a registration that was not answered is looked up before
+//! it is repeated.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
+use futures_util::future::join;
 use reqwest::header::HeaderValue;
 use tokio::time::Instant;
 use vip_base::calendar::rfc3339;
@@ -48,12 +54,17 @@ pub(super) struct Liveness {
     since: Mutex<Option<(bool, String)>>,
     reason_sources: Mutex<Vec<ReasonSource>>,
     registered: Mutex<Option<Registered>>,
+    /// Whether the last registration was left without an answer.
+    is_in_doubt: AtomicBool,
+    /// Until when the servers count as slow.
+    slow_until: Mutex<Option<Instant>>,
     /// Checks of our services from the previous process, which its sessions are bound to.
     older: Mutex<BTreeSet<String>>,
 }
 
-/// What was last registered with the agent, except for whether we lead.
+/// What was last registered with the agent.
 struct Registered {
+    leads: bool,
     /// The token of the registration.
     token: Option<HeaderValue>,
     reason: Option<NotLeadingReason>,
@@ -75,6 +86,8 @@ impl Liveness {
             since: Mutex::new(None),
             reason_sources: Mutex::default(),
             registered: Mutex::new(None),
+            is_in_doubt: AtomicBool::new(false),
+            slow_until: Mutex::new(None),
             older: Mutex::default(),
         })
     }
@@ -109,6 +122,18 @@ impl Liveness {
         lock(&self.reason_sources)
     }
 
+    /// Records how long the servers have taken for a request. A registration needs several writes, within the check's TTL.
+    pub(super) fn record_answer(&self, took: Duration) {
+        if took > self.ttl / 4 {
+            let mut until = lock(&self.slow_until);
+            *until = (*until).max(Some(Instant::now() + took * 10));
+        }
+    }
+
+    fn is_slow(&self) -> bool {
+        lock(&self.slow_until).is_some_and(|until| Instant::now() < until)
+    }
+
     /// Returns the id of the check.
     pub(super) fn check(&self) -> &str {
         &self.check
@@ -130,6 +155,15 @@ impl Liveness {
     ) -> Result<Option<String>, Failure> {
         let deadline = Deadline::within(timeout);
         if let Some(agent) = self.agent() {
+            let is_new_role = |it: &Registered| it.leads != leads || self.leads() != Some(leads);
+            if self.is_slow() && self.registered().as_ref().is_some_and(is_new_role) {
+                // The service is updated when the servers are quick again.
+                self.since(leads);
+                match self.pass(&agent, deadline).await {
+                    Err(failure) if failure.kind == FailureKind::CheckMissing => {}
+                    passed => return passed.map(|()| None),
+                }
+            }
             return self
                 .register_with(&agent, leads, deadline)
                 .await
@@ -230,8 +264,9 @@ impl Liveness {
         let Some(agent) = self.agent() else { return };
         let present = self.reason();
         let is_due = self.registered().as_ref().is_none_or(|it| {
-            it.token != agent.token()
-                || reason::is_due(it.reason.as_ref(), it.at.elapsed(), present.as_ref())
+            let has_news = Some(it.leads) != self.leads()
+                || reason::is_due(it.reason.as_ref(), it.at.elapsed(), present.as_ref());
+            it.token != agent.token() || has_news && !self.is_slow()
         });
         if is_due {
             self.register_again(&agent, deadline).await;
@@ -241,7 +276,7 @@ impl Liveness {
     async fn register_again(&self, agent: &Client, deadline: Deadline) {
         if let Some(leads) = self.leads() {
             let within = Deadline::within(deadline.left() / 2);
-            let _ = self.register_as(agent, leads, within).await;
+            self.record_doubt(&self.register_as(agent, leads, within).await);
         }
     }
 
@@ -325,8 +360,35 @@ impl Liveness {
         leads: bool,
         deadline: Deadline,
     ) -> Result<(), Failure> {
-        self.register_as(agent, leads, deadline).await?;
-        self.pass(agent, deadline).await
+        let (register, pass) = (
+            self.register_as(agent, leads, deadline),
+            self.pass(agent, deadline),
+        );
+        let done = if self.may_have(agent) {
+            // The check must not run out behind a registration that is slow.
+            let (registered, passed) = join(register, pass).await;
+            registered.and(passed)
+        } else {
+            async {
+                register.await?;
+                pass.await
+            }
+            .await
+        };
+        self.record_doubt(&done);
+        done
+    }
+
+    fn record_doubt(&self, result: &Result<(), Failure>) {
+        let is_unanswered = matches!(result, Err(it) if it.kind == FailureKind::Unavailable);
+        self.is_in_doubt.store(is_unanswered, Ordering::Relaxed);
+    }
+
+    /// Returns whether the agent may have the last registration. It does not show with which token, so that must be the same.
+    fn may_have(&self, agent: &Client) -> bool {
+        let has_token = |it: &Registered| it.token == agent.token();
+        self.is_in_doubt.load(Ordering::Relaxed)
+            && self.registered().as_ref().is_some_and(has_token)
     }
 
     async fn register_as(
@@ -336,7 +398,7 @@ impl Liveness {
         deadline: Deadline,
     ) -> Result<(), Failure> {
         let word = self.reason();
-        let news = self.to_register(agent, word.as_ref());
+        let news = Self::to_register(agent, leads, word.as_ref());
         for (service, check) in self.services() {
             let service = NewService {
                 id: &service,
@@ -349,7 +411,16 @@ impl Liveness {
                 ttl: self.ttl,
                 abandoned_after: ABANDONED_AFTER,
             };
-            agent.register_service(service, deadline.left()).await?;
+            let is_there = self.may_have(agent)
+                && match agent.has_service(service, deadline.left()).await {
+                    Err(failure) if failure.kind == FailureKind::Unavailable => {
+                        return Err(failure);
+                    }
+                    found => found.unwrap_or(false),
+                };
+            if !is_there {
+                agent.register_service(service, deadline.left()).await?;
+            }
         }
         *self.registered() = Some(news);
         Ok(())
@@ -357,8 +428,9 @@ impl Liveness {
 
     /// Returns what a registration would contain now. Must be called before the request is sent,
     /// because a request that is denied may be repeated with a newer token.
-    fn to_register(&self, agent: &Client, word: Option<&NotLeadingReason>) -> Registered {
+    fn to_register(agent: &Client, leads: bool, word: Option<&NotLeadingReason>) -> Registered {
         Registered {
+            leads,
             token: agent.token(),
             reason: word.cloned(),
             at: Instant::now(),

@@ -1,3 +1,4 @@
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use vip_core::election::call::{Change, VotersChange};
@@ -130,8 +131,79 @@ async fn sessions_are_renewed_and_destroyed_only_by_an_answer_that_says_so() {
     }
 }
 
+/// The agent of slow servers takes a registration at once, and answers late.
+#[tokio::test]
+async fn a_registration_that_the_agent_has_taken_is_not_repeated() {
+    let taken = Arc::new(Mutex::new(Vec::<serde_json::Value>::new()));
+    let services = Arc::clone(&taken);
+    let script = move |line: &str, body: &[u8]| {
+        let mut services = services.lock().unwrap();
+        if line.contains("/agent/service/register") {
+            services.push(serde_json::from_slice(body).unwrap());
+            if services.len() > 1 {
+                return String::new();
+            }
+        } else if line.contains("/agent/services") {
+            let last = services.last().unwrap();
+            let all = serde_json::json!({ last["ID"].as_str().unwrap(): last });
+            return answer(200, &all.to_string());
+        }
+        answer(200, "{}")
+    };
+    let server = Server::start(Behavior::By(Arc::new(script)));
+    let client = Client::new(&access(&[server.url()])).unwrap();
+    let liveness = liveness::Liveness::of(&BindingSettings {
+        liveness_ttl: Some(GENEROUS),
+        ..settings()
+    })
+    .unwrap();
+    let register = |leads, timeout| liveness.register(&client, leads, None, timeout);
+    register(false, GENEROUS).await.unwrap();
+    register(true, Duration::from_secs(1)).await.unwrap_err();
+    register(true, GENEROUS).await.unwrap();
+    assert_eq!(taken.lock().unwrap().len(), 2);
+}
+
+#[tokio::test]
+async fn a_new_role_is_registered_only_once_the_servers_are_quick_again() {
+    let tags = Arc::new(Mutex::new(Vec::new()));
+    let registered = Arc::clone(&tags);
+    let script = move |line: &str, body: &[u8]| {
+        if line.contains("/agent/service/register") {
+            let service: serde_json::Value = serde_json::from_slice(body).unwrap();
+            registered.lock().unwrap().push(service["Tags"][0].clone());
+        }
+        answer(200, "{}")
+    };
+    let server = Server::start(Behavior::By(Arc::new(script)));
+    let client = Client::new(&access(&[server.url()])).unwrap();
+    let liveness = liveness::Liveness::of(&BindingSettings {
+        liveness_ttl: Some(Duration::from_secs(3)),
+        ..settings()
+    })
+    .unwrap();
+    for leads in [false, true] {
+        liveness
+            .register(&client, leads, None, GENEROUS)
+            .await
+            .unwrap();
+        liveness.record_answer(Duration::from_secs(2));
+        liveness.pass_and_update(&client, GENEROUS).await.unwrap();
+    }
+    assert_eq!(*tags.lock().unwrap(), ["standby"]);
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_secs(20)).await;
+    tokio::time::resume();
+    liveness.pass_and_update(&client, GENEROUS).await.unwrap();
+    assert_eq!(*tags.lock().unwrap(), ["standby", "leader"]);
+}
+
 fn binding(server: &Server) -> ConsulGroup {
-    let terms = BindingSettings {
+    ConsulGroup::new(Client::new(&access(&[server.url()])).unwrap(), settings())
+}
+
+fn settings() -> BindingSettings {
+    BindingSettings {
         key: "a/k".to_owned(),
         value: "host1".to_owned(),
         ttl: Duration::from_secs(10),
@@ -143,6 +215,5 @@ fn binding(server: &Server) -> ConsulGroup {
         liveness_ttl: None,
         machine: None,
         witness: false,
-    };
-    ConsulGroup::new(Client::new(&access(&[server.url()])).unwrap(), terms)
+    }
 }

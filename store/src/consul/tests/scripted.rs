@@ -45,7 +45,11 @@ pub(in crate::consul) enum Behavior {
     Endless,
     /// Closes the connection after the request.
     Reset,
+    /// Sends what this function makes of the request's first line and body, which may be nothing.
+    By(Arc<Script>),
 }
+
+type Script = dyn Fn(&str, &[u8]) -> String + Send + Sync;
 
 /// A server that does the same to every connection. Its threads end with the process, or with the
 /// client's connections.
@@ -69,7 +73,7 @@ impl Server {
             if request.is_tls {
                 return Answer::Text(String::new());
             }
-            *lock(&serving.head) = request.head;
+            lock(&serving.head).clone_from(&request.head);
             serving.requests.fetch_add(1, Ordering::SeqCst);
             match behavior.clone() {
                 Behavior::Silence => Answer::Text(String::new()),
@@ -77,6 +81,10 @@ impl Server {
                 Behavior::Answer(text) => Answer::Last(text),
                 Behavior::Endless => Answer::Stream(Box::new(endless)),
                 Behavior::Reset => Answer::CLOSE,
+                Behavior::By(script) => {
+                    let line = request.head.lines().next().unwrap_or_default();
+                    Answer::Text(script(line, &request.body))
+                }
             }
         });
         Self {
