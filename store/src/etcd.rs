@@ -14,6 +14,7 @@ mod error;
 mod events;
 mod follow;
 mod group;
+mod head_start;
 mod history;
 mod keys;
 mod leases;

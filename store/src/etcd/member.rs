@@ -16,6 +16,7 @@ use url::Url;
 use vip_base::lock::lock;
 
 use super::error::{Cause, Error};
+use super::head_start::Slowest;
 use super::wire;
 use crate::access::{Endpoint, Tls};
 use crate::clusters::{Cluster, Clusters};
@@ -62,6 +63,7 @@ pub(super) struct Member {
     pub(super) label: String,
     /// When it has last answered a transaction, which it cannot do without a majority.
     pub(super) answered_at: Mutex<Option<Instant>>,
+    pub(super) slowest: Mutex<Slowest>,
     /// Why the last call has got no connection.
     unreached: Mutex<Option<Error>>,
     pub(super) base: Url,
@@ -117,6 +119,7 @@ impl Member {
             pool: pool.map_err(|source| BuildError::Http { endpoint, source })?,
             label,
             answered_at: Mutex::default(),
+            slowest: Mutex::default(),
             unreached: Mutex::default(),
             base,
             number,

@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use vip_base::lock::lock;
 
 use super::error::{Cause, ENDING, Error};
+use super::head_start::{self, HEAD_START, is_busy, silence_of};
 use super::login::{Authenticate, Login};
 use super::member::{BuildError, Member, NOTHING, Reply};
 use super::wire;
@@ -25,10 +26,6 @@ use crate::deadline::Deadline;
 use crate::pool::Connections;
 use crate::renewal::{Renewable, Renewal};
 use crate::tls::{Certificates, Server};
-
-/// How long a member may be silent before the next one is asked, too. The member of a dead leader's host must not hold up the
-/// takeover. One that answers other requests is only busy: asking all members would add to their load just then.
-const HEAD_START: Duration = Duration::from_millis(50);
 
 /// How long a login may take, and how long a read goes on after its caller has stopped waiting.
 const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(5);
@@ -134,14 +131,19 @@ impl Transport {
         deadline: Deadline,
     ) -> Result<Reply, Error> {
         let call = |member| async move {
+            let sent = Instant::now();
             let reply = self.call_on(route, member, method, body).await?;
+            head_start::record_answer(member, sent.elapsed());
             if method == wire::TXN {
                 *lock(&member.answered_at) = Some(Instant::now());
             }
             Ok(reply)
         };
         match route {
-            Route::Any => self.ask(deadline, call).await,
+            Route::Any => {
+                let head_start = head_start::of(&self.members()[self.preferred()]);
+                self.ask(deadline, head_start, call).await
+            }
             Route::Once => {
                 self.prefer_one_that_answers(deadline).await;
                 self.send(deadline, call).await
@@ -160,7 +162,7 @@ impl Transport {
         let deadline = Deadline::within((HEAD_START * turns).min(deadline.left() / 2));
         // If all are slow, the preferred one is as good as any.
         let _ = self
-            .ask(deadline, |it| self.call(it, wire::TXN, NOTHING))
+            .ask(deadline, HEAD_START, |it| self.call(it, wire::TXN, NOTHING))
             .await;
     }
 
@@ -169,6 +171,7 @@ impl Transport {
     async fn ask<'a, T, F: Future<Output = Result<T, Error>>>(
         &'a self,
         deadline: Deadline,
+        head_start: Duration,
         ask: impl Fn(&'a Member) -> F,
     ) -> Result<T, Error> {
         let mut unasked = self.in_order();
@@ -191,8 +194,14 @@ impl Transport {
                     }
                     None => return Err(self.unanswered(&failed, None)),
                 },
-                () = sleep_until(deadline.at) => return Err(self.unanswered(&failed, Some(deadline))),
-                () = silence_of(last), if unasked.len() > 0 => {}
+                () = sleep_until(deadline.at) => {
+                    // A head start that outlasts the calls must not keep them all with a member that has died.
+                    if let Some((next, _)) = unasked.next().filter(|_| head_start >= deadline.given.max(HEAD_START * 2)) {
+                        self.prefer(next);
+                    }
+                    return Err(self.unanswered(&failed, Some(deadline)));
+                }
+                () = silence_of(last, head_start), if unasked.len() > 0 => {}
             }
         }
     }
@@ -343,13 +352,14 @@ impl Transport {
     ) -> Result<Reply, Error> {
         let (mut answer, answered) = oneshot::channel();
         tokio::spawn(async move {
-            let read =
-                self.members()[number].call(&connections, wire::TXN, body, token, &self.0.clusters);
+            let (member, sent) = (&self.members()[number], Instant::now());
+            let read = member.call(&connections, wire::TXN, body, token, &self.0.clusters);
             let result = tokio::select! {
                 result = read => result,
                 () = answer.closed().then(|()| sleep(BACKGROUND_TIMEOUT)) => return,
             };
             if let Err(Ok(_late)) = answer.send(result) {
+                head_start::record_answer(member, sent.elapsed());
                 connections.served();
             }
         });
@@ -383,23 +393,9 @@ impl Authenticate for Transport {
             // The check takes longer than the head start, so all members that may be asked make it.
             match is_repeated {
                 true => this.send(deadline, call).await,
-                false => this.ask(deadline, call).await,
+                false => this.ask(deadline, HEAD_START, call).await,
             }
         })
-    }
-}
-
-/// Returns whether a member has answered a transaction within the head start.
-fn is_busy(member: &Member) -> bool {
-    lock(&member.answered_at).is_some_and(|at| at.elapsed() < HEAD_START)
-}
-
-/// Waits until a member that was just asked has answered nothing for the head start.
-async fn silence_of(member: Option<&Member>) {
-    sleep(HEAD_START).await;
-    let silent_at = || Some((*lock(&member?.answered_at))? + HEAD_START);
-    while let Some(at) = silent_at().filter(|at| *at > Instant::now()) {
-        sleep_until(at).await;
     }
 }
 
@@ -436,7 +432,7 @@ mod tests {
         };
         let answer = match is_change {
             true => transport.send(deadline, call).await,
-            false => transport.ask(deadline, call).await,
+            false => transport.ask(deadline, HEAD_START, call).await,
         };
         let is_passed_over = first != Some(Cause::Denied);
         assert_eq!(transport.preferred(), usize::from(is_passed_over));
@@ -483,7 +479,41 @@ mod tests {
                 }
                 Ok(digit)
             };
-            assert_eq!(transport.ask(deadline, call).await.ok(), Some(expected));
+            let answer = transport.ask(deadline, HEAD_START, call).await;
+            assert_eq!(answer.ok(), Some(expected));
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_member_that_has_died_costs_one_call_at_most() {
+        for (timeout, expected) in [(4, Some('2')), (1, None)] {
+            let transport = three_members();
+            let call = async |member: &Member| match member.label.chars().last().unwrap() {
+                '1' => pending().await,
+                digit => Ok(digit),
+            };
+            let deadline = Deadline::within(Duration::from_secs(timeout));
+            let answer = transport.ask(deadline, Duration::from_secs(2), call).await;
+            assert_eq!((answer.ok(), transport.preferred()), (expected, 1));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_head_start_is_that_of_the_slowest_recent_answer() {
+        let (transport, slow) = (three_members(), Duration::from_secs(2));
+        let member = &transport.members()[0];
+        for (took, expected) in [(slow, slow * 2), (Duration::ZERO, slow * 2)] {
+            head_start::record_answer(member, took);
+            assert_eq!(head_start::of(member), expected);
+        }
+        // A member that stays slow must not keep the quick ones from being tried.
+        sleep(BACKGROUND_TIMEOUT).await;
+        head_start::record_answer(member, slow);
+        assert_eq!(
+            [(); 2].map(|()| head_start::of(member)),
+            [HEAD_START, slow * 2]
+        );
+        head_start::record_answer(member, Duration::ZERO);
+        assert_eq!(head_start::of(member), HEAD_START);
     }
 }
