@@ -19,6 +19,8 @@
 //! - A lease is **inherited** from this host's last process if the kernel still answers for its address after something that would
 //!   have prolonged it.
 //!
+//! Every lease counts from a proof or from the members' word. A standby's other reads are *looks*, which may show an old state.
+//!
 //! docs/design/safety.md lists the assumptions and the limits of this argument.
 
 #[doc(hidden)]
@@ -26,7 +28,7 @@ pub mod heartbeat;
 pub(crate) mod machine;
 pub mod patroni;
 mod rules;
-mod terms;
+pub(crate) mod terms;
 #[cfg(test)]
 mod tests;
 

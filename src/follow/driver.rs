@@ -16,7 +16,7 @@ use vip_core::election::health::Health;
 use vip_core::election::target::VipTarget;
 use vip_core::election::time::Timestamp;
 use vip_core::follow::{Action, Event, Machine, Position, Seen};
-use vip_core::internal::BypassNotes;
+use vip_core::internal::{BypassNotes, is_look};
 
 use super::answers::Answers;
 use super::cluster::Cluster;
@@ -25,7 +25,7 @@ use super::network::Network;
 use super::peers::{HELLO_INTERVAL, News, Peers};
 use super::replicas::Replicas;
 use super::report::Reporter;
-use super::source::Source;
+use super::source::{Reading, Source};
 use super::wire::Kind;
 use crate::driver::{Link, next_health, next_report};
 use crate::peers::wire::list;
@@ -301,12 +301,17 @@ impl Driver {
                         self.replicas.passed_over(sent, &cluster, peers, network)
                     })
                     .unwrap_or_default();
+                let how = Reading {
+                    unable,
+                    has_fence: self.told_fence,
+                    is_look: is_look(&self.machine, sent),
+                };
                 // An unfit replica declines, because another replica can serve instead. The primary has no substitute.
                 let declines = source.settings().is_for_replicas && !self.reporter.is_fit();
                 async move {
                     let read = match declines {
                         true => Ok(Seen::Other(None)),
-                        false => source.read_without(&cluster, &unable).await,
+                        false => source.read_as(&cluster, &how).await,
                     };
                     let seen = read.as_ref().ok().cloned();
                     (

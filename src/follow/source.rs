@@ -16,6 +16,7 @@ use vip_core::election::call::{Failure, FailureKind};
 use vip_core::follow::heartbeat::PeerId;
 use vip_core::follow::patroni::Answer;
 use vip_core::follow::{self, Seen};
+use vip_core::internal::read_timeout;
 use vip_store::any::AnyAdmin;
 use vip_store::consul::WATCH_TIMEOUT;
 use vip_store::follow::Reader;
@@ -39,6 +40,16 @@ pub(crate) struct Source {
     follow: Follow,
     key: String,
     value: String,
+}
+
+/// What a daemon knows when it reads who leads.
+#[derive(Default)]
+pub(super) struct Reading {
+    /// The members that an address for replicas skips, because their followers would not take it.
+    pub(super) unable: Vec<String>,
+    pub(super) has_fence: bool,
+    /// Whether the read need not be a proof.
+    pub(super) is_look: bool,
 }
 
 impl Source {
@@ -103,24 +114,23 @@ impl Source {
 
     /// Reads who leads.
     pub(crate) async fn read(&self, cluster: &Cluster) -> Result<Seen, Failure> {
-        self.read_without(cluster, &[]).await
+        self.read_as(cluster, &Reading::default()).await
     }
 
-    /// Reads who leads. An address for replicas skips the `unable` members, whose followers would not take it.
-    pub(super) async fn read_without(
-        &self,
-        cluster: &Cluster,
-        unable: &[String],
-    ) -> Result<Seen, Failure> {
+    pub(super) async fn read_as(&self, cluster: &Cluster, how: &Reading) -> Result<Seen, Failure> {
         let Some(store) = &self.store else {
             self.check_endpoint().await?;
             let own = self.ask(cluster.own_api.as_ref(), &self.key).await?;
             return match self.follow.is_for_replicas {
-                true => self.first_that_matches(cluster, &own, unable).await,
+                true => self.first_that_matches(cluster, &own, &how.unable).await,
                 false => own.answer.seen().ok_or_else(|| self.unclear(&own.answer)),
             };
         };
-        let key = store.prove_key(&self.key, self.timeout()).await?;
+        let timeout = read_timeout(&self.follow.terms, how.has_fence);
+        let key = match how.is_look {
+            true => store.read_key(&self.key, timeout).await?,
+            false => store.prove_key(&self.key, timeout).await?,
+        };
         match (
             key.filter(|key| !key.value.is_empty()),
             cluster.other_name(),

@@ -13,7 +13,7 @@ use core::time::Duration;
 pub use self::interface::{Action, Asker, Event, Position};
 use self::peers::{Own, Peers};
 use self::requests::Requests;
-use self::wait::Wait;
+use self::wait::{Read, Wait};
 use super::heartbeat::PeerId;
 use super::patroni::{Answer, Seen};
 use super::rules::Rule;
@@ -92,6 +92,11 @@ impl BypassNotes for Machine {
     fn note_bypass(&mut self, is_bypassed: bool) {
         self.is_bypassed = is_bypassed;
     }
+}
+
+/// Returns whether the [`Action::Read`] of the step at `sent` may be a *look*: a read that is no proof, and costs etcd no write.
+pub fn is_look(machine: &Machine, sent: Timestamp) -> bool {
+    machine.requests.looks.contains(&sent)
 }
 
 impl Machine {
@@ -221,19 +226,13 @@ impl Machine {
         match event {
             Event::DeadlineReached => {}
             Event::Read { sent, seen } => {
-                self.requests.read_ended();
+                // A holder goes on asking a silent store at its usual pace, to be in time when that has elected a leader.
+                let is_measure = self.lease().is_none() || seen.is_some() && !is_look(self, sent);
+                let took = is_measure.then(|| now.since(sent));
+                let read = self.requests.read_ended(sent, took);
                 let is_newest = self.seen.as_ref().is_none_or(|(last, _)| *last <= sent);
                 if let Some(seen) = seen.filter(|_| is_newest && self.stops_at.is_none()) {
-                    // Meanwhile the store may have been restored, or have had a leader that this host has never heard of.
-                    if self
-                        .seen
-                        .as_ref()
-                        .is_none_or(|(last, _)| *last + LOCK_DELAY < now)
-                    {
-                        (self.peers.reads_since, self.has_run_out) = (now, false);
-                    }
-                    self.see(now, sent, &seen);
-                    (self.seen, self.has_run_out) = (Some((sent, seen)), false);
+                    self.record_read(now, read, seen);
                 }
             }
             Event::Patroni { sent, answer } => {
@@ -281,8 +280,7 @@ impl Machine {
                     self.prolong(now, sent);
                 }
             }
-            Event::Hint => self.requests.hurry(),
-            Event::Notice => {
+            Event::Hint | Event::Notice => {
                 self.alert_until = now + self.terms.lock_delay;
                 self.requests.hurry();
             }
@@ -313,7 +311,33 @@ impl Machine {
         }
     }
 
-    fn see(&mut self, now: Timestamp, sent: Timestamp, seen: &Seen) {
+    fn record_read(&mut self, now: Timestamp, read: Read, seen: Seen) {
+        if !read.is_proof {
+            if self.seen() != Some(&seen) {
+                self.requests.hurry();
+            }
+            // No lease is made, prolonged or inherited by a look. It may only end one, or be part of a wait.
+            let may_wait = self.terms.is_managed && self.lease().is_none() && !self.inherits;
+            match seen {
+                Seen::Other(_) => {}
+                Seen::Own { .. } if may_wait => {}
+                Seen::Own { .. } | Seen::Vacant | Seen::Unlocked { .. } => return,
+            }
+        }
+        // Meanwhile the store may have been restored, or have had a leader that this host has never heard of.
+        if self
+            .seen
+            .as_ref()
+            .is_none_or(|(last, _)| *last + LOCK_DELAY < now)
+        {
+            (self.peers.reads_since, self.has_run_out) = (now, false);
+        }
+        self.see(now, read, &seen);
+        (self.seen, self.has_run_out) = (Some((read.sent, seen)), false);
+    }
+
+    fn see(&mut self, now: Timestamp, read: Read, seen: &Seen) {
+        let sent = read.sent;
         match (seen, &mut self.state) {
             (Seen::Other(_), _) => {
                 self.abilities.was_holder = false;
@@ -323,13 +347,13 @@ impl Machine {
                 (tenure.is_up, tenure.asker) = (true, None);
                 self.prolong(now, sent);
             }
-            (Seen::Own { index }, _) => self.wait_with(now, sent, Some(*index)),
+            (Seen::Own { index }, _) => self.wait_with(now, read, Some(*index)),
             // While there is no key, no other host can end a wait unless this host says that it is idle.
             (Seen::Vacant, State::Holding(_)) => self.prolong(now, sent),
             (Seen::Vacant, _)
                 if self.terms.is_managed && (self.inherits || self.abilities.was_holder) =>
             {
-                self.wait_with(now, sent, None);
+                self.wait_with(now, read, None);
             }
             (Seen::Unlocked { is_primary }, State::Holding(tenure)) => {
                 tenure.is_up = *is_primary;
@@ -344,8 +368,9 @@ impl Machine {
         }
     }
 
-    /// Begins or continues a wait with a proof, or with a read that shows no key.
-    fn wait_with(&mut self, now: Timestamp, sent: Timestamp, index: Option<u64>) {
+    /// Begins or continues a wait with a read that shows this host, or no key.
+    fn wait_with(&mut self, now: Timestamp, read: Read, index: Option<u64>) {
+        let sent = read.sent;
         if !self.terms.is_managed
             || self.inherits && index.is_some() && !self.terms.keeps(Rule::InheritanceAfterProof)
         {
@@ -353,18 +378,20 @@ impl Machine {
         }
         self.prolong(now, sent);
         if let State::Waiting(wait) = &mut self.state
-            && wait.goes_on_with(&self.terms, now, sent, index)
+            && wait.goes_on_with(&self.terms, now, read, index)
         {
             return;
         }
         self.last_question = self.last_question.wrapping_add(1);
-        let mut wait = Wait::new(&self.terms, now, sent, index, self.last_question);
+        let mut wait = Wait::new(&self.terms, now, read, index, self.last_question);
         let is_same = |index| {
             self.seen() == Some(&Seen::Own { index })
                 || !self.terms.keeps(Rule::ResumeNeedsSameIndex)
         };
-        wait.resumes =
-            self.has_run_out && self.terms.source == Source::Key && index.is_some_and(is_same);
+        wait.resumes = self.has_run_out
+            && read.is_proof
+            && self.terms.source == Source::Key
+            && index.is_some_and(is_same);
         self.state = State::Waiting(wait);
     }
 
@@ -393,7 +420,7 @@ impl Machine {
         if wait.resumes {
             return Some(wait.key.from);
         }
-        let answers = |until| wait.proven <= until;
+        let answers = |until| wait.began <= until;
         self.peers.end(wait.span()?.from, wait.has_key(), |peer| {
             peer.said.idle.is_some_and(|idle| answers(idle.to))
         })
@@ -445,11 +472,11 @@ impl Machine {
 
     fn be_given(&mut self, now: Timestamp, question: u128) {
         if let State::Waiting(wait) = &self.state
-            && wait.has_key()
+            && let Some(proven) = wait.proven.filter(|_| wait.has_key())
             && (wait.question == question || !self.terms.keeps(Rule::AnswerRepeatsQuestion))
         {
             let is_earlier = self.terms.keeps(Rule::HandoverCountsFromEarlierProof);
-            self.hold(now, if is_earlier { wait.proven } else { now });
+            self.hold(now, if is_earlier { proven } else { now });
         }
     }
 
@@ -489,7 +516,7 @@ impl Machine {
         };
         match self.abilities.may_be_short && self.peers.need_short_lease(from) {
             true => Lease::new(Terms::of_short_lease(), from),
-            false => Lease::new(self.terms.of_lease(), from),
+            false => Lease::new(self.terms.of_long_lease(self.has_fence), from),
         }
     }
 

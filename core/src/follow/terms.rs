@@ -4,6 +4,7 @@ use core::time::Duration;
 
 use super::rules::Rule;
 use crate::election::lease::LeaseTerms;
+use crate::election::machine::slow_store::longest_fenced_answer;
 
 /// The default lock-delay. The address then outlasts 2.3 s without a proof, and etcd needs up to 1.9 s for a
 /// new leader.
@@ -61,8 +62,21 @@ impl Terms {
         LeaseTerms::managed(SHORT_LOCK_DELAY, SHORT_LOCK_DELAY).with_fence()
     }
 
+    /// With a fence, the address can be added and kept up to the very end of a long lease.
+    pub(super) const fn of_long_lease(&self, has_fence: bool) -> LeaseTerms {
+        match has_fence {
+            true => self.of_lease().with_fence(),
+            false => self.of_lease(),
+        }
+    }
+
     /// Returns how long to wait for an answer. A later answer would leave less than a whole second for the address's lifetime.
     pub fn timeout(&self) -> Duration {
+        self.longest_gap()
+    }
+
+    /// Returns how far apart two requests may have been sent, if their answers are to show that nothing happened in between.
+    pub(super) fn longest_gap(&self) -> Duration {
         self.of_lease().longest_answer().min(Duration::from_secs(2))
     }
 
@@ -88,7 +102,7 @@ impl Terms {
     /// Returns how many reads may be under way. Patroni answers with five threads, and its members need them, too.
     pub(super) const fn open_reads(&self) -> u32 {
         match self.source {
-            Source::Key => 8,
+            Source::Key => 16,
             Source::Patroni => 2,
         }
     }
@@ -101,5 +115,14 @@ impl Terms {
         let longest = Duration::from_millis(milliseconds);
         self.interval
             .clamp(Duration::from_millis(ALERT_PACE), longest)
+    }
+}
+
+/// Returns how long to wait for the answer to [`Action::Read`](super::Action::Read). Behind a fence, a store may take nearly
+/// all of the lease that its answer gives.
+pub fn read_timeout(terms: &Terms, has_fence: bool) -> Duration {
+    match terms.source == Source::Key && has_fence {
+        true => longest_fenced_answer(&terms.of_long_lease(true)).min(LOCK_DELAY),
+        false => terms.timeout(),
     }
 }

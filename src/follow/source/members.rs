@@ -10,6 +10,7 @@ use url::Url;
 use vip_base::clock;
 use vip_core::election::call::{Failure, FailureKind};
 use vip_core::election::time::Timestamp;
+use vip_core::internal::read_timeout;
 use vip_store::any::AnyAdmin;
 use vip_store::follow::{Key, Reader};
 use vip_store::patroni::documents::{self, Members, Settings};
@@ -117,7 +118,8 @@ impl Source {
     async fn list_in_store(&self, store: &AnyAdmin, prefix: &str, cluster: &mut Cluster) -> bool {
         let [members, failsafe, config] =
             ["members/", "failsafe", "config"].map(|it| format!("{prefix}/{it}"));
-        let (asked_at, timeout) = (clock::now(), self.timeout());
+        // No lease counts from this request, so a late answer is of use without a fence, too.
+        let (asked_at, timeout) = (clock::now(), read_timeout(&self.follow.terms, true));
         let (keys, failsafe, config) = join3(
             store.read_below(&members, timeout),
             store.read_key(&failsafe, timeout),

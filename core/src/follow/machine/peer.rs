@@ -175,7 +175,7 @@ impl Peer {
     ) {
         self.request.is_open = false;
         self.led_at = answer.filter(Answer::says_yes).map(|_| sent);
-        let before = self.denial.filter(|it| sent <= it.to + terms.timeout());
+        let before = self.denial.filter(|it| sent <= it.to + terms.longest_gap());
         self.denial = answer.filter(Answer::says_no).map(|_| Span {
             from: before.map_or(now, |it| it.from),
             to: sent,

@@ -2,8 +2,9 @@
 
 use alloc::vec::Vec;
 
-use super::requests::{Pace, REPEAT};
+use super::requests::{Need, Pace, REPEAT};
 use super::{Action, Machine, State};
+use crate::election::lease::Lease;
 use crate::election::time::Timestamp;
 use crate::follow::patroni::Seen;
 use crate::follow::terms::{LOCK_DELAY, SHORT_LOCK_DELAY, Source};
@@ -21,14 +22,15 @@ impl Machine {
     }
 
     pub(super) fn send_what_is_due(&mut self, now: Timestamp) {
+        let need = self.need(now);
         for (_, action) in Vec::from_iter(self.planned(now).filter(|(at, _)| *at <= now)) {
             match (action, &mut self.state) {
                 // To end a wait, this host needs fresh heartbeats from the idle followers as well as a proof.
                 (Action::Read, State::Waiting(_)) => {
-                    self.requests.send_read(now);
+                    self.requests.send_read(now, need);
                     self.peers.hurry(now);
                 }
-                (Action::Read, _) => self.requests.send_read(now),
+                (Action::Read, _) => self.requests.send_read(now, need),
                 (Action::AskMembers, _) => self.requests.members.send(now),
                 (Action::AskPatroni, _) => self.requests.patroni.send(now),
                 (Action::AskNetwork { .. }, _) => self.requests.network.send(now),
@@ -61,7 +63,7 @@ impl Machine {
         match &self.state {
             State::Waiting(wait) => {
                 read.also_at = self.end_of(wait);
-                let is_new = now < wait.proven + SHORT_LOCK_DELAY && wait.span().is_none();
+                let is_new = now < wait.began + SHORT_LOCK_DELAY && wait.span().is_none();
                 let every = if is_new {
                     self.terms.alert()
                 } else {
@@ -74,8 +76,8 @@ impl Machine {
                     .filter(|_| self.asks_network())
                     .map(|_| often);
                 // Later, a lease that is handed over would be of no use.
-                let may_ask =
-                    wait.has_key() && self.lease_from(wait.proven, wait.proven).is_live(now);
+                let is_of_use = |proven| self.lease_from(proven, proven).is_live(now);
+                let may_ask = wait.has_key() && wait.proven.is_some_and(is_of_use);
                 ask = may_ask.then_some((wait.ask_at, Action::Ask(wait.question)));
             }
             State::Holding(_) if self.seen() == Some(&Seen::Vacant) => {
@@ -92,6 +94,10 @@ impl Machine {
                     from: late.from + read.every,
                     ..read
                 });
+                // A slow answer may begin a wait, and the next read has to be under way by then.
+                if now < self.alert_until || matches!(self.seen(), Some(Seen::Own { .. })) {
+                    read.every = read.every.min(self.need(now).every);
+                }
             }
             State::Leaving(_) => {}
         }
@@ -103,7 +109,10 @@ impl Machine {
         });
         let members_only = self.peers.holder_seen_at.is_some();
         let requests = [
-            (self.requests.read_at(&self.terms, read), Action::Read),
+            (
+                self.requests.read_at(&self.terms, read, self.need(now)),
+                Action::Read,
+            ),
             (
                 self.requests.members.due_at(all_members),
                 Action::AskMembers,
@@ -121,6 +130,39 @@ impl Machine {
             .filter(|_| self.stops_at.is_none())
     }
 
+    fn need(&self, now: Timestamp) -> Need {
+        // A wait outlasts one lost or overtaken read, and a lease two.
+        let of_wait = self.terms.longest_gap() * 2 / 5;
+        let length = |lease: &Lease| lease.terms().lock_delay();
+        let length = match self.state {
+            // The lease after a wait lives on the reads that are under way by then, unless no answer comes in time for it.
+            State::Waiting(_) => {
+                Some(length(&self.lease_from(now, now))).filter(|it| self.requests.took < *it)
+            }
+            State::Standby | State::Holding(_) | State::Leaving(_) => self.lease().map(length),
+        };
+        let of_lease = length.map(|length| length / 4);
+        let is_spared =
+            self.terms.source == Source::Key && self.late_at() <= now && self.is_on_word();
+        let word_at = self.lease().filter(|_| is_spared).map(Lease::confirmed_at);
+        let is_recent = |(sent, _): &(Timestamp, Seen)| now <= *sent + LOCK_DELAY;
+        let may_resume = self.has_run_out && self.seen.as_ref().is_some_and(is_recent);
+        let may_look = match &self.state {
+            State::Standby => {
+                !self.inherits
+                    && !may_resume
+                    && matches!(self.seen(), Some(Seen::Other(_) | Seen::Own { .. }))
+            }
+            State::Waiting(wait) => wait.has_key() && self.end_of(wait).is_none_or(|end| now < end),
+            State::Holding(_) | State::Leaving(_) => false,
+        };
+        Need {
+            proof: !may_look || self.terms.source != Source::Key,
+            every: of_lease.map_or(of_wait, |every| every.min(of_wait)),
+            spared_until: word_at.map(|at| self.late_after(at + self.terms.often())),
+        }
+    }
+
     /// Returns when the source counts as silent.
     pub(super) fn late_at(&self) -> Timestamp {
         let due_at = self
@@ -129,6 +171,10 @@ impl Machine {
             .map_or(self.peers.started_at, |(sent, _)| {
                 *sent + self.terms.often()
             });
+        self.late_after(due_at)
+    }
+
+    fn late_after(&self, due_at: Timestamp) -> Timestamp {
         let length = self
             .lease()
             .map_or(SHORT_LOCK_DELAY, |lease| lease.terms().lock_delay());

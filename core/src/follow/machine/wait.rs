@@ -2,18 +2,25 @@
 //!
 //! Two things prolong another host's lease: a read of the key, and a 503 of this host's Patroni. The wait is a time in which
 //! neither can have happened, so this host must see the key and its Patroni's answer both before and after the wait.
+//!
+//! Only the last read has to be a proof. The others may be *looks*, which can show an old state: a key that has had an index
+//! by then, and has it at the proof, has not changed in between.
 
 use crate::election::time::Timestamp;
 use crate::follow::patroni::Answer;
 use crate::follow::rules::Rule;
-use crate::follow::terms::{Source, Terms};
+use crate::follow::terms::{LOCK_DELAY, Source, Terms};
 
 #[derive(Debug)]
 pub(super) struct Wait {
     /// `None` if there is no key, and this host was the last to have the address.
     index: Option<u64>,
+    /// When the first read was sent, and when the last.
+    pub(super) began: Timestamp,
+    read_at: Timestamp,
     /// When the first proof was sent. A lease that is handed over counts from then.
-    pub(super) proven: Timestamp,
+    pub(super) proven: Option<Timestamp>,
+    /// It ends with the last proof.
     pub(super) key: Span,
     /// Whether the key is still as it was during this host's last lease.
     pub(super) resumes: bool,
@@ -30,6 +37,13 @@ pub(super) struct Span {
     pub(super) to: Timestamp,
 }
 
+/// A read that has been answered.
+#[derive(Clone, Copy)]
+pub(super) struct Read {
+    pub(super) sent: Timestamp,
+    pub(super) is_proof: bool,
+}
+
 /// What this host's Patroni says.
 #[derive(Clone, Copy, Debug)]
 enum Patroni {
@@ -42,18 +56,20 @@ enum Patroni {
 }
 
 impl Wait {
-    /// Begins with a proof that was sent at `sent`, and answered at `now`.
+    /// Begins with a read that was answered at `now`.
     pub(super) fn new(
         terms: &Terms,
         now: Timestamp,
-        sent: Timestamp,
+        Read { sent, is_proof }: Read,
         index: Option<u64>,
         question: u128,
     ) -> Self {
         let asks = terms.source == Source::Key && terms.keeps(Rule::WaitNeedsOwnPatroni);
         Self {
             index,
-            proven: sent,
+            began: sent,
+            read_at: sent,
+            proven: is_proof.then_some(sent),
             resumes: false,
             key: Span {
                 from: if terms.keeps(Rule::WaitCountsFromAnswer) {
@@ -61,7 +77,7 @@ impl Wait {
                 } else {
                     sent
                 },
-                to: sent,
+                to: if is_proof { sent } else { Timestamp::ZERO },
             },
             patroni: if asks {
                 Patroni::Denies
@@ -73,21 +89,26 @@ impl Wait {
         }
     }
 
-    /// Records another proof. Returns `false` if the wait has to begin anew.
+    /// Records another read. Returns `false` if the wait has to begin anew.
     pub(super) fn goes_on_with(
         &mut self,
         terms: &Terms,
         now: Timestamp,
-        sent: Timestamp,
+        Read { sent, is_proof }: Read,
         index: Option<u64>,
     ) -> bool {
         // Patroni's answers have no index that shows what happened between two of them, and a restored store repeats old indexes.
-        let has_gap = terms.keeps(Rule::WaitHasNoGap) && self.key.to + terms.timeout() < sent;
-        self.key.to = if terms.keeps(Rule::WaitEndsWithLaterProof) {
-            sent
-        } else {
-            now
-        };
+        // A whole restore must not fit between two reads either, each of which may have been carried out at any time until its answer.
+        let has_gap = terms.keeps(Rule::WaitHasNoGap)
+            && (self.read_at + terms.longest_gap() < sent || self.read_at + LOCK_DELAY < now);
+        self.read_at = sent;
+        if is_proof {
+            self.proven.get_or_insert(sent);
+            self.key.to = match terms.keeps(Rule::WaitEndsWithLaterProof) {
+                true => sent,
+                false => now,
+            };
+        }
         let is_lax = !terms.keeps(Rule::WaitNeedsSameIndex) && self.has_key() == index.is_some();
         (self.index == index || is_lax) && !has_gap
     }
@@ -109,7 +130,7 @@ impl Wait {
         let status = answer.map(|it| it.status);
         self.patroni = match self.patroni {
             Patroni::NotAsked => Patroni::NotAsked,
-            _ if sent < self.proven || self.has_key() && answer.is_some_and(|it| it.says_no()) => {
+            _ if sent < self.began || self.has_key() && answer.is_some_and(|it| it.says_no()) => {
                 Patroni::Denies
             }
             Patroni::Agrees(last, span) if last == status => {

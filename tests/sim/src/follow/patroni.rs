@@ -54,6 +54,9 @@ pub(super) struct Cluster {
     /// The store as it was when each leader had just been chosen.
     snapshots: Vec<(Option<Key>, Names)>,
     pub(super) key: Option<Key>,
+    /// The key before its last change, and until when a read may still show that.
+    pub(super) old_key: Option<Key>,
+    pub(super) old_until: Duration,
     /// The host that has the key, or has last had it.
     pub(super) leader: usize,
     index: u64,
@@ -63,8 +66,9 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    pub(super) fn read(&self, host: usize) -> Seen {
-        match self.key {
+    /// Shows the key as it is, or as it was before its last change.
+    pub(super) fn read(&self, host: usize, is_old: bool) -> Seen {
+        match if is_old { self.old_key } else { self.key } {
             Some(key) if key.host == host => Seen::Own { index: key.index },
             Some(_) => Seen::Other(None),
             None => Seen::Vacant,

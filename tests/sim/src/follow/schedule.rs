@@ -51,10 +51,12 @@ pub enum Fault {
     NftablesHeld,
     /// Patroni gets one answer of the store, and its loop then waits for the next. Its API goes on answering.
     LoopStalls,
+    /// The store takes about 2 s for each read of the key, as during a backup.
+    StoreSlow,
 }
 
 impl Fault {
-    pub const ALL: [(Self, &'static str); 26] = [
+    pub const ALL: [(Self, &'static str); 27] = [
         (Self::Switchover, "switchover"),
         (Self::KeyDeleted, "key deleted"),
         (Self::Pause, "pause"),
@@ -87,6 +89,7 @@ impl Fault {
         (Self::RtnlHeld, "rtnl held"),
         (Self::NftablesHeld, "nftables held"),
         (Self::LoopStalls, "patroni's loop stalls after a read"),
+        (Self::StoreSlow, "store slow"),
     ];
 
     pub(super) const fn name(self) -> &'static str {
@@ -216,9 +219,10 @@ impl Schedule {
         self.retry_timeout = self.ttl / 2;
         (self.lock_delays, self.is_released) = ([LOCK_DELAY; HOSTS], [false; HOSTS]);
         self.failsafe |= goal == Goal::StaysInFailsafe;
-        self.has_fence[0] |= goal == Goal::Moves;
+        self.has_fence[0] |= matches!(goal, Goal::Moves | Goal::ReturnsSlowly);
         // A stopped Patroni is no source, nor is one that waits for its key.
-        if goal == Goal::Returns || story.iter().any(|scene| scene.0 == Fault::LoopStalls) {
+        let needs_key = |scene: &Scene| matches!(scene.0, Fault::LoopStalls | Fault::StoreSlow);
+        if goal == Goal::Returns || story.iter().any(needs_key) {
             self.source = Source::Key;
         }
         self.add_story(draw, story);
@@ -268,8 +272,12 @@ impl Schedule {
         // The wait only matters where nothing is handed over, and most where answers are late. So some schedules have that
         // from beginning to end.
         let (lasts, at) = (at - SETTLED + self.ttl, SETTLED);
-        for fault in [Fault::DatagramsLost, Fault::SlowRequests] {
-            if count > 1 && draw.u8(..4) == 0 {
+        for (fault, one_in) in [
+            (Fault::DatagramsLost, 4),
+            (Fault::SlowRequests, 4),
+            (Fault::StoreSlow, 12),
+        ] {
+            if count > 1 && draw.u8(..one_in) == 0 {
                 self.strikes.extend((0..self.members).map(|victim| Strike {
                     fault,
                     at,

@@ -16,6 +16,8 @@ pub(super) enum Goal {
     StaysInFailsafe,
     /// The primary has it again after the last fault, although there is no key.
     Returns,
+    /// The same although the store is slow.
+    ReturnsSlowly,
     /// The next leader has it soon after Patroni's choice.
     Moves,
     /// The next leader gets it from the old follower.
@@ -32,7 +34,7 @@ const THROUGHOUT: Range<u64> = 55_000..56_000;
 
 /// Ordinary bad days, with a ttl of 30 s and no other fault.
 #[rustfmt::skip]
-pub(super) const ORDINARY: [(Goal, &[Scene]); 12] = [
+pub(super) const ORDINARY: [(Goal, &[Scene]); 14] = [
     (Goal::Stays, &[(HostDown, 1, SOON, 1000..60_000), (StoreSilent, 0, NOW, 5000..13_000)]),
     (Goal::Stays, &[(Upgrade, 0, SOON, RESTART)]),
     (Goal::StaysInFailsafe, &[(StoreSilent, 0, SOON, THROUGHOUT), (CutOff, 1, 0..45_000, 1000..9000)]),
@@ -40,6 +42,8 @@ pub(super) const ORDINARY: [(Goal, &[Scene]); 12] = [
     (Goal::StaysInFailsafe, &[(StoreSilent, 0, SOON, THROUGHOUT), (LoopStalls, 0, 31_000..50_000, 4000..10_000)]),
     (Goal::Returns, &maintenance((Upgrade, 0, 32_000..35_000, 1..5000))),
     (Goal::Returns, &maintenance((StoreSilent, 0, 32_000..35_000, 1000..8000))),
+    (Goal::Stays, &[(StoreSlow, 0, SOON, LONG)]),
+    (Goal::ReturnsSlowly, &[(StoreSlow, 0, SOON, LONG), (FollowerFrozen, 0, 0..9000, 5000..5001)]),
     (Goal::Moves, &[(HostDown, 0, SOON, 35_000..36_000)]),
     (Goal::Moves, &[(HostDown, 0, SOON, 35_000..36_000), (StoreSilent, 0, NOW, 1000..13_000)]),
     (Goal::MovesAfterLockDelay, &[(FollowerStopped, 0, SOON, 9000..9001), (Switchover, 1, 10..1500, NOW), (HostDown, 0, NOW, 9000..9001)]),
@@ -89,6 +93,9 @@ pub(super) const AIMED: &[&[Scene]] = &[
     // A short lease runs out, and the key goes away and comes back.
     &[(DatagramsLost, 0, NOW, LONG), (FollowerFrozen, 0, 5000..12_000, 2500..3500), (Switchover, 1, NOW, NOW), (Switchover, 0, 2000..2500, NOW)],
     &[(CutFromMembers, 0, NOW, LONG), (FollowerCutFromStore, 0, 9000..14_000, 2500..3500), (Switchover, 1, NOW, NOW), (Switchover, 0, 2000..2500, NOW)],
+    // A late answer gives a lease that only the fence ends in time, and the key has moved meanwhile.
+    &[(StoreSlow, 0, NOW, LONG), (CutFromMembers, 0, 0..5000, LONG), (Switchover, 1, 9000..16_000, NOW), (FollowerKilled, 0, 0..4000, 300..6000)],
+    &[(StoreSlow, 0, NOW, LONG), (Switchover, 1, SOON, NOW), (FollowerFrozen, 1, 3000..9000, 2000..9000), (Switchover, 0, SOON, NOW)],
     // The key moves faster than the followers learn of it.
     &[(SlowRequests, 1, NOW, 9000..12_000), (DatagramsLate, 1, NOW, 9000..12_000), (Switchover, 1, SOON, NOW), (Switchover, 0, SOON, NOW), (Switchover, 1, 0..5000, NOW), (Switchover, 2, SOON, NOW)],
     &[(CutFromMembers, 0, NOW, 20_000..21_000), (SlowRequests, 1, 13_000..14_500, 900..1000), (Switchover, 1, 700..1000, NOW)],

@@ -38,6 +38,12 @@ const AFTER_SHUTDOWN: Duration = Duration::from_millis(4300);
 /// How long after a fault a primary without a key has the address again: a read of a standby, and a wait.
 const RETURN: Duration = Duration::from_secs(7);
 
+/// The same with a slow store: a wait, and an answer before and after it.
+const SLOW_RETURN: Duration = Duration::from_secs(10);
+
+/// For how long after a change of the key a look may not show it. That is longer than most waits.
+const OLD_LOOKS: Duration = Duration::from_secs(5);
+
 /// How long after Patroni's new leader says so it has the address, if nothing goes wrong. Where Patroni is asked, the last
 /// holder needs one read to notice.
 const fn handover(source: Source) -> Duration {
@@ -152,9 +158,11 @@ impl World<'_> {
         for (number, strike) in strikes.iter().enumerate() {
             self.agenda.push(strike.at, Event::Strike(number));
         }
-        if let (Some(Goal::Returns), Some(last)) = (self.schedule.goal, strikes.last()) {
-            self.agenda
-                .push(last.at + last.lasts + RETURN, Event::Check(Violation::Gap));
+        for (goal, within) in [(Goal::Returns, RETURN), (Goal::ReturnsSlowly, SLOW_RETURN)] {
+            if let Some(last) = strikes.last().filter(|_| self.schedule.goal == Some(goal)) {
+                self.agenda
+                    .push(last.at + last.lasts + within, Event::Check(Violation::Gap));
+            }
         }
         if self.schedule.goal.is_some() {
             self.tally.saw("ordinary bad days");
@@ -182,7 +190,7 @@ impl World<'_> {
     }
 
     fn handle(&mut self, event: Event) -> Option<Violation> {
-        let key = self.cluster.key.map(|key| key.host);
+        let key = self.cluster.key;
         let may_be_cause = matches!(
             event,
             Event::Strike(_) | Event::Heal(..) | Event::Loop { .. }
@@ -211,7 +219,8 @@ impl World<'_> {
         if may_be_cause {
             self.note_causes();
         }
-        if key != self.cluster.key.map(|key| key.host) {
+        if key.map(|key| key.host) != self.cluster.key.map(|key| key.host) {
+            (self.cluster.old_key, self.cluster.old_until) = (key, self.now + OLD_LOOKS);
             self.key_changed();
         }
         None
@@ -343,6 +352,10 @@ impl World<'_> {
         }
         if matches!(fault, Fault::RtnlHeld | Fault::NftablesHeld) {
             self.plan_task(host, Duration::ZERO);
+        }
+        // A restore ends every member, and with it what that still had to answer.
+        if fault == Fault::StoreRestored {
+            self.cluster.old_until = Duration::ZERO;
         }
         if fault == Fault::FollowerFrozen {
             self.thaw(host);

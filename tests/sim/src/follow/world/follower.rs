@@ -6,6 +6,7 @@ use vip_core::election::target::VipTarget;
 use vip_core::election::time::Timestamp;
 use vip_core::follow::heartbeat::PeerId;
 use vip_core::follow::{self, Abilities, Machine, Position, Terms};
+use vip_core::internal::{is_look, read_timeout};
 use vip_core::vip::announce::Announcing;
 use vip_core::vip::reconcile::Reconciler;
 
@@ -114,7 +115,7 @@ impl World<'_> {
         self.deliver(
             host,
             None,
-            follow::Event::Fence(self.schedule.has_fence[host]),
+            follow::Event::Fence(self.schedule.has_fence[host] && !self.hosts[host].is_released),
         );
     }
 
@@ -227,7 +228,12 @@ impl World<'_> {
                 Event::Driver(host, self.numbers),
             );
         }
-        let times_out = self.now + machine.terms().timeout();
+        let has_fence = self.schedule.has_fence[host] && !it.is_released;
+        let is_look = is_look(machine, now);
+        let timeouts = (
+            read_timeout(machine.terms(), has_fence),
+            machine.terms().timeout(),
+        );
         if has_order || position == Position::Stopped {
             self.plan_task(host, Duration::ZERO);
         }
@@ -242,12 +248,17 @@ impl World<'_> {
             self.refresh(host);
         }
         for action in first.into_iter().flatten().chain(actions) {
+            let timeout = match action == follow::Action::Read {
+                true => timeouts.0,
+                false => timeouts.1,
+            };
             self.carry_out(Request {
                 host,
                 process: number,
                 action,
                 sent: now,
-                times_out,
+                times_out: self.now + timeout,
+                is_look,
             });
         }
     }

@@ -20,6 +20,7 @@ pub(super) struct Request {
     pub(super) action: Action,
     pub(super) sent: Timestamp,
     pub(super) times_out: Duration,
+    pub(super) is_look: bool,
 }
 
 impl World<'_> {
@@ -33,7 +34,8 @@ impl World<'_> {
                 Some(to.0 as usize),
             ),
             Action::AskMember(_) | Action::Read | Action::AskPatroni | Action::AskMembers => {
-                let at = self.now + self.stall(host).unwrap_or_else(|| self.latency(host));
+                let way = self.stall(host).unwrap_or_else(|| self.latency(host));
+                let at = self.now + way + self.store_delay(request.action);
                 return self
                     .agenda
                     .push(at.min(request.times_out), Event::Arrive(request));
@@ -126,6 +128,15 @@ impl World<'_> {
         stalls.then(|| Duration::from_millis(PERIOD - phase))
     }
 
+    /// Returns what a slow store adds to a request on its way there, and again on its way back.
+    fn store_delay(&mut self, action: Action) -> Duration {
+        let is_key = action == Action::Read && self.schedule.source == Source::Key;
+        match is_key && self.is_on(Fault::StoreSlow) {
+            true => Duration::from_millis(self.draw.u64(800..1200)),
+            false => Duration::ZERO,
+        }
+    }
+
     pub(super) fn latency(&mut self, host: usize) -> Duration {
         let is_slow = self.has(host, Fault::SlowRequests);
         time(&mut self.draw, if is_slow { &[3, 400, 1600] } else { &[3] })
@@ -138,6 +149,7 @@ impl World<'_> {
             action,
             sent,
             times_out,
+            is_look,
         } = request;
         let is_key = action == Action::Read && self.schedule.source == Source::Key;
         let listed = self.list_of(host).unwrap_or_default().listed;
@@ -158,7 +170,7 @@ impl World<'_> {
             let at = times_out.min(self.now + Duration::from_millis(100));
             return self.agenda.push(at, Event::Arrive(request));
         }
-        let at = self.now + self.latency(host);
+        let at = self.now + self.latency(host) + self.store_delay(action);
         let is_in_time = at < times_out || waits && action == Action::AskMembers;
         let ask = |other: usize| -> Option<Answer> {
             let answers = is_in_time && self.patroni_runs(other) && self.reaches(host, other);
@@ -186,9 +198,15 @@ impl World<'_> {
                 answer: ask(whom),
             }
         } else if is_key {
+            // A member of etcd that was paused may answer a look with an old state.
+            let is_calm = self.schedule.only().is_some() || self.schedule.goal.is_some();
+            let is_old = is_look
+                && !is_calm
+                && self.schedule.seed.is_multiple_of(3)
+                && self.now < self.cluster.old_until;
             follow::Event::Read {
                 sent,
-                seen: is_in_time.then(|| self.cluster.read(host)),
+                seen: is_in_time.then(|| self.cluster.read(host, is_old)),
             }
         } else {
             follow::Event::Read {

@@ -1,0 +1,167 @@
+//! Tests of how often a follower reads, and of which reads are proofs.
+
+use alloc::collections::VecDeque;
+use core::cell::Cell;
+use core::time::Duration;
+
+use super::{Bench, OWN, says};
+use crate::follow::heartbeat::{Roster, Times};
+use crate::follow::machine::is_look;
+use crate::follow::{Action, Event, LOCK_DELAY, Machine, Rule, Seen, Source, Terms};
+
+/// How many reads of each kind were sent.
+#[derive(Debug, Default, PartialEq)]
+struct Sent {
+    looks: u32,
+    proofs: u32,
+}
+
+impl Bench {
+    /// Lets so many seconds pass beside a store that takes so many milliseconds. `seen` is told whether a read is a look.
+    fn serve(&mut self, seconds: u32, took: u64, seen: impl Fn(bool) -> Option<Seen>) -> Sent {
+        let (mut all, mut open) = (Sent::default(), VecDeque::new());
+        for _ in 0..seconds * 100 {
+            self.step(Event::DeadlineReached);
+            let sent = self.now;
+            while let Some(action) = self.actions.pop() {
+                if action == Action::Read {
+                    let is_look = is_look(&self.machine, sent);
+                    *(if is_look {
+                        &mut all.looks
+                    } else {
+                        &mut all.proofs
+                    }) += 1;
+                    open.push_back((sent, seen(is_look)));
+                } else if action == Action::AskPatroni {
+                    let answer = says(200, true);
+                    self.step(Event::Patroni { sent, answer });
+                }
+            }
+            self.now = self.now + Duration::from_millis(10);
+            let is_due = open
+                .front()
+                .is_some_and(|(at, _)| self.now.since(*at) >= Duration::from_millis(took));
+            if is_due && let Some((sent, seen)) = open.pop_front() {
+                self.step(Event::Read { sent, seen });
+            }
+        }
+        for (sent, seen) in open {
+            self.step(Event::Read { sent, seen });
+        }
+        all
+    }
+
+    fn standby() -> Self {
+        let mut bench = Self::new(Source::Key);
+        bench.serve(1, 10, |_| Some(Seen::Other(None)));
+        bench
+    }
+}
+
+#[test]
+fn a_standby_asks_for_no_proof() {
+    let sent = Bench::standby().serve(20, 10, |_| Some(Seen::Other(None)));
+    assert_eq!(
+        sent,
+        Sent {
+            looks: 10,
+            proofs: 0
+        }
+    );
+}
+
+#[test]
+fn looks_alone_give_no_lease() {
+    let mut bench = Bench::standby();
+    bench.serve(20, 10, |is_look| is_look.then_some(OWN));
+    assert!(!bench.holds());
+    bench.serve(5, 10, |_| Some(OWN));
+    assert!(bench.holds());
+}
+
+#[test]
+fn a_lease_is_not_handed_to_a_host_that_has_only_looked() {
+    let mut bench = Bench::standby();
+    bench.serve(3, 10, |is_look| is_look.then_some(OWN));
+    bench.step(Event::Given(1));
+    assert!(!bench.holds());
+}
+
+#[test]
+fn the_slower_a_store_is_the_fewer_proofs_it_is_asked_for() {
+    let proofs = |took, has_us| {
+        let mut bench = Bench::standby();
+        let (listed, former, times) = (Vec::new(), Vec::new(), Times::default());
+        bench.step(Event::Roster(Roster {
+            listed,
+            former,
+            has_us,
+            times,
+        }));
+        bench.serve(10, 10, |_| Some(OWN));
+        let sent = bench.serve(60, took, |_| Some(OWN));
+        assert!(bench.holds());
+        (sent.proofs, sent.looks)
+    };
+    assert_eq!(
+        [10, 200].map(|took| proofs(took, true)),
+        [(240, 0), (150, 0)]
+    );
+    // Only a host that is listed has the word of the members.
+    let ((spared, looks), (needed, _)) = (proofs(2000, true), proofs(2000, false));
+    assert!(spared < 14 && needed < 100, "{spared} and {needed}");
+    assert!(
+        spared + looks >= 30,
+        "a read every 2 s shows another leader"
+    );
+}
+
+#[test]
+fn a_wait_beside_a_slow_store_outlasts_a_lost_read() {
+    let (mut bench, reads) = (Bench::standby(), Cell::new(0_u32));
+    bench.serve(3, 500, |_| Some(Seen::Other(None)));
+    bench.serve(12, 500, |_| {
+        reads.set(reads.get() + 1);
+        Some(OWN).filter(|_| !reads.get().is_multiple_of(3))
+    });
+    assert!(bench.holds());
+}
+
+/// The first read may have been carried out at once, and the second just before its answer.
+#[test]
+fn a_wait_begins_anew_if_a_restore_fits_between_two_reads() {
+    for (took, holds) in [(2400, true), (2600, false)] {
+        let mut bench = Bench::new(Source::Key);
+        bench.run(4000, Some(OWN), says(200, true));
+        let (sent, seen) = (bench.now + Duration::from_millis(1500), Some(OWN));
+        bench.now = sent + Duration::from_millis(took);
+        bench.step(Event::Patroni {
+            sent,
+            answer: says(200, true),
+        });
+        bench.step(Event::Read { sent, seen });
+        assert_eq!(bench.holds(), holds, "{took}");
+    }
+}
+
+#[test]
+fn a_wait_does_not_end_with_a_proof_that_was_sent_too_early() {
+    for broken in [None, Some(Rule::WaitEndsWithLaterProof)] {
+        let terms = Terms {
+            source: Source::Key,
+            lock_delay: LOCK_DELAY,
+            interval: Duration::MAX,
+            is_managed: true,
+            broken,
+        };
+        let mut bench = Bench::new(Source::Key);
+        bench.machine = Machine::new(terms, 0);
+        bench.run(3750, Some(OWN), says(200, true));
+        let (sent, seen) = (bench.now + Duration::from_millis(250), Some(OWN));
+        bench.now = sent + Duration::from_secs(1);
+        bench.step(Event::Read { sent, seen });
+        let (sent, answer) = (bench.now, says(200, true));
+        bench.step(Event::Patroni { sent, answer });
+        assert_eq!(bench.holds(), broken.is_some());
+    }
+}
