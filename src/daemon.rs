@@ -278,6 +278,7 @@ async fn supervise(
         board.clone(),
         move || Some(admin.clone()),
         reach,
+        false,
     ));
     let reservations = AddressReservations::new();
     let common = ProcessContext {

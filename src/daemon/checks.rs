@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use vip_base::clock;
 use vip_base::clock::tick;
 use vip_core::election::call::{Failure, FailureKind};
@@ -43,15 +43,20 @@ pub(super) async fn of_store(
     board: Board,
     store: impl Fn() -> Option<AdminClient>,
     mut newest: watch::Receiver<Reach>,
+    follows: bool,
 ) {
     let mut reach = newest.borrow_and_update().clone();
-    let mut memory = ServerMemory::default();
+    let mut memory = ServerMemory {
+        follows,
+        ..ServerMemory::default()
+    };
     // The first requests of a new process decide whether it keeps the address.
     sleep(OWN_PACE).await;
     loop {
         let (began, at, signs, store) =
             (Instant::now(), clock::now(), signs_of_loss(&board), store());
         let (mut health, mut found) = tokio::join!(servers(store.as_ref()), reach.check(TIMEOUT));
+        let least_pause = memory.least_pause(health.as_ref().ok(), began.elapsed());
         found.reasons.extend(full_disk().await);
         let own = health.as_ref().ok().and_then(|health| {
             Some((
@@ -95,7 +100,7 @@ pub(super) async fn of_store(
                 tick(OWN_PACE).await;
             }
         };
-        sleep(OWN_PACE).await;
+        sleep(least_pause).await;
         let _ = timeout(pace.saturating_sub(began.elapsed()), until_change).await;
         if has_news() {
             reach = newest.borrow_and_update().clone();
@@ -118,9 +123,31 @@ struct ServerMemory {
     /// The faults of the last look that had an answer.
     last: ServerFaults,
     last_links: Links,
+    /// Whether the store has worked at the last look, but none of its servers has committed in time.
+    was_slow: bool,
+    spares: bool,
+    follows: bool,
 }
 
 impl ServerMemory {
+    /// Returns how soon another look may follow this one. Each has every server write to its disk, so a slow store gets fewer
+    /// of them than a sound one. A store that only lacks a majority lists its servers at once, and the look then `took` half its time.
+    fn least_pause(&mut self, health: Option<&StoreHealth>, took: Duration) -> Duration {
+        if let Some(StoreHealth { servers, slow, .. }) = health {
+            let is_quick = |it: &Server| it.is_up != Some(false) && !slow.contains(&it.name);
+            let works = !slow.is_empty() || took > TIMEOUT * 2 / 3;
+            let is_slow = works && !servers.voters.iter().any(is_quick);
+            // One late look may have met a pause of this machine. And an elector's `ready` depends on the disks, so it makes sure.
+            let is_sure = self.was_slow || self.follows && !slow.is_empty();
+            (self.was_slow, self.spares) = (is_slow, is_slow && is_sure);
+        }
+        if self.spares {
+            REMOTE_PACE * 2
+        } else {
+            OWN_PACE
+        }
+    }
+
     /// Returns the links of a look, without those that have failed for the first time: this machine itself may have paused.
     fn confirm(&mut self, mut links: Links, confirmed: &Links) -> Links {
         let last = std::mem::replace(&mut self.last_links, links.clone());
@@ -276,6 +303,7 @@ pub(super) async fn of_host(
     store: Option<AdminClient>,
 ) {
     let (mut findings, mut symptoms) = (board.checks.subscribe(), Symptoms::default());
+    let mut writes_at = Instant::now();
     loop {
         // A large process would spend too long on that, and a follower has other reasons.
         let lasting = store
@@ -290,13 +318,21 @@ pub(super) async fn of_host(
             .collect();
         board.update_checks(|checks| (checks.of_groups, checks.lasting) = (of_groups, lasting));
         findings.mark_unchanged();
-        if let Some(store) = &store {
-            write_reports(&board, store).await;
+        let began = Instant::now();
+        if let Some(store) = store.as_ref().filter(|_| began >= writes_at) {
+            let is_refused = write_reports(&board, store).await;
+            // Each write wakes the watches of all hosts, and a slow store gives them much to report.
+            writes_at = began + began.elapsed() * 4;
+            if is_refused {
+                sleep(REMOTE_PACE).await;
+            }
         }
         // The other hosts wait for what a look has found.
         tokio::select! {
             () = tick(OWN_PACE) => {}
-            Ok(()) = findings.changed(), if store.is_some() => {}
+            Ok(()) = findings.changed(), if store.is_some() => {
+                sleep_until(writes_at.min(Instant::now() + OWN_PACE)).await;
+            }
         }
     }
 }
@@ -315,7 +351,8 @@ fn verdicts(board: &Board) -> Vec<Verdict> {
         .collect()
 }
 
-async fn write_reports(board: &Board, store: &AdminClient) {
+/// Returns whether the store has refused one.
+async fn write_reports(board: &Board, store: &AdminClient) -> bool {
     let mut refusal = None;
     for (host, reports) in reports_to_write(board) {
         let reports = Vec::from_iter(
@@ -329,9 +366,7 @@ async fn write_reports(board: &Board, store: &AdminClient) {
             .map(|failure| failure.message));
     }
     board.update_checks(|checks| checks.refusal.clone_from(&refusal));
-    if refusal.is_some() {
-        sleep(REMOTE_PACE).await;
-    }
+    refusal.is_some()
 }
 
 fn of_group(group: &Group, kernel: Option<&SharedKernel>, looks_for_address: bool) -> Vec<Reason> {
@@ -419,6 +454,31 @@ mod tests {
             !memory.compare(&mut Ok(health)).unwrap().all_commit()
         });
         assert_eq!(found, [false, false, false, true, false]);
+    }
+
+    #[test]
+    fn only_a_store_that_stays_slow_is_looked_at_seldom() {
+        let pauses = |looks: [(bool, Duration); 4]| {
+            let mut memory = ServerMemory::default();
+            looks.map(|(is_in_time, took)| {
+                let health = StoreHealth::from(Servers {
+                    voters: vec![Server {
+                        name: "arb".to_owned(),
+                        addresses: Vec::new(),
+                        is_up: Some(is_in_time),
+                    }],
+                    alarms: Ok(Vec::new()),
+                });
+                memory.least_pause(Some(&health), took).as_secs()
+            })
+        };
+        let (quick, slow, silent) = (
+            (true, Duration::ZERO),
+            (false, TIMEOUT),
+            (false, TIMEOUT / 2),
+        );
+        assert_eq!(pauses([slow, slow, slow, quick]), [2, 30, 30, 2]);
+        assert_eq!(pauses([slow, silent, silent, slow]), [2; 4]);
     }
 
     #[test]

@@ -148,6 +148,7 @@ pub(super) async fn supervise(
         board.clone(),
         move || asked.borrow().store().cloned(),
         reach,
+        true,
     ));
     beside.spawn(checks::of_patroni(
         board.clone(),

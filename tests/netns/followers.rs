@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use libtest_mimic::{Failed, Trial};
 use nix::sys::signal::Signal;
-use vip_lab::cluster::{Cluster, Program, Setup, Store};
+use vip_lab::cluster::{Cluster, Program, Setup, Store, Trouble};
 use vip_lab::time::until;
 
 use self::site::Site;
@@ -45,6 +45,8 @@ pub(crate) fn trials() -> Vec<Trial> {
     };
     let pair = Site {
         members: 2,
+        store: Store::Etcd,
+        is_proxied: false,
         path: None,
         patroni,
     };
@@ -163,18 +165,45 @@ pub(crate) fn trials() -> Vec<Trial> {
             own_name,
         ),
     ];
+    let slow = [Store::Etcd, Store::Consul].map(|store| Site {
+        store,
+        is_proxied: true,
+        ..pair
+    });
+    let spare: Test = |cluster, _| crate::slow_store::is_spared(cluster);
+    let tests = tests.into_iter().chain([
+        ("spare_a_slow_etcd", slow[0], spare),
+        ("spare_a_slow_consul", slow[1], spare),
+        (
+            "take_the_address_back_after_a_pause_beside_a_slow_store",
+            slow[0],
+            slow_return,
+        ),
+    ]);
     let trial = |(name, site, test): (&str, Site, Test)| {
         Trial::test(format!("followers_{name}"), move || {
             let setup = Setup::new()
-                .store(Store::Etcd)
-                .key("/service/pg/leader")
+                .store(site.store)
+                .key(match site.store {
+                    Store::Etcd => "/service/pg/leader",
+                    Store::Consul => "service/pg/leader",
+                })
                 .lockless();
             setup
                 .run_unsettled(|cluster| site.run(cluster, test))
                 .map_err(Failed::from)
         })
     };
-    tests.into_iter().map(trial).collect()
+    tests.map(trial).collect()
+}
+
+fn slow_return(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
+    cluster.trouble("web1", Trouble::LateAnswers(Duration::from_secs(2)))?;
+    cluster.freeze_daemon("web1")?;
+    sleep(LEASE);
+    cluster.wait_for_removal("web1", LIMIT)?;
+    cluster.thaw_daemon("web1")?;
+    until_only(cluster, "web1")
 }
 
 fn dead_replica(cluster: &mut Cluster, _: &mut Patroni) -> Tried {

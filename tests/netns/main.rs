@@ -58,6 +58,7 @@ mod remembered;
 mod removed;
 mod roster;
 mod routes;
+mod slow_store;
 mod stopping;
 mod stops;
 mod switch;
@@ -99,6 +100,7 @@ fn main() -> ExitCode {
         .chain(drift::trials())
         .chain(takeover::trials())
         .chain(pauses::trials())
+        .chain(slow_store::trials())
         .chain(cut_off::trials())
         .chain(dead_ports::trials())
         .chain(busy_kernel::trials())

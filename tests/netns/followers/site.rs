@@ -4,16 +4,18 @@ use std::fs;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use vip_lab::cluster::{Cluster, Host, LOCAL_URL, Program, VIP};
+use vip_lab::cluster::{Cluster, Host, LOCAL_URL, Program, Store, VIP};
 
 use super::stand_in::{Patroni, Settings};
 use super::{HOSTS, Test, Tried, until_only};
 use crate::DAEMON;
 
-/// What a test begins with. All three hosts run etcd.
+/// What a test begins with. All three hosts run the store.
 #[derive(Clone, Copy)]
 pub(super) struct Site {
     pub(super) members: usize,
+    pub(super) store: Store,
+    pub(super) is_proxied: bool,
     /// What the followers ask their Patroni for; `None` if they read the key.
     pub(super) path: Option<&'static str>,
     pub(super) patroni: Settings,
@@ -22,7 +24,11 @@ pub(super) struct Site {
 impl Site {
     pub(super) fn run(self, cluster: &mut Cluster, test: Test) -> Tried {
         let start = Instant::now();
-        let mut patroni = Patroni::new(cluster.host("web2")?.store_client(), self.patroni)?;
+        let mut patroni = Patroni::new(
+            cluster.host("web2")?.store_client(),
+            cluster.key(),
+            self.patroni,
+        )?;
         for name in &HOSTS[..self.members] {
             patroni.start(cluster.host(name)?)?;
         }
@@ -53,7 +59,12 @@ impl Site {
     /// Writes a host's files, and returns its follower.
     fn follower(self, cluster: &Cluster, host: &Host) -> std::io::Result<Program> {
         let Some(path) = self.path else {
-            return Ok(Program::follower(DAEMON.as_ref()));
+            let follower = Program::follower(DAEMON.as_ref());
+            return Ok(if self.is_proxied {
+                follower.proxied()
+            } else {
+                follower
+            });
         };
         let file = format!(
             "ip: {VIP}\nnetmask: 24\ninterface: eth0\ndcs-type: patroni\ntrigger-key: {path}\nvip-elector:\n  health-url: {LOCAL_URL}\n"

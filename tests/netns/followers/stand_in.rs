@@ -1,4 +1,4 @@
-//! A stand-in for Patroni on the hosts of a cluster: its REST API, and its keys in a real etcd. It decides nothing and no key
+//! A stand-in for Patroni on the hosts of a cluster: its REST API, and its keys in a real store. It decides nothing and no key
 //! expires, so a test chooses the order of events, and a `ttl` that Patroni would refuse.
 
 use std::collections::BTreeMap;
@@ -30,6 +30,7 @@ pub(super) struct Settings {
 /// The Patronis of all members.
 pub(super) struct Patroni {
     store: StoreClient,
+    folder: String,
     state: Arc<Mutex<State>>,
     apis: BTreeMap<String, Worker>,
 }
@@ -43,7 +44,11 @@ struct State {
 
 impl Patroni {
     /// Makes a cluster without members, whose keys are written through `store`.
-    pub(super) fn new(store: StoreClient, settings: Settings) -> Result<Self, Box<dyn Error>> {
+    pub(super) fn new(
+        store: StoreClient,
+        leader_key: &str,
+        settings: Settings,
+    ) -> Result<Self, Box<dyn Error>> {
         let state = State {
             settings,
             members: BTreeMap::new(),
@@ -52,6 +57,7 @@ impl Patroni {
         let config = state.config().to_string();
         let patroni = Self {
             store,
+            folder: leader_key.trim_end_matches("/leader").to_owned(),
             state: Arc::new(Mutex::new(state)),
             apis: BTreeMap::new(),
         };
@@ -112,8 +118,8 @@ impl Patroni {
 
     /// Writes or deletes one of Patroni's keys. etcd may have to elect a leader first.
     pub(super) fn set_key(&self, key: &str, value: Option<&str>) -> Tried {
-        let key = format!("/service/pg/{key}");
-        Ok(until("etcd to take a change", LIMIT, || {
+        let key = format!("{}/{key}", self.folder);
+        Ok(until("the store to take a change", LIMIT, || {
             match value {
                 Some(value) => self.store.write(&key, value),
                 None => self.store.delete(&key),

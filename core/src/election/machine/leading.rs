@@ -260,7 +260,7 @@ impl Leading {
             self.confirm.hurry(now);
         }
         let terms = *self.tenure.lease.terms();
-        let pace = terms.confirm_interval() * core.pacing.confirm_patience;
+        let often = terms.confirm_interval() * core.pacing.confirm_patience;
         let by_read = terms.keeps(Rule::ConfirmByConsistentRead);
         let (at, _) = self.confirm.deadline(DeadlineReason::Confirm);
         if self.shared_confirm_time(core, at) <= now {
@@ -279,6 +279,12 @@ impl Leading {
             self.relaxed = false;
             self.confirm.hurry(now);
         }
+        // While all voters answer, the lease needs no proof, and a slow store is asked no more often than a quick one.
+        let is_slow = core.backing.proof_took > often || self.is_proof_old(now);
+        let pace = match self.relaxed && is_slow {
+            true => often.max(terms.relaxed_interval()),
+            false => often,
+        };
         // Beside the answers of the voters, a proof is of use however late it comes.
         let counts = match backed {
             Some(_) => CALL_TIMEOUT,

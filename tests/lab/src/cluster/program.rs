@@ -64,6 +64,14 @@ impl Program {
 
     /// Puts the host's [`Proxy`](super::Proxy) between the program and the store.
     pub fn proxied(mut self) -> Self {
+        // A follower has the address only in its file.
+        if self
+            .arguments
+            .first()
+            .is_some_and(|first| first == "follow")
+        {
+            self.arguments.push(format!("--addr={}", agent_address()));
+        }
         for argument in &mut self.arguments {
             *argument = argument.replace(&agent_address(), &format!("127.0.0.1:{PROXY_PORT}"));
         }

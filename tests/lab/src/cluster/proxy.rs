@@ -4,6 +4,7 @@ mod connection;
 mod stream;
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -41,6 +42,7 @@ pub enum Trouble {
 #[derive(Debug)]
 pub struct Proxy {
     trouble: Shared,
+    requests: Arc<AtomicU64>,
     _workers: Vec<Worker>,
 }
 
@@ -53,7 +55,7 @@ impl Proxy {
     }
 
     /// Starts a proxy for `servers` that speak HTTP/2, with a port for each from `from` upwards. It
-    /// does not tell one request from another, and its trouble is the same for all servers.
+    /// tells one request from another only to count them, and its trouble is the same for all servers.
     pub fn of_streams(host: &Namespace, from: u16, servers: &[SocketAddr]) -> Result<Self, Error> {
         Self::listen(host, from, servers.iter().copied().map(Target::Stream))
     }
@@ -64,20 +66,26 @@ impl Proxy {
         *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = trouble;
     }
 
+    /// Returns how many requests have arrived.
+    pub fn requests(&self) -> u64 {
+        self.requests.load(Ordering::Relaxed)
+    }
+
     fn listen(
         host: &Namespace,
         from: u16,
         targets: impl Iterator<Item = Target>,
     ) -> Result<Self, Error> {
         let trouble = Arc::new(Mutex::new(Trouble::None));
+        let requests = Arc::new(AtomicU64::new(0));
         let start = |(to, port): (Target, u16)| {
-            let shared = Arc::clone(&trouble);
+            let (shared, requests) = (Arc::clone(&trouble), Arc::clone(&requests));
             // A new thread is in the same network namespace as the thread that starts it.
             host.enter(move || {
                 let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
                 listener.set_nonblocking(true)?;
                 Worker::start("proxy", move |stop| {
-                    serve_until(stop, &listener, to, &shared);
+                    serve_until(stop, &listener, to, &shared, &requests);
                 })
             })?
             .map_err(|cause| failed("start the proxy of", host.name(), cause))
@@ -85,6 +93,7 @@ impl Proxy {
         let workers = targets.zip(from..).map(start).collect::<Result<_, _>>()?;
         Ok(Self {
             trouble,
+            requests,
             _workers: workers,
         })
     }
@@ -99,21 +108,32 @@ enum Target {
 
 /// Accepts connections until `stop`. The connections watch the same `stop`, so they end together
 /// with the listener.
-fn serve_until(stop: Stop, listener: &TcpListener, to: Target, trouble: &Shared) {
+fn serve_until(
+    stop: Stop,
+    listener: &TcpListener,
+    to: Target,
+    trouble: &Shared,
+    requests: &Arc<AtomicU64>,
+) {
     let stop = Arc::new(stop);
     while stop.wait(listener, None) == Wake::Readable {
         let Ok((client, _)) = listener.accept() else {
             continue;
         };
-        let (stop, trouble) = (Arc::clone(&stop), Arc::clone(trouble));
+        let (stop, trouble, requests) =
+            (Arc::clone(&stop), Arc::clone(trouble), Arc::clone(requests));
         // A connection that cannot be served is closed, which the client notices.
         let _ = std::thread::Builder::new()
             .name("proxied".to_owned())
             .spawn(move || {
                 let trouble = move || *trouble.lock().unwrap_or_else(PoisonError::into_inner);
                 let _ = match to {
-                    Target::Requests(agent) => connection::serve(&stop, client, agent, trouble),
-                    Target::Stream(server) => stream::serve(&stop, client, server, trouble),
+                    Target::Requests(agent) => {
+                        connection::serve(&stop, client, agent, trouble, &requests)
+                    }
+                    Target::Stream(server) => {
+                        stream::serve(&stop, client, server, trouble, &requests)
+                    }
                 };
             });
     }

@@ -7,6 +7,7 @@
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::os::fd::AsFd;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use nix::sys::socket::{setsockopt, sockopt};
 
@@ -19,6 +20,7 @@ pub(super) fn serve(
     client: TcpStream,
     agent: SocketAddr,
     trouble: impl Fn() -> Trouble,
+    requests: &AtomicU64,
 ) -> io::Result<()> {
     client.set_nonblocking(false)?;
     let agent = TcpStream::connect(agent)?;
@@ -27,6 +29,7 @@ pub(super) fn serve(
     }
     let mut connection = Connection {
         stop,
+        requests,
         client,
         agent,
         asked: Vec::new(),
@@ -58,6 +61,7 @@ pub(super) fn serve(
 
 struct Connection<'a> {
     stop: &'a Stop,
+    requests: &'a AtomicU64,
     client: TcpStream,
     agent: TcpStream,
     /// Data that the client has sent and the agent has not yet received.
@@ -71,6 +75,7 @@ impl Connection<'_> {
     fn pass_requests(&mut self, trouble: &impl Fn() -> Trouble) -> io::Result<bool> {
         while let Some(length) = request_length(&self.asked) {
             let request: Vec<u8> = self.asked.drain(..length).collect();
+            self.requests.fetch_add(1, Ordering::Relaxed);
             self.fate = trouble();
             match self.fate {
                 Trouble::LostRequests | Trouble::Silence => continue,

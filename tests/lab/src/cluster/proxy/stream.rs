@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::os::fd::AsFd;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use super::Trouble;
@@ -26,6 +27,7 @@ pub(super) fn serve(
     mut client: TcpStream,
     server: SocketAddr,
     trouble: impl Fn() -> Trouble,
+    count: &AtomicU64,
 ) -> io::Result<()> {
     client.set_nonblocking(false)?;
     let mut server = TcpStream::connect_timeout(&server, CONNECT_LIMIT)?;
@@ -33,7 +35,7 @@ pub(super) fn serve(
         side.set_nodelay(true)?;
     }
     let (mut requests, mut answers) = (Direction::default(), Direction::default());
-    let mut block = vec![0; 1 << 16];
+    let (mut block, mut frames) = (vec![0; 1 << 16], Frames::default());
     loop {
         let limit = [&requests, &answers]
             .into_iter()
@@ -43,6 +45,7 @@ pub(super) fn serve(
         let (length, direction, fate, to) = match ready {
             Ready::First => {
                 let length = client.read(&mut block).unwrap_or(0);
+                count.fetch_add(frames.requests(&block[..length]), Ordering::Relaxed);
                 (Some(length), &mut requests, of_requests, &mut server)
             }
             Ready::Second => {
@@ -70,6 +73,43 @@ pub(super) fn serve(
         if is_over(&requests, of_requests) || is_over(&answers, of_answers) {
             return reset(&client);
         }
+    }
+}
+
+/// Follows the frames that a client sends without TLS.
+struct Frames {
+    /// How many bytes come before the head of the next frame.
+    skips: usize,
+    head: Vec<u8>,
+}
+
+impl Default for Frames {
+    fn default() -> Self {
+        let preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+        Self {
+            skips: preface.len(),
+            head: Vec::new(),
+        }
+    }
+}
+
+impl Frames {
+    /// Returns how many requests begin in the next bytes.
+    fn requests(&mut self, bytes: &[u8]) -> u64 {
+        const HEADERS: u8 = 1;
+        let mut requests = 0;
+        for byte in bytes {
+            match self.skips.checked_sub(1) {
+                Some(rest) => self.skips = rest,
+                None => self.head.push(*byte),
+            }
+            if let [high, middle, low, kind, _, _, _, _, _] = self.head[..] {
+                self.skips = usize::from(high) << 16 | usize::from(middle) << 8 | usize::from(low);
+                requests += u64::from(kind == HEADERS);
+                self.head.clear();
+            }
+        }
+        requests
     }
 }
 

@@ -1,0 +1,65 @@
+//! Tests beside a store that takes 2 s for every answer: it is asked no more often than a quick one, and the address stays.
+
+use std::error::Error;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use libtest_mimic::{Failed, Trial};
+use vip_lab::cluster::{Cluster, Setup, Store, Trouble};
+
+use crate::site_daemon;
+use crate::takeover::until_all_stand;
+
+/// For how long requests are counted. Each daemon looks at the store's servers once in this time.
+const COUNTED: Duration = Duration::from_secs(15);
+
+/// How long a daemon may take to notice the change.
+const NOTICED: Duration = Duration::from_secs(10);
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let trial = |(name, store)| {
+        let setup = Setup::new().store(store).daemon(site_daemon().proxied());
+        let test = |cluster: &mut Cluster, leader: &str| {
+            until_all_stand(cluster, leader)?;
+            is_spared(cluster)
+        };
+        Trial::test(name, move || setup.run(test).map_err(Failed::from))
+    };
+    let stores = [
+        ("electors_spare_a_slow_store", Store::Consul),
+        ("on_etcd_electors_spare_a_slow_store", Store::Etcd),
+    ];
+    stores.map(trial).into()
+}
+
+/// Makes the store slow for daemons that reach it through their proxies.
+pub(crate) fn is_spared(cluster: &Cluster) -> Result<(), Box<dyn Error>> {
+    let proxies = || cluster.hosts().iter().map(|host| host.proxy());
+    let count = || {
+        sleep(NOTICED);
+        let before = Vec::from_iter(proxies().map(|proxy| proxy.requests()));
+        sleep(COUNTED);
+        Vec::from_iter(
+            proxies()
+                .zip(before)
+                .map(|(proxy, before)| proxy.requests() - before),
+        )
+    };
+    let (at_rest, start) = (count(), Instant::now());
+    proxies().for_each(|proxy| proxy.set(Trouble::LateAnswers(Duration::from_secs(2))));
+    let slow = count();
+    let sum = |counts: &[u64]| counts.iter().sum::<u64>();
+    assert!(
+        (1..=sum(&at_rest)).contains(&sum(&slow)),
+        "{slow:?} requests, and {at_rest:?} at rest"
+    );
+    let window = start..Instant::now();
+    assert_eq!(
+        cluster.removals(window.clone())?,
+        0,
+        "the address was removed"
+    );
+    let outage = cluster.outage(window);
+    assert!(outage < Duration::from_secs(1), "no answer for {outage:?}");
+    Ok(())
+}
