@@ -135,7 +135,7 @@ pub(crate) fn needs(config: &Config) -> Vec<Need> {
         rule: Rule::write("key_prefix", HOST_DRAINS),
         about: About {
             purpose: "Drains of a host for all of its groups at once. ",
-            without: "Without this rule they are not noticed.",
+            without: "Without this rule a drain of a whole host is not noticed.",
             loss: Loss::Feature,
         },
     });
@@ -209,7 +209,7 @@ fn about_check(mode: CheckMode) -> About {
         CheckMode::Session => About {
             purpose: "The maintenance of the service that owns the check of --check-id (consul maint -service). ",
             without: "Without\n\
-                this rule that is not noticed. service \"NAME\", with the name of that service, is enough.",
+                this rule the maintenance of the check's service is not noticed. service \"NAME\", with the name of that service, is enough.",
             loss: Loss::Feature,
         },
         CheckMode::Watch => About {

@@ -354,15 +354,16 @@ fn judge_check(
             return findings.problem(
                 "check",
                 format!("the agent has no check with the id '{id}', or the token may not read it"),
-                "--check-id is a check's id, not its name: curl localhost:8500/v1/agent/checks",
+                "if the id is right, let the token read the check's service; --check-id is a check's id, not its name: \
+                 curl localhost:8500/v1/agent/checks",
             );
         }
         Err(failure) => {
-            return findings.unknown(
-                "check",
-                &failure.message,
-                "see what is said of consul above",
-            );
+            let remedy = match failure.kind == FailureKind::Denied {
+                true => "to see its state here, let the token read the check's service",
+                false => "see what is said of consul above",
+            };
+            return findings.unknown("check", &failure.message, remedy);
         }
     };
     match check.state {
