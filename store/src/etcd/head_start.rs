@@ -16,14 +16,6 @@ pub(super) const HEAD_START: Duration = Duration::from_millis(50);
 /// For how long answers show how slow a member is. Then one call tries whether another member is quicker.
 const RECENT: Duration = Duration::from_secs(5);
 
-/// How slowly a member has answered lately.
-#[derive(Default)]
-pub(super) struct Slowest {
-    took: Duration,
-    /// When the first of these answers came. `None` if they are out of date, so that the next one replaces them.
-    since: Option<Instant>,
-}
-
 /// Records how long a member has taken for a call. The slowest counts, because only some calls wait for a disk.
 pub(super) fn record_answer(member: &Member, took: Duration) {
     let mut slowest = lock(&member.slowest);

@@ -16,7 +16,6 @@ use url::Url;
 use vip_base::lock::lock;
 
 use super::error::{Cause, Error};
-use super::head_start::Slowest;
 use super::wire;
 use crate::access::{Endpoint, Tls};
 use crate::clusters::{Cluster, Clusters};
@@ -55,6 +54,14 @@ pub enum BuildError {
         #[source]
         source: reqwest::Error,
     },
+}
+
+/// How slowly a member has answered lately.
+#[derive(Default)]
+pub(super) struct Slowest {
+    pub(super) took: Duration,
+    /// When the first of these answers came. `None` if they are out of date, so that the next one replaces them.
+    pub(super) since: Option<Instant>,
 }
 
 pub(super) struct Member {
