@@ -25,6 +25,8 @@ vip-elector:
   #health-unit: haproxy
   #health-port: 443
   #health-url: http://127.0.0.1/
+  # For a proxy, but not for a database: one host keeps the address even if the checks of all hosts fail.
+  #health-mode: prefer
   # A check in Consul: vip-guard.hcl, among the examples.
   #check-id: vip-http
   log-level: info

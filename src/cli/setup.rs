@@ -41,7 +41,7 @@ pub(crate) enum Setup {
 
 const EXAMPLES: &str = "\
 Examples:
-  vip-elector init --ip 192.0.2.10/24 --health-unit haproxy \\
+  vip-elector init --ip 192.0.2.10/24 --health-unit haproxy --health-mode prefer \\
     --host lb1=192.0.2.11 --host lb2=192.0.2.12 --witness arb=192.0.2.13
   vip-elector init --update ca --output renewed
   vip-elector init --update ca --output changed --change-ip 192.0.2.10=192.0.2.20/24";

@@ -66,14 +66,12 @@ fn web1_leads(hosts: &Hosts) -> Outcome {
 
 /// Runs the first block of a section of any page on web1, and returns what it prints.
 fn first_block(
-    hosts: &mut Hosts,
-    page: &'static str,
+    hosts: &Hosts,
+    page: &str,
     section: &str,
 ) -> Result<String, Box<dyn std::error::Error>> {
-    let usual = std::mem::replace(&mut hosts.page, page);
-    let blocks = hosts.blocks(section);
-    hosts.page = usual;
-    let script = blocks?.into_iter().find(|it| it.starts_with("sh\n"));
+    let blocks = crate::recipes::blocks(page, section)?;
+    let script = blocks.into_iter().find(|it| it.starts_with("sh\n"));
     let said = hosts.run("web1", &script.ok_or("no script")?["sh".len()..])?;
     hosts.run("web1", IS_KEPT)?;
     Ok(said)
@@ -94,6 +92,7 @@ fn recipes(hosts: &mut Hosts) -> Outcome {
     for recipe in [
         "Before you begin",
         "An address that a cloud's API moves",
+        "A service that binds to the address",
         "HAProxy on both hosts",
         "Stop a service after the address has left",
     ] {

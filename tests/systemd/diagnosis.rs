@@ -23,8 +23,9 @@ const DROP_PINGS: &str =
 add rule inet own in ip saddr 10.77.0.99 accept; add rule inet own in ip6 saddr fd00:77::99 accept
 add rule inet own in meta l4proto icmp drop; add rule inet own in icmpv6 type echo-request drop'";
 
-/// The hosts have no address in the networks of the further addresses.
-const MORE: &str = r#"cat >>/etc/vip-elector/vip.yml <<'END'
+/// The hosts have no address in the networks of the further addresses, and their check is required.
+const MORE: &str = r#"sed -i /health-mode/d /etc/vip-elector/vip.yml
+cat >>/etc/vip-elector/vip.yml <<'END'
   addresses: [10.9.0.200/24, 'fd00::200/64']
   routes: [10.8.0.0/16 via 10.9.0.1, 'default via fd00::1']
   on-leader: echo "it's $VIP_ELECTOR_ROLE of $VIP_ELECTOR_ADDRESS"

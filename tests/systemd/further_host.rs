@@ -53,7 +53,8 @@ fn comes_and_goes(hosts: &mut Hosts) -> Outcome {
     lead(hosts, "lb3")?;
     for first in [
         "true",
-        "vip-elector join lb3.join; vip-elector drain; systemctl stop haproxy; sleep 3",
+        "vip-elector join lb3.join; sed -i /health-mode/d /etc/vip-elector/vip.yml; vip-elector reload
+         vip-elector drain; systemctl stop haproxy; sleep 3",
     ] {
         let said = hosts.run("lb3", &format!("{first}; vip-elector leave --force"))?;
         assert!(said.contains("lb3 is retired"), "{said}");

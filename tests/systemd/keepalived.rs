@@ -4,7 +4,7 @@ use libtest_mimic::Trial;
 use vip_lab::parts::Part;
 
 use crate::hosts::{Hosts, VIP};
-use crate::recipes::trial_of;
+use crate::recipes::{blocks, trial_of};
 use crate::setup;
 use crate::site::Outcome;
 
@@ -78,7 +78,16 @@ fn without_a_store(hosts: &mut Hosts) -> Outcome {
         "...keepalived could add 192.168.227.200 here...",
     )?;
     hosts.stay_connected_during(|| master_first(hosts))?;
-    hosts.follow("Try a failover")
+    fail_over_and_back(hosts)
+}
+
+fn fail_over_and_back(hosts: &Hosts) -> Outcome {
+    hosts.fail_over("haproxy")?;
+    let unfit = "...web1 unfit ... health-unit haproxy.service does not run...";
+    hosts.shows("web2", "vip-elector status", unfit)?;
+    hosts.run("web1", "systemctl start haproxy")?;
+    hosts.shows("web1", "vip-elector switchover web1", "...web1 leads now...")?;
+    hosts.shows("web1", "vip-elector doctor", "...")
 }
 
 /// Follows the section, and asks the master while it is the only machine that has joined.
@@ -134,9 +143,9 @@ fn carried_over(hosts: &Hosts) -> Outcome {
         without_sudo,
     )?;
 
-    hosts.follow("Try a failover")?;
+    fail_over_and_back(hosts)?;
     sandbox_is_explained(hosts)?;
-    hosts.follow("Scripts")?;
+    sandbox_is_lifted(hosts)?;
     hosts.shows(
         "web2",
         "vip-elector doctor --verbose",
@@ -169,4 +178,27 @@ fn sandbox_is_explained(hosts: &Hosts) -> Outcome {
             "cp /root/vip.yml /etc/vip-elector/; vip-elector switchover web1",
         )
         .map(drop)
+}
+
+/// A check and two hooks that cannot work in the sandbox.
+const SCRIPTS: &str = r#"cat >>/etc/vip-elector/vip.yml <<'END'
+  health-command: pgrep -x haproxy && systemctl is-active haproxy
+  on-leader: echo "$VIP_ELECTOR_ROLE" >/run/vip.state
+  on-standby: echo "$VIP_ELECTOR_ROLE" >/run/vip.state
+END"#;
+
+fn sandbox_is_lifted(hosts: &Hosts) -> Outcome {
+    hosts.everywhere(SCRIPTS)?;
+    hosts.run("web2", "systemctl reload vip-elector@vip")?;
+    let fails = "...is-active haproxy' exited with status 1...scripts.conf...";
+    hosts.shows("web2", "vip-elector status", fails)?;
+    let drop_in = &blocks("security.md", "Commands")?[0];
+    for host in ["web2", "web1"] {
+        hosts.run(host, drop_in.trim_start_matches("sh"))?;
+    }
+    hosts.shows("web2", "vip-elector status | grep -c healthy", "2")?;
+    hosts.shows("web1", "vip-elector drain", "...web1...drained...")?;
+    hosts.shows("web1", "cat /run/vip.state", "standby")?;
+    hosts.shows("web2", "cat /run/vip.state", "leader")?;
+    hosts.shows("web1", "vip-elector resume", "...drained no more...")
 }

@@ -51,7 +51,12 @@ pub(crate) fn trials() -> Vec<Trial> {
             Some("/usr/sbin/haproxy"),
             |hosts| {
                 hosts.everywhere(SERVERS)?;
+                hosts.follow("A service that binds to the address")?;
                 hosts.follow("HAProxy on both hosts")?;
+                hosts.fail_over("haproxy")?;
+                let ask = "curl --silent --head http://192.168.227.200/";
+                hosts.shows("client", ask, "HTTP/1.1 200 OK ... x-proxy: web2")?;
+                hosts.run("web1", "systemctl start haproxy")?;
                 hosts.follow("Stop a service after the address has left")?;
                 hosts.shut_down("web2", "vip-elector@vip.service", "haproxy.service")
             },
@@ -59,7 +64,17 @@ pub(crate) fn trials() -> Vec<Trial> {
         trial(
             "nginx_answers_where_the_address_is",
             Some("/usr/sbin/nginx"),
-            |hosts| hosts.follow("nginx on both hosts"),
+            |hosts| {
+                hosts.follow("A service that binds to the address")?;
+                hosts.follow("nginx on both hosts")?;
+                hosts.fail_over("nginx")?;
+                hosts.shows("client", "curl --silent http://192.168.227.200/", "web2")
+            },
+        ),
+        trial(
+            "unbound_replies_from_the_address_that_was_asked",
+            Some("/usr/sbin/unbound"),
+            dns,
         ),
         trial(
             "a_cloud_sends_packets_to_the_host_with_the_address",
@@ -86,6 +101,30 @@ pub(crate) fn trials() -> Vec<Trial> {
         ),
     ]
 }
+
+fn dns(hosts: &Hosts) -> Outcome {
+    let ask = |address| format!("dig +short +tries=1 +timeout=1 @192.168.227.{address} localhost");
+    hosts.everywhere(UNBOUND)?;
+    hosts.follow("A DNS server on both hosts")?;
+    hosts.shows(
+        "web1",
+        "vip-elector switchover web1 || true; vip-elector status",
+        "...web1 leads for ... web2 standby ...",
+    )?;
+    hosts.fail_over("unbound")?;
+    hosts.shows("client", &ask(200), "127.0.0.1")?;
+    // This is what the recipe warns of.
+    let plain = "sed -i 's/interface-automatic: yes/interface: 0.0.0.0/' /etc/unbound/unbound.conf.d/vip.conf";
+    hosts.run("web2", &format!("{plain}; systemctl restart unbound"))?;
+    hosts.shows("client", &ask(12), "127.0.0.1")?;
+    hosts.shows("web2", "ip -brief address", "...192.168.227.200...")?;
+    assert!(hosts.run("client", &ask(200)).is_err());
+    Ok(())
+}
+
+/// Debian's configuration, without the root zone's key, which unbound would try to renew.
+const UNBOUND: &str = "mkdir -p /etc/unbound/unbound.conf.d
+echo 'include-toplevel: \"/etc/unbound/unbound.conf.d/*.conf\"' >/etc/unbound/unbound.conf";
 
 /// The client as a router that speaks BGP. It ends with the sandbox.
 const ROUTER: &str = "cat >/run/router.conf <<EOF
@@ -196,6 +235,12 @@ impl Hosts {
         Ok(())
     }
 
+    /// Stops a service on web1, which leads, and waits until web2 has taken over.
+    pub(crate) fn fail_over(&self, service: &str) -> Outcome {
+        self.run("web1", &format!("systemctl stop {service}"))?;
+        self.shows("web2", "vip-elector status", ".../vip web2 leads for ...")
+    }
+
     /// Takes a host's network away.
     fn cut_off(&self, host: &str) -> Outcome {
         let network = self.machine(host)?.network();
@@ -261,23 +306,9 @@ impl Hosts {
         Ok(())
     }
 
-    /// Returns the blocks of a section of the page, each with its kind as the first line.
+    /// Returns the [`blocks`] of a section of the hosts' page.
     pub(crate) fn blocks(&self, section: &str) -> Result<Vec<String>, Box<dyn std::error::Error>> {
-        let page = Path::new(env!("CARGO_MANIFEST_DIR"))
-            .join("docs")
-            .join(self.page);
-        let page = fs::read_to_string(page)?;
-        let begin = format!("\n## {section}\n");
-        let (_, text) = page
-            .split_once(&begin)
-            .ok_or_else(|| format!("no {begin}"))?;
-        let text = text.split("\n## ").next().unwrap_or_default();
-        Ok(text
-            .split("\n```")
-            .skip(1)
-            .step_by(2)
-            .map(str::to_owned)
-            .collect())
+        blocks(self.page, section)
     }
 
     pub(crate) fn script(&self, script: &str) -> Outcome {
@@ -312,6 +343,25 @@ impl Hosts {
         }
         Ok(())
     }
+}
+
+/// Returns the blocks of a section of a page, each with its kind as the first line.
+pub(crate) fn blocks(page: &str, section: &str) -> Result<Vec<String>, Box<dyn std::error::Error>> {
+        let page = Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join("docs")
+            .join(page);
+        let page = fs::read_to_string(page)?;
+        let begin = format!("\n## {section}\n");
+        let (_, text) = page
+            .split_once(&begin)
+            .ok_or_else(|| format!("no {begin}"))?;
+        let text = text.split("\n## ").next().unwrap_or_default();
+        Ok(text
+            .split("\n```")
+            .skip(1)
+            .step_by(2)
+            .map(str::to_owned)
+            .collect())
 }
 
 /// Answers a request to the cloud's API, which has the number of changes so far and the owner.
