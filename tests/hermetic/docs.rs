@@ -225,6 +225,7 @@ fn words_of_the_lab() -> BTreeSet<String> {
     }
     let mut words = BTreeSet::new();
     walk(&root().join("tests/lab/src"), &mut words);
+    walk(&root().join("tests/sim/examples"), &mut words);
     words
 }
 

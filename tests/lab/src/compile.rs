@@ -1,4 +1,4 @@
-//! Applier: builds the daemon, and the tests that a guest runs.
+//! Applier: builds the daemon, the simulation, and the tests that a guest runs.
 
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -40,6 +40,11 @@ pub(super) fn daemon(profile: Profile) -> anyhow::Result<PathBuf> {
     };
     build("vip-elector", &["--bin=vip-elector", profile])
         .context("cannot build the daemon; use --daemon")
+}
+
+/// Builds the program of `cargo lab simulate`, and returns its path.
+pub(super) fn simulation() -> anyhow::Result<PathBuf> {
+    build("vip-simulate", &["--example=vip-simulate"]).context("cannot build the simulation")
 }
 
 /// Builds the tests of addresses and the fence in a real kernel, and returns their path.

@@ -1,7 +1,6 @@
 //! Applier: the command `cargo lab`.
 
 mod bench;
-mod broken_rules;
 mod compile;
 mod demo;
 mod fleet;
@@ -15,12 +14,13 @@ mod private;
 mod rounds;
 mod screen;
 mod silence;
-mod simulate;
 mod soak;
 mod svg;
 mod table;
 mod verdicts;
 
+use std::ffi::OsString;
+use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -64,7 +64,11 @@ enum Command {
     Bench(bench::Arguments),
     /// Run the election on simulated hosts, with faults drawn from a seed, and check that its
     /// safety guarantee holds
-    Simulate(simulate::Arguments),
+    #[command(disable_help_flag = true)]
+    Simulate {
+        #[arg(allow_hyphen_values = true)]
+        arguments: Vec<OsString>,
+    },
     /// Inject faults of every kind into a cluster of three hosts, in random order; fail if two
     /// hosts ever answered for an address at the same time, if clients got no answer while the
     /// leader was healthy, or if no host had the address at the end
@@ -122,7 +126,7 @@ fn run(command: Command) -> anyhow::Result<bool> {
             daemon,
         } => demo(keep, store, daemon),
         Command::Bench(arguments) => bench::run(&arguments),
-        Command::Simulate(arguments) => simulate::run(&arguments),
+        Command::Simulate { arguments } => simulate(&arguments),
         Command::Chaos(arguments) => chaos(&arguments),
         Command::Mixed(arguments) => mixed(&arguments),
         Command::Silence(arguments) => silence(&arguments),
@@ -146,6 +150,13 @@ fn demo(keep: bool, store: Store, daemon: Option<PathBuf>) -> anyhow::Result<boo
             demo::After::Leave
         },
     )
+}
+
+/// The simulation is a program of its own, so that no other command has to wait until it is built.
+fn simulate(arguments: &[OsString]) -> anyhow::Result<bool> {
+    let mut simulation = std::process::Command::new(compile::simulation()?);
+    let error = simulation.args(arguments).exec();
+    Err(anyhow::Error::new(error).context("cannot start the simulation"))
 }
 
 fn chaos(arguments: &rounds::Arguments) -> anyhow::Result<bool> {

@@ -1,12 +1,15 @@
 //! Applier: `cargo lab simulate`: runs any number of simulations, or prints one of them line by
 //! line.
 
+mod broken_rules;
+
 use std::fmt::Debug;
 use std::io::{self, Write};
+use std::process::ExitCode;
 use std::time::Instant;
 
 use anyhow::bail;
-use clap::Args;
+use clap::Parser;
 use vip_core::election::rules::Rule;
 use vip_sim::invariants::Violation;
 use vip_sim::rules::InternalRule;
@@ -16,14 +19,14 @@ use vip_sim::sweep::{Failed, Swept, sweep};
 use vip_sim::trace::Trace;
 use vip_sim::{StoreKind, follow, world};
 
-use crate::broken_rules;
-
 /// How many failing seeds each thread collects before it stops.
 const PATIENCE: usize = 5;
 
-/// The arguments of `cargo lab simulate`.
-#[derive(Args)]
-pub(crate) struct Arguments {
+/// Run the election on simulated hosts, with faults drawn from a seed, and check that its safety
+/// guarantee holds
+#[derive(Parser)]
+#[command(name = "cargo lab simulate", bin_name = "cargo lab simulate")]
+struct Arguments {
     /// Simulate this many schedules
     #[arg(
         long,
@@ -64,8 +67,13 @@ pub(crate) struct Arguments {
     rules: bool,
 }
 
+fn main() -> anyhow::Result<ExitCode> {
+    let has_held = run(&Arguments::parse())?;
+    Ok(ExitCode::from(u8::from(!has_held)))
+}
+
 /// Runs the simulations and prints the results. Returns whether the safety guarantee held.
-pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
+fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     let broken_internal = internal_rule(arguments);
     if let Some(rule) = broken_internal.filter(|rule| rule.of_kernel().is_none())
         && (arguments.follow || arguments.many)

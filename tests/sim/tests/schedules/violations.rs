@@ -1,0 +1,23 @@
+//! The check that every sweep begins with.
+
+use std::ops::Range;
+
+use vip_sim::shrink::shrink;
+use vip_sim::simulation::Simulation;
+use vip_sim::sweep::{Failed, sweep};
+use vip_sim::tally::Tally;
+
+/// Runs the schedules of these seeds, and returns their counts. For each one that fails, it shows the
+/// violation, the smallest schedule that still causes it, and the command that runs it again.
+pub(crate) fn assert_no_violation<S: Simulation>(seeds: Range<u64>, simulation: S) -> Tally {
+    let swept = sweep(seeds.clone(), simulation, 3);
+    let shown = |failed: &Failed<S::Violation>| {
+        let shrunk = shrink(failed.seed, simulation).unwrap();
+        let line = simulation.replay(failed.seed, &shrunk.without);
+        format!("{}\n{}{line}", shrunk.violation, shrunk.schedule)
+    };
+    let shown: Vec<String> = swept.failures.iter().map(shown).collect();
+    assert!(shown.is_empty(), "{}", shown.join("\n"));
+    assert_eq!(swept.tally.schedules, seeds.end - seeds.start);
+    swept.tally
+}
