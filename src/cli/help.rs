@@ -19,7 +19,8 @@ Examples:
     vip-elector --vip-manager-config=/etc/vip-manager.yml --check-id=vip-http
 
   All in one, in the foreground, on a host where HAProxy runs and the service vip-elector@vip does not:
-    vip-elector --config=/etc/vip-elector/vip.yml --manage-vip --health-unit=haproxy --health-mode=prefer
+    vip-elector --config=/etc/vip-elector/vip.yml --manage-vip \\
+      --health-unit=haproxy --health-mode=prefer
 
   On etcd, without a file:
     vip-elector --dcs-type=etcd --ip=192.0.2.10/24 --interface=eth0 --trigger-key=/vip/web
