@@ -14,6 +14,7 @@ mod setup;
 mod stores;
 mod version_5;
 mod version_6;
+mod version_7;
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -86,7 +86,11 @@ fn fail_over_and_back(hosts: &Hosts) -> Outcome {
     let unfit = "...web1 unfit ... health-unit haproxy.service does not run...";
     hosts.shows("web2", "vip-elector status", unfit)?;
     hosts.run("web1", "systemctl start haproxy")?;
-    hosts.shows("web1", "vip-elector switchover web1", "...web1 leads now...")?;
+    hosts.shows(
+        "web1",
+        "vip-elector switchover web1",
+        "...web1 leads now...",
+    )?;
     hosts.shows("web1", "vip-elector doctor", "...")
 }
 

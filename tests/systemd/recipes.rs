@@ -347,21 +347,21 @@ impl Hosts {
 
 /// Returns the blocks of a section of a page, each with its kind as the first line.
 pub(crate) fn blocks(page: &str, section: &str) -> Result<Vec<String>, Box<dyn std::error::Error>> {
-        let page = Path::new(env!("CARGO_MANIFEST_DIR"))
-            .join("docs")
-            .join(page);
-        let page = fs::read_to_string(page)?;
-        let begin = format!("\n## {section}\n");
-        let (_, text) = page
-            .split_once(&begin)
-            .ok_or_else(|| format!("no {begin}"))?;
-        let text = text.split("\n## ").next().unwrap_or_default();
-        Ok(text
-            .split("\n```")
-            .skip(1)
-            .step_by(2)
-            .map(str::to_owned)
-            .collect())
+    let page = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("docs")
+        .join(page);
+    let page = fs::read_to_string(page)?;
+    let begin = format!("\n## {section}\n");
+    let (_, text) = page
+        .split_once(&begin)
+        .ok_or_else(|| format!("no {begin}"))?;
+    let text = text.split("\n## ").next().unwrap_or_default();
+    Ok(text
+        .split("\n```")
+        .skip(1)
+        .step_by(2)
+        .map(str::to_owned)
+        .collect())
 }
 
 /// Answers a request to the cloud's API, which has the number of changes so far and the owner.

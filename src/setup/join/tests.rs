@@ -59,6 +59,15 @@ fn a_file_of_0_6_has_the_changes_that_its_machine_has_recorded() {
 }
 
 #[test]
+fn a_file_of_0_7_installs_the_shared_file_and_that_of_its_machine() {
+    let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/0.7.0");
+    let join: JoinFile = read(&samples.join("a.join")).unwrap();
+    let root = tempfile::tempdir().unwrap();
+    write_below(root.path(), &join, &join.machine.groups).unwrap();
+    assert_installed(root.path(), &samples.join("a"));
+}
+
+#[test]
 fn a_released_installation_is_recognised_by_the_next_join() {
     let installed = |path: &str| fs::read_to_string(format!("{SAMPLES}/lb1{path}")).unwrap();
     let (mut join, settings) = (released("lb1"), installed(files::SETTINGS));

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
-/// A release, by its commit.
+/// A release, by the name of its folder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Release(&'static str);
 
@@ -16,6 +16,8 @@ pub(super) const V0_4: Release = Release("597231f5");
 pub(super) const V0_5: Release = Release("280bdfea");
 /// It has only the samples that differ from those of 0.5.
 pub(super) const V0_6: Release = Release("d5fe8649");
+/// It has only the samples that differ from those of 0.6.
+pub(super) const V0_7: Release = Release("0.7.0");
 
 impl Release {
     /// Returns this release and all later ones that have a full set of samples.
