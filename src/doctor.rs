@@ -124,6 +124,10 @@ pub(crate) fn run_with(
         judge_loading(config, facts.daemon.as_ref(), &mut findings);
         judge_endpoints(config, &mut findings);
         follow::judge(&facts, &mut findings);
+        host::judge_listen(
+            gather::host::unserved_listen(config, &facts.host),
+            &mut findings,
+        );
         fence::judge(&of_fence, &mut findings);
         for verdict in verdicts(config).values() {
             verdict::judge(verdict, false, &mut findings);
@@ -224,6 +228,10 @@ pub(crate) fn run_with(
         health::judge_lack(&mut shared);
     }
     host::judge(&facts.host, &mut shared);
+    host::judge_listen(
+        gather::host::unserved_listen(config, &facts.host),
+        &mut shared,
+    );
     fence::judge(&of_fence, &mut shared);
     if let (
         FenceNeed::Required,

@@ -9,7 +9,7 @@ mod etcd;
 pub(super) mod fence;
 pub(super) mod follow;
 pub(super) mod health;
-mod host;
+pub(super) mod host;
 pub(super) mod open_store;
 pub(super) mod service;
 mod speed;

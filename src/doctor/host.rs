@@ -249,6 +249,16 @@ fn judge_runtime(facts: &Facts, findings: &mut Findings) {
     }
 }
 
+pub(super) fn judge_listen(unserved: Option<SocketAddr>, findings: &mut Findings) {
+    if let Some(listen) = unserved {
+        findings.warning(
+            "listen",
+            format!("the daemon does not listen on TCP {listen}, so nobody gets its metrics"),
+            "give each daemon of this host a free port of its own in `listen` (ss -tlnp shows who has this one), and reload",
+        );
+    }
+}
+
 fn judge_heartbeats(facts: &Facts, findings: &mut Findings) {
     let Some((listen, is_bound)) = facts.heartbeats else {
         return findings.ok(

@@ -37,6 +37,14 @@ fn page(hosts: &mut Hosts) -> Outcome {
     hosts.run("lb2", add)?;
     let both = "the daemon of vip/...'exit 0' passes...the daemon of vip/...'exit 0' passes...";
     hosts.shows("lb2", "vip-elector doctor --verbose || true", both)?;
+    // Two daemons cannot share the port of their metrics.
+    let listen = "cd /etc/vip-elector; echo '  listen: 8548' | tee -a vip.yml api.yml; systemctl reload 'vip-elector@*'";
+    hosts.run("arb", listen)?;
+    let unserved = "vip-elector doctor | grep -c 'does not listen on TCP' || true";
+    hosts.shows("arb", unserved, "1")?;
+    let mend = "sed -i 's/listen: 8548/listen: 8550/' /etc/vip-elector/api.yml; systemctl reload 'vip-elector@*'";
+    hosts.run("arb", mend)?;
+    hosts.shows("arb", unserved, "0")?;
     hosts.shows(
         "lb1",
         "vip-elector switchover lb1 --daemon=vip/api || true; ip -brief address",

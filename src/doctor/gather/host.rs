@@ -75,7 +75,7 @@ pub(super) fn look(config: &Config) -> Facts {
         .collect();
     let sockets = config
         .peers
-        .map(|peers| (peers.listen, sockets(peers.listen)));
+        .map(|peers| (peers.listen, sockets("udp", peers.listen)));
     let has_others = processes
         .iter()
         .any(|one| one.is_daemon() && !known(one.shown.pid));
@@ -317,12 +317,20 @@ fn existing(directory: &Path) -> &Path {
     there.unwrap_or(Path::new("/"))
 }
 
-/// Returns the inodes of the sockets that use a UDP port (`/proc/net/udp`). Binding the port instead
+/// Returns the address of `listen` if the daemon runs and has no socket there. It only logs that, and goes on without HTTP.
+pub(in crate::doctor) fn unserved_listen(config: &Config, facts: &Facts) -> Option<SocketAddr> {
+    let listen = config.listen?;
+    let mut daemons = facts.daemons.iter();
+    let pid = daemons.find_map(|(_, daemon)| *daemon.as_ref().ok()?)?;
+    (!has_socket(pid, &sockets("tcp", listen)?)?).then_some(listen)
+}
+
+/// Returns the inodes of the sockets that use a port of `udp` or `tcp`, by `/proc/net`. Binding the port instead
 /// could keep a daemon from getting it.
-fn sockets(listen: SocketAddr) -> Option<Vec<u64>> {
+fn sockets(protocol: &str, listen: SocketAddr) -> Option<Vec<u64>> {
     let table = match listen.ip() {
-        IpAddr::V4(_) => "/proc/net/udp",
-        IpAddr::V6(_) => "/proc/net/udp6",
+        IpAddr::V4(_) => format!("/proc/net/{protocol}"),
+        IpAddr::V6(_) => format!("/proc/net/{protocol}6"),
     };
     let text = fs::read_to_string(table).ok()?;
     let port = format!("{:04X}", listen.port());
@@ -408,7 +416,7 @@ mod tests {
     #[test]
     fn whose_port_it_is_is_told_without_binding_it() {
         let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
-        let used = sockets(socket.local_addr().unwrap()).unwrap();
+        let used = sockets("udp", socket.local_addr().unwrap()).unwrap();
         assert_eq!(used.len(), 1);
         assert_eq!(has_socket(std::process::id(), &used), Some(true));
         assert_eq!(has_socket(std::process::id(), &[]), Some(false));
