@@ -47,6 +47,7 @@ pub(super) fn text(before: &Site, site: &Site, flags: &Init) -> String {
     text += &match (adds_groups, changes_addresses, changes_hosts) {
         (false, true, false) => steps_for_changes(&commands, flags),
         (false, false, true) => steps_for_further_hosts(site, flags),
+        (false, false, false) => steps_for_same_site(site, &commands, flags),
         _ => next_steps(site, &commands, flags),
     };
     for group in site.groups_since(before).filter(|_| site.shares_files) {
@@ -69,6 +70,27 @@ Wrote a file for each machine into {folder}/. Next:
 {}2. Delete the .join files: they hold private keys.
 3. Keep {folder}/ca/ in place of the old folder ca.",
         commands,
+        folder = flags.output.components().as_path().display(),
+    )
+}
+
+fn steps_for_same_site(site: &Site, commands: &str, flags: &Init) -> String {
+    let own = match site.shares_files {
+        true => format!(
+            "copy the files of your folder {ADDRESSES} to /etc/vip-elector there, and join it"
+        ),
+        false => "join it, and repeat there what you have edited in /etc/vip-elector on the others"
+            .to_owned(),
+    };
+    format!(
+        "Wrote a file for each machine into {folder}/. The site is the same, so your folder ca stays valid.
+
+To renew the certificates, copy each file to its machine and join:
+{commands}
+To replace a machine, only that one needs its file. Install vip-elector, etcd and your services on it,
+{own}.
+
+Delete all .join files afterwards: they hold private keys.",
         folder = flags.output.components().as_path().display(),
     )
 }

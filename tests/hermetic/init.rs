@@ -90,6 +90,16 @@ fn an_address_gets_one_file_for_all_machines_which_stays_the_owners() {
 }
 
 #[test]
+fn an_update_that_changes_nothing_gives_the_steps_to_renew_or_replace() {
+    let folder = tempfile::tempdir().unwrap();
+    run(folder.path(), THREE).unwrap();
+    let said = run(folder.path(), "init --update ca --output new").unwrap();
+    for words in ["To renew", "only that one", "your folder addresses"] {
+        assert!(said.contains(words), "{said}");
+    }
+}
+
+#[test]
 fn all_problems_are_named_and_nothing_is_written() {
     let folder = tempfile::tempdir().unwrap();
     run(folder.path(), THREE).unwrap();
