@@ -8,6 +8,9 @@ use anyhow::Context;
 /// Beside an example, Cargo gives the libraries the features that they have in tests. This one is built already.
 const LIKE_THE_TESTS: &str = "--example=vip-lab";
 
+/// What `cargo test-real` builds with.
+const OPTIMISED: &str = "--config=profile.dev.opt-level=1";
+
 /// The needed fields of a line of `cargo build --message-format=json`.
 #[derive(serde::Deserialize)]
 struct Message {
@@ -23,7 +26,9 @@ struct Target {
 /// How the daemon is built.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Profile {
-    /// In the same way as the tests, so that nothing is compiled twice.
+    /// In the same way as plain `cargo test`, which is the quickest to build.
+    Unoptimised,
+    /// In the same way as `cargo test-real`, so that nothing is compiled twice.
     Development,
     /// In the same way as a release.
     Release,
@@ -34,17 +39,20 @@ pub(super) fn daemon(profile: Profile) -> anyhow::Result<PathBuf> {
     if let Some(built) = crate::guest::daemon() {
         return Ok(built);
     }
-    let profile = match profile {
-        Profile::Development => LIKE_THE_TESTS,
-        Profile::Release => "--release",
+    let profile: &[&str] = match profile {
+        Profile::Unoptimised => &[LIKE_THE_TESTS],
+        // Another example, because Cargo would replace the running one.
+        Profile::Development => &["--example=vip-pack", OPTIMISED],
+        Profile::Release => &["--release"],
     };
-    build("vip-elector", &["--bin=vip-elector", profile])
+    build("vip-elector", &[&["--bin=vip-elector"], profile].concat())
         .context("cannot build the daemon; use --daemon")
 }
 
 /// Builds the program of `cargo lab simulate`, and returns its path.
 pub(super) fn simulation() -> anyhow::Result<PathBuf> {
-    build("vip-simulate", &["--example=vip-simulate"]).context("cannot build the simulation")
+    build("vip-simulate", &["--example=vip-simulate", OPTIMISED])
+        .context("cannot build the simulation")
 }
 
 /// Builds the tests of addresses and the fence in a real kernel, and returns their path.

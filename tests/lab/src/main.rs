@@ -139,7 +139,8 @@ fn run(command: Command) -> anyhow::Result<bool> {
 }
 
 fn demo(keep: bool, store: Store, daemon: Option<PathBuf>) -> anyhow::Result<bool> {
-    let (sandbox, daemon) = prepare(daemon, store)?;
+    let daemon = daemon.map_or_else(|| compile::daemon(compile::Profile::Unoptimised), Ok)?;
+    let (sandbox, daemon) = prepare(Some(daemon), store)?;
     demo::run(
         sandbox,
         &daemon,
