@@ -87,7 +87,7 @@ fn steps_for_same_site(site: &Site, commands: &str, flags: &Init) -> String {
 
 To renew the certificates, copy each file to its machine and join:
 {commands}
-To replace a machine, only that one needs its file. Install vip-elector, etcd and your services on it,
+To replace a machine, only that one needs its file. Install on it the packages that the old one had,
 {own}.
 
 Delete all .join files afterwards: they hold private keys.",
