@@ -2,5 +2,5 @@
 
 pub use crate::connections::internal::{list_connections_at, retransmissions};
 pub use crate::fence::ruleset::{delete_empty_fence, fenced_addresses};
-pub use crate::listen::internal::{HeardClaim, next_claim};
+pub use crate::listen::internal::{HeardClaim, await_claims, take_claims};
 pub use crate::memory::lock_in_memory;

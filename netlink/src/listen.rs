@@ -8,7 +8,7 @@ use nix::sys::socket::{AddressFamily, LinkAddr, SockFlag, SockType, bind, recvfr
 use tokio::io::unix::AsyncFd;
 use tokio::runtime::Handle;
 
-use self::internal::{HeardClaim, next_claim};
+use self::internal::HeardClaim;
 use crate::announce::link_address;
 use crate::claim::{Claim, is_announcement, is_arp_answer, is_arp_request};
 use crate::error::{Error, Operation};
@@ -63,7 +63,7 @@ impl Listener {
                 socket: Some(socket),
                 marks_all_answers: false,
             })
-            .map_err(|source| Error::refused(Operation::OpenListener, source))
+            .map_err(refused)
     }
 
     /// Sets [`Claim::is_answer`] for the reply to any ARP request, and not only to a probe.
@@ -83,13 +83,29 @@ impl Listener {
     ///
     /// Returns [`Error::Refused`], which may be temporary.
     pub async fn next(&self) -> Result<(u32, Claim), Error> {
-        let heard = next_claim(self).await?;
-        Ok((heard.interface, heard.claim))
+        let Some(socket) = &self.socket else {
+            return std::future::pending().await;
+        };
+        'waiting: loop {
+            let mut ready = socket.readable().await.map_err(refused)?;
+            for _ in 0..FRAMES {
+                match receive(socket, self.marks_all_answers) {
+                    Ok(Some(heard)) => return Ok((heard.interface, heard.claim)),
+                    Ok(None) => {}
+                    Err(Errno::EAGAIN) => {
+                        ready.clear_ready();
+                        continue 'waiting;
+                    }
+                    Err(error) => return Err(refused(error.into())),
+                }
+            }
+            tokio::task::yield_now().await;
+        }
     }
 }
 
 pub(crate) mod internal {
-    use super::{Claim, Errno, Error, FRAMES, Listener, Operation, receive};
+    use super::{Claim, Errno, Error, FRAMES, Listener, receive, refused};
 
     /// A claim, and how it has arrived.
     #[derive(Clone, Copy, Debug)]
@@ -104,33 +120,44 @@ pub(crate) mod internal {
         pub is_announcement: bool,
     }
 
-    /// Does what [`Listener::next`] does, and tells requests from replies.
+    /// Passes on claims that are in the socket, without waiting. Returns whether it is empty now; if not, call again.
     ///
     /// # Errors
     ///
-    /// The same.
-    pub async fn next_claim(listener: &Listener) -> Result<HeardClaim, Error> {
-        let refused = |source| Error::refused(Operation::OpenListener, source);
+    /// Those of [`Listener::next`].
+    pub fn take_claims(
+        listener: &Listener,
+        mut take: impl FnMut(HeardClaim),
+    ) -> Result<bool, Error> {
+        let Some(socket) = &listener.socket else {
+            return Ok(true);
+        };
+        for _ in 0..FRAMES {
+            match receive(socket, listener.marks_all_answers) {
+                Ok(heard) => heard.into_iter().for_each(&mut take),
+                Err(Errno::EAGAIN) => return Ok(true),
+                Err(error) => return Err(refused(error.into())),
+            }
+        }
+        Ok(false)
+    }
+
+    /// Waits until a frame arrives. Call it only after [`take_claims`] has emptied the socket.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Listener::next`].
+    pub async fn await_claims(listener: &Listener) -> Result<(), Error> {
         let Some(socket) = &listener.socket else {
             return std::future::pending().await;
         };
-        'waiting: loop {
-            let mut ready = socket.readable().await.map_err(refused)?;
-            for _ in 0..FRAMES {
-                match receive(socket, listener.marks_all_answers) {
-                    Ok(Some(heard)) => return Ok(heard),
-                    // An interface was set down. The socket still receives from the others.
-                    Ok(None) | Err(Errno::EINTR | Errno::ENETDOWN) => {}
-                    Err(Errno::EAGAIN) => {
-                        ready.clear_ready();
-                        continue 'waiting;
-                    }
-                    Err(error) => return Err(refused(error.into())),
-                }
-            }
-            tokio::task::yield_now().await;
-        }
+        socket.readable().await.map_err(refused)?.clear_ready();
+        Ok(())
     }
+}
+
+fn refused(source: io::Error) -> Error {
+    Error::refused(Operation::OpenListener, source)
 }
 
 fn open(interest: Interest) -> io::Result<AsyncFd<OwnedFd>> {
@@ -161,7 +188,11 @@ fn receive(
     marks_all_answers: bool,
 ) -> Result<Option<HeardClaim>, Errno> {
     let mut frame = [0; FRAME];
-    let (length, from) = recvfrom::<LinkAddr>(socket.get_ref().as_raw_fd(), &mut frame)?;
+    let (length, from) = match recvfrom::<LinkAddr>(socket.get_ref().as_raw_fd(), &mut frame) {
+        // An interface was set down. The socket still receives from the others.
+        Err(Errno::EINTR | Errno::ENETDOWN) => return Ok(None),
+        received => received?,
+    };
     let frame = frame.get(..length).unwrap_or_default();
     let claim = Claim::read(frame).or_else(|| Claim::of_echo_reply(frame));
     let claim = claim.map(|claim| Claim {

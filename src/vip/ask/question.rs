@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 use vip_base::lock::lock;
 use vip_core::internal::MOST_MACHINES;
 use vip_netlink::internal::HeardClaim;
@@ -105,7 +105,7 @@ impl Asker {
         let (until, mut claims) = (Instant::now() + within, Vec::new());
         while claims.len() < MOST_MACHINES
             && !claims.last().is_some_and(&is_enough)
-            && let Ok(heard @ HeardClaim { claim, .. }) = timeout_at(until, answers.next()).await
+            && let Some(heard @ HeardClaim { claim, .. }) = answers.next(until).await
         {
             let is_own = self.netlink.look(|tables| tables.is_own(claim.mac));
             if counts(&heard) && !(claims.contains(&claim) || self.ignores_own && is_own.await?) {
