@@ -273,7 +273,7 @@ impl Driver {
         {
             self.requests
                 .push(look.map(|_| (Event::DeadlineReached, None)).boxed());
-            // Two followers that do not hear each other may have taken the address at once. The one whose name sorts later gives way.
+            // Two followers that do not hear each other may have taken the address at once. At least the one whose name sorts later gives way.
             if matches!(self.machine.position(now), Position::Holding { .. }) {
                 let asking = Arc::clone(network)
                     .is_taken(None)

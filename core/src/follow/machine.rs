@@ -25,6 +25,11 @@ use crate::election::time::Timestamp;
 /// How long a process keeps running if it is stopped during a change of leader, so that it can hand over to the next leader.
 const LINGER: Duration = Duration::from_secs(2);
 
+/// How many pings in a row must go unanswered after a reply. A machine that keeps the address is pinged again and again, so some reply
+/// is bound to be lost. They take about 2 s, which has to be less than a wait: a holder that has dropped the address for a moment
+/// would otherwise end its new wait just when this host does.
+const SILENT_PINGS: u8 = 8;
+
 #[derive(Debug)]
 enum State {
     Standby,
@@ -64,6 +69,8 @@ pub struct Machine {
     is_off: bool,
     /// Whether somebody else has put the address on this host.
     is_bypassed: bool,
+    /// How many pings have gone unanswered since the last reply, in this wait or in earlier ones.
+    silent_pings: u8,
     /// Whether the last process may have left its address, and with it a lease.
     inherits: bool,
     /// When the inherited lease would start. Set while this process waits for the kernel's answer.
@@ -115,6 +122,7 @@ impl Machine {
             order: VipOrder::first(VipTarget::Kept),
             is_off: false,
             is_bypassed: false,
+            silent_pings: SILENT_PINGS,
             inherits: true,
             inherits_from: None,
             asker: None,
@@ -256,7 +264,11 @@ impl Machine {
             }
             Event::Network { sent, is_taken } => {
                 self.requests.network.is_open = false;
-                if !is_taken && now <= sent + SHORT_LOCK_DELAY {
+                self.silent_pings = match is_taken {
+                    true => 0,
+                    false => self.silent_pings.saturating_add(1),
+                };
+                if self.silent_pings >= SILENT_PINGS && now <= sent + SHORT_LOCK_DELAY {
                     self.end_wait(now);
                 }
             }
@@ -272,7 +284,13 @@ impl Machine {
                 }
             }
             Event::Fence(works) => self.has_fence = works,
-            Event::GiveUp => self.leave(),
+            Event::GiveUp => {
+                // A holder gives up only because another host has replied to its ping.
+                if self.lease().is_some() {
+                    self.silent_pings = 0;
+                }
+                self.leave();
+            }
             Event::Members { sent, own, others } => {
                 self.requests.members.is_open = false;
                 let denies = |other: &Option<Answer>| other.is_some_and(|answer| answer.says_no());

@@ -1,6 +1,7 @@
 //! Tests of a follower, one situation each. The simulation in `tests/sim` mixes them.
 
 mod heartbeats;
+mod pings;
 mod reads;
 
 use core::time::Duration;

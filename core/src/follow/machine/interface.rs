@@ -50,8 +50,8 @@ pub enum Event {
     Released(PeerId),
     /// Whether the fence works at present.
     Fence(bool),
-    /// This host must give the address up: the fence has muted the previous process's address, or a replica whose name
-    /// sorts earlier has the address too.
+    /// This host must give the address up: the fence has muted the previous process's address, or another replica
+    /// has the address too.
     GiveUp,
     /// The end of [`Action::AskMembers`].
     Members {

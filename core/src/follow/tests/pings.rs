@@ -1,0 +1,66 @@
+//! Tests of the ping at the end of a follower's wait.
+
+use super::{Bench, OWN, says};
+use crate::follow::{Abilities, Event, Seen, Source};
+
+impl Bench {
+    /// Returns a follower whose wait is over, except for the ping.
+    fn about_to_ping() -> Self {
+        let mut bench = Self::new(Source::Patroni);
+        bench.machine = bench.machine.with(Abilities {
+            asks_network: true,
+            ..Abilities::default()
+        });
+        bench.run(4500, Some(OWN), says(200, true));
+        assert!(!bench.holds());
+        bench
+    }
+
+    fn ping(&mut self, is_taken: bool) {
+        self.run(250, Some(OWN), says(200, true));
+        let sent = self.now;
+        self.step(Event::Network { sent, is_taken });
+    }
+
+    /// Returns how many unanswered pings it takes until this host has the address.
+    fn silent_pings(&mut self) -> Option<u32> {
+        (1..100).find(|_| {
+            self.ping(false);
+            self.holds()
+        })
+    }
+}
+
+#[test]
+fn one_ping_is_enough_if_nobody_has_ever_replied() {
+    assert_eq!(Bench::about_to_ping().silent_pings(), Some(1));
+}
+
+#[test]
+fn after_a_reply_eight_pings_in_a_row_must_go_unanswered() {
+    let mut bench = Bench::about_to_ping();
+    for is_taken in [true, false, false, true] {
+        bench.ping(is_taken);
+        assert!(!bench.holds());
+    }
+    assert_eq!(bench.silent_pings(), Some(8));
+}
+
+/// A replica's wait begins anew whenever it lags, and the holder is still there then.
+#[test]
+fn a_reply_outlasts_its_wait() {
+    let mut bench = Bench::about_to_ping();
+    bench.ping(true);
+    bench.run(250, Some(Seen::Other(None)), says(503, false));
+    bench.run(4500, Some(OWN), says(200, true));
+    assert_eq!(bench.silent_pings(), Some(8));
+}
+
+#[test]
+fn a_holder_remembers_the_reply_that_has_made_it_give_up() {
+    let mut bench = Bench::about_to_ping();
+    bench.ping(false);
+    bench.step(Event::GiveUp);
+    bench.run(4500, Some(OWN), says(200, true));
+    assert_eq!(bench.silent_pings(), Some(8));
+}
