@@ -2,11 +2,13 @@
 //!
 //! web1 is the primary at first. Every test also fails if two hosts have answered for the address.
 
+mod replicas;
 mod site;
 mod stand_in;
 mod verdicts;
 
 use std::error::Error;
+use std::process::Command;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -65,7 +67,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     };
     let (mut paused, mut nameless) = (with_ttl(SHORT_TTL), replicas);
     (paused.patroni.is_paused, nameless.patroni.is_nameless) = (true, true);
-    let tests: [(&str, Site, Test); 22] = [
+    let tests: [(&str, Site, Test); 23] = [
         (
             "are_at_risk_while_that_of_the_replica_is_gone",
             pair,
@@ -89,7 +91,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         (
             "behind_a_firewall_leave_the_address_to_the_first_replica",
             replicas,
-            firewall,
+            replicas::firewall,
         ),
         (
             "keep_the_address_when_a_replica_dies_and_the_store_is_silent",
@@ -146,23 +148,32 @@ pub(crate) fn trials() -> Vec<Trial> {
         (
             "pass_over_a_replica_whose_follower_is_stopped",
             replicas,
-            stopped_replica,
+            replicas::stopped,
         ),
-        ("pass_over_a_replica_whose_api_is_dead", replicas, dead_api),
+        (
+            "pass_over_a_replica_whose_api_is_dead",
+            replicas,
+            replicas::dead_api,
+        ),
         (
             "pass_over_a_replica_that_is_unhealthy",
             replicas,
-            unhealthy_replica,
+            replicas::unhealthy,
         ),
         (
             "that_do_not_hear_each_other_agree_on_one_replica",
             replicas,
-            closed_port,
+            replicas::closed_port,
+        ),
+        (
+            "that_do_not_hear_each_other_bear_lost_pings",
+            replicas,
+            replicas::lost_pings,
         ),
         (
             "know_their_host_by_a_name_at_a_loopback_address",
             nameless,
-            own_name,
+            replicas::own_name,
         ),
     ];
     let slow = [Store::Etcd, Store::Consul].map(|store| Site {
@@ -194,7 +205,14 @@ pub(crate) fn trials() -> Vec<Trial> {
                 .map_err(Failed::from)
         })
     };
-    tests.map(trial).collect()
+    let lacks_strace = Command::new("strace").arg("-V").output().is_err();
+    let busy = trial((
+        "on_a_busy_host_do_not_miss_the_reply_to_a_ping",
+        replicas,
+        replicas::busy_host,
+    ));
+    let busy = busy.with_ignored_flag(lacks_strace);
+    tests.map(trial).chain([busy]).collect()
 }
 
 fn slow_return(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
@@ -252,7 +270,7 @@ fn silence_in_pause(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
 fn two_primaries(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
     patroni.end("web2")?;
     sleep(LOOK);
-    ip(cluster, "rule add ipproto tcp dport 2379 blackhole")?;
+    ip(cluster, "web1", "rule add ipproto tcp dport 2379 blackhole")?;
     cluster.kill_store("web1")?;
     patroni.start(cluster.host("web2")?)?;
     patroni.set_key("leader", None)?;
@@ -321,49 +339,6 @@ fn muted(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
     Ok(())
 }
 
-fn stopped_replica(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
-    cluster.stop_daemon("web2")?;
-    cluster
-        .host("web2")?
-        .log()
-        .wait_for("it was stopped", 0, LIMIT)?;
-    until_only(cluster, "web3")
-}
-
-fn dead_api(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
-    patroni.close_api("web2");
-    until_only(cluster, "web3")
-}
-
-fn unhealthy_replica(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
-    cluster.fail_local_health("web2")?;
-    until_only(cluster, "web3")?;
-    cluster.heal_local_health("web2")?;
-    until_only(cluster, "web2")
-}
-
-fn closed_port(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
-    let start = Instant::now();
-    for name in HOSTS {
-        cluster.cut_all_heartbeats(name)?;
-    }
-    // web3 has missed web2's follower by then, and has waited.
-    stays(cluster, start, 2 * LEASE)?;
-    stopped_replica(cluster, patroni)
-}
-
-/// Neither datagrams nor pings show web3 that web2 has the address.
-fn firewall(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
-    let start = Instant::now();
-    cluster
-        .host("web2")?
-        .namespace()
-        .sysctl("net/ipv4/icmp_echo_ignore_all", "1")?;
-    cluster.cut_all_heartbeats("web2")?;
-    stays(cluster, start, 2 * LEASE)?;
-    until_only(cluster, "web2")
-}
-
 fn short_pause(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
     // Without promises, the leases become short ones.
     cluster.crash("web2")?;
@@ -377,12 +352,6 @@ fn short_pause(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
     // No wait is shorter than a second.
     log.wait_for("takes the address", from, Duration::from_millis(900))?;
     until_only(cluster, "web1")
-}
-
-/// web2 has found itself among the members, or it would not have the address. web3 has to do so, too.
-fn own_name(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
-    patroni.end("web2")?;
-    until_only(cluster, "web3")
 }
 
 /// Kills etcd, and waits until web1 does without. Returns when that began.
@@ -405,10 +374,10 @@ fn stop_patroni(patroni: &mut Patroni) -> Result<Instant, Box<dyn Error>> {
     Ok(start)
 }
 
-/// Runs ip(8) on web1.
-fn ip(cluster: &Cluster, command: &str) -> Tried {
+/// Runs ip(8) on a host.
+fn ip(cluster: &Cluster, host: &str, command: &str) -> Tried {
     cluster
-        .host("web1")?
+        .host(host)?
         .namespace()
         .ip(&Vec::from_iter(command.split(' ')))?;
     Ok(())

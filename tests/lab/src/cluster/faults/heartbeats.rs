@@ -2,8 +2,8 @@
 
 use crate::cluster::{Cluster, Error};
 
-/// The UDP port of heartbeats.
-const PORT: &str = "8547";
+/// The UDP ports of heartbeats. The second is that of a follower for replicas.
+const PORTS: &str = "8547-8548";
 /// The priority of the routing rules that drop packets. They apply before the main routing table,
 /// and no other rule has this priority.
 const PRIORITY: &str = "8547";
@@ -34,7 +34,7 @@ impl Cluster {
     }
 
     fn drop_heartbeats(&self, from: &str, which: &[&str]) -> Result<(), Error> {
-        let all = ["ipproto", "udp", "dport", PORT];
+        let all = ["ipproto", "udp", "dport", PORTS];
         let rule = [
             &["rule", "add", "priority", PRIORITY],
             which,

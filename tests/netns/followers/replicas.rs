@@ -1,0 +1,110 @@
+//! Tests of an address for replicas. web2 has it at first, and web3 is the other replica.
+
+use std::path::Path;
+use std::process::Command;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use vip_lab::cluster::{Cluster, VIP};
+use vip_lab::process::{Log, Process};
+
+use super::stand_in::Patroni;
+use super::{HOSTS, LEASE, Tried, ip, stays, until_only};
+use crate::alone::LIMIT;
+
+pub(super) fn stopped(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
+    cluster.stop_daemon("web2")?;
+    cluster
+        .host("web2")?
+        .log()
+        .wait_for("it was stopped", 0, LIMIT)?;
+    until_only(cluster, "web3")
+}
+
+pub(super) fn dead_api(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
+    patroni.close_api("web2");
+    until_only(cluster, "web3")
+}
+
+pub(super) fn unhealthy(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
+    cluster.fail_local_health("web2")?;
+    until_only(cluster, "web3")?;
+    cluster.heal_local_health("web2")?;
+    until_only(cluster, "web2")
+}
+
+pub(super) fn closed_port(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
+    let start = Instant::now();
+    leave_only_the_ping(cluster)?;
+    stays(cluster, start, Duration::from_secs(2))?;
+    stopped(cluster, patroni)
+}
+
+/// Neither datagrams nor pings show web3 that web2 has the address.
+pub(super) fn firewall(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
+    let start = Instant::now();
+    cluster
+        .host("web2")?
+        .namespace()
+        .sysctl("net/ipv4/icmp_echo_ignore_all", "1")?;
+    let from = cluster.host("web3")?.log().len();
+    cluster.cut_all_heartbeats("web2")?;
+    let log = cluster.host("web3")?.log();
+    log.wait_for("no follower answers on this member", from, LIMIT)?;
+    // A wait would be over by then.
+    stays(cluster, start, LEASE + Duration::from_secs(1))?;
+    until_only(cluster, "web2")
+}
+
+/// web2 has found itself among the members, or it would not have the address. web3 has to do so, too.
+pub(super) fn own_name(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
+    patroni.end("web2")?;
+    until_only(cluster, "web3")
+}
+
+/// web3 pings four times a second for as long as the port is closed, so some replies are bound to be lost.
+pub(super) fn lost_pings(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
+    let start = Instant::now();
+    leave_only_the_ping(cluster)?;
+    let web3 = cluster.host("web3")?.address();
+    let rule = format!("from {VIP} to {web3} ipproto icmp blackhole");
+    ip(cluster, "web2", &format!("rule add {rule}"))?;
+    sleep(Duration::from_millis(600));
+    ip(cluster, "web2", &format!("rule delete {rule}"))?;
+    stays(cluster, start, LEASE)
+}
+
+/// Each time that web3's thread wakes up, it stands still for longer than a reply may take. It then often learns of the end of that
+/// time before it learns of the reply.
+pub(super) fn busy_host(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
+    let start = Instant::now();
+    leave_only_the_ping(cluster)?;
+    let web3 = cluster.host("web3")?;
+    let (daemon, from) = (web3.daemon().id().ok_or("no daemon")?, web3.log().len());
+    let mut strace = Command::new("strace");
+    strace.args([
+        "--trace=/^epoll_p?wait",
+        "--inject=/^epoll_p?wait:delay_exit=35ms",
+    ]);
+    strace.arg(format!("--attach={daemon}"));
+    let calls = Log::default();
+    let _strace = Process::start(strace, &calls, Path::new("/dev/null"))?;
+    calls.wait_for("(DELAYED)", 0, LIMIT)?;
+    // One missed reply moves nothing, but changes the reason for the wait.
+    let missed = web3
+        .log()
+        .wait_for("no other one can have", from, 2 * LEASE);
+    assert!(missed.is_err(), "web3 has missed a reply");
+    stays(cluster, start, Duration::ZERO)
+}
+
+/// Drops all datagrams, and waits until web3 has missed web2's follower, has waited, and has had a reply to its ping.
+fn leave_only_the_ping(cluster: &mut Cluster) -> Tried {
+    let from = cluster.host("web3")?.log().len();
+    for name in HOSTS {
+        cluster.cut_all_heartbeats(name)?;
+    }
+    let log = cluster.host("web3")?.log();
+    log.wait_for("another machine still answers", from, LIMIT)?;
+    Ok(())
+}
