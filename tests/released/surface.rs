@@ -17,6 +17,11 @@ mod version_5;
 #[path = "d5fe8649/surface.rs"]
 mod version_6;
 
+#[rustfmt::skip]
+#[expect(unused, clippy::all, reason = "it is generated, and never runs")]
+#[path = "6908982d/surface.rs"]
+mod version_7;
+
 /// Compiles only for a reference to just this type. With `&T`, whatever dereferences to it would do.
 const fn exactly<T: ?Sized>(_: *const T) {}
 

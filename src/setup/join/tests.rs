@@ -1,11 +1,22 @@
 //! Tests with the `.join` files of released versions. They leave out the checks of the machine and of its clock.
 
-use std::fs;
+use std::collections::BTreeMap;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{Ipv4Addr, TcpListener};
+use std::{fs, thread};
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use openssl::pkey::PKey;
+use openssl::ssl::{SslAcceptor, SslMethod};
+use openssl::x509::X509;
+use serde_json::Value;
 
 use super::*;
+use crate::setup::certificates::KeyPair;
 use crate::setup::change::Change;
 
 const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/597231f5/setup");
+const SAMPLES_OF_0_7: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/6908982d");
 
 fn released(machine: &str) -> JoinFile {
     read(format!("{SAMPLES}/{machine}.join").as_ref()).unwrap()
@@ -65,6 +76,93 @@ fn a_file_of_0_7_installs_the_shared_file_and_that_of_its_machine() {
     let root = tempfile::tempdir().unwrap();
     write_below(root.path(), &join, &join.machine.groups).unwrap();
     assert_installed(root.path(), &samples.join("a"));
+}
+
+#[test]
+fn a_file_of_0_7_installs_the_local_file_of_a_host_and_none_on_a_witness() {
+    let samples = Path::new(SAMPLES_OF_0_7).join("setup");
+    for machine in ["b", "c"] {
+        let join: JoinFile = read(&samples.join(format!("{machine}.join"))).unwrap();
+        let root = tempfile::tempdir().unwrap();
+        write_below(root.path(), &join, &join.machine.groups).unwrap();
+        assert_installed(root.path(), &samples.join(machine));
+        let has_local_file = root.path().join(&files::local("vip")[1..]).exists();
+        assert_eq!(has_local_file, machine == "b");
+    }
+}
+
+#[tokio::test]
+async fn a_file_of_0_7_writes_the_marks_and_the_steps_that_it_did() {
+    let samples = Path::new(SAMPLES_OF_0_7);
+    for (file, is_back) in [
+        ("etcd-join-removed.json", false),
+        ("etcd-join-lifted.json", true),
+    ] {
+        let mut join: JoinFile = read(&samples.join("setup/b-later.join")).unwrap();
+        // The file before this one had the same changes, and no group `api`.
+        join.machine.groups.retain(|it| is_back || it.name != "api");
+        let server = serve_one_request(&mut join);
+        let etcd = Etcd::new(&join).unwrap();
+        marks::write(&join, &etcd).await.unwrap();
+        let mut now = BTreeMap::new();
+        collect_puts(&server.join().unwrap(), &mut now);
+
+        let sample: Vec<Value> = system::read_json(&samples.join(file)).unwrap();
+        let text = |field: &Value| field.as_str().unwrap().to_owned();
+        let all = sample
+            .iter()
+            .map(|it| (text(&it["key"]), text(&it["value"])));
+        // A leader has written the rest.
+        let of_leader = ["held", r#"{"value":""}"#];
+        let then = all.filter(|(_, value)| !of_leader.contains(&value.as_str()));
+        assert_eq!(now, BTreeMap::from_iter(then), "{file}");
+    }
+}
+
+/// Moves the site's etcd to a server on this host, which returns the body of its only request.
+fn serve_one_request(join: &mut JoinFile) -> thread::JoinHandle<Value> {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    let address = listener.local_addr().unwrap();
+    join.site.etcd_port = address.port();
+    for machine in &mut join.site.machines {
+        machine.address = address.ip();
+    }
+    let ca = KeyPair::new_ca("site").unwrap();
+    join.site.ca = ca.to_pem().unwrap().0;
+    let (certificate, key) = ca.issue("a", address.ip(), 1).unwrap().to_pem().unwrap();
+    let mut tls = SslAcceptor::mozilla_intermediate_v5(SslMethod::tls()).unwrap();
+    let certificate = X509::from_pem(certificate.as_bytes()).unwrap();
+    tls.set_certificate(&certificate).unwrap();
+    let key = PKey::private_key_from_pem(key.as_bytes()).unwrap();
+    tls.set_private_key(&key).unwrap();
+    thread::spawn(move || {
+        let stream = tls.build().accept(listener.accept().unwrap().0).unwrap();
+        let mut stream = BufReader::new(stream);
+        let head = stream.by_ref().lines().map(Result::unwrap);
+        let head = Vec::from_iter(head.take_while(|line| !line.is_empty()));
+        let length = head
+            .iter()
+            .find_map(|it| it.strip_prefix("content-length: "));
+        let mut body = vec![0; length.unwrap().parse().unwrap()];
+        stream.read_exact(&mut body).unwrap();
+        let answer = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}";
+        stream.get_mut().write_all(answer).unwrap();
+        serde_json::from_slice(&body).unwrap()
+    })
+}
+
+/// Collects what any branch of a transaction writes.
+fn collect_puts(transaction: &Value, puts: &mut BTreeMap<String, String>) {
+    let text = |field: &Value| {
+        String::from_utf8(BASE64_STANDARD.decode(field.as_str().unwrap()).unwrap()).unwrap()
+    };
+    let branches = ["success", "failure"].map(|branch| transaction[branch].as_array());
+    for operation in branches.into_iter().flatten().flatten() {
+        if let Some(put) = operation.get("request_put") {
+            puts.insert(text(&put["key"]), text(&put["value"]));
+        }
+        collect_puts(&operation["request_txn"], puts);
+    }
 }
 
 #[test]

@@ -14,6 +14,7 @@ use crate::http::{Answer, Request, Server, response};
 /// The server. Its threads end with the process.
 pub(super) struct Consul {
     pub(super) client: Client,
+    pub(super) url: String,
     told: Arc<Mutex<Vec<Value>>>,
 }
 
@@ -33,6 +34,7 @@ impl Consul {
         let access = Access::plain(vec![Endpoint::Http(url.parse().unwrap())]);
         Self {
             client: Client::new(&access).unwrap(),
+            url,
             told,
         }
     }

@@ -11,7 +11,7 @@ use openssl::x509::{X509, X509VerifyResult};
 use serde_json::Value;
 
 use super::assert_has;
-use super::release::{Release, V0_4, V0_5};
+use super::release::{Release, V0_4, V0_5, V0_7};
 use crate::config::Host;
 use crate::init::run;
 
@@ -163,6 +163,43 @@ fn the_daemon_takes_an_import_on_a_member_and_on_a_further_host() {
         let config = host.good();
         assert_eq!(config.groups[0].trigger_value, machine);
         assert!(config.describe().contains("reclaim-after: 5s"));
+    }
+}
+
+#[test]
+fn init_writes_the_same_site_with_shared_files() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    for name in ["a.conf", "b.conf"] {
+        fs::copy(V0_7.path(&format!("setup/{name}")), folder.join(name)).unwrap();
+    }
+    let machines = "--host a=10.77.0.11 --host b=10.77.0.12 --witness c=10.77.0.13";
+    let line = format!("init --from a.conf --from b.conf --health-unit web {machines}");
+    run(folder, &line).unwrap();
+    let then = V0_7.json("setup/ca/site.json");
+    assert_same(
+        &json(&folder.join("ca/site.json")),
+        then,
+        &["/token", "/ca"],
+    );
+    let now = fs::read_to_string(folder.join("addresses/vip.yml")).unwrap();
+    let then = V0_7.text("setup/addresses/vip.yml");
+    for line in then.lines().filter(|line| !line.trim().starts_with('#')) {
+        assert!(now.lines().any(|now| now == line), "{line}");
+    }
+}
+
+#[test]
+fn the_folder_ca_keeps_its_shared_files() {
+    let folder = tempfile::tempdir().unwrap();
+    copy_ca(V0_7, folder.path());
+    run(folder.path(), "init --update .").unwrap();
+    for name in ["b.join", "c.join"] {
+        let mut then = V0_7.json(&format!("setup/{name}"));
+        // The sample is from the first `init`.
+        then["has_cluster"] = true.into();
+        let now = json(&folder.path().join(name));
+        assert_same(&now, then, &["/site/ca", "/certificate", "/key"]);
     }
 }
 

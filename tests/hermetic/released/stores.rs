@@ -50,6 +50,10 @@ impl Keys {
         })
     }
 
+    pub(super) fn of_consul(keys: &Value) -> Self {
+        Self::Consul(keys.as_array().unwrap().clone())
+    }
+
     pub(super) fn of_etcd(keys: &Value) -> Self {
         let keys = keys.as_array().unwrap().iter().map(|key| KeyValue {
             key: key["key"].as_str().unwrap().into(),
