@@ -401,6 +401,24 @@ fn the_codes_that_came_with_0_5_stay() {
 }
 
 #[test]
+fn the_codes_that_came_with_0_7_stay() {
+    for (name, place, kind) in [
+        ("status-marks", "reasons/1", Kind::Removed),
+        ("status-marks", "reasons/2", Kind::NewAddress),
+        ("command-mistakes", "reasons/1", Kind::ChecksAddress),
+        ("command-mistakes", "reasons/2", Kind::BrokenFile),
+        ("command-mistakes", "reasons/3", Kind::OtherLockDelay),
+        ("command-mistakes", "notes/0", Kind::LacksCheck),
+    ] {
+        let root = env!("CARGO_MANIFEST_DIR");
+        let path = format!("{root}/tests/released/6908982d/{name}.json");
+        let sample: Value = std::fs::read_to_string(path).unwrap().parse().unwrap();
+        let code = sample.pointer(&format!("/groups/0/verdict/{place}/code"));
+        assert_eq!(code.unwrap(), kind.code());
+    }
+}
+
+#[test]
 fn a_host_that_serves_by_hand_says_that_the_others_wait_for_the_lost_leader() {
     for list in [None, Some(ListNumber(NonZero::<u32>::MIN))] {
         let mut verdict = judge(&Facts {
