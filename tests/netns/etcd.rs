@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use libtest_mimic::{Failed, Trial};
 use nix::sys::signal::Signal;
-use vip_lab::cluster::{Cluster, Fault, Program, Setup, Store};
+use vip_lab::cluster::{Cluster, Fault, LOCAL_URL, Program, Setup, Store};
 use vip_lab::runner::ALONE;
 use vip_lab::time::until;
 use vip_lab::{chain, drill, parts};
@@ -33,11 +33,26 @@ pub(crate) fn trials() -> Vec<Trial> {
         "--peer-interval=300ms",
         "--lock-delay=6s",
     ]);
-    let tests: [(&str, Setup, Test); 4] = [
+    let tests: [(&str, Setup, Test); 7] = [
         (
             "on_etcd_a_stop_and_a_switchover_are_handed_over",
             plain(),
             handed_over,
+        ),
+        (
+            "on_etcd_another_host_takes_over_after_a_health_failure",
+            on_etcd(site_daemon().args([format!("--health-url={LOCAL_URL}")])),
+            |cluster, leader| replaced(cluster, leader, Fault::LocalHealth).map(drop),
+        ),
+        (
+            "on_etcd_another_host_takes_over_after_a_kill",
+            plain(),
+            |cluster, leader| replaced(cluster, leader, Fault::Kill).map(drop),
+        ),
+        (
+            "on_etcd_another_host_takes_over_after_a_freeze",
+            plain(),
+            |cluster, leader| replaced(cluster, leader, Fault::Freeze).map(drop),
         ),
         (
             "on_etcd_another_host_takes_over_after_a_crash",

@@ -14,7 +14,7 @@ use crate::{LOCK_FLAG, site_daemon};
 type Test = fn(&mut Cluster, &str) -> Result<(), Box<dyn Error>>;
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let tests: [(&str, u8, Test); 7] = [
+    let tests: [(&str, u8, Test); 8] = [
         ("another_host_takes_over_after_a_stop", 3, |c, l| {
             takeover(c, l, Fault::Stop)
         }),
@@ -25,6 +25,9 @@ pub(crate) fn trials() -> Vec<Trial> {
         ),
         ("another_host_takes_over_after_a_kill", 3, |c, l| {
             takeover(c, l, Fault::Kill)
+        }),
+        ("another_host_takes_over_after_a_freeze", 3, |c, l| {
+            takeover(c, l, Fault::Freeze)
         }),
         ("another_host_takes_over_after_a_crash", 3, |c, l| {
             takeover(c, l, Fault::Crash)
