@@ -3,6 +3,7 @@
 mod bench;
 mod compile;
 mod demo;
+mod fetch;
 mod fleet;
 mod growth;
 mod guest;
@@ -95,6 +96,8 @@ enum Command {
     Fleet(fleet::Arguments),
     /// Draw the pictures of the README (about two minutes)
     Pictures(pictures::Arguments),
+    /// Fetch the programs that the tests on real parts run, and print where they are
+    Fetch,
 }
 
 fn main() -> ExitCode {
@@ -135,6 +138,7 @@ fn run(command: Command) -> anyhow::Result<bool> {
         Command::Soak(arguments) => soak(&arguments),
         Command::Fleet(arguments) => fleet(&arguments),
         Command::Pictures(arguments) => pictures(&arguments).map(|()| true),
+        Command::Fetch => fetch::run(),
     }
 }
 

@@ -1,8 +1,8 @@
 //! Applier: finds or fetches the programs that the lab runs and that a machine may not have.
 //!
-//! They are searched for in this order: the program's environment variable, `PATH`, the cache, and
-//! then the network. A program from the network is put into the cache; all but Patroni are checked
-//! against a known sum first. Fetching must happen outside the sandbox, which has no network.
+//! They are searched for in this order: the program's environment variable, `PATH` (unless `VIP_LAB_PINNED`
+//! is set), the cache, and then the network. A program from the network is put into the cache; all but
+//! Patroni are checked against a known sum first. Fetching must happen outside the sandbox, which has no network.
 
 mod debian;
 mod github;
@@ -22,6 +22,9 @@ use sha2::{Digest, Sha256};
 /// The environment variable that chooses the version of [`Part::Etcd`]. It is not `ETCD_VERSION`,
 /// which etcd would take for its own flag `--version`.
 const ETCD_CHOICE: &str = "VIP_LAB_ETCD";
+
+/// The environment variable that keeps a program on `PATH` from replacing one that the lab can fetch.
+const PINNED: &str = "VIP_LAB_PINNED";
 
 /// A program that the lab needs.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -165,9 +168,24 @@ pub fn patroni() -> Result<PathBuf, Error> {
 }
 
 impl Part {
+    /// The parts that the lab can fetch.
+    pub const FETCHED: [Self; 11] = [
+        Self::Consul,
+        Self::Etcd,
+        Self::Etcd34,
+        Self::Etcd35,
+        Self::Etcd3530,
+        Self::Etcdctl,
+        Self::VipManager,
+        Self::VipManager2,
+        Self::Promtool,
+        Self::Postgres,
+        Self::Patroni,
+    ];
+
     /// Returns whether only a few tests of a suite need this part. If it is missing, the other
     /// tests still run.
-    pub(crate) const fn is_of_few(self) -> bool {
+    pub const fn is_of_few(self) -> bool {
         matches!(
             self,
             Self::Promtool | Self::Postgres | Self::Patroni | Self::VipManager2 | Self::Etcd3530
@@ -198,7 +216,8 @@ impl Part {
                 _ => Err(Error::NoSuchEtcd(version)),
             };
         }
-        if let Some(path) = self.on_path() {
+        let is_pinned = std::env::var_os(PINNED).is_some() && Self::FETCHED.contains(&self);
+        if !is_pinned && let Some(path) = self.on_path() {
             return Ok(path);
         }
         if let Some(how) = self.how_to_install() {
@@ -446,11 +465,11 @@ fn sha256(path: &Path) -> io::Result<String> {
             length => digest.update(&block[..length]),
         }
     }
-    Ok(digest
-        .finalize()
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect())
+    Ok(hexadecimal(&digest.finalize()))
+}
+
+fn hexadecimal(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Compares the checksum of a file with the expected one.

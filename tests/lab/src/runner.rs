@@ -5,8 +5,11 @@
 //! tests in the same way.
 
 mod apart;
+mod list;
 mod said;
 
+use std::panic::Location;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use libtest_mimic::{Arguments, Failed, Trial};
@@ -24,13 +27,17 @@ pub const ALONE: &str = "alone";
 /// The environment variable that sets how many sandboxes run at once.
 const VARIABLE: &str = "VIP_LAB_SANDBOXES";
 
+/// The environment variable with the absolute path of a [`list`] of tests. If it is set, no other test runs.
+const LIST: &str = "VIP_LAB_LIST";
+
 /// Runs `trials` in sandboxes: a few at once, each in its own. With `--test-threads=1`, with
 /// `--nocapture` or for a single test, they run one after the other in the sandbox of this process.
 /// The output of a test is shown if it fails, and with `--nocapture` at once.
 ///
 /// The parts are fetched first, because there is no network inside. If one of them is not
 /// available, or the kernel forbids namespaces, every selected test fails with a message that says
-/// what to do. This must be the first call in `main`.
+/// what to do. This must be the first call in `main`, whose file gives the suite its name in a list of tests.
+#[track_caller]
 pub fn main(parts: &[Part], trials: Vec<Trial>) -> ExitCode {
     run(parts, trials, || {})
 }
@@ -39,11 +46,22 @@ pub fn main(parts: &[Part], trials: Vec<Trial>) -> ExitCode {
 /// a store from answering for longer than a lease lasts.
 ///
 /// This is not for tests with systemd: its services have sessions of their own, and would wait for the tests.
+#[track_caller]
 pub fn main_with_priority(parts: &[Part], trials: Vec<Trial>) -> ExitCode {
     run(parts, trials, take_priority_of_units)
 }
 
-fn run(parts: &[Part], mut trials: Vec<Trial>, in_sandbox: fn()) -> ExitCode {
+#[track_caller]
+#[expect(clippy::print_stderr, reason = "the harness has not begun yet")]
+fn run(parts: &[Part], trials: Vec<Trial>, in_sandbox: fn()) -> ExitCode {
+    let suite = list::suite(Location::caller().file());
+    let mut trials = match listed(suite, trials) {
+        Ok(trials) => trials,
+        Err(sentence) => {
+            eprintln!("error: {sentence}");
+            return ExitCode::FAILURE;
+        }
+    };
     // Anywhere else, such a test would leave the sandboxes empty until the longest one before it has ended.
     trials.sort_by_key(|trial| trial.kind() != ALONE);
     let mut arguments = Arguments::from_args();
@@ -64,13 +82,31 @@ fn run(parts: &[Part], mut trials: Vec<Trial>, in_sandbox: fn()) -> ExitCode {
             in_sandbox();
             trials
         }
-        Ok(_) => trials.iter().map(apart::trial).collect(),
+        Ok(_) => {
+            // Cargo prints the same path for `tests/netns` and `netlink/tests/netns`.
+            eprintln!("suite {suite}");
+            trials.iter().map(apart::trial).collect()
+        }
         Err(sentence) => trials
             .iter()
             .map(|trial| instead(trial, failing(&sentence)))
             .collect(),
     };
     libtest_mimic::run(&arguments, trials).exit_code()
+}
+
+fn listed(suite: &str, trials: Vec<Trial>) -> Result<Vec<Trial>, String> {
+    let Some(path) = std::env::var_os(LIST).map(PathBuf::from) else {
+        return Ok(trials);
+    };
+    let file = path.display();
+    let text = std::fs::read_to_string(&path).map_err(|error| {
+        format!("cannot read the list of tests {file}: {error}; give {LIST} an absolute path, or unset it")
+    })?;
+    list::select(&text, suite, trials).map_err(|problems| {
+        let problems = problems.join("\n  ");
+        format!("cannot run what {file} lists below [{suite}]:\n  {problems}")
+    })
 }
 
 fn at_once(arguments: &Arguments, selected: usize) -> Result<usize, String> {

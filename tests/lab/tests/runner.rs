@@ -30,6 +30,7 @@ fn main() -> ExitCode {
                 Trial::test("one_test_is_shown_as_it_runs", || check(shown)),
                 Trial::test("a_list_enters_nothing", || check(listed)),
                 Trial::test("a_number_that_is_none_fails_every_test", || check(refused)),
+                Trial::test("a_list_of_tests_is_kept_to", || check(kept_to_list)),
                 Trial::test("a_killed_suite_leaves_nothing", || check(killed)),
             ];
             libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
@@ -146,6 +147,25 @@ fn refused() -> Result<(), Box<dyn Error>> {
         let printed = String::from_utf8(output.stdout)?;
         expect(output.status.code(), 101, &printed)?;
         if !printed.contains(" 0 passed; 5 failed; 1 ignored;") {
+            return Err(printed.into());
+        }
+    }
+    Ok(())
+}
+
+fn kept_to_list() -> Result<(), Box<dyn Error>> {
+    let suite = Suite::new()?;
+    let list = suite.0.path().join("list");
+    for (names, code, said) in [
+        ("passes", 0, " 1 passed; 0 failed; 0 ignored;"),
+        ("passes\nfails", 101, " 1 passed; 1 failed; 0 ignored;"),
+        ("passes\npassed", 1, "passed: no test has this name"),
+    ] {
+        fs::write(&list, format!("[tests/lab/tests/runner]\n{names}\n"))?;
+        let output = suite.command()?.env("VIP_LAB_LIST", &list).output()?;
+        let printed = String::from_utf8([output.stdout, output.stderr].concat())?;
+        expect(output.status.code(), code, &printed)?;
+        if !printed.contains(said) {
             return Err(printed.into());
         }
     }
