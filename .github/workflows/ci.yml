@@ -20,13 +20,13 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [lints, netns, systemd, rest]
+        part: [gate, simulation, netns, systemd, rest]
     # The tests need Debian, root and namespaces.
     container:
       image: rust:1-bookworm
       options: --privileged --init
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - run: git config --global --add safe.directory "$PWD"
       - run: .ci/run ${{ matrix.part }}
 
@@ -35,7 +35,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - run: |
           version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
           rustup toolchain install --profile minimal "$version"
@@ -45,7 +45,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - run: cargo install --locked cargo-deny
       - run: cargo deny --workspace --locked check advisories
 
@@ -58,7 +58,7 @@ jobs:
       matrix:
         arch: [x86_64, aarch64]
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - name: The tag names this version
         run: grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - run: |
@@ -75,7 +75,7 @@ jobs:
           cd "$RUNNER_TEMP"
           qemu-${{ matrix.arch }} -L /usr/${{ matrix.arch }}-linux-gnu root/usr/bin/vip-elector \
             init --ip 192.0.2.10/24 --host one=192.0.2.11 --output site
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: packages-${{ matrix.arch }}
           path: target/packages

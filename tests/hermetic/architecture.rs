@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+
+use crate::workspace::{Target, cargo, metadata};
 
 /// The code of the program that is shipped.
 const PRODUCT: &str = "src base/src core/src netlink/src store/src";
@@ -36,19 +37,6 @@ fn sources(under: &str) -> Vec<(PathBuf, String)> {
     }
     assert!(!found.is_empty(), "nothing under {under}");
     found
-}
-
-/// Returns what Cargo prints about this workspace.
-fn cargo(arguments: &[&str]) -> String {
-    let asked = Command::new(env!("CARGO"))
-        .args(arguments)
-        .args(["--offline", "--manifest-path"])
-        .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml"))
-        .output()
-        .unwrap();
-    let said = String::from_utf8_lossy(&asked.stderr);
-    assert!(asked.status.success(), "{said}");
-    String::from_utf8(asked.stdout).unwrap()
 }
 
 /// Returns the packages that a package of this workspace is built from, directly or not.
@@ -414,47 +402,6 @@ fn no_reason_is_recognised_by_its_remedy() {
         .retain(|(_, text)| reads_remedy(text.split("#[cfg(test)]\nmod tests {").next().unwrap()));
     let readers = Vec::from_iter(readers.into_iter().map(|(path, _)| path));
     assert!(readers.is_empty(), "ask for the kind instead: {readers:#?}");
-}
-
-#[derive(serde::Deserialize)]
-struct Metadata {
-    packages: Vec<Package>,
-}
-
-#[derive(serde::Deserialize)]
-struct Package {
-    name: String,
-    targets: Vec<Target>,
-}
-
-#[derive(serde::Deserialize)]
-struct Target {
-    name: String,
-    kind: Vec<String>,
-    /// Whether plain `cargo test` runs it.
-    test: bool,
-}
-
-fn metadata() -> Metadata {
-    serde_json::from_str(&cargo(&["metadata", "--no-deps", "--format-version=1"])).unwrap()
-}
-
-/// Otherwise no command of the README would run it, and neither would CI.
-#[test]
-fn every_test_binary_is_in_one_tier() {
-    for (alias, is_quick) in [("test-quick", true), ("test-real", false)] {
-        let mut lines = include_str!("../../.cargo/config.toml").lines();
-        let line = lines.find(|it| it.starts_with(alias)).unwrap();
-        let names = line.split(" --test ").skip(1);
-        let named = names.filter_map(|it| it.split([' ', '"']).next().map(str::to_owned));
-        let targets = metadata().packages.into_iter().flat_map(|it| it.targets);
-        let tests = targets.filter(|it| it.kind == ["test"] && it.test == is_quick);
-        assert_eq!(
-            BTreeSet::from_iter(named),
-            tests.map(|it| it.name).collect(),
-            "{alias}"
-        );
-    }
 }
 
 /// `cargo install --git URL` refuses a repository in which several packages have programs.

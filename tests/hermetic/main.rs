@@ -7,6 +7,7 @@
 use std::process::{Command, Output};
 
 mod architecture;
+mod ci;
 mod cli;
 mod config;
 mod crash;
@@ -30,6 +31,7 @@ mod supply_chain;
 mod systemd;
 mod together;
 mod vip_task;
+mod workspace;
 
 /// Runs a test again in a separate process, with `variable` set.
 fn once_more(test: &str, variable: &str) -> Output {

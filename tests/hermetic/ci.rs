@@ -1,0 +1,232 @@
+//! Tests that every suite is run by some part of `.ci/run`, and that a change names the parts that could notice it.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use crate::workspace::{Metadata, Target, metadata};
+
+fn root() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+}
+
+fn read(file: &str) -> String {
+    fs::read_to_string(root().join(file)).unwrap()
+}
+
+/// Returns the first word of each row of a table in `.ci`, and the other words.
+fn rows(table: &str) -> Vec<(String, Vec<String>)> {
+    let row = |line: &str| {
+        let mut words = line.split_whitespace().map(str::to_owned);
+        Some((
+            words.next().filter(|it| !it.starts_with('#'))?,
+            words.collect(),
+        ))
+    };
+    read(table).lines().filter_map(row).collect()
+}
+
+fn parts() -> Vec<String> {
+    rows(".ci/parts").into_iter().map(|(it, _)| it).collect()
+}
+
+/// Returns the suites that plain `cargo test` leaves out.
+fn suites() -> Vec<Target> {
+    let targets = metadata().packages.into_iter().flat_map(|it| it.targets);
+    targets
+        .filter(|it| it.kind == ["test"] && !it.test)
+        .collect()
+}
+
+fn parts_with(suite: &Target) -> Vec<String> {
+    let rows = rows(".ci/parts").into_iter();
+    let rows = rows.filter(|(_, suites)| suites.contains(&suite.name));
+    rows.map(|(part, _)| part).collect()
+}
+
+/// Returns the suite's folder, or its only file, relative to the top folder.
+fn source(suite: &Target) -> &Path {
+    let file = suite.src_path.strip_prefix(root()).unwrap();
+    match file.ends_with("main.rs") {
+        true => file.parent().unwrap(),
+        false => file,
+    }
+}
+
+fn files(path: PathBuf) -> Vec<PathBuf> {
+    match fs::read_dir(&path) {
+        Ok(entries) => entries.flat_map(|it| files(it.unwrap().path())).collect(),
+        Err(_) => vec![path],
+    }
+}
+
+/// Returns the parts that `.ci/run parts` prints after a change of these paths.
+fn needed(paths: &[&str]) -> Vec<String> {
+    let mut script = Command::new("bash")
+        .arg(root().join(".ci/needs"))
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let input = String::from_iter(paths.iter().flat_map(|path| [*path, "\0"]));
+    script
+        .stdin
+        .take()
+        .unwrap()
+        .write_all(input.as_bytes())
+        .unwrap();
+    let output = script.wait_with_output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let printed = String::from_utf8(output.stdout).unwrap();
+    printed.lines().map(str::to_owned).collect()
+}
+
+/// Otherwise no command of the README would run it, and neither would CI.
+#[test]
+fn every_test_binary_is_in_one_tier() {
+    for (alias, is_quick) in [("test-quick", true), ("test-real", false)] {
+        let mut lines = include_str!("../../.cargo/config.toml").lines();
+        let line = lines.find(|it| it.starts_with(alias)).unwrap();
+        let names = line.split(" --test ").skip(1);
+        let named = names.filter_map(|it| it.split([' ', '"']).next().map(str::to_owned));
+        let targets = metadata().packages.into_iter().flat_map(|it| it.targets);
+        let tests = targets.filter(|it| it.kind == ["test"] && it.test == is_quick);
+        assert_eq!(
+            BTreeSet::from_iter(named),
+            tests.map(|it| it.name).collect(),
+            "{alias}"
+        );
+    }
+}
+
+#[test]
+fn every_suite_that_cargo_test_leaves_out_is_in_one_part() {
+    let suites = suites();
+    for suite in &suites {
+        let (name, parts) = (source(suite).display(), parts_with(suite));
+        assert_eq!(parts.len(), 1, "name {name} once in .ci/parts: {parts:?}");
+    }
+    for name in rows(".ci/parts").into_iter().flat_map(|(_, names)| names) {
+        let is_suite = suites.iter().any(|it| it.name == name);
+        assert!(is_suite, "take {name} out of .ci/parts");
+    }
+}
+
+/// The gate runs plain `cargo test`, and the parts run only suites.
+#[test]
+fn a_package_that_cargo_test_leaves_out_has_no_tests() {
+    let Metadata {
+        packages,
+        workspace_default_members: taken,
+    } = metadata();
+    let left_out = packages.iter().filter(|it| !taken.contains(&it.id));
+    let folders = left_out
+        .flat_map(|it| &it.targets)
+        .map(|it| it.src_path.parent().unwrap());
+    let sources = Vec::from_iter(folders.flat_map(|folder| files(folder.to_owned())));
+    assert!(sources.len() > 10, "{sources:?}");
+    for path in sources
+        .iter()
+        .filter(|it| it.extension().is_some_and(|it| it == "rs"))
+    {
+        let has_test = fs::read_to_string(path).unwrap().contains("#[test]");
+        assert!(!has_test, "nothing runs the tests in {}", path.display());
+    }
+}
+
+#[test]
+fn the_headings_of_the_gate_are_suites() {
+    let suites = suites();
+    let sources = suites.iter().map(|it| source(it).with_extension(""));
+    let mut headings = BTreeSet::from_iter(sources.map(|it| format!("[{}]", it.display())));
+    let list = read(".ci/gate");
+    let lines = Vec::from_iter(list.lines().filter(|line| line.starts_with('[')));
+    assert!(lines.len() > 3, "{lines:?}");
+    for line in lines {
+        assert!(headings.remove(line), "{line} is no suite, or stands twice");
+    }
+}
+
+#[test]
+fn the_hosted_workflow_and_the_guide_have_every_part() {
+    let (workflow, guide) = (read(".github/workflows/ci.yml"), read("CONTRIBUTING.md"));
+    let matrix = format!("part: [gate, {}]\n", parts().join(", "));
+    assert!(workflow.contains(&matrix), "the workflow lacks {matrix}");
+    for part in parts() {
+        assert!(guide.contains(&format!("\n| `{part}` | ")), "{part}");
+    }
+}
+
+#[test]
+fn every_row_of_the_paths_can_match_and_names_parts() {
+    let (rows, parts) = (rows(".ci/paths"), parts());
+    for (place, (path, named)) in rows.iter().enumerate() {
+        let full = root().join(path);
+        let is_there = path.contains('*') || full.exists() || full.with_extension("rs").exists();
+        assert!(is_there, "{path} is gone; correct .ci/paths");
+        let earlier = rows[..place].iter().find(|(it, _)| path.starts_with(it));
+        assert_eq!(earlier, None, "that row hides {path}");
+        let are_parts = !named.is_empty() && named.iter().all(|it| parts.contains(it));
+        assert!(are_parts || named == &["-"], "{path}: {named:?}");
+    }
+}
+
+#[test]
+fn a_change_needs_the_parts_of_all_its_paths() {
+    for (paths, parts) in [
+        (&[][..], ""),
+        (&["README.md", "docs/terms.md"], ""),
+        (&["src/setup/join/tests.rs", "core/src/a/tests/b.rs"], ""),
+        (&["docs/setup.md"], "systemd"),
+        (&["docs/a new *\npage.md"], ""),
+        (&["src/vip.rs", "src/vip/fence.rs"], "netns rest"),
+        (
+            &["src/setup/join.rs", "tests/sim/src/lib.rs"],
+            "simulation systemd rest",
+        ),
+        (&["core/src/election/lease.rs"], "simulation netns rest"),
+        (&["src/a_new_subject.rs"], "netns systemd rest"),
+        (&["Cargo.lock"], "simulation netns systemd rest"),
+        (
+            &["a-new-folder/docs/setup.md"],
+            "simulation netns systemd rest",
+        ),
+    ] {
+        assert_eq!(needed(paths).join(" "), parts, "{paths:?}");
+    }
+}
+
+#[test]
+fn a_change_of_a_suite_or_of_a_page_that_it_names_needs_its_part() {
+    let pages = fs::read_dir(root().join("docs")).unwrap();
+    let pages = Vec::from_iter(pages.map(|it| it.unwrap().file_name().into_string().unwrap()));
+    let mut read_pages = 0;
+    for suite in suites() {
+        let sources = files(root().join(source(&suite)));
+        let text = String::from_iter(sources.iter().map(|it| fs::read_to_string(it).unwrap()));
+        let is_named = |page: &&String| {
+            let mut ways = [format!("\"{page}\""), format!("docs/{page}\"")].into_iter();
+            page.ends_with(".md") && ways.any(|it| text.contains(&it))
+        };
+        let mut paths =
+            Vec::from_iter(pages.iter().filter(is_named).map(|it| format!("docs/{it}")));
+        read_pages += paths.len();
+        paths.push(
+            suite
+                .src_path
+                .strip_prefix(root())
+                .unwrap()
+                .display()
+                .to_string(),
+        );
+        let parts = parts_with(&suite);
+        for path in &paths {
+            let is_needed = needed(&[path]).iter().any(|it| parts.contains(it));
+            assert!(is_needed, "in .ci/paths, give {path} the part {parts:?}");
+        }
+    }
+    assert!(read_pages > 8, "{read_pages}");
+}
