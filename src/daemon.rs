@@ -272,6 +272,7 @@ async fn supervise(
         settings.groups.subscribe(),
         routing,
         reporting,
+        checks.clone(),
     ));
     let ((reach_tx, reach), admin) = (watch::channel(Reach::of(&config)), store.admin());
     store.spawn(checks::of_store(

@@ -373,7 +373,7 @@ fn judge_consul(
     if facts.goes_without_token {
         consul::warn_of_unused_token(findings);
     }
-    consul::judge(&facts.consul, wanted, findings);
+    consul::judge_with(&facts.consul, &facts.scripts, wanted, findings);
     if config
         .groups
         .iter()

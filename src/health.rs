@@ -37,8 +37,9 @@ use vip_store::connection::Connection;
 
 pub use self::checks::{look_for_maintenance, run};
 use self::judge::Wanted;
+pub(crate) use self::judge::Warning;
 use self::parts::Parts;
-pub(crate) use self::poll::GroupChecks;
+pub(crate) use self::poll::{GroupCheck, GroupChecks};
 pub use self::probe::ProbeResult;
 use self::probe::report_change;
 use self::store_checks::{Report, StoreChecks};
@@ -212,7 +213,7 @@ async fn publish_sums(
     groups: &GroupChecks,
     sender: &watch::Sender<Health>,
 ) {
-    let mut subscriptions = groups.0.subscribe();
+    let mut subscriptions = groups.healths.subscribe();
     loop {
         let of_host = judge::sum(
             parts
@@ -220,24 +221,29 @@ async fn publish_sums(
                 .map(|part| part.borrow_and_update().clone()),
         );
         let polled = checks.borrow_and_update().clone();
-        let with = |check: Option<&Health>| {
-            judge::sum([of_host.clone(), check.cloned().unwrap_or_default()])
+        let with = |check: &GroupCheck| {
+            judge::sum([of_host.clone(), check.counted(polled.get(&check.id))])
         };
         let Wanted { check_id, mode } = sources.borrow_and_update().wanted();
-        let common = check_id.filter(|id| mode == CheckMode::Watch || polled.contains_key(id));
-        let health = common
-            .as_ref()
-            .map_or_else(|| of_host.clone(), |id| with(polled.get(id)));
+        let common = check_id.map(|id| GroupCheck {
+            id,
+            only_warns: false,
+        });
+        let common = common.filter(|it| {
+            mode == CheckMode::Watch
+                || polled.contains_key(&it.id) && subscriptions.borrow().contains_key(it)
+        });
+        let health = common.as_ref().map_or_else(|| of_host.clone(), with);
         let was_same = *sender.borrow() == of_host;
         publish(group, None, health, sender);
-        for (id, sender) in subscriptions.borrow_and_update().iter() {
-            let health = with(polled.get(id));
+        for (check, sender) in subscriptions.borrow_and_update().iter() {
+            let health = with(check);
             // What holds for all groups has just been logged.
             if common.is_none()
                 && matches!(of_host, Health::Good | Health::Failing(_))
                 && (was_same || health != of_host)
             {
-                publish(group, Some(id), health, sender);
+                publish(group, Some(&check.id), health, sender);
             } else {
                 report_change(sender, health);
             }

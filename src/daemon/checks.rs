@@ -20,6 +20,7 @@ use super::links;
 use super::store::AdminClient;
 use crate::config::Group;
 use crate::follow::{Cluster, Source};
+use crate::health::GroupChecks;
 use crate::interfaces::lacks_address;
 use crate::peers::own::has_address;
 use crate::private_etcd::{MAKE_ROOM, lacks_room};
@@ -301,6 +302,7 @@ pub(super) async fn of_host(
     groups: watch::Receiver<Vec<Arc<Group>>>,
     kernel: Option<Arc<SharedKernel>>,
     store: Option<AdminClient>,
+    polled: GroupChecks,
 ) {
     let (mut findings, mut symptoms) = (board.checks.subscribe(), Symptoms::default());
     let mut writes_at = Instant::now();
@@ -316,7 +318,14 @@ pub(super) async fn of_host(
             .filter(|(_, reasons)| !reasons.is_empty())
             .map(|(group, reasons)| (group.name().to_owned(), reasons))
             .collect();
-        board.update_checks(|checks| (checks.of_groups, checks.lasting) = (of_groups, lasting));
+        let warning = |group: &Arc<Group>| {
+            let what = polled.warning(group.session.check_id.as_ref()?)?;
+            Some((group.name().to_owned(), what))
+        };
+        let warnings = groups.borrow().iter().filter_map(warning).collect();
+        board.update_checks(|checks| {
+            (checks.of_groups, checks.warnings, checks.lasting) = (of_groups, warnings, lasting);
+        });
         findings.mark_unchanged();
         let began = Instant::now();
         if let Some(store) = store.as_ref().filter(|_| began >= writes_at) {

@@ -147,7 +147,7 @@ impl ProcessContext {
             since: Box::new(move || role.borrow().since),
         };
         let health = match &plan.polled_check {
-            Some(id) => self.checks.subscribe(id),
+            Some(check) => self.checks.subscribe(check),
             None => self.health.clone(),
         };
         let settings = plan.binding_settings(contact);

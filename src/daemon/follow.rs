@@ -161,6 +161,7 @@ pub(super) async fn supervise(
         settings.groups.subscribe(),
         kernel.clone(),
         None,
+        health::GroupChecks::default(),
     ));
     let prepare = |config: &Config| Ok((store::source(config)?, Reach::of(config)));
     let replace = move |(source, reach)| {

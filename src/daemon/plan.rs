@@ -15,6 +15,7 @@ use vip_store::connection::BindingSettings;
 use crate::config::{
     CheckMode, Config, Group, KernelLease, LongTimes, Session, ShortLeaseObstacle,
 };
+use crate::health::GroupCheck;
 use crate::runtime::checksum;
 
 /// What is the same for all groups of a process, for as long as it runs.
@@ -59,10 +60,9 @@ pub(super) struct GroupPlan {
     pub(super) obstacle: Option<ShortLeaseObstacle>,
     /// The machine's options, without this host's contact and health: those are known when it starts.
     pub(super) options: Options,
-    /// The check that is polled for this group. A leader that nobody vouches for ends with its session, so a
-    /// check that is bound to the session need not be polled for it. A watched check is the same for all
-    /// groups, and part of the host's health.
-    pub(super) polled_check: Option<String>,
+    /// The check that is polled for this group, although it is bound to the session: a session knows nothing of warnings, and a
+    /// leader that others vouch for outlasts it. A watched check is the same for all groups, and part of the host's health.
+    pub(super) polled_check: Option<GroupCheck>,
     /// The check that is bound to the session.
     bound_check: Option<String>,
 }
@@ -135,7 +135,10 @@ impl GroupPlan {
         let bound_check = group.session.check_id.clone().filter(|_| is_bound);
         Self {
             options: options(config, &group, machine),
-            polled_check: bound_check.clone().filter(|_| machine.is_some()),
+            polled_check: bound_check.clone().map(|id| GroupCheck {
+                id,
+                only_warns: machine.is_none(),
+            }),
             bound_check,
             configured,
             group,

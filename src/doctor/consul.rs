@@ -1,5 +1,6 @@
 //! Pure: judges Consul: endpoints, servers, the token and its rights, the agent, and the checks.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use vip_core::election::call::{Failure, FailureKind};
@@ -11,6 +12,7 @@ use vip_store::consul::probe::{AgentSettings, CheckSettings, Token, Verdict};
 
 use super::report::Findings;
 use crate::config::duration::{self, Go};
+use crate::health::Warning;
 
 /// What Consul answered.
 #[derive(Clone, Debug)]
@@ -102,6 +104,16 @@ pub(super) const GIVE_TOKEN: &str = crate::wording::CONSUL.give_credentials;
 
 /// Adds the findings that follow from the facts.
 pub fn judge(facts: &Facts, wanted: &Wanted, findings: &mut Findings) {
+    judge_with(facts, &BTreeSet::new(), wanted, findings);
+}
+
+/// Does the same, given the IDs of the checks that are scripts.
+pub(super) fn judge_with(
+    facts: &Facts,
+    scripts: &BTreeSet<String>,
+    wanted: &Wanted,
+    findings: &mut Findings,
+) {
     let reached = facts.endpoints.iter().any(|one| one.answer.is_ok());
     for endpoint in &facts.endpoints {
         judge_endpoint(endpoint, reached, wanted, findings);
@@ -122,7 +134,7 @@ pub fn judge(facts: &Facts, wanted: &Wanted, findings: &mut Findings) {
     }
     judge_agent(&facts.agent, findings);
     for (id, check) in &facts.checks {
-        judge_check(id, check, facts, findings);
+        judge_check(id, check, scripts.contains(id), facts, findings);
     }
     judge_maintenance(&facts.maintenance, findings);
 }
@@ -333,6 +345,7 @@ fn judge_agent(agent: &Result<AgentSettings, Failure>, findings: &mut Findings) 
 fn judge_check(
     id: &str,
     check: &Result<Option<Check>, Failure>,
+    is_script: bool,
     facts: &Facts,
     findings: &mut Findings,
 ) {
@@ -368,9 +381,17 @@ fn judge_check(
     };
     match check.state {
         CheckState::Passing => findings.ok("check", format!("check '{id}' passes")),
-        CheckState::Warning => {
-            findings.ok("check", format!("check '{id}' warns, which is good enough"))
-        }
+        CheckState::Warning => match Warning::of(check, is_script) {
+            Warning {
+                what,
+                is_failure: true,
+            } => findings.problem(
+                "check",
+                format!("{what}: this host leads only while no other passes"),
+                "mend what the script tests; if that is no failure, let the script exit with 0",
+            ),
+            Warning { what, .. } => findings.ok("check", format!("{what}; that moves no address")),
+        },
         CheckState::Critical => findings.problem(
             "check",
             match check.output.trim() {

@@ -111,6 +111,11 @@ impl Findings {
         self.found
     }
 
+    pub(super) fn has_problem(&self, about: &str) -> bool {
+        let mut found = self.found.iter();
+        found.any(|it| it.level == Level::Problem && it.about == about)
+    }
+
     /// Adds a finding that all is well.
     pub fn ok(&mut self, about: &'static str, what: impl Into<String>) {
         self.add(Level::Ok, about, what.into(), None);

@@ -14,6 +14,7 @@ pub(super) mod open_store;
 pub(super) mod service;
 mod speed;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
@@ -58,6 +59,8 @@ pub(super) struct Facts {
 /// The facts that only Consul has.
 pub(super) struct OfConsul {
     pub(super) consul: doctor::consul::Facts,
+    /// The IDs of the checks that are scripts, if a check warns.
+    pub(super) scripts: BTreeSet<String>,
     /// `None` where no Consul agent is found on this host.
     pub(super) agent: Option<doctor::agent::Facts>,
     pub(super) goes_without_token: bool,
@@ -79,6 +82,7 @@ pub(super) async fn look(config: &Config, store: &AdminClient, host_name: &str) 
             let consul = consul::shared(config, client, own.as_deref(), lacks_token).await;
             let patience = consul::patience(&consul.endpoints);
             let facts = OfConsul {
+                scripts: consul::scripts(&consul, client).await,
                 consul,
                 agent: agent::look(),
                 goes_without_token: client.goes_without_token(),

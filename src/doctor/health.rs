@@ -35,9 +35,13 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
             "if it was not started a moment ago, restart its unit",
         );
     }
+    // The findings about Consul have said what is wrong with its check, and what follows.
+    let is_said = |health: &str| health.starts_with("check '") && findings.has_problem("check");
     if let Some((probe, tried)) = &facts.probe {
         judge_probe(probe, tried, facts, findings);
-    } else if let Some((false, health)) = &facts.daemon {
+    } else if let Some((false, health)) = &facts.daemon
+        && !is_said(health)
+    {
         findings.problem(
             "health",
             format!("the daemon finds this host not healthy: {health}"),

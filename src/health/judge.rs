@@ -63,14 +63,39 @@ pub(super) struct Shown {
     pub(super) states: BTreeMap<String, Seen>,
     /// Differs between two answers if other checks may be hidden in one of them.
     pub(super) rights: u64,
+    /// The warnings of those that count as passing, by ID.
+    pub(super) warnings: BTreeMap<String, Warning>,
 }
 
 impl Shown {
-    pub(super) fn of(answer: &AgentChecks) -> Self {
+    pub(super) fn of(answer: &AgentChecks, is_script: impl Fn(&str) -> bool) -> Self {
         let checks = answer.checks.iter();
+        let warning = checks.clone().filter(|it| it.state == CheckState::Warning);
         Self {
             states: checks.map(|it| (it.id.clone(), state(it))).collect(),
             rights: answer.rights,
+            warnings: warning
+                .map(|it| (it.id.clone(), Warning::of(it, is_script(&it.id))))
+                .collect(),
+        }
+    }
+}
+
+/// A check in the state `warning`, which ends no session.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Warning {
+    pub(crate) what: String,
+    /// A script warns by exiting with 1, which is how most programs fail, so it counts as a failing check that only prefers.
+    /// Other checks warn of load, as with HTTP 429, and a move would only take that load elsewhere.
+    pub(crate) is_failure: bool,
+}
+
+impl Warning {
+    pub(crate) fn of(check: &Check, is_script: bool) -> Self {
+        let how = if is_script { "exits with 1" } else { "warns" };
+        Self {
+            what: quoting(&format!("check '{}' {how}", check.id), &check.output),
+            is_failure: is_script,
         }
     }
 }
@@ -101,7 +126,7 @@ pub(super) fn sum(parts: impl IntoIterator<Item = Health>) -> Health {
 
 /// Returns this host's health by the checks of its node.
 ///
-/// A check in state `warning` is good enough, as it is for a session.
+/// A check in state `warning` is good enough, as it is for a session. The agent's answers say what else a [`Warning`] means.
 pub(super) fn checks(checks: &[Check], wanted: &Wanted) -> Health {
     let find = |id: &str| checks.iter().find(|check| check.id == id);
     if let Some(node) = find(NODE_MAINTENANCE) {
@@ -196,16 +221,20 @@ fn hidden(wanted: &Wanted) -> Health {
 }
 
 fn bad(what: &str, why: &str) -> Health {
+    Health::Bad(quoting(what, why))
+}
+
+fn quoting(what: &str, why: &str) -> String {
     let mut line = why.split_whitespace().collect::<Vec<_>>().join(" ");
     line.retain(|c| !c.is_control());
     if let Some((end, _)) = line.char_indices().nth(SHOWN) {
         line.truncate(end);
         line.push('…');
     }
-    Health::Bad(match line.as_str() {
+    match line.as_str() {
         "" => what.to_owned(),
         line => format!("{what}: {line}"),
-    })
+    }
 }
 
 #[cfg(test)]

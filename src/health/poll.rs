@@ -16,29 +16,62 @@ use super::probe::report_change;
 use super::store_checks::{Agent, Answer};
 use crate::config::CheckMode;
 
-/// The checks that groups depend on, by ID. Each has a channel for the health of these groups.
+/// A check that some groups depend on.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct GroupCheck {
+    pub(crate) id: String,
+    /// Whether their sessions take care of everything but a warning, as they do unless others vouch for the leader. Such a
+    /// group goes on through another agent when the one that is polled is gone.
+    pub(crate) only_warns: bool,
+}
+
+impl GroupCheck {
+    /// Returns what the check's health means to these groups.
+    pub(super) fn counted(&self, health: Option<&Health>) -> Health {
+        match health {
+            Some(failing @ Health::Failing(_)) => failing.clone(),
+            _ if self.only_warns => Health::Good,
+            health => health.cloned().unwrap_or_default(),
+        }
+    }
+}
+
+/// The checks that groups depend on.
 #[derive(Clone, Default)]
-pub(crate) struct GroupChecks(pub(super) watch::Sender<BTreeMap<String, watch::Sender<Health>>>);
+pub(crate) struct GroupChecks {
+    /// A channel for the health of the groups with each check.
+    pub(super) healths: watch::Sender<BTreeMap<GroupCheck, watch::Sender<Health>>>,
+    warnings: watch::Sender<BTreeMap<String, String>>,
+}
 
 impl GroupChecks {
     /// Returns this host's health including a check, which is polled as long as anybody listens.
-    pub(crate) fn subscribe(&self, id: &str) -> watch::Receiver<Health> {
+    pub(crate) fn subscribe(&self, check: &GroupCheck) -> watch::Receiver<Health> {
         let (sender, mut health) = watch::channel(Health::Unknown);
-        self.0.send_if_modified(|checks| {
-            let is_new = !checks.contains_key(id);
-            health = checks.entry(id.to_owned()).or_insert(sender).subscribe();
+        self.healths.send_if_modified(|checks| {
+            let is_new = !checks.contains_key(check);
+            health = checks.entry(check.clone()).or_insert(sender).subscribe();
             is_new
         });
         health
     }
 
+    /// Returns what a check warns of without changing the health.
+    pub(crate) fn warning(&self, id: &str) -> Option<String> {
+        self.warnings.borrow().get(id).cloned()
+    }
+
     /// Forgets the checks that nobody listens to, and returns the IDs of the others.
     fn in_use(&self) -> BTreeSet<String> {
-        self.0.send_if_modified(|checks| {
+        self.healths.send_if_modified(|checks| {
             checks.retain(|_, sender| !sender.is_closed());
             false
         });
-        self.0.borrow().keys().cloned().collect()
+        self.healths
+            .borrow()
+            .keys()
+            .map(|it| it.id.clone())
+            .collect()
     }
 }
 
@@ -51,7 +84,7 @@ pub(super) async fn follow(
     mut agent: impl Agent,
     report: &watch::Sender<BTreeMap<String, Health>>,
 ) {
-    let mut subscriptions = groups.0.subscribe();
+    let mut subscriptions = groups.healths.subscribe();
     let mut polls = interval(POLL_INTERVAL);
     polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut checks: BTreeMap<String, PolledCheck> = BTreeMap::new();
@@ -81,11 +114,39 @@ pub(super) async fn follow(
             .iter()
             .map(|(id, check)| (id.clone(), check.health(now, mode, &listed)));
         report_change(report, healths.collect());
+        let warnings = checks
+            .iter()
+            .filter_map(|(id, check)| Some((id.clone(), check.harmless_warning()?)));
+        report_change(&groups.warnings, warnings.collect());
         answer = tokio::select! {
             answer = agent.answer() => Some(answer),
             _ = polls.tick(), if !checks.is_empty() => None,
             Ok(()) = catalog.changed() => None,
             Ok(()) = subscriptions.changed() => None,
         };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Otherwise the death of the first of several remote endpoints would keep every host from leading.
+    #[test]
+    fn where_the_session_suffices_only_a_warning_counts() {
+        let (bad, failing) = (Health::Bad(String::new()), Health::Failing(String::new()));
+        for health in [Health::Unknown, Health::Stale, bad, failing.clone()] {
+            let counted = |only_warns| {
+                let id = "db".to_owned();
+                GroupCheck { id, only_warns }.counted(Some(&health))
+            };
+            assert_eq!(counted(false), health);
+            let expected = if health == failing {
+                &failing
+            } else {
+                &Health::Good
+            };
+            assert_eq!(counted(true), *expected);
+        }
     }
 }

@@ -6,7 +6,7 @@ use vip_core::election::check::{CheckJudge, Seen, Verdict};
 use vip_core::election::health::Health;
 use vip_core::election::time::Timestamp;
 
-use super::judge::{self, Listed, Shown};
+use super::judge::{self, Listed, Shown, Warning};
 use crate::config::CheckMode;
 
 /// How long a check that passed may be missing, or critical without output, before that counts. An
@@ -20,6 +20,8 @@ pub(super) struct PolledCheck {
     blip_since: Option<Timestamp>,
     /// The [`Shown::rights`] with which the check was last visible.
     rights: Option<u64>,
+    /// What it warned of in the last answer that the judge has got.
+    warning: Option<Warning>,
 }
 
 impl PolledCheck {
@@ -29,6 +31,7 @@ impl PolledCheck {
             judge: CheckJudge::new(now),
             blip_since: None,
             rights: None,
+            warning: None,
         }
     }
 
@@ -57,6 +60,7 @@ impl PolledCheck {
             return;
         }
         self.blip_since = None;
+        self.warning = shown.warnings.get(&self.id).cloned();
         self.judge.saw(now, seen);
     }
 
@@ -64,7 +68,10 @@ impl PolledCheck {
     pub(super) fn health(&self, now: Timestamp, mode: CheckMode, listed: &Listed) -> Health {
         let id = &self.id;
         let by_agent = match self.judge.verdict(now) {
-            Verdict::NeverSeen | Verdict::Passing => Health::Good,
+            Verdict::NeverSeen | Verdict::Passing => match &self.warning {
+                Some(warning) if warning.is_failure => Health::Failing(warning.what.clone()),
+                Some(_) | None => Health::Good,
+            },
             Verdict::NotRunYet => Health::Unknown,
             Verdict::Stale => Health::Stale,
             Verdict::Critical { output } => judge::critical(id, &output),
@@ -76,6 +83,12 @@ impl PolledCheck {
         // No session guards this check. It may be one that only the catalog has, like `serfHealth`.
         let by_catalog = self.own(listed).map(|listed| listed.health.clone());
         judge::sum([by_catalog.unwrap_or_default(), by_agent])
+    }
+
+    /// Returns what the check warns of without changing the health.
+    pub(super) fn harmless_warning(&self) -> Option<String> {
+        let warning = self.warning.as_ref().filter(|it| !it.is_failure)?;
+        Some(warning.what.clone())
     }
 
     fn may_be_blip(&self, now: Timestamp, seen: &Seen, listed: &Listed) -> bool {
@@ -101,7 +114,8 @@ mod tests {
     use super::*;
 
     /// Plays one answer for each poll, and returns the health after each. Answers: `p`assing,
-    /// `s`ilently critical, `m`issing, missing after a `r`estart, missing with another `t`oken.
+    /// `s`ilently critical, `m`issing, missing after a `r`estart, missing with another `t`oken,
+    /// `w`arning, and a script's e`x`it with 1.
     fn healths(mode: CheckMode, in_catalog: Option<Seen>, answers: &str) -> String {
         let listed = Listed {
             id: Some("db".to_owned()),
@@ -116,7 +130,7 @@ mod tests {
                 polled.interrupted(now);
             }
             let state = match answer {
-                'p' => Some(Seen::Passing),
+                'p' | 'w' | 'x' => Some(Seen::Passing),
                 's' => Some(Seen::Critical {
                     output: String::new(),
                 }),
@@ -124,11 +138,23 @@ mod tests {
             };
             let states = state.into_iter().map(|it| ("db".to_owned(), it)).collect();
             let rights = u64::from(answer == 't');
-            polled.take(now, Some(&Shown { states, rights }), &listed);
+            let warning = Warning {
+                what: String::new(),
+                is_failure: answer == 'x',
+            };
+            let warnings = "wx".contains(answer).then(|| ("db".to_owned(), warning));
+            let shown = Shown {
+                states,
+                rights,
+                warnings: warnings.into_iter().collect(),
+            };
+            polled.take(now, Some(&shown), &listed);
             match polled.health(now, mode, &listed) {
+                Health::Good if polled.harmless_warning().is_some() => '!',
                 Health::Good => '+',
                 Health::Unknown | Health::Stale => '?',
-                Health::Bad(_) | Health::Failing(_) | Health::Drained => '-',
+                Health::Failing(_) => '<',
+                Health::Bad(_) | Health::Drained => '-',
             }
         };
         answers.chars().map(play).collect()
@@ -146,6 +172,15 @@ mod tests {
             healths(CheckMode::Watch, Some(Seen::Missing), "mprsp"),
             "-+??+"
         );
+    }
+
+    #[test]
+    fn only_the_warning_of_a_script_lowers_the_priority() {
+        for mode in [CheckMode::Session, CheckMode::Watch] {
+            assert_eq!(healths(mode, None, "pwpxpx"), "+!+<+<");
+            // A reload of the agent does not make the host look well.
+            assert_eq!(healths(mode, None, "xmxsssp"), "<<<<<-+");
+        }
     }
 
     #[test]

@@ -49,6 +49,8 @@ pub(crate) struct Checks {
     pub(crate) of_servers: Vec<Reason>,
     /// What would keep this host from serving each group.
     pub(crate) of_groups: BTreeMap<String, Vec<Reason>>,
+    /// What the check of each group in Consul warns of, if that moves nothing.
+    pub(crate) warnings: BTreeMap<String, String>,
     pub(crate) machine: Option<MachineId>,
     /// What the configuration in force says of each group, and what is wrong with it.
     pub(crate) settings: BTreeMap<String, Settings>,

@@ -51,7 +51,17 @@ impl<'a> NotLeading<'a> {
             Phase::Leading(_) => return None,
             Phase::Adopting => Self::Adopting,
             Phase::Clearing => Self::Clearing,
-            Phase::Preflight | Phase::Joining => trouble.unwrap_or(Self::Joining),
+            Phase::Preflight | Phase::Joining => match (&status.health, &status.trouble) {
+                // The refusal of a session does not say what the check has printed.
+                (
+                    Health::Bad(reason),
+                    Some(StoreProblem {
+                        kind: FailureKind::CheckCritical | FailureKind::CheckPending,
+                        ..
+                    }),
+                ) => Self::Unhealthy(reason),
+                (_, _) => trouble.unwrap_or(Self::Joining),
+            },
             Phase::Resigning => Self::Resigning(ending),
             Phase::Stopped(outcome) => Self::Stopped(outcome),
             Phase::Standby => {

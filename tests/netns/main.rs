@@ -12,6 +12,7 @@ mod balancer;
 mod busy_kernel;
 mod certificates;
 mod changed_checks;
+mod check_states;
 mod checks;
 mod claims;
 mod clients;
@@ -107,6 +108,7 @@ fn main() -> ExitCode {
         .chain(fence::trials())
         .chain(members::trials())
         .chain(checks::trials())
+        .chain(check_states::trials())
         .chain(changed_checks::trials())
         .chain(preference::trials())
         .chain(answers::trials())

@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 
 use vip_core::election::call::Failure;
 use vip_store::access;
-use vip_store::admin::Check;
+use vip_store::admin::{Check, CheckState};
 use vip_store::consul::Client;
 use vip_store::consul::probe::Verdict;
+use vip_store::internal::script_checks;
 
 use crate::config::Config;
 use crate::doctor::acl::{self, Loss, Need};
@@ -115,6 +116,15 @@ async fn checks(
         checks.push((id.clone(), client.check(id, None, patience).await));
     }
     checks
+}
+
+/// Returns the IDs of the checks that are scripts. That only matters while one warns.
+pub(super) async fn scripts(facts: &Facts, client: &Client) -> BTreeSet<String> {
+    let mut checks = facts.checks.iter().flat_map(|(_, it)| it).flatten();
+    match checks.any(|it| it.state == CheckState::Warning) {
+        true => script_checks(client, TIMEOUT).await.unwrap_or_default(),
+        false => BTreeSet::new(),
+    }
 }
 
 /// What is needed to test the token's rights.

@@ -103,19 +103,14 @@ pub(crate) fn judged(
     }
     let of_store = Facts {
         servers,
+        hides_illness: check_id.is_some() && seen.known_services().next().is_none(),
         ..Facts::of(None)
     };
     for host in hosts
         .iter_mut()
         .filter(|it| it.role == HostRole::Missing && !it.drained)
     {
-        host.health += &match of_store.may_retire(&host.host) {
-            true => format!(
-                "; if it is gone for good: vip-elector retire {}",
-                shell_word(&host.host)
-            ),
-            false => "; if it is gone for good, replace it, as setup.md says".to_owned(),
-        };
+        host.health = why_missing(&host.host, &of_store);
     }
     let members = seen
         .below
@@ -165,6 +160,7 @@ pub(crate) fn judged(
         }),
         servers,
         found: &of_sessions(&view, written.as_deref(), &parts),
+        hides_illness: of_store.hides_illness,
         ..Facts::of(seen.daemon.as_ref())
     });
     let known = view
@@ -176,6 +172,23 @@ pub(crate) fn judged(
     let here = why_not_here(&view, own);
     view.remarks = view.faults.iter().cloned().chain(here).collect();
     view
+}
+
+/// Returns what may be wrong with a known host of which there is no sign, and what to do.
+fn why_missing(host: &str, facts: &Facts<'_>) -> String {
+    if facts.hides_illness {
+        return format!(
+            "its check fails, or it is off; {}",
+            facts.how_to_see_illness()
+        );
+    }
+    match facts.may_retire(host) {
+        true => format!(
+            "{OFF}; if it is gone for good: vip-elector retire {}",
+            shell_word(host)
+        ),
+        false => format!("{OFF}; if it is gone for good, replace it, as setup.md says"),
+    }
 }
 
 /// Keeps commands from counting on candidates that would hold none of the leader's addresses.
@@ -283,6 +296,8 @@ fn view(
     }
 }
 
+const OFF: &str = "off, or cut off";
+
 const HEALTH_UNKNOWN: &str = "not known: its session is not vip-elector's, or cannot be read";
 
 /// Returns the view of a leader about which only the value that it has written is known.
@@ -328,7 +343,7 @@ fn health(
         return (false, drained(note.or(seen.host_drains.get(value))));
     }
     if role == HostRole::Missing {
-        return (false, "off, or cut off".to_owned());
+        return (false, OFF.to_owned());
     }
     let check = part.node.as_ref().and_then(|node| seen.checks.get(node));
     match (check_id, check) {
@@ -386,6 +401,9 @@ fn health(
                 }
                 (_, _, Some(true)) => {
                     "no session: it is being started, its check fails, or it no longer has this group".to_owned()
+                }
+                (_, _, None) if check_id.is_some() => {
+                    "no session: its check fails, or its daemon has died".to_owned()
                 }
                 (_, _, _) => "not running, or without a session".to_owned(),
             };

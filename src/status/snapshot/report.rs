@@ -21,6 +21,13 @@ use crate::wording;
 /// each minute, and one that stays quiet is asked about as often.
 const CONFLICT_LASTS: Duration = Duration::from_secs(150);
 
+impl GroupReport {
+    /// Returns whether the store has refused the daemon its liveness check.
+    pub(crate) fn lacks_liveness_check(&self) -> bool {
+        self.lost.contains_key(feature_name(Feature::Liveness))
+    }
+}
+
 impl Snapshot {
     /// Returns the group as it appears in the report, without what the verdict adds.
     pub(super) fn plain_report(&self, now: Timestamp) -> GroupReport {

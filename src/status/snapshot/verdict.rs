@@ -271,6 +271,7 @@ impl Snapshot {
             reasons,
             unchecked,
             failing: is_failing.then(|| verdict::line(&report.health)),
+            warning: checks.warnings.get(&report.group).cloned(),
             address_answers: self.status.address_answers == Some(true)
                 && network
                     .as_ref()

@@ -12,6 +12,8 @@ use super::value::State::{AtRisk, Ready};
 use crate::config::duration::Go;
 use crate::config::{Config, Group, Origin, Problems, WarningKind};
 
+const CHECK_ID: &str = "check-id";
+
 const TO_EACH: &str = "if the machines share one file, copy it to each";
 
 /// The settings of a group that its hosts compare. A command or a URL may hold a secret, so none is among them.
@@ -31,13 +33,17 @@ impl Settings {
         let probes = config.probe.iter().flat_map(|probe| probe.what.parts());
         let checks = probes
             .map(|part| part.option())
-            .chain(session.check_id.as_ref().map(|_| "check-id"));
+            .chain(session.check_id.as_ref().map(|_| CHECK_ID));
         Self {
             lock_delay_ms: session.shown_lock_delay().as_millis().try_into().ok(),
             sets_lock_delay: session.chose_lock_delay,
             checks: (!config.address_options.is_witness)
                 .then(|| checks.map(str::to_owned).collect()),
         }
+    }
+
+    pub(super) fn has_check_id(&self) -> bool {
+        self.checks.iter().flatten().any(|it| it == CHECK_ID)
     }
 }
 

@@ -36,6 +36,8 @@ pub(crate) struct Facts<'a> {
     pub(crate) store: &'static Wording,
     /// What the caller has found by means of its own.
     pub(crate) found: &'a [Reason],
+    /// Whether a host that fails its check in Consul looks like one that is off: it has no session, and no liveness check shows it.
+    pub(crate) hides_illness: bool,
 }
 
 /// What the store holds about a group.
@@ -98,6 +100,9 @@ pub struct HostReport {
     /// Why the host fails a check that only lowers its priority. The failure itself shows in the host's entry, which is written sooner.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) failing: Option<String>,
+    /// What the host's check in Consul warns of, if that moves nothing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) warning: Option<String>,
     /// Whether the address of another leader answers this host. That is not kept in the store.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) address_answers: bool,
@@ -125,6 +130,7 @@ pub(super) type Reports<'a> = BTreeMap<&'a str, HostReport>;
 impl<'a> Facts<'a> {
     /// Returns the facts that come from this host's daemon alone.
     pub(crate) fn of(daemon: Option<&'a GroupReport>) -> Self {
+        let settings = daemon.and_then(|it| it.host_report.as_ref()?.settings.as_ref());
         Self {
             leader: daemon.and_then(|daemon| daemon.leader.as_deref()),
             own: daemon.map(|daemon| daemon.value.as_str()),
@@ -135,6 +141,8 @@ impl<'a> Facts<'a> {
             servers: None,
             store: wording::store(),
             found: &[],
+            hides_illness: daemon.is_some_and(GroupReport::lacks_liveness_check)
+                && settings.is_some_and(Settings::has_check_id),
         }
     }
 
@@ -206,6 +214,12 @@ impl<'a> Facts<'a> {
         !self.store.is_private
             || matches!(self.servers, Some(Ok(_)))
                 && self.server_on(host, &Reports::new()).is_none()
+    }
+
+    /// Returns how to end [`hides_illness`](Self::hides_illness).
+    pub(crate) fn how_to_see_illness(&self) -> String {
+        let grant = self.store.grant_liveness;
+        format!("only the liveness check tells which: {grant}")
     }
 
     /// Returns the server of the store that runs on a host.

@@ -40,6 +40,7 @@ kinds! {
     ByHand => code("by-hand"),
     Certificate => code("certificate"),
     CheckFails => code("check-fails"),
+    CheckWarns => code("check-warns"),
     ChecksAddress => code("checks-address"),
     ClosedPort => code("closed-port").waits(),
     CutOff => code("cut-off").waits(),

@@ -121,7 +121,16 @@ pub(super) fn nobody(facts: &Facts<'_>, election: Election<'_>) -> Reason {
         LockState::Held { .. } => "the daemon that has the lock does not say that it leads",
     };
     if !election.entries.candidates.is_empty() {
-        return down(&format!("nobody leads: {why}"), WAIT);
+        let is_first = matches!(state, LockState::Abandoned { value, .. } if value == VACANT);
+        let is_slow = |it: &GroupReport| it.lacks_liveness_check() && !it.addresses.is_empty();
+        let remedy = match is_first && daemon.is_some_and(is_slow) {
+            true => &format!(
+                "without the liveness check, a first leader waits for twice the ttl; to shorten that, {}",
+                facts.store.grant_liveness
+            ),
+            false => WAIT,
+        };
+        return down(&format!("nobody leads: {why}"), remedy);
     }
     // A host is no candidate while it waits for a new address, and the lock says nothing about that.
     let mut own_reasons = facts.own_report().into_iter().flat_map(|it| &it.reasons);

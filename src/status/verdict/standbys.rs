@@ -81,6 +81,7 @@ pub(super) fn judge(
     weigh_own_silence(facts, leader, reports, verdict);
     let standby = standbys.min_by_key(|standby| is_demoted(standby.priority));
     add_failing(entries, leader, standby, reports, verdict);
+    verdict.notes.extend(warnings(reports));
     let absent = Vec::from_iter(absent(facts, election, leader));
     match (standby, absent.first()) {
         (Some(_), _) => verdict.notes.extend(absent),
@@ -211,6 +212,15 @@ fn add_failing(
     }
 }
 
+/// Returns a note for each host whose check in Consul warns without moving the address.
+fn warnings<'a>(reports: &'a Reports<'_>) -> impl Iterator<Item = Reason> + 'a {
+    reports.iter().filter_map(|(host, report)| {
+        let what = format!("{host}: {}", report.warning.as_ref()?);
+        let remedy = format!("that moves no address, so see whether the service works on {host}");
+        Some(Ready.because(Kind::CheckWarns, what, remedy))
+    })
+}
+
 fn is_fit(election: Election<'_>, host: &Candidate) -> bool {
     !election.entries.drained.contains(&host.value) && !election.unfit.contains_key(&host.value)
 }
@@ -269,6 +279,13 @@ pub(super) fn absent(
             None if facts.own == Some(host) => (
                 "is missing".to_owned(),
                 "start vip-elector on this host, or see its log".to_owned(),
+            ),
+            None if facts.hides_illness => (
+                "fails its check, or is missing".to_owned(),
+                format!(
+                    "see vip-elector status on {host}; from here, {}",
+                    facts.how_to_see_illness()
+                ),
             ),
             None if server.is_some_and(|server| server.is_up == Some(true)) => (
                 "is missing".to_owned(),

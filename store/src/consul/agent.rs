@@ -1,6 +1,6 @@
 //! Asks an agent about itself and about the checks of its node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
@@ -16,6 +16,13 @@ use crate::text as name;
 /// How much longer than other answers the list of an agent's checks may be, in bytes. Each check has up
 /// to 4 KiB of output.
 const ROOM_FOR_CHECKS: usize = 3 * 1024 * 1024;
+
+/// The types of the checks whose state is the exit status of a program. For them, `warning` means 1, with which most
+/// programs fail.
+const SCRIPTS: [&str; 2] = ["script", "docker"];
+
+/// The IDs of an agent's checks that are scripts.
+pub(super) type Scripts = BTreeSet<String>;
 
 /// What a Consul agent says about itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -87,6 +94,14 @@ impl Client {
 
     /// Returns the checks that the agent runs. It answers without the servers, if slowly at times.
     pub async fn agent_checks(&self, timeout: Duration) -> Result<AgentChecks, Failure> {
+        Ok(self.checks_and_scripts(timeout).await?.0)
+    }
+
+    /// Does the same, and also says which of them are scripts.
+    pub(super) async fn checks_and_scripts(
+        &self,
+        timeout: Duration,
+    ) -> Result<(AgentChecks, Scripts), Failure> {
         let doing = "ask the agent for its checks".to_owned();
         let mut request = Request::get(Operation::ReadChecks, "agent/checks", doing);
         request.extra_bytes = ROOM_FOR_CHECKS;
@@ -96,10 +111,13 @@ impl Client {
         let reply = self.send(&request, Deadline::within(timeout)).await?;
         let checks: BTreeMap<String, WireCheck> = reply.json()?;
         let hides = reply.unless_hidden(&request).is_err();
-        Ok(AgentChecks {
+        let scripts = checks.values().filter(|it| SCRIPTS.contains(&&*it.kind));
+        let scripts = scripts.map(|it| it.check_id.clone()).collect();
+        let shown = AgentChecks {
             checks: checks.into_values().map(Check::from).collect(),
             rights: BuildHasherDefault::<DefaultHasher>::default().hash_one((token, hides)),
-        })
+        };
+        Ok((shown, scripts))
     }
 
     /// Waits until a check of `node` has changed since `index`, but no longer than `wait` and only
@@ -171,6 +189,21 @@ impl Client {
     }
 }
 
+pub(crate) mod internal {
+    use super::{BTreeSet, Client, Duration, Failure};
+
+    /// Asks the agent for the IDs of its checks that are scripts.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    pub async fn script_checks(
+        client: &Client,
+        timeout: Duration,
+    ) -> Result<BTreeSet<String>, Failure> {
+        Ok(client.checks_and_scripts(timeout).await?.1)
+    }
+}
+
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct WireAgent {
@@ -203,6 +236,8 @@ struct WireCheck {
     notes: String,
     #[serde(rename = "ServiceID")]
     service_id: String,
+    #[serde(default, rename = "Type")]
+    kind: String,
 }
 
 impl From<WireCheck> for Check {

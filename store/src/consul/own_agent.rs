@@ -13,12 +13,14 @@ use tokio::time::Instant;
 use tracing::debug;
 use vip_core::election::call::{Failure, FailureKind};
 
-use crate::consul::agent::AgentChecks;
+use crate::consul::agent::{AgentChecks, Scripts};
 use crate::consul::client::Client;
 
 /// While the servers are silent, an agent with ACLs waits 7 s for them (`rpc_hold_timeout`) before it
 /// goes by what it remembers of the token.
 const TIMEOUT: Duration = Duration::from_secs(10);
+
+type Reply = Result<(AgentChecks, Scripts), Failure>;
 
 /// An answer of the own agent.
 pub struct Answer {
@@ -31,12 +33,14 @@ pub struct Answer {
 /// The requests to the own agent: at most one at a time through each endpoint.
 pub struct OwnAgent {
     client: Client,
-    requests: JoinSet<(Client, Result<AgentChecks, Failure>)>,
+    requests: JoinSet<(Client, Reply)>,
     /// By the label of the endpoint.
     endpoints: BTreeMap<String, Endpoint>,
     node: Option<String>,
     /// When the request was sent that got the last answer.
     last_asked: Instant,
+    /// The scripts among the checks of that answer.
+    scripts: Scripts,
 }
 
 #[derive(Default)]
@@ -57,6 +61,7 @@ impl OwnAgent {
             endpoints: BTreeMap::new(),
             node: None,
             last_asked: Instant::now(),
+            scripts: Scripts::new(),
         }
     }
 
@@ -67,7 +72,7 @@ impl OwnAgent {
             if endpoint.asked.is_none() {
                 endpoint.asked = Some(Instant::now());
                 self.requests.spawn(async move {
-                    let result = client.agent_checks(TIMEOUT).await;
+                    let result = client.checks_and_scripts(TIMEOUT).await;
                     (client, result)
                 });
             }
@@ -92,15 +97,15 @@ impl OwnAgent {
     }
 
     /// Returns the answer, if there is one and it is the own agent's.
-    fn accept(&mut self, client: &Client, result: Result<AgentChecks, Failure>) -> Option<Answer> {
-        let shown = match result {
-            Ok(shown) => Some(shown),
+    fn accept(&mut self, client: &Client, result: Reply) -> Option<Answer> {
+        let (shown, scripts) = match result {
+            Ok((shown, scripts)) => (Some(shown), scripts),
             Err(Failure { kind, message }) => {
                 debug!(error = message, "cannot ask the agent for its checks");
                 if kind == FailureKind::Unavailable {
                     return None;
                 }
-                None
+                (None, Scripts::new())
             }
         };
         entry(&mut self.endpoints, client).has_answered = true;
@@ -113,12 +118,20 @@ impl OwnAgent {
         } else if node != self.node {
             return None;
         }
+        self.scripts = scripts;
         // The last answer may have been written at any time after its request was sent.
         let interrupted_at = client.interrupted_at();
         Some(Answer {
             shown,
             was_interrupted: interrupted_at.is_some_and(|at| at >= self.last_asked),
         })
+    }
+}
+
+pub(crate) mod internal {
+    /// Returns whether a check in the agent's last answer is a script.
+    pub fn is_script(agent: &super::OwnAgent, id: &str) -> bool {
+        agent.scripts.contains(id)
     }
 }
 

@@ -130,9 +130,16 @@ impl Joining {
             return None;
         }
         core.lacks_session |= result.is_err();
-        if result.is_ok() {
+        let is_ill = |failure: &Failure| {
+            matches!(
+                failure.kind,
+                FailureKind::CheckCritical | FailureKind::CheckPending
+            )
+        };
+        if result.as_ref().err().is_none_or(is_ill) {
             // Creating a session takes several requests, and its check must pass until the session
-            // exists.
+            // exists. It also tells the other hosts that this one is ill, and not off. That prolongs no
+            // lease, and an earlier session that is bound to the same liveness check ends with its TTL.
             core.record_sign_of_life();
         }
         if self.registering {

@@ -427,6 +427,35 @@ fn a_missing_or_critical_check_is_waited_for() {
 }
 
 #[test]
+fn of_all_refusals_of_a_session_only_that_for_a_critical_check_is_a_sign_of_life() {
+    for (kind, is_alive) in [
+        (FailureKind::CheckCritical, true),
+        (FailureKind::CheckPending, true),
+        (FailureKind::Denied, false),
+        (FailureKind::Refused, false),
+    ] {
+        let mut params = params(LeaseTerms::companion(D, T));
+        params.options.liveness_ttl = Some(D);
+        let mut bench = Bench::of(params);
+        bench.answer_read(missing(5));
+        bench.answer("RegisterLivenessCheck", Ok(Answer::Done));
+        let mut passes = 0;
+        for _ in 0..10 {
+            if bench.asks("CreateSession") {
+                bench.answer("CreateSession", Err(failure(kind)));
+            }
+            if bench.asks("PassLivenessCheck") {
+                bench.answer("PassLivenessCheck", Ok(Answer::Done));
+                passes += 1;
+            }
+            bench.pass(ms(1000));
+        }
+        assert_eq!(passes > 2, is_alive, "{kind:?}: {passes}");
+        assert_eq!(passes > 0, is_alive, "{kind:?}: {passes}");
+    }
+}
+
+#[test]
 fn a_host_that_cannot_hold_the_address_does_not_campaign() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.blocked();

@@ -1,0 +1,220 @@
+//! Tests of what each state of `--check-id` does to the address, and of what the commands say of it on another host.
+
+use std::error::Error;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use libtest_mimic::{Failed, Trial};
+use serde_json::{Value, json};
+use vip_lab::cluster::{CHECK_ID, Cluster, Program, Setup};
+use vip_lab::time::until;
+use vip_lab::{chain, parts};
+
+use crate::roster::run;
+use crate::{DAEMON, site_daemon};
+
+type Outcome = Result<(), Box<dyn Error>>;
+type Test = fn(&mut Cluster, &str, &str) -> Outcome;
+
+const LIMIT: Duration = Duration::from_secs(30);
+
+/// Longer than a failing leader waits for a better host, and than a liveness check lasts without a sign of life.
+const A_WHILE: Duration = Duration::from_secs(6);
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let tests: [(&str, Value, Test); 3] = [
+        (
+            "a_script_that_exits_with_1_only_prefers",
+            script(0),
+            script_warns,
+        ),
+        (
+            "another_warning_is_named_and_moves_nothing",
+            by_hand(),
+            other_warns,
+        ),
+        (
+            "an_ill_standby_is_shown_with_its_output",
+            by_hand(),
+            ill_standby,
+        ),
+    ];
+    let modes = [
+        ("", "session", true),
+        ("_if_watched", "watch", true),
+        ("_beside_vip_manager", "session", false),
+    ];
+    let trials = tests.into_iter().flat_map(|(name, check, test)| {
+        modes.map(|(suffix, mode, manages)| {
+            let check = check.clone();
+            Trial::test(format!("{name}{suffix}"), move || {
+                play(check, mode, manages, test)
+            })
+        })
+    });
+    trials.collect()
+}
+
+fn play(check: Value, mode: &str, manages: bool, test: Test) -> Result<(), Failed> {
+    let (setup, mode) = (
+        Setup::new().hosts(2).servers(1).consul(check),
+        [format!("--check-mode={mode}")],
+    );
+    let setup = if manages {
+        setup.daemon(site_daemon().args(mode))
+    } else {
+        let vip_manager = parts::vip_manager().map_err(|error| chain(&error))?;
+        setup
+            .daemon(Program::elector(DAEMON).args(mode))
+            .companion(Program::new(vip_manager).args(["--config={config}"]))
+    };
+    Ok(setup.run(|cluster, leader| {
+        let standby = cluster
+            .others(leader)
+            .next()
+            .ok_or("one host")?
+            .name()
+            .to_owned();
+        until_said(
+            cluster,
+            leader,
+            &["status"],
+            &[&format!("{standby} standby")],
+        )?;
+        test(cluster, leader, &standby)
+    })?)
+}
+
+fn script(status: u8) -> Value {
+    let args = [
+        "/bin/sh",
+        "-c",
+        &format!("echo said-{status}; exit {status}"),
+    ];
+    json!({ "enable_local_script_checks": true, "service": { "check": { "http": "", "args": args } } })
+}
+
+/// A check whose state the test sets.
+fn by_hand() -> Value {
+    json!({ "service": { "check": { "http": "", "interval": "0s", "ttl": "24h", "status": "passing" } } })
+}
+
+fn set(cluster: &Cluster, host: &str, state: &str) -> Outcome {
+    let path = format!("/v1/agent/check/{state}/{CHECK_ID}?note=said-{state}");
+    Ok(cluster.host(host)?.agent().put(&path, "").map(drop)?)
+}
+
+fn exit_with(cluster: &mut Cluster, host: &str, status: u8) -> Outcome {
+    cluster.configure_consul(host, script(status))?;
+    Ok(cluster.reload_consul(host)?)
+}
+
+/// Waits until a command prints all these words, whatever its exit status. Returns all that it has printed.
+fn until_said(
+    cluster: &Cluster,
+    host: &str,
+    command: &[&str],
+    words: &[&str],
+) -> Result<String, Box<dyn Error>> {
+    Ok(until(
+        &format!("{command:?} on {host} to say {words:?}"),
+        LIMIT,
+        || {
+            let said = run(cluster, host, command).unwrap_or_else(|said| said);
+            match words.iter().all(|it| said.contains(it)) {
+                true => Ok(said),
+                false => Err(said),
+            }
+        },
+    )?)
+}
+
+fn script_warns(cluster: &mut Cluster, leader: &str, standby: &str) -> Outcome {
+    let (since, why) = (
+        Instant::now(),
+        format!("check '{CHECK_ID}' exits with 1: said-1"),
+    );
+    exit_with(cluster, leader, 1)?;
+    cluster.wait_for_successor(since, leader, LIMIT)?;
+    until_said(
+        cluster,
+        standby,
+        &["status", "--check"],
+        &["AT RISK", &format!("{leader} would take over"), &why],
+    )?;
+    until_said(cluster, standby, &["history", "--wide"], &[&why])?;
+    let said = until_said(
+        cluster,
+        leader,
+        &["doctor"],
+        &[&format!(
+            "{why}: this host leads only while no other passes"
+        )],
+    )?;
+    assert!(!said.contains("does not lead until"), "{said}");
+
+    // Where all hosts warn, the address stays.
+    let all_warn = Instant::now();
+    exit_with(cluster, standby, 1)?;
+    until_said(
+        cluster,
+        leader,
+        &["status", "--check"],
+        &[&format!("{standby} leads, and is not healthy: {why}")],
+    )?;
+    sleep(A_WHILE);
+    assert_eq!(cluster.removals(all_warn..Instant::now())?, 0);
+    assert_eq!(cluster.overlap(since..Instant::now())?, Duration::ZERO);
+    Ok(())
+}
+
+fn other_warns(cluster: &mut Cluster, leader: &str, standby: &str) -> Outcome {
+    let (since, what) = (
+        Instant::now(),
+        format!("check '{CHECK_ID}' warns: said-warn"),
+    );
+    set(cluster, leader, "warn")?;
+    for host in [leader, standby] {
+        until_said(cluster, host, &["status"], &[&format!("{leader}: {what}")])?;
+    }
+    until_said(cluster, leader, &["doctor"], &[&what])?;
+    sleep(A_WHILE);
+    assert_eq!(cluster.removals(since..Instant::now())?, 0);
+    set(cluster, leader, "pass")?;
+    Ok(until("the note to go", LIMIT, || {
+        let said = run(cluster, standby, &["status"]).unwrap_or_else(|said| said);
+        (!said.contains("warns")).then_some(()).ok_or(said)
+    })?)
+}
+
+fn ill_standby(cluster: &mut Cluster, leader: &str, standby: &str) -> Outcome {
+    let unfit = format!("{standby} unfit");
+    let (agent, known) = (
+        cluster.host(leader)?.agent(),
+        format!("{}/hosts/{standby}", cluster.key()),
+    );
+    until("the standby to be a known host", LIMIT, || {
+        agent.key(&known).ok().flatten().ok_or_else(String::new)
+    })?;
+    set(cluster, standby, "fail")?;
+    until_said(cluster, leader, &["status"], &[&unfit])?;
+    sleep(A_WHILE);
+    let row = until_said(cluster, leader, &["status"], &[&unfit, "said-fail"])?;
+    let verdict = until_said(
+        cluster,
+        leader,
+        &["status", "--check"],
+        &[&format!("{standby} cannot lead"), "said-fail"],
+    )?;
+    assert!(!(row + &verdict).contains("retire"));
+
+    // A daemon that dies while its check fails is missing again.
+    cluster.kill_daemon(standby)?;
+    until_said(
+        cluster,
+        leader,
+        &["status"],
+        &[&format!("{standby} missing")],
+    )
+    .map(drop)
+}
