@@ -1,6 +1,6 @@
 //! Runs what the command line asks for, and gives it its configuration.
 //!
-//! The daemon, `check-config` and `acl-policy` use only what was typed: `typed.rs`. `doctor` and the commands of
+//! The daemon and `check-config` use only what was typed: `typed.rs`. `doctor`, `acl-policy` and the commands of
 //! operators may use the settings of a running daemon instead. `target.rs` gives them their configuration and their store.
 
 mod check;

@@ -53,8 +53,9 @@ impl Command {
             | Self::Retire
             | Self::Rebalance
             | Self::Reload
-            | Self::Doctor => true,
-            Self::CheckConfig | Self::AclPolicy | Self::Follow => false,
+            | Self::Doctor
+            | Self::AclPolicy => true,
+            Self::CheckConfig | Self::Follow => false,
         }
     }
 

@@ -177,8 +177,9 @@ const fn page(command: super::Command) -> (&'static str, &'static str, &'static 
         ),
         Of::AclPolicy => (
             "",
-            "For Consul: vip-elector acl-policy --config=FILE | consul acl policy create -name vip-elector -rules -",
-            &["config", "config_dir", "follow"],
+            "Without --config, it uses the file and the flags of the running daemon.\n\
+             For Consul: sudo vip-elector acl-policy | consul acl policy create -name vip-elector -rules -",
+            &["config", "config_dir", "follow", "daemon"],
         ),
         Of::Reload => (
             " [PROCESS]",

@@ -1,5 +1,7 @@
-//! `check-config` and `acl-policy`: what follows from the typed configuration, without a daemon or a store.
+//! `check-config` and `acl-policy`: what follows from a configuration, without a store.
 
+use std::fs;
+use std::path::Path;
 use std::time::SystemTime;
 
 use vip_base::calendar::rfc3339;
@@ -12,7 +14,7 @@ use crate::cli::Cli;
 use crate::config::{self, Config, FenceNeed, KernelLease, Problems};
 use crate::daemon;
 use crate::doctor::acl;
-use crate::operate;
+use crate::operate::{self, Settings};
 use crate::status::takeover;
 use crate::vip::fence;
 
@@ -96,10 +98,14 @@ fn of_kernel(config: &Config) -> Result<String, daemon::Error> {
     })
 }
 
-/// Returns the policy for the daemon's token.
-pub(super) fn acl_policy(cli: &Cli, host_name: &str) -> Result<String, Problems> {
+/// Returns the policy for the daemon's token. A running daemon may have flags that need rules, too.
+pub(super) fn acl_policy(cli: &Cli, host_name: &str) -> anyhow::Result<String> {
+    let settings = Settings::of(&typed::arguments(), cli.clone())?;
+    let (read, networks) = (|path: &Path| fs::read(path), config::networks());
+    let environment = |name: &str| settings.environment(name);
+    let sources = typed::sources(host_name, &environment, &read, &networks);
     // The token or the user is created from this policy, so the file with its secret may not exist yet.
-    let config = typed::load_by(config::load_without_secrets, cli, host_name)?;
+    let config = settings.reading(|| config::load_without_secrets(&settings.cli, &sources))??;
     Ok(acl::policy(&config))
 }
 

@@ -6,6 +6,7 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 
 use anyhow::Context;
+use nix::errno::Errno;
 use nix::net::if_::if_nametoindex;
 
 use crate::cli::Cli;
@@ -13,19 +14,10 @@ use crate::config::{self, Config, Problems, Sources};
 
 /// Loads the whole configuration, without asking a running daemon.
 pub(super) fn load(cli: &Cli, host_name: &str) -> Result<Config, Problems> {
-    load_by(config::load, cli, host_name)
-}
-
-/// Does the same with another function of [`config`].
-pub(super) fn load_by(
-    load: fn(&Cli, &Sources<'_>) -> Result<Config, Problems>,
-    cli: &Cli,
-    host_name: &str,
-) -> Result<Config, Problems> {
     let read = |path: &Path| std::fs::read(path);
     let networks = config::networks();
     let sources = sources(host_name, &config::process_environment, &read, &networks);
-    load(cli, &sources)
+    config::load(cli, &sources)
 }
 
 /// Returns the command line of this process.
@@ -49,7 +41,8 @@ pub(super) fn sources<'a>(
         environment,
         read,
         list: &config::list_directory,
-        interface_exists: &|name| if_nametoindex(name).is_ok(),
+        // The question needs a socket, which a unit may forbid. The daemon says so when it opens its own.
+        interface_exists: &|name| if_nametoindex(name) != Err(Errno::ENODEV),
         networks,
         host_name,
     }

@@ -108,6 +108,9 @@ impl File {
             .is_some_and(|it| it.eq_ignore_ascii_case("toml"));
         let nodes = if hints::is_of_keepalived(bytes) {
             Err(Fault::KeepalivedFile)
+        } else if !follows && variables::are_vip_managers(bytes) {
+            let reason = variables::NOT_FOR_ELECTIONS.to_owned();
+            Err(Fault::NotYaml { reason })
         } else {
             top_level(bytes, follows && is_toml)
         };

@@ -12,6 +12,15 @@ pub(super) struct Facts {
     pub(super) unit: Result<Option<(String, bool)>, String>,
     /// The files that it cannot read, each with its option; `None` if this user cannot try that.
     pub(super) closed_files: Option<Vec<(&'static str, String, Obstacle)>>,
+    pub(super) ties: Vec<Tie>,
+}
+
+/// A line by which a unit stops whenever the store's does.
+pub(super) struct Tie {
+    pub(super) unit: String,
+    /// `Requires`, or another option with that effect.
+    pub(super) option: &'static str,
+    pub(super) store: String,
 }
 
 /// Why a service cannot read a file.
@@ -43,6 +52,21 @@ pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
             format!("whether its unit is enabled is not known: {why}"),
             AS_ROOT,
         ),
+    }
+    for Tie {
+        unit,
+        option,
+        store,
+    } in &facts.ties
+    {
+        findings.warning(
+            "service",
+            format!("{unit} has {option}={store}: it stops whenever that does, as in an upgrade, and may stay stopped"),
+            format!(
+                "write Wants={store} instead; `systemctl cat {}` shows the file; then run `systemctl daemon-reload`",
+                shell_word(unit)
+            ),
+        );
     }
     let Some(files) = &facts.closed_files else {
         return findings.unknown(

@@ -174,6 +174,15 @@ fn missing() -> io::Error {
 }
 
 #[test]
+fn a_file_of_variables_is_named_as_one() {
+    let said = Host::with_file("# Debian's.\nVIP_IP=\"10.0.0.9\"\nVIP_KEY=/a/leader\n").refusal();
+    assert!(
+        said.contains("add --follow") && said.contains("EnvironmentFile="),
+        "{said}"
+    );
+}
+
+#[test]
 fn check_config_says_how_soon_a_dead_leader_is_replaced() {
     let said_with = |flags: &[&str]| {
         let host = Host::minimal("ip: 192.168.0.10\nnetmask: 24\ninterface: bond0\n");

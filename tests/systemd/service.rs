@@ -44,9 +44,13 @@ fn lives(site: &Site) -> Outcome {
         "{user} is no dynamic user"
     );
     let two = format!("{:016x}", 1 << 12 | 1 << 13);
-    for field in ["CapPrm", "CapEff", "CapBnd"] {
+    for field in ["CapPrm", "CapEff"] {
         assert_eq!(site.process_field(UNIT, field)?, two, "{field}");
     }
+    // The drop-in leaves two more to a unit that runs as root. This user cannot gain them.
+    let bounds = u64::from_str_radix(&site.process_field(UNIT, "CapBnd")?, 16)?;
+    assert_eq!(format!("{:016x}", bounds & !(1 << 2 | 1 << 14)), two);
+    assert_eq!(site.process_field(UNIT, "NoNewPrivs")?, "1");
     for field in ["CapInh", "CapAmb"] {
         assert_eq!(site.process_field(UNIT, field)?, "0".repeat(16), "{field}");
     }

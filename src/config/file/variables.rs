@@ -12,6 +12,9 @@ use super::super::report::{Fault, Findings};
 /// Values by the name of their variable.
 pub(in crate::config) type Variables = BTreeMap<String, String>;
 
+pub(super) const NOT_FOR_ELECTIONS: &str = "it has lines like VIP_IP=..., which only a follower reads from a file; for a follower, add \
+     --follow; for an election, leave this flag out, and load the file with EnvironmentFile= in the unit";
+
 /// Returns the variables of a file; `None` if its first line of content sets none.
 pub(in crate::config) fn parse(
     path: &Path,
@@ -19,10 +22,7 @@ pub(in crate::config) fn parse(
     findings: &mut Findings,
 ) -> Option<Variables> {
     let text = decode(bytes)?;
-    let lines = text.lines().map(str::trim).zip(1..);
-    let mut lines = lines
-        .filter(|(line, _)| !line.is_empty() && !line.starts_with(['#', ';']))
-        .peekable();
+    let mut lines = content(&text).peekable();
     let is_toml = path
         .extension()
         .is_some_and(|it| it.eq_ignore_ascii_case("toml"));
@@ -39,6 +39,19 @@ pub(in crate::config) fn parse(
         }
     }
     Some(variables)
+}
+
+/// Returns whether a file begins by setting a variable `VIP_*`.
+pub(super) fn are_vip_managers(bytes: &[u8]) -> bool {
+    let text = decode(bytes).unwrap_or_default();
+    let first = content(&text).next().and_then(|(line, _)| split(line));
+    first.is_some_and(|(name, _)| name.starts_with("VIP_"))
+}
+
+/// Returns the lines that are neither empty nor comments, with their numbers.
+fn content(text: &str) -> impl Iterator<Item = (&str, usize)> {
+    let lines = text.lines().map(str::trim).zip(1..);
+    lines.filter(|(line, _)| !line.is_empty() && !line.starts_with(['#', ';']))
 }
 
 fn split(line: &str) -> Option<(&str, &str)> {

@@ -10,7 +10,7 @@ use nix::unistd::{Group, Uid, User, getgrouplist};
 use crate::cli::FOLLOWER_FILES;
 use crate::config::Config;
 use crate::doctor::host;
-use crate::doctor::service::{Facts, Obstacle};
+use crate::doctor::service::{Facts, Obstacle, Tie};
 use crate::process::privileges::FileRights;
 use crate::system::unit::{DAEMONS, Unit, has_systemd, show};
 
@@ -51,7 +51,12 @@ pub(in crate::doctor) fn look(config: &Config, host: &host::Facts) -> Facts {
         }
         Some(_) | None => None,
     };
+    let companion = known
+        .filter(|_| !config.manage_vip)
+        .and_then(|_| Unit::named("vip-manager.service"));
+    let units = known.into_iter().chain(&companion);
     Facts {
+        ties: units.flat_map(Unit::ties).collect(),
         unit: unit.map(|unit| unit.map(|it| (it.get("Id").to_owned(), it.is_enabled()))),
         closed_files,
     }
@@ -97,6 +102,26 @@ fn find_unit(config: &Config, daemon: Option<u32>) -> Result<Option<Unit>, Strin
 }
 
 impl Unit {
+    /// Returns the lines by which systemd hands a stop of the store on to this unit.
+    fn ties(&self) -> Vec<Tie> {
+        let is_store = |name: &&str| {
+            let stem = name.strip_suffix(".service").unwrap_or_default();
+            stem.split(['-', '_', '@', '.'])
+                .any(|it| it == "consul" || it == "etcd")
+        };
+        let ties = ["Requires", "BindsTo", "PartOf"]
+            .into_iter()
+            .flat_map(|option| {
+                let stores = self.get(option).split(' ').filter(is_store);
+                stores.map(move |store| Tie {
+                    unit: self.get("Id").to_owned(),
+                    option,
+                    store: store.to_owned(),
+                })
+            });
+        ties.collect()
+    }
+
     fn reads(&self, path: &Path) -> bool {
         self.get("ExecStart")
             .split([' ', '='])
