@@ -253,11 +253,13 @@ fn the_commands_of_the_lab_are_there() {
 }
 
 /// The sections whose readers run `vip-elector.service`. All others have an instance of a template.
-const WITH_THE_PLAIN_UNIT: [&str; 5] = [
+const WITH_THE_PLAIN_UNIT: [&str; 7] = [
+    "1. Swap the program",
+    "2. Run beside vip-manager",
+    "3. Drop vip-manager",
+    "The package's unit",
     "With vip-elector alone",
-    "Beside vip-manager",
     "Groups spread over the hosts",
-    "Replace vip-manager without an outage",
     "Many groups",
 ];
 

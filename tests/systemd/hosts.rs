@@ -8,6 +8,7 @@ use std::process::{Command, Stdio};
 use std::time::Instant;
 
 use libtest_mimic::Failed;
+use serde_json::json;
 use vip_lab::history::History;
 use vip_lab::machine::Machine;
 use vip_lab::netns::{Namespace, Switch};
@@ -29,6 +30,9 @@ const HOSTS: [Ipv4Addr; 4] = [
     Ipv4Addr::new(192, 168, 227, 14),
 ];
 pub(crate) const VIP: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 168, 227, 200));
+
+/// The token with all rights, where Consul has ACLs.
+pub(crate) const ROOT: &str = "root";
 
 /// What the shell has on a host with `sudo`. The manual's commands have to work under the strictest umask.
 const SUDO: &str = "sudo() (
@@ -64,26 +68,40 @@ impl Hosts {
         page: &'static str,
         names: [&'static str; 2],
     ) -> Result<Self, Box<dyn Error>> {
+        Self::boot_with(page, names, "vip-elector", "")
+    }
+
+    /// Does the same with another name for the daemon in `/usr/local/bin`, and with more configuration for all of Consul.
+    pub(crate) fn boot_with(
+        page: &'static str,
+        names: [&'static str; 2],
+        daemon: &str,
+        hcl: &str,
+    ) -> Result<Self, Box<dyn Error>> {
         let (consul, vip_manager) = (parts::consul()?, parts::vip_manager()?);
         let programs: [(&Path, &str); 3] = [
-            (Path::new(DAEMON), "vip-elector"),
+            (Path::new(DAEMON), daemon),
             (&consul, "consul"),
             (&vip_manager, "vip-manager"),
         ];
         let mut hosts = Self::bare(page, &names, &programs)?;
+        // Tests that run one after the other share a sandbox.
+        let _ = fs::remove_dir_all("/run/consul");
         let mut server = hosts.client.command(&consul);
         server
             .args(["agent", "-server", "-bootstrap-expect=1", "-node=client"])
-            .args([&format!("-bind={CLIENT}"), "-data-dir=/run/consul"]);
+            .args([&format!("-bind={CLIENT}"), "-data-dir=/run/consul"])
+            .args(["-hcl", &format!("disable_update_check = true\n{hcl}")]);
         let log = Path::new("/run/consul.log");
         hosts._consul = Some(Process::start(server, &Log::default(), log)?);
         for (name, address) in names.into_iter().zip(HOSTS) {
             install(hosts.machine(name)?, name, address)?;
+            hosts.machine(name)?.write("/etc/consul.d/more.hcl", hcl)?;
         }
         hosts.everywhere("systemctl daemon-reload; systemctl start consul")?;
         hosts.shows(
             names[0],
-            "consul catalog nodes",
+            &format!("consul catalog nodes -token={ROOT}"),
             &format!("... {} ...", names.join(" ... ")),
         )?;
         Ok(hosts)
@@ -242,9 +260,9 @@ fn install(machine: &Machine, name: &str, address: Ipv4Addr) -> Outcome {
              -config-dir=/etc/consul.d\nExecReload=/bin/kill -HUP $MAINPID\n"
         ),
     )?;
-    let check = "{\"service\": {\"name\": \"vip-guard\", \"check\": {\"id\": \"vip-http\", \
-                 \"name\": \"health\", \"ttl\": \"24h\", \"status\": \"passing\"}}}";
-    machine.write("/etc/consul.d/vip-guard.json", check)?;
+    let check = json!({ "id": "vip-http", "name": "health", "ttl": "24h", "status": "passing" });
+    let guard = json!({ "service": { "name": "vip-guard", "token": ROOT, "check": check } });
+    machine.write("/etc/consul.d/vip-guard.json", &guard.to_string())?;
     machine.write("/etc/vip-elector/vip.yml", "")?;
     // What the packages of the real machine have put outside /usr.
     let etc = machine.path("/etc");

@@ -12,6 +12,7 @@ mod diagnosis;
 mod etcd_series;
 mod etcd_unit;
 mod further_host;
+mod go_tool;
 mod health_unit;
 mod hosts;
 mod journal;
@@ -48,6 +49,7 @@ fn main() -> ExitCode {
     // The long tests come first, so that none of them is left over at the end.
     let trials = repair::trials()
         .into_iter()
+        .chain(go_tool::trials())
         .chain(further_host::trials())
         .chain(reboot::trials())
         .chain(setup::trials())

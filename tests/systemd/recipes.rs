@@ -40,12 +40,6 @@ pub(crate) fn trials() -> Vec<Trial> {
                 )
             },
         ),
-        trial("vip_manager_is_replaced_without_an_outage", None, |hosts| {
-            hosts.run("web1", VIP_MANAGER)?;
-            hosts.shows("web1", "consul kv get service/web/leader", "web1")?;
-            hosts.run("web2", VIP_MANAGER)?;
-            hosts.stay_connected("Replace vip-manager without an outage")
-        }),
         trial(
             "haproxy_answers_where_the_address_is_and_ends_after_it_has_left",
             Some("/usr/sbin/haproxy"),
@@ -135,25 +129,6 @@ protocol bgp from host { neighbor 192.168.227.11 as 65001; }
 protocol bgp from host { neighbor 192.168.227.12 as 65001; }
 EOF
 /usr/sbin/bird -c /run/router.conf -s /run/router.ctl >/run/router.log 2>&1";
-
-/// vip-manager and vip-elector as they were before the recipe.
-const VIP_MANAGER: &str = "cat >/etc/vip-manager.yml <<EOF
-ip: 192.168.227.200
-netmask: 24
-interface: eth0
-trigger-key: service/web/leader
-dcs-type: consul
-dcs-endpoints: [http://127.0.0.1:8500]
-EOF
-cat >/etc/systemd/system/vip-manager.service <<EOF
-[Service]
-ExecStart=/usr/local/bin/vip-manager --config=/etc/vip-manager.yml
-Restart=on-failure
-[Install]
-WantedBy=multi-user.target
-EOF
-systemctl daemon-reload
-systemctl enable --now vip-manager vip-elector";
 
 /// The web servers behind HAProxy.
 const SERVERS: &str = "cat >/etc/app.cfg <<EOF
@@ -296,7 +271,11 @@ impl Hosts {
 
     /// Runs every block of a section of the page.
     pub(crate) fn follow(&self, section: &str) -> Outcome {
-        for block in self.blocks(section)? {
+        self.run_blocks(&self.blocks(section)?)
+    }
+
+    pub(crate) fn run_blocks(&self, blocks: &[String]) -> Outcome {
+        for block in blocks {
             match block.split_once('\n') {
                 Some(("sh", script)) => self.script(script)?,
                 Some(("console", lines)) => self.session(lines)?,
@@ -347,6 +326,10 @@ impl Hosts {
 
 /// Returns the blocks of a section of a page, each with its kind as the first line.
 pub(crate) fn blocks(page: &str, section: &str) -> Result<Vec<String>, Box<dyn std::error::Error>> {
+    Ok(blocks_in(&text_of(page, section)?))
+}
+
+pub(crate) fn text_of(page: &str, section: &str) -> Result<String, Box<dyn std::error::Error>> {
     let page = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("docs")
         .join(page);
@@ -355,13 +338,12 @@ pub(crate) fn blocks(page: &str, section: &str) -> Result<Vec<String>, Box<dyn s
     let (_, text) = page
         .split_once(&begin)
         .ok_or_else(|| format!("no {begin}"))?;
-    let text = text.split("\n## ").next().unwrap_or_default();
-    Ok(text
-        .split("\n```")
-        .skip(1)
-        .step_by(2)
-        .map(str::to_owned)
-        .collect())
+    Ok(text.split("\n## ").next().unwrap_or_default().to_owned())
+}
+
+pub(crate) fn blocks_in(text: &str) -> Vec<String> {
+    let blocks = text.split("\n```").skip(1).step_by(2);
+    blocks.map(str::to_owned).collect()
 }
 
 /// Answers a request to the cloud's API, which has the number of changes so far and the owner.
