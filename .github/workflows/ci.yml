@@ -23,7 +23,7 @@ jobs:
         part: [gate, simulation, netns, systemd, rest]
     # The tests need Debian, root and namespaces.
     container:
-      image: rust:1-bookworm
+      image: rust:1.95-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v6
