@@ -102,7 +102,8 @@ WantedBy=multi-user.target
 UNIT
 }
 
-# This comes before the package, which starts etcd at once: without it, as a cluster of its own.
+# This comes before the package, which starts etcd at once: without it, as a cluster of its own. The lab's own box
+# has the package already, with the service disabled.
 configure_etcd() {
   local server members=()
   for server in "${servers[@]}"; do
