@@ -13,6 +13,7 @@ use vip_store::consul::probe::{AgentSettings, CheckSettings, Token, Verdict};
 use super::report::Findings;
 use crate::config::duration::{self, Go};
 use crate::health::Warning;
+use crate::status::GroupReport;
 
 /// What Consul answered.
 #[derive(Clone, Debug)]
@@ -44,11 +45,29 @@ pub struct Facts {
 }
 
 impl Facts {
-    /// Records that a check exists, because a daemon takes part that could not do so without it.
-    pub(super) fn know_of_check(&mut self, known: &str) {
+    /// Records what the daemon knows of a check that the token may not read. It could not take part without the check, and
+    /// is refused a session while that is critical.
+    pub(super) fn learn_of_check(&mut self, known: &str, daemon: &GroupReport) {
         let has_acl = !matches!(self.token, Ok(None)) && !self.lacks_daemons_token;
+        let refusal = format!("'{known}' is in critical state");
+        let is_critical = daemon
+            .trouble
+            .as_ref()
+            .is_some_and(|it| it.contains(&refusal));
         for (id, check) in &mut self.checks {
-            if has_acl && id == known && matches!(check, Ok(None)) {
+            if !(has_acl && id == known && matches!(check, Ok(None))) {
+                continue;
+            }
+            if is_critical {
+                *check = Ok(Some(Check {
+                    id: id.clone(),
+                    node: String::new(),
+                    service: None,
+                    state: CheckState::Critical,
+                    output: "this token may not read what it prints".to_owned(),
+                    notes: String::new(),
+                }));
+            } else if daemon.candidate {
                 let message = format!("the daemon has check '{id}', which this token may not read");
                 let kind = FailureKind::Denied;
                 *check = Err(Failure { kind, message });

@@ -130,9 +130,13 @@ pub(super) async fn look(config: &Config, store: &AdminClient, host_name: &str) 
     }
     if let Any::Consul(facts) = &mut of_store {
         for (group, election) in config.groups.iter().zip(&elections) {
-            let takes_part = election.daemon.as_ref().is_some_and(|it| it.candidate);
-            if let Some(id) = group.session.check_id.as_ref().filter(|_| takes_part) {
-                facts.consul.know_of_check(id);
+            if let Some((id, daemon)) = group
+                .session
+                .check_id
+                .as_ref()
+                .zip(election.daemon.as_ref())
+            {
+                facts.consul.learn_of_check(id, daemon);
             }
         }
     }

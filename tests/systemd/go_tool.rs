@@ -191,6 +191,11 @@ fn looked_after(hosts: &mut Hosts) -> Outcome {
         &format!("{STATUS}; {VERDICT}; {DOCTOR}; systemctl show -p StatusText vip-elector"),
     )?;
     assert!(!said.contains("retire"), "{said}");
+    hosts.shows(
+        "web2",
+        DOCTOR,
+        "...check 'vip-http' is critical: this token may not read...",
+    )?;
 
     // The interface exists, whatever a unit forbids.
     hosts
