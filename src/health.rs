@@ -37,7 +37,7 @@ use vip_store::connection::Connection;
 
 pub use self::checks::{look_for_maintenance, run};
 use self::judge::Wanted;
-pub(crate) use self::judge::Warning;
+pub(crate) use self::judge::{Warning, is_of_check};
 use self::parts::Parts;
 pub(crate) use self::poll::{GroupCheck, GroupChecks};
 pub use self::probe::ProbeResult;

@@ -9,6 +9,7 @@ use vip_store::admin::{Check, CheckState};
 use vip_store::cause::Cause;
 use vip_store::consul::GOES_WITHOUT_TOKEN;
 use vip_store::consul::probe::{AgentSettings, CheckSettings, Token, Verdict};
+use vip_store::internal::RefusedCheck;
 
 use super::report::Findings;
 use crate::config::duration::{self, Go};
@@ -49,11 +50,10 @@ impl Facts {
     /// is refused a session while that is critical.
     pub(super) fn learn_of_check(&mut self, known: &str, daemon: &GroupReport) {
         let has_acl = !matches!(self.token, Ok(None)) && !self.lacks_daemons_token;
-        let refusal = format!("'{known}' is in critical state");
         let is_critical = daemon
             .trouble
             .as_ref()
-            .is_some_and(|it| it.contains(&refusal));
+            .is_some_and(|it| RefusedCheck::is_critical(it, known));
         for (id, check) in &mut self.checks {
             if !(has_acl && id == known && matches!(check, Ok(None))) {
                 continue;

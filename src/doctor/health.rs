@@ -6,7 +6,7 @@ use vip_store::cause::Cause;
 use super::AS_ROOT;
 use super::report::Findings;
 use crate::config::{Probe, ProbeTarget};
-use crate::health::{NotRunning, ProbeResult, UNIT_ADVICE, script};
+use crate::health::{NotRunning, ProbeResult, UNIT_ADVICE, is_of_check, script};
 use crate::process::command::SCRIPTS_DROP_IN;
 use crate::wording;
 
@@ -36,7 +36,7 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
         );
     }
     // The findings about Consul have said what is wrong with its check, and what follows.
-    let is_said = |health: &str| health.starts_with("check '") && findings.has_problem("check");
+    let is_said = |health: &str| is_of_check(health) && findings.has_problem("check");
     if let Some((probe, tried)) = &facts.probe {
         judge_probe(probe, tried, facts, findings);
     } else if let Some((false, health)) = &facts.daemon

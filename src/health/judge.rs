@@ -174,6 +174,11 @@ pub(super) fn critical(id: &str, output: &str) -> Health {
     bad(&format!("check '{id}' is critical"), output)
 }
 
+/// Returns whether the reason for a host's health is the state of its check in Consul.
+pub(crate) fn is_of_check(reason: &str) -> bool {
+    reason.starts_with("check '")
+}
+
 /// Returns the health of a host that lacks its check.
 pub(super) fn missing(id: &str) -> Health {
     Health::Bad(format!(

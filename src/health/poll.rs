@@ -116,7 +116,7 @@ pub(super) async fn follow(
         report_change(report, healths.collect());
         let warnings = checks
             .iter()
-            .filter_map(|(id, check)| Some((id.clone(), check.harmless_warning()?)));
+            .filter_map(|(id, check)| Some((id.clone(), check.harmless_warning(now)?)));
         report_change(&groups.warnings, warnings.collect());
         answer = tokio::select! {
             answer = agent.answer() => Some(answer),

@@ -86,9 +86,9 @@ impl PolledCheck {
     }
 
     /// Returns what the check warns of without changing the health.
-    pub(super) fn harmless_warning(&self) -> Option<String> {
+    pub(super) fn harmless_warning(&self, now: Timestamp) -> Option<String> {
         let warning = self.warning.as_ref().filter(|it| !it.is_failure)?;
-        Some(warning.what.clone())
+        (self.judge.verdict(now) == Verdict::Passing).then(|| warning.what.clone())
     }
 
     fn may_be_blip(&self, now: Timestamp, seen: &Seen, listed: &Listed) -> bool {
@@ -150,7 +150,7 @@ mod tests {
             };
             polled.take(now, Some(&shown), &listed);
             match polled.health(now, mode, &listed) {
-                Health::Good if polled.harmless_warning().is_some() => '!',
+                Health::Good if polled.harmless_warning(now).is_some() => '!',
                 Health::Good => '+',
                 Health::Unknown | Health::Stale => '?',
                 Health::Failing(_) => '<',

@@ -9,6 +9,7 @@ use vip_core::election::health::Health;
 use vip_core::election::lock::{FORCED, LEAVING, LockState, VACANT};
 use vip_core::election::status::{Ending, Phase, Status};
 use vip_store::history::{Event, MOVES, Move, Sign};
+use vip_store::internal::RefusedCheck;
 
 use super::Histories;
 use crate::wording;
@@ -170,14 +171,15 @@ fn ended(host: &str, ending: &Ending, preferred: &[String]) -> Option<Event> {
     }))
 }
 
-fn failing_check(status: &Status) -> Option<&str> {
+fn failing_check(status: &Status) -> Option<String> {
     if let Health::Bad(why) = &status.health {
-        return Some(why);
+        return Some(why.clone());
     }
     let trouble = status.trouble.as_ref()?;
+    let check = RefusedCheck::in_message(&trouble.message);
     matches!(
         trouble.kind,
         FailureKind::CheckCritical | FailureKind::CheckMissing
     )
-    .then_some(&trouble.message)
+    .then(|| check.map_or_else(|| trouble.message.clone(), |it| it.to_string()))
 }

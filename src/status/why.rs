@@ -10,6 +10,7 @@ use vip_core::election::status::{
     Ending, LockDelay, Occupant, Outcome, Phase, Status, StoreProblem,
 };
 use vip_core::election::target::Blocker;
+use vip_store::internal::RefusedCheck;
 
 #[doc(hidden)]
 pub use crate::compat::renamed::status_why::*;
@@ -173,7 +174,10 @@ impl fmt::Display for NotLeading<'_> {
             Self::StillHeld(holder) => write!(f, "{STILL_HELD}: {holder}"),
             Self::Follows(leader) => write!(f, "{leader} leads"),
             Self::HealthUnknown => f.write_str("it is not known yet whether this host is healthy"),
-            Self::Trouble(trouble) => f.write_str(&trouble.message),
+            Self::Trouble(trouble) => match RefusedCheck::in_message(&trouble.message) {
+                Some(check) => check.fmt(f),
+                None => f.write_str(&trouble.message),
+            },
             Self::LockDelay(LockDelay::Unlisted(_)) => f.write_str(
                 "it is no voter of a leader that was lost, and waits until that one cannot have the address any more; to \
                  end the wait, switch the leader off first, and then run `vip-elector failover --force`",

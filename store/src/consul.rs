@@ -27,6 +27,7 @@ mod orders;
 pub mod own_agent;
 pub mod owner;
 pub mod probe;
+pub(crate) mod refused_check;
 mod reload;
 mod request;
 mod rights;

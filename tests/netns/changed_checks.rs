@@ -130,6 +130,11 @@ fn every_kind(_: &Cluster, host: &Host) -> Outcome {
         let (is_done, said) = ask(host, words)?;
         assert!(is_done && said.contains(FAILS), "{said}");
         daemon.log.wait_for("this host is not healthy", 0, LIMIT)?;
+        // The reload has started the group anew, which may learn that later than the log.
+        until("the group to be unfit", LIMIT, || {
+            let (_, said) = ask(host, &["status"])?;
+            said.contains("is not healthy").then_some(()).ok_or(said)
+        })?;
         until_up(host, false)?;
     }
     Ok(())

@@ -22,7 +22,17 @@ const LIMIT: Duration = Duration::from_secs(30);
 const A_WHILE: Duration = Duration::from_secs(6);
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let tests: [(&str, Value, Test); 3] = [
+    let tests: [(&str, Value, Test); 5] = [
+        (
+            "the_history_has_the_output_of_a_critical_check",
+            by_hand(),
+            ill_leader,
+        ),
+        (
+            "a_standby_that_has_lost_its_check_is_unfit",
+            by_hand(),
+            standby_without_check,
+        ),
         (
             "a_script_that_exits_with_1_only_prefers",
             script(0),
@@ -185,6 +195,40 @@ fn other_warns(cluster: &mut Cluster, leader: &str, standby: &str) -> Outcome {
         let said = run(cluster, standby, &["status"]).unwrap_or_else(|said| said);
         (!said.contains("warns")).then_some(()).ok_or(said)
     })?)
+}
+
+fn ill_leader(cluster: &mut Cluster, leader: &str, standby: &str) -> Outcome {
+    let (since, why) = (
+        Instant::now(),
+        format!("check '{CHECK_ID}' is critical: said-fail"),
+    );
+    set(cluster, leader, "fail")?;
+    cluster.wait_for_successor(since, leader, LIMIT)?;
+    until_said(cluster, standby, &["history", "--wide"], &[&why])?;
+    let said = until_said(cluster, leader, &["status"], &["does not lead", &why])?;
+    assert!(!said.contains("cannot create session"), "{said}");
+    Ok(())
+}
+
+fn standby_without_check(cluster: &mut Cluster, leader: &str, standby: &str) -> Outcome {
+    let (since, path) = (
+        Instant::now(),
+        format!("/v1/agent/check/deregister/{CHECK_ID}"),
+    );
+    cluster.host(standby)?.agent().put(&path, "")?;
+    let unfit = format!("{standby} cannot lead");
+    for host in [leader, standby] {
+        until_said(cluster, host, &["status", "--check"], &[&unfit, CHECK_ID])?;
+    }
+    sleep(A_WHILE);
+    for host in [leader, standby] {
+        let said = until_said(cluster, host, &["status"], &[&unfit, CHECK_ID])?;
+        for wrong in ["retire", "cannot create session"] {
+            assert!(!said.contains(wrong), "{said}");
+        }
+    }
+    assert_eq!(cluster.removals(since..Instant::now())?, 0);
+    Ok(())
 }
 
 fn ill_standby(cluster: &mut Cluster, leader: &str, standby: &str) -> Outcome {

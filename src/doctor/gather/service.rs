@@ -104,15 +104,10 @@ fn find_unit(config: &Config, daemon: Option<u32>) -> Result<Option<Unit>, Strin
 impl Unit {
     /// Returns the lines by which systemd hands a stop of the store on to this unit.
     fn ties(&self) -> Vec<Tie> {
-        let is_store = |name: &&str| {
-            let stem = name.strip_suffix(".service").unwrap_or_default();
-            stem.split(['-', '_', '@', '.'])
-                .any(|it| it == "consul" || it == "etcd")
-        };
         let ties = ["Requires", "BindsTo", "PartOf"]
             .into_iter()
             .flat_map(|option| {
-                let stores = self.get(option).split(' ').filter(is_store);
+                let stores = self.get(option).split(' ').filter(|it| is_store(it));
                 stores.map(move |store| Tie {
                     unit: self.get("Id").to_owned(),
                     option,
@@ -166,5 +161,40 @@ impl Unit {
             groups: named.chain(others.iter().map(|it| it.as_raw())).collect(),
             reads_all: self.get("AmbientCapabilities").contains("cap_dac_"),
         })
+    }
+}
+
+/// Returns whether a unit is named like a store. Other programs only begin like one, as consul-template and etcd-backup do.
+fn is_store(unit: &str) -> bool {
+    const STORES: [&str; 2] = ["consul", "etcd"];
+    const ROLES: [&str; 5] = ["agent", "client", "daemon", "member", "server"];
+    let stem = unit.strip_suffix(".service").unwrap_or_default();
+    let template = stem.split('@').next().unwrap_or_default();
+    let mut words = template.rsplit(['-', '_', '.']);
+    let last = words.find(|it| !ROLES.contains(it));
+    last.is_some_and(|it| STORES.contains(&it))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_store;
+
+    #[test]
+    fn a_tool_for_a_store_is_no_store() {
+        for unit in [
+            "consul",
+            "consul-agent@dc1",
+            "vip-elector-etcd",
+            "snap.etcd.etcd",
+        ] {
+            assert!(is_store(&format!("{unit}.service")), "{unit}");
+        }
+        for unit in [
+            "consul-template.service",
+            "etcd-backup.service",
+            "etcd.mount",
+        ] {
+            assert!(!is_store(unit), "{unit}");
+        }
     }
 }

@@ -229,9 +229,11 @@ impl Running<'_> {
 
 /// Returns whether a server has answered with a refusal. The election treats a failed login or handshake as silence, and retries.
 pub(crate) fn is_refused(kind: FailureKind, message: &str) -> bool {
+    // What a check prints is about its service, whatever the words.
+    let says = |cause: Cause| kind != FailureKind::CheckCritical && cause.is_in(message);
     matches!(kind, FailureKind::Denied | FailureKind::Refused)
-        || Cause::WrongPassword.is_in(message)
-        || Cause::Tls.is_in(message)
+        || says(Cause::WrongPassword)
+        || says(Cause::Tls)
 }
 
 /// Returns the remedy for servers that do not answer.

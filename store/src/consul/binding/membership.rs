@@ -12,9 +12,11 @@ use vip_core::election::session::SessionId;
 use super::ConsulGroup;
 use crate::consul::agent::CheckState;
 use crate::consul::error;
+use crate::consul::refused_check::RefusedCheck;
 use crate::consul::session::{BoundCheck, KeysAtEnd, NewSession, SERF_HEALTH};
 use crate::deadline::Deadline;
 use crate::session_name::process_of;
+use crate::text::shorten;
 
 /// The pause between two attempts while a check is on its way from the agent to the servers, which
 /// takes one round trip.
@@ -38,7 +40,7 @@ impl ConsulGroup {
             home = liveness.node(deadline.left()).await;
         }
         let mut checks: Vec<BoundCheck<'_>> = Vec::new();
-        let (mut is_visible, mut fails) = (false, false);
+        let (mut is_visible, mut output) = (false, String::new());
         if let Some(id) = &self.settings.check_id {
             let found = self
                 .client
@@ -48,7 +50,9 @@ impl ConsulGroup {
                 Ok(Some(check)) => {
                     is_visible = true;
                     // A check that has not run since the agent started is critical, too.
-                    fails = check.state == CheckState::Critical && !check.output.is_empty();
+                    if check.state == CheckState::Critical {
+                        output = check.output;
+                    }
                     let bound = if check.service.is_some() {
                         BoundCheck::Service(id)
                     } else {
@@ -112,10 +116,12 @@ impl ConsulGroup {
         }
         if let Err(failure) = &mut created
             && failure.kind == FailureKind::CheckCritical
-            && !fails
-            && (is_visible || !self.is_refused_for_illness(failure))
         {
-            failure.kind = FailureKind::CheckPending;
+            if output.is_empty() && (is_visible || !self.is_refused_for_illness(failure)) {
+                failure.kind = FailureKind::CheckPending;
+            } else if !output.is_empty() && self.is_refused_for_check(failure) {
+                failure.message += &format!(": {}", shorten(output.as_bytes()));
+            }
         }
         created
     }
@@ -123,13 +129,13 @@ impl ConsulGroup {
     /// Returns whether the critical check that a session was refused for is that of `--check-id`, and no
     /// restart of the agent explains it. A token that may not see the check learns of a failure only so.
     fn is_refused_for_illness(&self, refusal: &Failure) -> bool {
-        let id = self.settings.check_id.as_ref();
         let interrupted_at = self.client.interrupted_at();
-        id.is_some_and(|id| {
-            refusal
-                .message
-                .contains(&format!("'{id}' is in critical state"))
-        }) && interrupted_at.is_none_or(|at| at.elapsed() >= GRACE)
+        self.is_refused_for_check(refusal) && interrupted_at.is_none_or(|at| at.elapsed() >= GRACE)
+    }
+
+    fn is_refused_for_check(&self, refusal: &Failure) -> bool {
+        let id = self.settings.check_id.as_ref();
+        id.is_some_and(|id| RefusedCheck::is_critical(&refusal.message, id))
     }
 
     /// Forgets the node, so that the next session belongs to the node of whichever agent answers.
