@@ -24,6 +24,8 @@ pub(super) struct GroupWatch {
     unseen: u32,
     /// Whether the last answer about the trigger key has shown none.
     is_key_missing: bool,
+    /// Whether it has shown an abandoned lock.
+    is_abandoned: bool,
 }
 
 impl GroupWatch {
@@ -34,6 +36,7 @@ impl GroupWatch {
             index: 0,
             unseen: 0,
             is_key_missing: false,
+            is_abandoned: false,
         }
     }
 
@@ -67,6 +70,7 @@ impl GroupWatch {
     ) -> Option<bool> {
         if let Ok(Answer::Lock(read)) = result {
             self.look_for_deletion(core, now, &read.state);
+            self.look_for_last_leader(core, now, &read.state);
         }
         let sent_at = self.watch.answered_by(op)?.issued_at;
         let read = match result {
@@ -118,6 +122,16 @@ impl GroupWatch {
             Drain::Off
         };
         Some(true)
+    }
+
+    /// Reads the group anew if the lock was abandoned while this host had lost the store. The watch may hang for longer than
+    /// the wait for that lock, and would not show that the last leader is back.
+    fn look_for_last_leader(&mut self, core: &MachineContext, now: Timestamp, key: &LockState) {
+        let is_abandoned = matches!(key, LockState::Abandoned { .. });
+        let is_news = !core::mem::replace(&mut self.is_abandoned, is_abandoned);
+        if is_abandoned && is_news && core.peers.lost_consul && self.index > 0 {
+            (self.watch, self.index) = (Attempt::Due(now), 0);
+        }
     }
 
     /// Reads the group anew if the list of voters may have been deleted together with the trigger key: nobody can mark the

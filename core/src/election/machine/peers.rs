@@ -68,7 +68,8 @@ pub(super) struct Peers {
     followed: Option<SessionId>,
     /// Whether the last heartbeat has asked for no vouch. If its sender has voters, its lease has ended.
     pub(super) heard_no_question: bool,
-    /// Whether this host has missed the last leader's heartbeats, and none has come since.
+    /// Whether this host has missed the last leader's heartbeats while other machines answered it, and none has come since.
+    /// A host that was cut off itself has learnt nothing from that silence.
     pub(super) misses_heartbeats: bool,
     /// The last heartbeat of a leader that was not yet seen in the key. It may be the only one.
     early: Option<((Timestamp, SocketAddr), Datagram)>,
@@ -80,7 +81,7 @@ pub(super) struct Peers {
     /// Whether a proof is wanted.
     look: bool,
     /// Whether the store has left a read unanswered since the last proof.
-    lost_consul: bool,
+    pub(super) lost_consul: bool,
     /// The sequence number of each candidate's newest question.
     questions: BTreeMap<SessionId, u64>,
     deposing: Option<(Pending, Holder, Duration)>,
@@ -244,7 +245,6 @@ impl MachineContext {
                 hearing.asked(now, now.sequence(), first);
                 let leader = hearing.leader.session.clone();
                 if first {
-                    self.peers.misses_heartbeats = true;
                     self.peers.look = true;
                     // Answers that come later are of no use.
                     let within = interval * 3 / 2;
@@ -256,7 +256,10 @@ impl MachineContext {
                 self.say_to_all(now, own, &leader, Message::Question);
             }
             Verdict::Silent { alone: true, .. } if keeps_rule => hearing.restart(now),
-            Verdict::Silent { asked_at, .. } => self.depose(now, asked_at),
+            Verdict::Silent { asked_at, .. } => {
+                self.peers.misses_heartbeats = true;
+                self.depose(now, asked_at);
+            }
         }
         self.peers.due = self.next_look(now, interval);
     }
@@ -338,6 +341,7 @@ impl MachineContext {
             return;
         };
         let (leader, silence) = (hearing.leader.clone(), hearing.silence(now));
+        self.peers.misses_heartbeats |= hearing.is_missed();
         let call = Call::Depose(leader.session.clone());
         let pending = self.call(now, DEPOSE_TIMEOUT, call);
         self.peers.deposing = Some((pending, leader, silence));

@@ -33,6 +33,7 @@ impl MachineContext {
     ///
     /// If that host is a candidate again and its checks pass, it goes first, because its clients are still connected to it. If it was also heard
     /// after its lease had ended, it has only paused. It may have woken later than this host, so it gets its whole wait.
+    /// So it does if this host has lost the store, too: the whole network may have been out.
     /// A host that has fallen silent and is still not heard gets no head start: its clients may not hear it either.
     pub(super) fn after_last_leader(
         &self,
@@ -51,7 +52,8 @@ impl MachineContext {
         if self.peers.misses_heartbeats && !has_paused {
             return free_at;
         }
-        let since = self.group.since_of(&back.session).filter(|_| has_paused);
+        let may_be_late = has_paused || self.peers.lost_consul;
+        let since = self.group.since_of(&back.session).filter(|_| may_be_late);
         let its_turn = since.map(|since| since.min(free_at) + self.wait_for(list));
         free_at.max(its_turn.unwrap_or(free_at)) + AFTER_ALL_RANKS / 2
     }

@@ -164,11 +164,26 @@ fn a_last_leader_that_is_back_goes_first_and_one_that_is_dead_holds_up_nobody() 
 /// Its port may receive and not send. It then reaches the store on another network, and nobody reaches it.
 #[test]
 fn a_last_leader_that_is_still_not_heard_gets_no_head_start() {
-    for (is_heard_again, has_head_start) in [(false, false), (true, true)] {
+    // A host that nobody has answered was cut off itself, and has learnt nothing.
+    for (is_answered, is_heard_again, has_head_start) in [
+        (true, false, false),
+        (true, true, true),
+        (false, false, true),
+    ] {
         let mut bench = voter(false);
         while bench.asked_neighbours == 0 {
             assert!(bench.now.since_boot() < ms(1_010_000), "it is never missed");
             bench.pass(ms(50));
+        }
+        if is_answered {
+            bench.step(Event::Neighbours(Neighbours::Others(bench.now)));
+        }
+        bench.answer_read(guarded(7, "theirs", NUMBER));
+        for _ in 0..8 {
+            bench.pass(ms(50));
+        }
+        if !bench.asks("Read") {
+            bench.answer("Watch {", Ok(Answer::Lock(left(8, "web2", Some(NUMBER)))));
         }
         bench.answer_read(left(8, "web2", Some(NUMBER)));
         if is_heard_again {
