@@ -192,13 +192,13 @@ start() {
 
 if [[ $store == consul ]]; then
   install_consul
-  dpkg --install --force-confold "$FILES/vip-elector.deb"
+  dpkg --install "$FILES/vip-elector.deb"
   configure_consul
   configure_elector_for_consul
 else
   configure_etcd
   install_packages etcd-server etcd-client
-  dpkg --install --force-confold "$FILES/vip-elector.deb"
+  dpkg --install "$FILES/vip-elector.deb"
   configure_elector_for_etcd
 fi
 vip-elector check-config --vip-manager-config=/etc/vip-elector/vip.yml > /dev/null

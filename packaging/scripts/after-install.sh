@@ -3,6 +3,11 @@
 # with the new program, if that can start. dpkg says `configure OLD-VERSION`, and rpm says how many versions there are.
 set -e
 
+# The deb does not own this file, so no upgrade asks about it, or brings it back. The rpm has installed it.
+if [ "$1 ${2:-}" = "configure " ] && [ ! -e /etc/vip-elector/vip.yml ] && [ ! -L /etc/vip-elector/vip.yml ]; then
+  install -m 644 /usr/share/vip-elector/vip.yml /etc/vip-elector/vip.yml
+fi
+
 # With the scripts.conf of 0.4, this very upgrade would kill what hooks have started.
 for drop_in in /etc/systemd/system/vip-elector*.service.d/scripts.conf; do
   if [ -f "$drop_in" ] && [ ! -L "$drop_in" ] && ! grep -q KillMode "$drop_in"; then

@@ -22,6 +22,10 @@ const SCRIPTS: [(&str, &str); 3] = [
     ("postrm", include_str!("../scripts/after-remove.sh")),
 ];
 
+/// The first installation copies this to [`CONFIGURATION`]. As a conffile, each new comment in it would make dpkg ask every
+/// owner, and fail without a terminal.
+const TEMPLATE: &str = "usr/share/vip-elector/vip.yml";
+
 /// Builds a package from the tree, in the directory `out`, and returns its path.
 pub fn build(release: &Release, work: &Work, out: &Path) -> anyhow::Result<PathBuf> {
     let tree = &work.tree();
@@ -35,6 +39,9 @@ pub fn build(release: &Release, work: &Work, out: &Path) -> anyhow::Result<PathB
         completions::script(Shell::Zsh)?.as_bytes(),
     )?;
     documents(release, &version, tree)?;
+    put(tree, TEMPLATE, include_bytes!("../vip.yml"))?;
+    fs::remove_file(tree.join(CONFIGURATION))
+        .context("cannot take the configuration out of the package")?;
     let mut control = release.with_homepage(include_str!("../debian/control"));
     for (mark, value) in [
         ("@version@", &version),
@@ -52,11 +59,6 @@ pub fn build(release: &Release, work: &Work, out: &Path) -> anyhow::Result<PathB
     let sums = sums(tree)?;
     put(tree, "DEBIAN/control", control.as_bytes())?;
     put(tree, "DEBIAN/md5sums", sums.as_bytes())?;
-    put(
-        tree,
-        "DEBIAN/conffiles",
-        format!("/{CONFIGURATION}\n").as_bytes(),
-    )?;
     for (name, script) in SCRIPTS {
         let place = format!("DEBIAN/{name}");
         put(tree, &place, script.as_bytes())?;

@@ -37,6 +37,15 @@ pub(crate) fn comes_and_goes(root: &Root, builder: &Builder) -> Result<(), Strin
     root.run(&install)?;
     root.run(&written)?;
 
+    // dpkg would ask about a conffile whenever the package has a new comment for it.
+    assert_eq!(
+        root.run("dpkg-query --show --showformat='${Conffiles}' vip-elector")?,
+        ""
+    );
+    root.run(&format!(
+        "rm {CONFIGURATION}; {install}; test ! -e {CONFIGURATION}"
+    ))?;
+
     root.run("dpkg --purge vip-elector")?;
     let left: Vec<_> = root.changes()?.difference(&before).cloned().collect();
     assert!(left.is_empty(), "left behind: {left:?}");

@@ -27,7 +27,7 @@ pub(crate) fn from_released(root: &Root, builder: &Builder) -> Outcome<()> {
 }
 
 fn replace_released(site: &Site) -> Outcome<()> {
-    let dpkg = "dpkg --force-depends --refuse-downgrade --force-confold --install";
+    let dpkg = "dpkg --force-depends --refuse-downgrade --install";
     site.run(&format!("{dpkg} /srv/vip-elector.deb 2>&1"))?;
     site.write(FILE, &group("service/vip", VIP))?;
     site.run(&format!(
