@@ -15,6 +15,7 @@ mod describe;
 pub mod duration;
 mod file;
 mod files;
+mod folder;
 mod follow;
 mod group;
 mod hooks;
@@ -30,7 +31,6 @@ mod private_etcd;
 mod probe;
 mod process;
 mod relations;
-mod repetitions;
 mod report;
 mod resolver;
 mod route;
@@ -61,6 +61,7 @@ pub(crate) use self::access::renewal::Disk;
 pub use self::address_options::AddressOptions;
 use self::describe::Lines;
 use self::file::variables::Variables;
+pub(crate) use self::folder::{Stray, has_service};
 pub(crate) use self::follow::Follow;
 pub use self::hooks::{HookKind, Hooks};
 use self::layers::ConfigLayers;
@@ -139,6 +140,8 @@ pub struct Config {
     pub(crate) keeps_privileges: bool,
     /// Whether a file names a machine's file. An address is then only added at once if the group has held it before.
     pub(crate) has_machine_file: bool,
+    /// What is wrong with other files in the folder of a shared file.
+    pub(crate) strays: Vec<Stray>,
     /// What a follower has beside all this. Its one group holds no lock.
     pub(crate) follow: Option<Follow>,
     /// The files of the groups, as they were read.
@@ -365,9 +368,12 @@ fn load_up_to(
     let manage_vip = process.manages();
     let has_address = manage_vip && !address_options.is_witness();
     let groups = group::resolve(&layers, manage_vip, has_address, &mut findings);
-    if let ([file], true) = (&files[..], manage_vip && !layers.has_many_groups()) {
-        repetitions::refuse(file, sources, &mut findings);
-    }
+    let strays = match &files[..] {
+        [file] if manage_vip && !layers.has_many_groups() => {
+            folder::compare(file, sources, &mut findings)
+        }
+        _ => Vec::new(),
+    };
     let long_times = relations::check(&process, &groups, probe.as_ref(), &mut findings);
     let long_times = long_times.filter(|_| manage_vip);
     let follow = follow.and_then(|follow| {
@@ -462,6 +468,7 @@ fn load_up_to(
             metrics: metrics.value,
             log,
             warnings,
+            strays,
             texts: Arc::new(texts),
             lines,
         }),
@@ -528,10 +535,16 @@ impl Config {
     /// followed by the warnings.
     pub fn describe(&self) -> String {
         let mut text = self.lines.to_string();
-        for warning in &self.warnings {
+        for warning in self.all_warnings() {
             text.push_str(&format!("warning: {warning}\n"));
         }
         text
+    }
+
+    /// Returns the warnings about this configuration, and those about the files beside it.
+    pub(crate) fn all_warnings(&self) -> impl Iterator<Item = String> {
+        let own = self.warnings.iter().map(ToString::to_string);
+        own.chain(self.strays.iter().map(ToString::to_string))
     }
 
     /// Drops the values that [`Config::describe`] prints; the warnings stay. With many groups,

@@ -471,13 +471,13 @@ fn judge_configuration(config: &Config, mistakes: Option<&Problems>, findings: &
              before; the group of the file was not checked",
         );
     }
-    if config.warnings.is_empty() && mistakes.is_none() {
+    if config.all_warnings().next().is_none() && mistakes.is_none() {
         findings.ok("configuration", "it can be used");
     }
-    for warning in &config.warnings {
+    for warning in config.all_warnings() {
         findings.warning(
             "configuration",
-            warning.to_string(),
+            warning,
             "vip-elector check-config --config=FILE shows where each value comes from",
         );
     }

@@ -172,7 +172,7 @@ struct Driver<S, C, M, O> {
     turn: Option<HandoverPermit>,
     /// The machines that claim an address, while this host would give way to them.
     claims: Option<mpsc::Receiver<Occupant>>,
-    /// The question who has an address that the group has never held.
+    /// The question who has an address that is new to the group.
     new_address_probe: Option<BoxFuture<'static, Option<Option<Occupant>>>>,
 }
 

@@ -35,6 +35,7 @@ use thiserror::Error;
 use vip_core::election::call::{Failure, FailureKind};
 use vip_store::admin::Admin;
 pub use vip_store::admin::Note;
+use vip_store::internal::Marks;
 
 pub use self::consent::Consent;
 use self::group::alone;
@@ -211,7 +212,7 @@ pub fn run(
 /// # Errors
 /// When the command cannot be carried out, or was not carried out in time.
 pub(crate) fn run_with(
-    store: Result<impl Admin, AccessError>,
+    store: Result<impl Admin + Marks, AccessError>,
     config: &Config,
     managed: Option<&Config>,
     mistakes: Option<&Problems>,
@@ -357,7 +358,7 @@ struct Operator<'a, S> {
     lacks_health_check: bool,
 }
 
-impl<S: Admin> Operator<'_, S> {
+impl<S: Admin + Marks> Operator<'_, S> {
     async fn carry_out(&self, order: &OperatorCommand) -> Result<bool, Error> {
         if !order.moves_leaders() {
             return self.obey(order).await;
@@ -399,7 +400,7 @@ impl<S: Admin> Operator<'_, S> {
                 done
             }
             (OperatorCommand::Failover { groups, force }, _) => self
-                .fail_over(&self.picked(groups)?, *force)
+                .fail_over(&self.picked(groups)?, *force, !groups.is_empty())
                 .await
                 .map(|()| true),
             (OperatorCommand::Drain(_), []) => Err(Error::NoSuchGroup(
@@ -422,7 +423,9 @@ impl<S: Admin> Operator<'_, S> {
             }
         }
     }
+}
 
+impl<S: Admin> Operator<'_, S> {
     /// Returns the groups with these names or virtual IPs, or all groups if there is no name.
     fn picked(&self, names: &[String]) -> Result<Vec<Arc<Group>>, Error> {
         let known: Vec<&str> = self.groups.iter().map(|group| group.name()).collect();

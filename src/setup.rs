@@ -21,6 +21,7 @@ mod leave;
 mod marks;
 mod member;
 mod membership;
+mod new_address;
 mod outdated;
 mod pending;
 mod progress;

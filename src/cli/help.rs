@@ -136,7 +136,8 @@ const fn page(command: super::Command) -> (&'static str, &'static str, &'static 
         Of::Failover => (
             " [GROUP...]",
             "If a leader was lost together with all hosts that vouched for it, the others wait for 10 minutes.\n\
-             Make sure that it is off: if it is only cut off, two hosts have the address afterwards.",
+             Make sure that it is off: if it is only cut off, two hosts have the address afterwards.\n\
+             With GROUP, this also ends the wait for a new address, once its old server has given it up for good.",
             &["config", "trigger_key", "daemon", "force"],
         ),
         Of::Drain => (

@@ -30,8 +30,14 @@ pub(super) fn description(cli: &Cli, host_name: &str) -> anyhow::Result<String> 
     let mut texts = Vec::new();
     for file in installed {
         let mut cli = cli.clone();
-        cli.add_files(vec![file]);
-        texts.push(describe(&cli, &typed::load(&cli, host_name)?)?);
+        cli.add_files(vec![file.clone()]);
+        match typed::load(&cli, host_name) {
+            // The file that has a service warns of such a copy.
+            Err(it)
+                if it.repeated_file().is_some()
+                    && !config::has_service(&file, &config::list_directory) => {}
+            loaded => texts.push(describe(&cli, &loaded?)?),
+        }
     }
     Ok(texts.join("\n"))
 }

@@ -49,7 +49,7 @@ pub(super) fn run(cli: &Cli, host_name: String) -> anyhow::Result<ExitCode> {
              unit LimitMEMLOCK=8M:128M, and give a container such a limit or the capability IPC_LOCK"
         );
     }
-    for warning in &config.warnings {
+    for warning in config.all_warnings() {
         tracing::warn!("{warning}");
     }
     if cli.ignored > 0 {

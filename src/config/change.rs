@@ -53,6 +53,7 @@ impl Config {
             metrics: _,
             log: _,
             warnings: _,
+            strays: _,
             texts: _,
             lines: _,
         } = self;

@@ -413,6 +413,24 @@ impl Entry {
     }
 }
 
+/// Returns whether two texts of a file say the same, apart from comments, layout and the order of their keys.
+pub(super) fn say_the_same(path: &Path, texts: [&[u8]; 2]) -> bool {
+    let is_toml = path
+        .extension()
+        .is_some_and(|it| it.eq_ignore_ascii_case("toml"));
+    match texts.map(|bytes| top_level(bytes, is_toml)) {
+        [Ok(one), Ok(other)] => Content::Mapping(one).says_the_same(&Content::Mapping(other)),
+        // Such as a file of variables, or a local file without settings.
+        _ => {
+            let [one, other] = texts.map(String::from_utf8_lossy);
+            let counts =
+                |line: &&str| !(line.is_empty() || line.starts_with('#') || *line == "---");
+            let other = other.lines().map(str::trim).filter(counts);
+            one.lines().map(str::trim).filter(counts).eq(other)
+        }
+    }
+}
+
 fn top_level(bytes: &[u8], is_toml: bool) -> Result<Vec<Node>, Fault> {
     let text = decode(bytes).ok_or_else(|| Fault::NotUtf8 {
         line: unreadable_line(bytes),

@@ -186,6 +186,14 @@ impl Problems {
         self.0.iter().filter_map(file).collect()
     }
 
+    /// Returns the other file, if the first problem is that it has the same key or address.
+    pub(crate) fn repeated_file(&self) -> Option<&Origin> {
+        if let Fault::SameKey { other } | Fault::SameAddress { other } = &self.0.first()?.kind {
+            return Some(other);
+        }
+        None
+    }
+
     /// Returns whether no file, directory or group is named.
     pub fn lack_a_file(&self) -> bool {
         self.0

@@ -2,10 +2,13 @@
 //!
 //! A daemon keeps them for the operators' commands, which must work while somebody edits the files.
 
+use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fmt;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
+
+use super::file::say_the_same;
 
 /// Files in one buffer, because there may be thousands. Each is its path, NUL, its length in decimal, NUL, and
 /// its content. Commands of other versions read this form.
@@ -21,6 +24,17 @@ impl Texts {
 
     pub(crate) fn as_bytes(&self) -> &[u8] {
         &self.0
+    }
+
+    /// Returns a file that has other settings in `later`, or that only one of the two has.
+    pub(crate) fn edited<'a>(&'a self, later: &'a Self) -> Option<&'a Path> {
+        let [old, new] =
+            [self, later].map(|it| BTreeMap::from_iter(Self::parse(&it.0).unwrap_or_default()));
+        let differs = |path: &&Path| match (old.get(path), new.get(path)) {
+            (Some(old), Some(new)) => old != new && !say_the_same(path, [old, new]),
+            (_, _) => true,
+        };
+        old.keys().chain(new.keys()).copied().find(differs)
     }
 
     /// Returns the files in such a buffer; `None` if it is none.
@@ -48,6 +62,33 @@ impl fmt::Debug for Texts {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_other_settings_make_a_file_edited() {
+        let of = |text: &str| {
+            let mut texts = Texts::default();
+            texts.add(Path::new("vip.yml"), text.as_bytes());
+            texts
+        };
+        let file = "ip: 1\nown: {a: [2, 3], b: 'x # y'}\n";
+        for (old, new, is_edited) in [
+            (
+                file,
+                "# new\r\nown:\r\n  b: \"x # y\" # why\r\n  a:\r\n  - 2\r\n  - '3'\r\nip: 1",
+                false,
+            ),
+            (file, "ip: 1\nown: {a: [2, 3], b: 'x # z'}\n", true),
+            (file, "ip: 1\nown: {a: [3, 2], b: 'x # y'}\n", true),
+            (file, "ip: 1\nown: {a: [2, 3], b: 'x # y', c: 4}\n", true),
+            ("", "---\n# nothing yet\n", false),
+            ("", "ip: 1", true),
+            ("VIP_IP=1\n", "# why\nVIP_IP=1\n", false),
+            ("VIP_IP=1\n", "VIP_IP=2\n", true),
+        ] {
+            assert_eq!(of(old).edited(&of(new)).is_some(), is_edited, "{new}");
+        }
+        assert!(of(file).edited(&Texts::default()).is_some());
+    }
 
     #[test]
     fn a_file_is_read_back_whole_or_not_at_all() {

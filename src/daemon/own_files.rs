@@ -1,16 +1,20 @@
-//! Applier: tells the verdict what the configuration in force says, and whether the next start would accept the files.
+//! Applier: tells the verdict what the configuration in force says, and whether the files still say that.
 
 use std::error::Error;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use tokio::task::spawn_blocking;
 use vip_base::clock::tick;
 
 use super::checks::{OWN_PACE, REMOTE_PACE};
-use crate::config::{Config, Problems};
+use crate::config::{Config, Problems, Texts};
 use crate::status::board::Board;
 use crate::status::verdict::drift::{self, Settings};
+use crate::status::verdict::patience::PATIENCE;
 
 /// Reads the configuration again, from where it was read at the start. May block.
 pub type Reread = Arc<dyn Fn() -> Result<Config, Box<dyn Error + Send + Sync>> + Send + Sync>;
@@ -53,21 +57,61 @@ impl OwnFiles {
         }
     }
 
-    /// Reads the files as the next start would, and puts nothing into force.
-    pub(super) async fn look(&mut self, reread: &Reread) {
+    /// Reads the files as the next start would, and puts nothing into force. `texts` are those in force.
+    pub(super) async fn look(&mut self, reread: &Reread, in_force: &Config, texts: Arc<Texts>) {
         let Some(pause) = &mut self.pause else { return };
         let reread = Arc::clone(reread);
-        let refusal = spawn_blocking(move || reread().err()).await.ok().flatten();
-        self.has_read |= refusal.is_none();
-        let broken = refusal
-            .filter(|_| self.has_read)
-            .and_then(|error| drift::broken_file(error.downcast_ref::<Problems>()?));
-        *pause = if broken.is_some() {
-            OWN_PACE
-        } else {
-            REMOTE_PACE
+        let read = move || reread().map(|config| (Edit::between(&texts, &config.texts), config));
+        let Ok(read) = spawn_blocking(read).await else {
+            *pause = REMOTE_PACE;
+            return;
+        };
+        self.has_read |= read.is_ok();
+        let (risk, notes, is_edited) = match read {
+            Ok((edit, config)) => {
+                let is_edited = edit.is_some();
+                let risk = edit.filter(|it| it.has_lasted).map(|edit| {
+                    drift::edited_file(&edit.file, in_force, &config, edit.unit.as_deref())
+                });
+                (risk, drift::unread_files(&config), is_edited)
+            }
+            Err(error) => {
+                let problems = error.downcast_ref::<Problems>().filter(|_| self.has_read);
+                (problems.and_then(drift::broken_file), Vec::new(), false)
+            }
+        };
+        *pause = match risk.is_some() || is_edited {
+            true => OWN_PACE,
+            false => REMOTE_PACE,
         };
         self.board
-            .update_checks(|checks| checks.broken_file = broken);
+            .update_checks(|checks| (checks.of_files, checks.unread_files) = (risk, notes));
+    }
+}
+
+/// A file with other settings than are in force.
+struct Edit {
+    file: PathBuf,
+    /// Whether a reload that was meant to follow would have come by now.
+    has_lasted: bool,
+    /// The service that runs this process.
+    unit: Option<String>,
+}
+
+impl Edit {
+    /// May block.
+    fn between(in_force: &Texts, now: &Texts) -> Option<Self> {
+        let file = in_force.edited(now)?;
+        // A copy may keep the time of its content, but not this one. A file that is gone has changed its folder.
+        let about = file.ancestors().find_map(|it| fs::metadata(it).ok());
+        let changed = about.and_then(|it| u64::try_from(it.ctime()).ok());
+        let age = changed.and_then(|at| (UNIX_EPOCH + Duration::from_secs(at)).elapsed().ok());
+        let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+        let unit = groups.lines().filter_map(|line| line.rsplit('/').next());
+        Some(Self {
+            file: file.to_owned(),
+            has_lasted: age.is_none_or(|age| age > PATIENCE),
+            unit: unit.map(str::to_owned).find(|it| it.ends_with(".service")),
+        })
     }
 }

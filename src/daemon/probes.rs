@@ -115,7 +115,7 @@ impl Probes for GroupProbes {
         // An address may pass from one list to the other. Under one lock, no other thread finds it on neither, and adds it.
         let (has_removed_changed, has_new_changed) = {
             let mut others = lock(&self.others);
-            (others.note_removed(removed), others.note_never_held(new))
+            (others.note_removed(removed), others.note_new(new))
         };
         if !has_removed_changed && !has_new_changed {
             return;
@@ -133,11 +133,11 @@ impl Probes for GroupProbes {
             _ if new.all.is_empty() || !has_new_changed => {}
             (Some(occupant), _) => warn!(
                 group,
-                "the group has never held {all}, and {occupant}, so this host does not add it; free the address, or correct the file"
+                "{all} is new to the group, and {occupant}, so this host does not add it; free the address, or correct the file"
             ),
             (None, false) => info!(
                 group,
-                "the group has never held {all}; asking whether another machine has it"
+                "{all} is new to the group; asking whether another machine has it"
             ),
             (None, true) => info!(group, "no other machine has answered for {all}"),
         }
@@ -167,7 +167,7 @@ impl Probes for GroupProbes {
         }
         report.left_out.extend(snapshot.unknown_to_leader());
         report.left_out.extend(others.removed());
-        report.left_out.extend(&others.never_held().all);
+        report.left_out.extend(&others.new_addresses().all);
         let mut standbys = snapshot.ready.iter().filter_map(|it| reports.get(&it.0));
         if standbys.any(|standby| standby.answered_by == Answerer::Host) {
             report.reaches_neighbour.get_or_insert(true);

@@ -114,7 +114,7 @@ impl<A: Send + 'static> Reloading<A> {
                 Some(()) = hangup.recv() => None,
                 Some(request) = requests.recv() => Some(request),
                 () = files.due() => {
-                    files.look(&self.reread).await;
+                    self.look_at(&mut files).await;
                     continue;
                 }
             };
@@ -133,12 +133,17 @@ impl<A: Send + 'static> Reloading<A> {
                 Ok(_) => files.publish(&self.in_force),
                 Err(why) => self.refuse(why),
             }
-            files.look(&self.reread).await;
+            self.look_at(&mut files).await;
             self.systemd.tell(&Notification::Ready);
             if let Some(request) = request {
                 let _ = request.tell.send(outcome);
             }
         }
+    }
+
+    async fn look_at(&self, files: &mut OwnFiles) {
+        let texts = Arc::clone(&self.settings.texts.borrow());
+        files.look(&self.reread, &self.in_force, texts).await;
     }
 
     async fn put_into_force(&mut self, config: Config, access: A, is_forced: bool) -> Outcome {
@@ -156,7 +161,7 @@ impl<A: Send + 'static> Reloading<A> {
         self.logging.change(&config.log);
         (self.replace)(access);
         self.settings.replace(&config);
-        for warning in &config.warnings {
+        for warning in config.all_warnings() {
             warn!("{warning}");
         }
         for warning in &failing {

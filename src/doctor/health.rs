@@ -165,11 +165,11 @@ fn differs(what: &ProbeTarget) -> &'static str {
                 .iter()
                 .any(|part| matches!(part, ProbeTarget::Unit(_))) =>
         {
-            "if that stays so, see that it was started with the same flags, and that vip-elector-is-active.socket is active"
+            "if that stays so, reload it in case it runs other settings, and see that vip-elector-is-active.socket is active"
         }
-        false => "if that stays so, see that it was started with the same flags",
+        false => "if that stays so, reload it in case it runs other settings",
         true => {
-            "if that stays so, see that it was started with the same flags, and what its unit has for Environment="
+            "if that stays so, reload it in case it runs other settings, and see what its unit has for Environment="
         }
     }
 }

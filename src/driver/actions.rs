@@ -57,7 +57,7 @@ pub(crate) trait Probes: Send {
     /// Carries out [`Action::Probe`].
     fn occupant(&self, is_urgent: bool) -> BoxFuture<'static, Option<Occupant>>;
 
-    /// Returns whether an address that the group has never held has to be found free first.
+    /// Returns whether an address that is new to the group has to be found free first.
     fn waits_for_new_addresses(&self) -> bool;
 
     /// Returns whether `address-lifetime` is set.
@@ -80,7 +80,7 @@ pub(crate) trait Probes: Send {
     /// Returns the machines that claim an address from now on. Nobody answers them for as long as the receiver lives.
     fn claims(&self) -> Option<mpsc::Receiver<Occupant>>;
 
-    /// Takes the addresses that the group has removed, if they are known, and those that it has never held.
+    /// Takes the addresses that the group has removed, if they are known, and those that are new to it.
     fn note_marks(&self, removed: Option<&[IpAddr]>, new: &NewAddresses);
 
     /// Takes what the other hosts have written about the network, for later questions.

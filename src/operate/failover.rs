@@ -1,4 +1,4 @@
-//! Driver: ends the long wait for a lost leader, on the operator's word that this leader is off.
+//! Driver: ends the long wait for a lost leader or for a new address, on the operator's word that the other machine is off.
 //!
 //! Silence proves nothing, or the hosts would not have to wait. The questions here only catch an operator who is wrong
 //! in a way that can be seen from this host.
@@ -13,9 +13,10 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use futures_util::{StreamExt, stream};
-use vip_core::election::call::FailureKind;
+use vip_core::election::call::{Failure, FailureKind};
 use vip_core::election::lock::LockState;
 use vip_store::admin::{Admin, GroupState};
+use vip_store::internal::Marks;
 
 use self::outcome::{Line, Outcome, show};
 use self::plan::{Refusal, VirtualIp, Wait};
@@ -49,10 +50,15 @@ pub(crate) async fn place_of(address: IpAddr, interface: Option<String>) -> Opti
     Some(place)
 }
 
-impl<S: Admin> Operator<'_, S> {
-    /// Ends the wait of those groups that have one, or only explains that without `force`.
-    pub(super) async fn fail_over(&self, groups: &[Arc<Group>], force: bool) -> Result<(), Error> {
-        let (waits, mut failed) = self.waits(groups).await?;
+impl<S: Admin + Marks> Operator<'_, S> {
+    /// Ends the wait of those groups that have one, or only explains that without `force`. `is_named` says that the groups were typed.
+    pub(super) async fn fail_over(
+        &self,
+        groups: &[Arc<Group>],
+        force: bool,
+        is_named: bool,
+    ) -> Result<(), Error> {
+        let (waits, mut failed) = self.waits(groups, is_named).await?;
         if waits.is_empty() && failed.is_empty() {
             self.say("nothing was changed: no host waits for longer than the lock-delay; see `vip-elector status`");
         }
@@ -67,10 +73,17 @@ impl<S: Admin> Operator<'_, S> {
             for waits in waits.chunks(AT_ONCE) {
                 forced.extend(self.force(waits, &mut failed).await);
             }
-            self.say_each(forced.iter().map(|key| (*key, Outcome::Ended)).collect());
-            self.say_each(self.next_leaders(forced).await);
+            let freed = forced
+                .iter()
+                .filter(|(_, outcome)| *outcome == Outcome::Ended);
+            let freed = Vec::from_iter(freed.map(|(key, _)| *key));
+            self.say_each(forced);
+            self.say_each(self.next_leaders(freed).await);
         } else {
-            failed.extend(waits.iter().map(|(key, _)| (*key, Outcome::NotForced)));
+            failed.extend(waits.iter().map(|(key, wait)| match wait.is_for_new {
+                true => refused(key, &Refusal::NewAddress),
+                false => (*key, Outcome::NotForced),
+            }));
         }
         match failed.as_slice() {
             [] => Ok(()),
@@ -86,6 +99,7 @@ impl<S: Admin> Operator<'_, S> {
     async fn waits<'a>(
         &self,
         groups: &'a [Arc<Group>],
+        is_named: bool,
     ) -> Result<(Vec<(&'a str, Wait)>, Vec<Line<'a>>), Error> {
         let keys: Vec<&str> = groups.iter().map(|group| group.name()).collect();
         let read = self.inspector.states(&keys).await?;
@@ -96,6 +110,9 @@ impl<S: Admin> Operator<'_, S> {
             let mut lock = read.lock;
             let store = self.store();
             store.mark_foreign(vec![(key, &mut lock)], PATIENCE).await?;
+            let new = daemons
+                .get(key)
+                .and_then(|it| plan::new_addresses(&read.entries.read, it));
             let voters = read.entries.read.voters.map(|read| read.voters);
             match plan::wait(
                 &lock,
@@ -104,6 +121,18 @@ impl<S: Admin> Operator<'_, S> {
                 &group.unmanaged,
                 has_address,
             ) {
+                // Who ends the wait for a lost leader does not mean to force an address as well.
+                Ok(None) | Err(Refusal::Held(_))
+                    if new.is_some() && is_named && groups.len() == 1 =>
+                {
+                    waits.extend(new.map(|wait| (key, wait)));
+                }
+                Err(Refusal::Held(_)) if new.is_some() => {
+                    held.push(refused(key, &Refusal::NewAddress))
+                }
+                Ok(None) if new.is_some() => {
+                    self.say_each(vec![refused(key, &Refusal::NewAddress)])
+                }
                 Ok(wait) => waits.extend(wait.map(|wait| (key, wait))),
                 Err(why @ Refusal::Held(_)) => held.push(refused(key, &why)),
                 Err(why) => failed.push(refused(key, &why)),
@@ -126,27 +155,30 @@ impl<S: Admin> Operator<'_, S> {
         ))
     }
 
-    /// Frees the locks of those groups in which nothing answers. Returns their keys, and adds the others to `failed`.
+    /// Ends the waits of those groups in which nothing answers. Returns these, and adds the others to `failed`.
     async fn force<'a>(
         &self,
         waits: &[(&'a str, Wait)],
         failed: &mut Vec<Line<'a>>,
-    ) -> Vec<&'a str> {
+    ) -> Vec<Line<'a>> {
         let vips: Vec<_> = waits.iter().flat_map(|(_, wait)| &wait.vips).collect();
         let (processes, addresses) = tokio::join!(ask_processes(waits), addresses::refusals(&vips));
-        let mut silent = Vec::new();
+        let (mut silent, mut forced) = (Vec::new(), Vec::new());
         for (key, wait) in waits {
             let address = wait.vips.iter().find_map(|vip| addresses.get(&vip.address));
             match processes.get(key).or(address) {
                 Some(why) => failed.push(refused(key, why)),
+                None if wait.is_for_new => match self.record(key, &wait.vips).await {
+                    Ok(()) => forced.push((*key, Outcome::Recorded)),
+                    Err(failure) => failed.push((key, Outcome::NotWritten(failure.message))),
+                },
                 None => silent.push((*key, wait.index)),
             }
         }
         let written = self.store().force_failovers(&silent, PATIENCE).await;
-        let mut forced = Vec::new();
         for ((key, _), written) in silent.into_iter().zip(written) {
             match written {
-                Ok(()) => forced.push(key),
+                Ok(()) => forced.push((key, Outcome::Ended)),
                 Err(failure) if failure.kind == FailureKind::Changed => {
                     failed.push(refused(key, &Refusal::Changed))
                 }
@@ -154,6 +186,16 @@ impl<S: Admin> Operator<'_, S> {
             }
         }
         forced
+    }
+
+    /// Records new addresses as the group's. The lock stays as it is, and with it the group's other addresses.
+    async fn record(&self, group: &str, vips: &[VirtualIp]) -> Result<(), Failure> {
+        for vip in vips {
+            self.store()
+                .set_held(group, vip.address, true, PATIENCE)
+                .await?;
+        }
+        Ok(())
     }
 
     /// Waits until these groups have leaders, and says who they are.

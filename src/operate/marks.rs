@@ -5,12 +5,14 @@ use std::net::IpAddr;
 use vip_core::election::candidate::GroupRead;
 use vip_core::internal::{is_removed, was_held};
 use vip_store::admin::Admin;
-use vip_store::internal::{held_key, removed_key, set_mark};
+use vip_store::internal::{Marks, removed_key};
 
 use super::group::inspect::PATIENCE;
+use super::text::named;
 use super::{Error, runtime, write};
 use crate::config::Group;
 use crate::daemon::store::AdminClient;
+use crate::status::verdict::HostReport;
 
 /// Does that in those of the groups that know the address, and returns whether one does. With `is_named`, the only group
 /// is meant in any case.
@@ -69,18 +71,51 @@ async fn change(
         };
         return Ok(format!("{group}: {address} is {state}\n"));
     }
-    let set = async |key: String, content| set_mark(store, group, &key, content, PATIENCE).await;
-    // The address may go to another server while it is marked, so it is new when the mark is gone.
+    let mark = removed_key(group, address);
     if !removes {
-        set(held_key(group, address), Some(&[])).await?;
+        // The address may go to another server while it is marked, so it is new when the mark is gone.
+        store.set_held(group, address, false, PATIENCE).await?;
+        store.set_mark(group, &mark, None, PATIENCE).await?;
+        return Ok(format!("{group}: {address} may be added again\n"));
     }
-    set(removed_key(group, address), removes.then_some(&[][..])).await?;
-    Ok(match (removes, &hosts_with(read, address)[..]) {
-        (false, _) => format!("{group}: {address} may be added again\n"),
-        (true, []) => format!("{group}: {address} is removed, and no host adds it any more\n"),
-        (true, hosts) => format!(
-            "{group}: {address} is removed, and no host adds it any more. A leader keeps it until it is out of its file, which is still to do on {}\n",
-            hosts.join(" and ")
+    store.set_mark(group, &mark, Some(&[]), PATIENCE).await?;
+    let doubts = doubts(read);
+    let mut said = format!("{group}: {address} is removed");
+    if doubts.is_empty() {
+        said += ", and no host adds it any more";
+    }
+    if let hosts @ [_, ..] = &hosts_with(read, address)[..] {
+        let hosts = hosts.join(" and ");
+        said += &format!(
+            ". A leader keeps it until it is out of its file, which is still to do on {hosts}"
+        );
+    }
+    Ok(format!("{said}\n{doubts}"))
+}
+
+/// Returns a warning about the hosts that may not heed a mark.
+fn doubts(read: &GroupRead) -> String {
+    // Reports have had their settings since the version that knows marks.
+    let may_be_older =
+        |host: &String| HostReport::stored(read, host).is_none_or(|it| it.settings.is_none());
+    let running = Vec::from_iter(read.candidates.iter().map(|it| it.value.clone()));
+    let is_away = |host: &String| {
+        !running.contains(host) && !read.witnesses.iter().any(|it| it.value == *host)
+    };
+    let away = Vec::from_iter(read.known.iter().map(|it| it.value.clone()).filter(is_away));
+    let older = Vec::from_iter(running.iter().filter(|it| may_be_older(it)).cloned());
+    let all = [
+        (older, "may run an earlier version"),
+        (
+            away,
+            "is off or unfit, and may come back with an earlier version",
         ),
-    })
+    ];
+    let lines = all.iter().filter(|(hosts, _)| !hosts.is_empty());
+    String::from_iter(lines.map(|(hosts, why)| {
+        format!(
+            "warning: only version 0.7 and later heed the mark, and {} {why}; take the address out of the file there before you give it away\n",
+            named(hosts)
+        )
+    }))
 }

@@ -14,8 +14,8 @@ use super::site::JoinFile;
 use super::system::{self, put, systemctl};
 use super::verdict::verdict;
 use super::{
-    certificates, checks, compare, files, fitness, marks, member, progress, refuse, renumber, say,
-    takeover, try_again,
+    certificates, checks, compare, files, fitness, marks, member, new_address, progress, refuse,
+    renumber, say, takeover, try_again,
 };
 use crate::cli::setup::Join;
 
@@ -82,6 +82,7 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
             .context("nothing has changed")?;
     }
 
+    new_address::wait_for_standby(&join, &etcd, &pending).await?;
     let concerns_all = system::holder().is_ok() || renumber::is_known_elsewhere(&join, &etcd).await;
     let is_first_time = flags.first_time && !system::has_data();
     if let Some(old) = renumber::old_address(&join) {
@@ -99,7 +100,7 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
             .await
             .map_err(try_again)?;
     }
-    write_marks(&join, &etcd, &services, is_first_time)
+    write_marks(&join, &etcd, &services, &pending, is_first_time)
         .await
         .map_err(try_again)?;
     services.start(&join).map_err(try_again)?;
@@ -117,13 +118,14 @@ async fn write_marks(
     join: &JoinFile,
     etcd: &Etcd<'_>,
     services: &Services,
+    pending: &Pending<'_>,
     is_first_time: bool,
 ) -> anyhow::Result<()> {
     // A witness checks no new address, so the hosts may yet refuse its changes.
     if join.machine.is_witness {
         return Ok(());
     }
-    let Err(why) = marks::write(join, etcd).await else {
+    let Err(why) = marks::write(join, etcd, pending.first()).await else {
         return Ok(());
     };
     for Group { name, .. } in &join.machine.groups {

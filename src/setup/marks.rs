@@ -21,6 +21,7 @@ use super::group::trigger_key;
 use super::retry::retry_briefly;
 use super::site::JoinFile;
 use super::{files, system};
+use crate::status::verdict::{HostReport, Kind, Reason};
 
 /// It has a folder for each group, with a key for each address that was ever given up, and one for the group's name.
 const STEPS: &str = "vip-elector-steps";
@@ -34,8 +35,8 @@ pub(super) fn last_removal(join: &JoinFile, name: &str) -> Option<usize> {
     changes.rposition(|it| it.group == name && it.removed_group().is_some())
 }
 
-/// Brings the marks up to this file, once this host has made its changes.
-pub(super) async fn write(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<()> {
+/// Brings the marks up to this file, once this host has made its changes. Those before the position `first` are not this run's.
+pub(super) async fn write(join: &JoinFile, etcd: &Etcd<'_>, first: usize) -> anyhow::Result<()> {
     let mut steps = Vec::new();
     for group in &join.machine.groups {
         let renewal = |position: usize| {
@@ -53,12 +54,32 @@ pub(super) async fn write(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<()
     for ((name, address), position) in given_up {
         let key = removed_key(&trigger_key(name), address);
         let (number, operation) = match is_back(join, name, address) {
+            false if position < first && is_in_use(join, etcd, name, address).await? => continue,
             false => (2 * position, put(&key, "")),
             true => (2 * position + 1, lift(name, address)),
         };
         steps.push(once(name, &address.to_string(), number, &operation));
     }
     carry_out(etcd, &steps).await
+}
+
+/// Returns whether the group's file here or its leader has an address. The owner may have brought it back by an edit.
+async fn is_in_use(
+    join: &JoinFile,
+    etcd: &Etcd<'_>,
+    name: &str,
+    address: IpAddr,
+) -> anyhow::Result<bool> {
+    if is_installed(name, address, |_| true) {
+        return Ok(true);
+    }
+    let keys = retry_briefly(async || GroupKeys::read(etcd, name).await).await?;
+    Ok(match keys.leader() {
+        // This host's daemon is about to get that file, as when an interrupted run is repeated.
+        Some(host) => host != join.machine.name && Leader::of(&keys).may_have(address),
+        // The last leader may go on without a session, and the next one is among the candidates.
+        None => keys.named_addresses(true).contains(&address),
+    })
 }
 
 /// Lifts the marks of changes that only a replaced machine had made.
@@ -87,11 +108,15 @@ fn lift(name: &str, address: IpAddr) -> Value {
 fn is_back(join: &JoinFile, name: &str, address: IpAddr) -> bool {
     let mut listed = join.machine.groups.iter().filter(|it| it.name == name);
     listed.any(|group| group.addresses().any(|it| it == address))
-        || system::installed_groups()
-            .get(name)
-            .filter(|text| !files::is_shared(text))
-            .and_then(|text| system::load_group(name, text).ok())
-            .is_some_and(|group| group.addresses().contains(&address))
+        || is_installed(name, address, |text| !files::is_shared(text))
+}
+
+fn is_installed(name: &str, address: IpAddr, counts: fn(&str) -> bool) -> bool {
+    system::installed_groups()
+        .get(name)
+        .filter(|text| counts(text))
+        .and_then(|text| system::load_group(name, text).ok())
+        .is_some_and(|group| group.addresses().contains(&address))
 }
 
 /// Leaves a lock as if nobody had led, so that the next host waits as a first leader does. The lock must be released, or
@@ -135,7 +160,7 @@ async fn carry_out(etcd: &Etcd<'_>, operations: &[Value]) -> anyhow::Result<()> 
     Ok(())
 }
 
-/// The keys below a trigger key, each with its content if that is JSON.
+/// The keys below a trigger key, each with its content if that is JSON, and else with whether it has any.
 pub(super) struct GroupKeys(BTreeMap<String, Value>);
 
 impl GroupKeys {
@@ -145,7 +170,10 @@ impl GroupKeys {
         let decode = |field: &Value| BASE64_STANDARD.decode(field.as_str()?).ok();
         let read = |entry: &Value| {
             let name = String::from_utf8(decode(&entry["key"])?).ok()?;
-            let content = decode(&entry["value"]).and_then(|it| serde_json::from_slice(&it).ok());
+            // etcd leaves an empty value out.
+            let content = decode(&entry["value"]).filter(|it| !it.is_empty());
+            let content =
+                content.map(|it| serde_json::from_slice(&it).unwrap_or(Value::Bool(true)));
             Some((
                 name.strip_prefix(&prefix(&key))?.to_owned(),
                 content.unwrap_or_default(),
@@ -162,6 +190,29 @@ impl GroupKeys {
     /// Returns whether a leader has had a shared file.
     pub(super) fn has_records(&self) -> bool {
         self.0.keys().any(|name| name.starts_with(HELD))
+    }
+
+    /// Returns whether hosts with a shared file would wait for an address.
+    pub(super) fn is_new(&self, address: IpAddr) -> bool {
+        let record = self.0.get(&format!("{HELD}{address}"));
+        self.has_records() && record.is_none_or(Value::is_null)
+    }
+
+    pub(super) fn leader(&self) -> Option<&str> {
+        self.0.get("lock").and(self.0.get("holder"))?["value"].as_str()
+    }
+
+    /// Returns whether a host could lead with this address. One with very many names none.
+    pub(super) fn stands_with(&self, host: &str, address: IpAddr) -> bool {
+        let entry = self.0.get(&format!("candidates/{host}"));
+        entry.is_some_and(|it| vips(it).is_none_or(|all| all.contains(&address)))
+    }
+
+    /// Returns the reason of this kind in a host's report.
+    pub(super) fn reason(&self, host: &str, kind: Kind) -> Option<Reason> {
+        let report = self.0.get(&format!("reports/{host}"))?;
+        let report: HostReport = serde_json::from_value(report.clone()).ok()?;
+        report.reasons.into_iter().find(|it| it.is(kind))
     }
 
     /// Returns the addresses of the hosts that could lead, in their order, and if wanted those of the last leader.
@@ -191,17 +242,20 @@ pub(super) enum Leader {
 
 impl Leader {
     pub(super) async fn read(etcd: &Etcd<'_>, name: &str) -> anyhow::Result<Self> {
-        let keys = GroupKeys::read(etcd, name).await?;
+        Ok(Self::of(&GroupKeys::read(etcd, name).await?))
+    }
+
+    fn of(keys: &GroupKeys) -> Self {
         let holder = keys.0.get("holder").cloned().unwrap_or_default();
         let host = holder["value"].as_str().unwrap_or_default();
         let vips = |name: &str| vips(keys.0.get(name)?);
-        Ok(if keys.0.contains_key("lock") {
+        if keys.0.contains_key("lock") {
             Self::With(vips(&format!("candidates/{host}")).or_else(|| vips("voters")))
         } else if ["", VACANT].contains(&host) {
             Self::Nobody
         } else {
             Self::Lost
-        })
+        }
     }
 
     pub(super) fn may_have(&self, address: IpAddr) -> bool {

@@ -51,6 +51,29 @@ impl<'a> Pending<'a> {
         &self.join.site.changes[self.done..]
     }
 
+    /// Returns the position of the first change that this run makes in a file.
+    pub(super) const fn first(&self) -> usize {
+        match self.is_new_machine {
+            true => self.join.site.changes.len(),
+            false => self.done,
+        }
+    }
+
+    /// Returns each address that this run writes into a shared file in place of another, with its change's position and group.
+    pub(super) fn new_addresses(&self) -> Vec<(usize, &'a str, IpAddr)> {
+        let files = self.installed_afterwards();
+        let changes = self.join.site.changes.iter().enumerate();
+        let new = changes.skip(self.first()).filter_map(|(position, change)| {
+            let Kind::Replace { new, .. } = &change.kind else {
+                return None;
+            };
+            let (group, address) = (change.group.as_str(), address_of(new)?);
+            let text = files.get(group).filter(|it| files::is_shared(it))?;
+            has(group, text, address).then_some((position, group, address))
+        });
+        new.collect()
+    }
+
     /// Returns whether a group is about to be removed here. The file may list a new one of that name.
     pub(super) fn removes(&self, group: &str) -> bool {
         let mut removed = self.changes().iter().filter_map(Change::removed_group);

@@ -17,7 +17,7 @@ use super::certificates::Holder;
 use super::files::{self, ETCD, File};
 use super::say;
 use super::site::JoinFile;
-use crate::config::{self, Config, Sources, list_directory};
+use crate::config::{self, Config, Sources, Stray, list_directory};
 use crate::private_etcd::has_log;
 use crate::system::PATH;
 use crate::vip::fence::leftovers;
@@ -208,7 +208,12 @@ fn load_with(name: &str, written: &[File], is_strict: bool) -> anyhow::Result<Co
         networks: &config::networks(),
         host_name: &host_name.to_string_lossy(),
     };
-    Ok(config::load(&typed, &sources)?)
+    let config = config::load(&typed, &sources)?;
+    // `join` may be about to enable the services of both.
+    if let Some(Stray::Copy(what)) = config.strays.first() {
+        anyhow::bail!("{what}");
+    }
+    Ok(config)
 }
 
 pub(super) fn read(path: &Path) -> anyhow::Result<String> {

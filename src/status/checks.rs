@@ -55,8 +55,9 @@ pub(crate) struct Checks {
     /// What the configuration in force says of each group, and what is wrong with it.
     pub(crate) settings: BTreeMap<String, Settings>,
     pub(crate) of_settings: Vec<Reason>,
-    /// Why the next start would refuse the files as they are now.
-    pub(crate) broken_file: Option<Reason>,
+    /// That the next start would refuse the files as they are now, or would get other settings from them.
+    pub(crate) of_files: Option<Reason>,
+    pub(crate) unread_files: Vec<Reason>,
     /// What this host sees on the network of each group; `None` if it holds no address by an election.
     pub(crate) network: Option<Arc<BTreeMap<String, NetworkReport>>>,
     /// The hooks of a takeover, each with the reason why it could not run, if there is one.

@@ -524,6 +524,11 @@ impl Snapshot {
         held
     }
 
+    /// Returns the addresses whose records this leader has yet to take back.
+    pub(crate) fn unserved_addresses(&self) -> Vec<IpAddr> {
+        lock(&self.others).new_addresses().unserved.clone()
+    }
+
     /// Returns the machine because of which this leader does not add an address.
     pub(super) fn withholds(&self, address: IpAddr) -> Option<Occupant> {
         lock(&self.others).rival_for(address)

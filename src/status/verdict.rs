@@ -126,6 +126,12 @@ fn add_differences(leader: &str, reports: &facts::Reports<'_>, verdict: &mut Ver
     let hosts = reports
         .iter()
         .filter_map(|(host, report)| Some((*host, report.settings.as_ref()?)));
+    for (host, report) in reports {
+        for mut note in report.notes.iter().cloned() {
+            note.what = format!("{host}: {}", note.what);
+            verdict.notes.push(note);
+        }
+    }
     for reason in drift::compare(leader, &hosts.collect()) {
         match reason.state == State::Ready {
             true => verdict.notes.push(reason),

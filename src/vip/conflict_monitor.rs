@@ -12,11 +12,12 @@ use std::time::{Duration, SystemTime};
 
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinSet;
-use tracing::{debug, warn};
+use tracing::{debug, info, warn};
 use vip_base::clock;
 use vip_base::error_chain::Chain;
 use vip_base::lock::lock;
 use vip_core::election::status::Occupant;
+use vip_core::internal::has_rival_gone;
 use vip_core::vip::conflict::{AddressDefence, Verdict};
 use vip_netlink::{Claim, Interest, Listener, Netlink, Tables};
 
@@ -51,6 +52,8 @@ struct Shared {
     netlink: Arc<Netlink>,
     announcements: Arc<AnnouncementQueue>,
     monitored: Mutex<BTreeMap<Place, (MonitoredGroup, AddressDefence)>>,
+    /// The last conflict that was told of each address, until the other machine has gone. Taken after `monitored`.
+    told: Mutex<BTreeMap<Place, Conflict>>,
     questions: ConflictQuestions,
     /// Tells the election of a group who claims an address. It is open only while the leader would give way.
     claims: Mutex<BTreeMap<String, mpsc::Sender<Occupant>>>,
@@ -70,6 +73,7 @@ impl ConflictMonitor {
             netlink,
             announcements,
             monitored: Mutex::default(),
+            told: Mutex::default(),
             questions,
             claims: Mutex::default(),
             v4: Notify::new(),
@@ -104,6 +108,7 @@ impl ConflictMonitor {
     /// Stops watching an address on an interface.
     pub fn forget_address(&self, interface: u32, address: IpAddr) {
         self.shared.monitored().remove(&(interface, address));
+        lock(&self.shared.told).remove(&(interface, address));
         self.shared.bell(address.is_ipv4()).notify_one();
     }
 
@@ -195,10 +200,31 @@ impl Shared {
                     .monitored()
                     .get_mut(&place)
                     .is_some_and(|(_, guard)| guard.follow_up(clock::now(), asked_at));
+                self.end_conflict(place);
                 if is_due {
                     self.defend(place).await;
                 }
             }
+        }
+    }
+
+    /// Stops reporting a machine that has gone. The group may have a conflict about another address, too.
+    fn end_conflict(&self, place: Place) {
+        let monitored = self.monitored();
+        let mut told = lock(&self.told);
+        if let Some((group, guard)) = monitored.get(&place)
+            && has_rival_gone(guard, clock::now())
+            && let Some(Conflict { address, mac, .. }) = told.remove(&place)
+        {
+            let is_ours = |place| {
+                monitored
+                    .get(place)
+                    .is_some_and(|(of, _)| of.group == group.group)
+            };
+            let others = told.iter().filter(|(place, _)| is_ours(place));
+            let newest = others.map(|(_, it)| it).max_by_key(|it| it.heard);
+            *lock(&group.counters.last_conflict) = newest.cloned();
+            info!(group = &*group.group, %address, mac, "the other machine no longer answers for the address");
         }
     }
 
@@ -240,12 +266,14 @@ impl Shared {
                 let verdict = guard.hear(clock::now(), is_answer);
                 if verdict != Verdict::Ignore {
                     group.counters.conflicts.fetch_add(1, Ordering::Relaxed);
-                    *lock(&group.counters.last_conflict) = Some(Conflict {
+                    let conflict = Conflict {
                         address,
                         mac: mac.to_string(),
                         at: SystemTime::now(),
                         heard: clock::now(),
-                    });
+                    };
+                    lock(&self.told).insert(key, conflict.clone());
+                    *lock(&group.counters.last_conflict) = Some(conflict);
                     warn!(
                         group = &*group.group,
                         %address,

@@ -1,6 +1,6 @@
 //! What the other crates of vip-elector need. It is not offered to other programs, and may change in any version.
 
-pub use crate::any::marks::set_mark;
+pub use crate::any::marks::Marks;
 pub use crate::consul::agent::internal::script_checks;
 pub use crate::consul::own_agent::internal::is_script;
 pub use crate::consul::refused_check::RefusedCheck;

@@ -21,7 +21,8 @@ type Test = fn(&mut Cluster, &str, &str) -> Tried;
 const LIMIT: Duration = Duration::from_secs(45);
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let tests: [(&str, Test); 3] = [
+    let tests: [(&str, Test); 4] = [
+        ("drift_by_an_edit_without_a_reload_shows_on_all_hosts", edit),
         ("drift_in_the_settings_shows_on_all_hosts", settings),
         ("drift_by_a_typo_shows_without_a_reload", typo),
         ("drift_by_a_copied_name_shows_on_the_copy", copied_name),
@@ -87,6 +88,26 @@ fn typo(cluster: &mut Cluster, _: &str, standby: &str) -> Tried {
     }
     configure(host, "")?;
     until_ready(cluster)
+}
+
+fn edit(cluster: &mut Cluster, leader: &str, standby: &str) -> Tried {
+    let file = cluster.host(leader)?.directory().join("vip-manager.yml");
+    fs::write(&file, fs::read_to_string(&file)? + "# only a comment\n")?;
+    configure(cluster.host(standby)?, "health-command: true SECRET")?;
+    assert_check(cluster, standby, 0, "READY")?;
+    let what = "vip-manager.yml has other settings than the daemon has in force";
+    until_all(cluster, |it| has_risk(it, "edited-file", what))?;
+    let (_, said) = cluster.host(standby)?.output(&["doctor"])?;
+    assert!(
+        said.contains(what) && said.contains("vip-elector reload"),
+        "{said}"
+    );
+    let (_, said) = cluster.host(leader)?.output(&["status"])?;
+    assert!(!said.contains("SECRET"), "{said}");
+    reload(cluster, standby, "health-command: true SECRET")?;
+    // The leader has looked at its own file by then.
+    std::thread::sleep(Duration::from_secs(16));
+    assert_check(cluster, leader, 0, "READY")
 }
 
 /// The copy has the leader's `peer-listen`, too, and so no port for heartbeats.

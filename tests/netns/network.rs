@@ -21,7 +21,7 @@ use crate::answers::curl;
 type Tried<T> = Result<T, Box<dyn Error>>;
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let tests: [(&str, Test); 11] = [
+    let tests: [(&str, Test); 12] = [
         (
             "a_carrier_that_flaps_costs_nothing_and_one_that_is_lost_the_lock",
             carrier,
@@ -38,6 +38,10 @@ pub(crate) fn trials() -> Vec<Trial> {
         (
             "a_machine_that_only_answers_for_an_ipv6_address_is_noticed",
             |cluster, host| quiet(cluster, host, V6),
+        ),
+        (
+            "a_second_holder_is_reported_for_as_long_as_it_stays",
+            stays_and_goes,
         ),
         (
             "a_machine_that_answers_for_every_address_is_no_conflict",
@@ -297,6 +301,48 @@ fn quiet(cluster: &Cluster, host: &Host, vip: &str) -> Tried<()> {
     assert!(conflicts(host)? > 0);
     assert!(cable.has(vip)?);
     assert!(!lost_the_lock(&daemon, 0), "{}", daemon.log.tail(20));
+    Ok(())
+}
+
+fn stays_and_goes(cluster: &Cluster, host: &Host) -> Tried<()> {
+    let cable = Cable::lay(cluster, host)?;
+    let daemon = cable.start(V4, "eth9", &[])?;
+    cable.until_has(V4)?;
+    let there = format!("{V4}/32");
+    let change = |verb| {
+        cable
+            .neighbour
+            .ip(&["address", verb, &there, "dev", "eth8"])
+    };
+    let is_reported = || -> Tried<bool> {
+        let output = host
+            .command(crate::DAEMON)
+            .args(["status", "--json"])
+            .output()?;
+        let said = String::from_utf8_lossy(&output.stdout);
+        assert!(said.contains("\"verdict\""), "{said}");
+        Ok(said.contains("two-holders"))
+    };
+    change("add")?;
+    daemon.log.wait_for("another machine says", 0, LIMIT)?;
+    // It says nothing unasked, for longer than a silence may last.
+    for _ in 0..50 {
+        assert!(is_reported()?);
+        std::thread::sleep(Duration::from_millis(500));
+    }
+    change("delete")?;
+    until(
+        "the verdict to forget it",
+        Duration::from_secs(25),
+        || match is_reported() {
+            Ok(false) => Ok(()),
+            other => Err(format!("{other:?}")),
+        },
+    )?;
+    let from = daemon.log.len();
+    change("add")?;
+    daemon.log.wait_for("another machine says", from, LIMIT)?;
+    assert!(is_reported()?);
     Ok(())
 }
 

@@ -1,6 +1,7 @@
-//! Tests of daemons with a machine's file, whose group gets an address that it has never held.
+//! Tests of daemons with a machine's file, whose group gets an address that is new to it.
 
 use std::fs;
+use std::time::{Duration, Instant};
 
 use libtest_mimic::Trial;
 use vip_lab::cluster::{Cluster, Program, Setup, Store};
@@ -12,32 +13,120 @@ use crate::failover::{LIMIT, Outcome, run};
 use crate::interference::ip;
 use crate::removed::until_says;
 
-const IS_TAKEN: &str = "never held 10.77.0.201, and the machine with the MAC";
+const IS_TAKEN: &str = "10.77.0.201 is new to the group, and the machine with the MAC";
+
+type Test = fn(&mut Cluster, &str) -> Outcome;
 
 pub(crate) fn trials() -> Vec<Trial> {
+    let tests: [(&str, Test); 2] = [
+        ("only_a_new_address_waits", added),
+        (
+            "an_address_that_comes_back_waits_until_the_owner_ends_that",
+            reverted,
+        ),
+    ];
     let of = |store: Store| {
-        let daemon = ["--config={config}", "--manage-vip", "--lock-delay=2s"];
-        let setup = Setup::new().store(store).servers(1);
-        let setup = setup.daemon(Program::new(DAEMON).args(daemon));
-        let name = format!(
-            "new_addresses::on_{}_only_a_new_address_waits",
-            store.name()
-        );
-        Trial::test(name, move || Ok(setup.run(added)?))
+        tests.map(|(name, test)| {
+            let daemon = ["--config={config}", "--manage-vip", "--lock-delay=2s"];
+            let setup = Setup::new().store(store).servers(1);
+            let setup = setup.daemon(Program::new(DAEMON).args(daemon));
+            let name = format!("new_addresses::on_{}_{name}", store.name());
+            Trial::test(name, move || Ok(setup.run(test)?))
+        })
     };
-    vec![of(Store::Consul), of(Store::Etcd)]
+    [Store::Consul, Store::Etcd]
+        .into_iter()
+        .flat_map(of)
+        .collect()
+}
+
+fn reverted(cluster: &mut Cluster, leader: &str) -> Outcome {
+    let others = Vec::from_iter(cluster.others(leader).map(|host| host.name().to_owned()));
+    for host in &others {
+        cluster.stop_daemon(host)?;
+    }
+    let server = &others[0];
+    silence_pings(cluster, server)?;
+    share(cluster, leader)?;
+    until_has(cluster, leader, "01")?;
+    until_record(cluster, "held")?;
+
+    let file = cluster
+        .host(leader)?
+        .directory()
+        .join(cluster.group().file());
+    let with = fs::read_to_string(&file)?;
+    fs::write(&file, with.replace("  addresses: [10.77.0.201]\n", ""))?;
+    run(cluster, leader, &["reload"])?;
+    until_record(cluster, "")?;
+    ip(cluster, server, "address add 10.77.0.201/32 dev eth0")?;
+    fs::write(&file, with)?;
+    run(cluster, leader, &["reload"])?;
+    until_said(
+        cluster,
+        leader,
+        &[IS_TAKEN, "failover --force service/demo/leader"],
+    )?;
+    until_has(cluster, leader, "0")?;
+
+    let refuses = |command: &[&str], why: &str| -> Outcome {
+        let (is_done, said) = run(cluster, leader, command)?;
+        assert!(!is_done && said.contains(why), "{said}");
+        Ok(())
+    };
+    let force = ["failover", "--force", "leader"];
+    refuses(&force, "10.77.0.201 still answers")?;
+    ip(cluster, server, "address delete 10.77.0.201/32 dev eth0")?;
+    refuses(&force[..2], "with this group's name")?;
+    refuses(&["failover", "leader"], "nothing was changed")?;
+    until_said(cluster, leader, &["may only be rebooting", " s more"])?;
+    until_has(cluster, leader, "0")?;
+    let since = Instant::now();
+    let (is_done, said) = run(cluster, leader, &force)?;
+    assert!(is_done, "{said}");
+    until_has(cluster, leader, "01")?;
+    // Otherwise the wait would go on for 20 s or more.
+    assert!(since.elapsed() < Duration::from_secs(12));
+    assert_eq!(cluster.removals(since..Instant::now())?, 0);
+    Ok(())
+}
+
+fn until_said(cluster: &Cluster, host: &str, words: &[&str]) -> Outcome {
+    Ok(until(&format!("{words:?}"), LIMIT, || {
+        let (_, said) = run(cluster, host, &["status"]).map_err(|it| it.to_string())?;
+        words
+            .iter()
+            .all(|it| said.contains(it))
+            .then_some(())
+            .ok_or(said)
+    })?)
+}
+
+fn until_record(cluster: &Cluster, content: &str) -> Outcome {
+    let store = cluster.hosts()[0].store_client();
+    Ok(until("the record", LIMIT, || {
+        match store.key("service/demo/leader/held/10.77.0.201") {
+            Ok(Some(key)) if key.value.as_deref().unwrap_or_default() == content => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    })?)
+}
+
+fn silence_pings(cluster: &Cluster, host: &str) -> Outcome {
+    let network = cluster
+        .host(host)?
+        .command("sh")
+        .args(["-c", "echo 1 >/proc/sys/net/ipv4/icmp_echo_ignore_all"])
+        .output()?;
+    assert!(network.status.success());
+    Ok(())
 }
 
 fn added(cluster: &mut Cluster, first: &str) -> Outcome {
     let others = Vec::from_iter(cluster.others(first).map(|host| host.name().to_owned()));
     let (second, server) = (&*others[0], &*others[1]);
     cluster.stop_daemon(server)?;
-    let network = cluster
-        .host(server)?
-        .command("sh")
-        .args(["-c", "echo 1 >/proc/sys/net/ipv4/icmp_echo_ignore_all"])
-        .output()?;
-    assert!(network.status.success());
+    silence_pings(cluster, server)?;
     ip(cluster, server, "address add 10.77.0.201/32 dev eth0")?;
 
     // The leader's file has no such line, so its standby keeps the record.
@@ -56,13 +145,7 @@ fn added(cluster: &mut Cluster, first: &str) -> Outcome {
     cluster.stop_daemon(second)?;
     cluster.start_daemon(first)?;
     until_has(cluster, first, "01")?;
-    let store = cluster.hosts()[0].store_client();
-    until("the record", LIMIT, || {
-        match store.key("service/demo/leader/held/10.77.0.201") {
-            Ok(Some(_)) => Ok(()),
-            other => Err(format!("{other:?}")),
-        }
-    })?;
+    until_record(cluster, "held")?;
 
     // Now it is not new, not even to a process that has just started.
     cluster.stop_daemon(first)?;
@@ -71,7 +154,7 @@ fn added(cluster: &mut Cluster, first: &str) -> Outcome {
     cluster.start_daemon(second)?;
     until_has(cluster, second, "01")?;
     assert!(
-        log.wait_for("never held", from, Default::default())
+        log.wait_for("is new to the group", from, Default::default())
             .is_err()
     );
 

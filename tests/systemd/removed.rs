@@ -1,11 +1,14 @@
 //! Removes and changes addresses while a host is off or has not joined, and uses them and their names again.
 
+use std::time::{Duration, Instant};
+
 use libtest_mimic::Trial;
+use vip_lab::observer::measure;
 use vip_lab::parts::Part;
 
 use crate::changes::{set_up, update};
 use crate::hosts::Hosts;
-use crate::setup::{HAPROXY, NAMES, is_refused, trial, until_ready};
+use crate::setup::{HAPROXY, NAMES, is_refused, trial, until_ready, watch};
 use crate::site::Outcome;
 
 const JOIN: &str = "vip-elector join $(hostname).join";
@@ -35,6 +38,16 @@ pub(crate) fn trials() -> Vec<Trial> {
             Part::Etcd,
             name_after_loss,
         ),
+        of(
+            "removed::a_leader_joins_only_when_its_standby_has_found_the_new_address_free",
+            Part::Etcd,
+            changed_by_flag,
+        ),
+        of(
+            "removed::a_renewal_marks_no_address_that_an_edit_has_brought_back",
+            Part::Etcd,
+            renewal,
+        ),
     ]
 }
 
@@ -53,7 +66,8 @@ fn missed_changes(hosts: &mut Hosts) -> Outcome {
         hosts,
         "--change-ip 192.168.227.201=192.168.227.204 --remove-ip 192.168.227.202",
     )?;
-    hosts.run("lb1", JOIN)?;
+    let cost = "...warning: this host leads api, and no standby is ready with 192.168.227.204...";
+    hosts.shows("lb1", JOIN, cost)?;
     until_has(hosts, "lb1", "34")?;
     hosts.machines[1].power_on()?;
     hosts.run("lb1", "systemctl stop vip-elector@api")?;
@@ -73,10 +87,69 @@ fn missed_changes(hosts: &mut Hosts) -> Outcome {
     hosts.run("lb1", JOIN)?;
     until_has(hosts, "lb1", "13")?;
     let log = "journalctl --unit vip-elector@api";
-    hosts.shows("lb1", log, "...never held 192.168.227.201...")?;
+    hosts.shows("lb1", log, "...192.168.227.201 is new to the group...")?;
     hosts.run("lb2", JOIN)?;
     hosts.run("arb", JOIN)?;
     until_ready(hosts)
+}
+
+fn changed_by_flag(hosts: &mut Hosts) -> Outcome {
+    two_groups(hosts)?;
+    hosts.shows(
+        "lb1",
+        "vip-elector switchover lb1 --daemon=vip/api || true; ip -brief address",
+        "...227.201/32...",
+    )?;
+    let (addresses, since) = (watch(hosts)?, Instant::now());
+    update(hosts, "--change-ip 192.168.227.201=192.168.227.202")?;
+    hosts.run("arb", JOIN)?;
+    hosts.run("lb2", JOIN)?;
+    hosts.run("lb1", JOIN)?;
+    until_has(hosts, "lb2", "2")?;
+    let events = addresses.events()?;
+    let tenures = [201, 202].map(|last| measure::tenures(&events, [192, 168, 227, last].into()));
+    // The wait for a new address takes 8 s.
+    let gap = measure::gap(&tenures.concat(), since..Instant::now());
+    assert!(gap < Duration::from_secs(2), "{gap:?}");
+    until_ready(hosts)
+}
+
+fn renewal(hosts: &mut Hosts) -> Outcome {
+    two_groups(hosts)?;
+    update(hosts, "--change-ip 192.168.227.201=192.168.227.202")?;
+    hosts.everywhere(JOIN)?;
+    // 0.6 has left no trace of such a change in etcd.
+    std::fs::copy(
+        Part::Etcdctl.path()?,
+        hosts.machines[0].path("/opt/etcdctl"),
+    )?;
+    let forget = "cd /etc/vip-elector/etcd; for keys in vip-elector-steps/ vip/api/removed/; do
+        /opt/etcdctl --cacert ca.pem --cert cert.pem --key key.pem --endpoints 192.168.227.11:8579 del --prefix $keys; done";
+    hosts.run("lb1", forget)?;
+    hosts.everywhere(
+        "sed -i s/227.202/227.201/ /etc/vip-elector/api.yml; systemctl reload vip-elector@api",
+    )?;
+    hosts.shows("lb1", VERDICT, "READY...")?;
+
+    update(hosts, "")?;
+    hosts.everywhere(JOIN)?;
+    hosts.shows(
+        "lb1",
+        "vip-elector resume --ip 192.168.227.201",
+        "...is not removed",
+    )?;
+
+    // Once nobody has the address, the missing mark is written.
+    hosts.everywhere(
+        "sed -i s/227.201/227.202/ /etc/vip-elector/api.yml; systemctl reload vip-elector@api",
+    )?;
+    hosts.shows("lb1", VERDICT, "READY...")?;
+    hosts.run("lb1", JOIN)?;
+    hosts.shows(
+        "lb1",
+        "vip-elector retire --ip 192.168.227.201",
+        "...is removed already",
+    )
 }
 
 fn name_while_off(hosts: &mut Hosts) -> Outcome {

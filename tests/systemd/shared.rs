@@ -21,6 +21,16 @@ pub(crate) fn trials() -> Vec<Trial> {
             Part::Etcd34,
             old_files,
         ),
+        of(
+            "shared::only_a_file_with_a_service_stops_a_start",
+            Part::Etcd,
+            copies,
+        ),
+        of(
+            "shared::the_address_of_a_server_is_taken_over_as_the_page_says",
+            Part::Etcd,
+            inherited,
+        ),
     ]
 }
 
@@ -78,6 +88,63 @@ fn page(hosts: &mut Hosts) -> Outcome {
     Ok(())
 }
 
+fn copies(hosts: &mut Hosts) -> Outcome {
+    hosts.follow("Three machines")?;
+    let copy = "cd /etc/vip-elector; cp vip.yml old.yml; mkdir -p local; touch local/vip.yaml
+        systemctl restart vip-elector@vip; vip-elector check-config";
+    hosts.shows(
+        "lb2",
+        copy,
+        "...warning: ...old.yml too...warning: nothing reads ...local/vip.yaml...",
+    )?;
+    let check = "vip-elector status --check || true";
+    hosts.shows(
+        "lb1",
+        check,
+        "READY...lb2: nothing reads /etc/vip-elector/local/vip.yaml...",
+    )?;
+    hosts.shows("lb2", "systemctl disable vip-elector@vip; ! systemctl start vip-elector@old; systemctl stop vip-elector@old
+        systemctl enable vip-elector@vip; journalctl -u vip-elector@old", "...old.yml...vip.yml too...")?;
+
+    hosts.run(
+        "lb2",
+        "systemctl restart vip-elector@vip; systemctl enable vip-elector@old",
+    )?;
+    hosts.shows(
+        "lb1",
+        check,
+        "AT RISK: ...lb2: the daemon would not start again...vip.yml...old.yml...",
+    )?;
+    hosts.run("lb2", "systemctl disable vip-elector@old")?;
+    is_ready(hosts)?;
+
+    // A reload cannot apply this.
+    hosts.run("lb2", "sed -i s/150ms/100ms/ /etc/vip-elector/vip.yml")?;
+    hosts.shows(
+        "lb1",
+        check,
+        "AT RISK: ...lb2: ...other settings...sudo systemctl restart vip-elector@vip.service...",
+    )?;
+    hosts.run("lb2", "systemctl restart vip-elector@vip.service")?;
+    is_ready(hosts)
+}
+
+fn inherited(hosts: &mut Hosts) -> Outcome {
+    hosts.follow("Three machines")?;
+    lead(hosts, "lb1")?;
+    let addresses = watch(hosts)?;
+    other_server(hosts, "add", 5)?;
+    hosts.everywhere("echo '  addresses: [192.168.227.205/24]' >>/etc/vip-elector/vip.yml; systemctl reload vip-elector@vip")?;
+    let blocks = hosts.blocks("Take over a server's address")?;
+    hosts.session(blocks[0].trim_start_matches("console\n"))?;
+    other_server(hosts, "del", 5)?;
+    let tenures = measure::tenures(&addresses.events()?, VIP).len();
+    hosts.session(blocks[1].trim_start_matches("console\n"))?;
+    assert_eq!(holders(hosts, 205)?, 1);
+    assert_eq!(measure::tenures(&addresses.events()?, VIP).len(), tenures);
+    Ok(())
+}
+
 fn old_files(hosts: &mut Hosts) -> Outcome {
     crate::changes::set_up(hosts, "")?;
     is_ready(hosts)?;
@@ -92,7 +159,7 @@ fn old_files(hosts: &mut Hosts) -> Outcome {
     hosts.shows(
         "lb2",
         status,
-        "...never held 192.168.227.202, and the machine...",
+        "...192.168.227.202 is new to the group, and the machine...",
     )?;
     let said = hosts.run("lb2", VERDICT)?;
     assert!(!said.contains("the leader last"), "{said}");
@@ -101,12 +168,13 @@ fn old_files(hosts: &mut Hosts) -> Outcome {
     // lb2 is off while the address changes, at first to that one.
     hosts.machines[1].shut_down()?;
     change(hosts, "227.201", "227.202")?;
-    let is_taken = "DOWN: ...never held 192.168.227.202, and the machine with the MAC...";
+    let is_taken = "DOWN: ...192.168.227.202 is new to the group, and the machine with the MAC...";
     hosts.shows("lb1", VERDICT, is_taken)?;
     until_has(hosts, "lb1", "")?;
     change(hosts, "227.202", "227.203")?;
     until_has(hosts, "lb1", "3")?;
-    hosts.run("lb1", "vip-elector retire --ip 192.168.227.201/24")?;
+    let retire = "vip-elector retire --ip 192.168.227.201/24";
+    hosts.shows("lb1", retire, "...is removed\nwarning: ...lb2 is off...")?;
     other_server(hosts, "add", 1)?;
     hosts.machines[1].power_on()?;
     hosts.shows("lb2", VERDICT, "AT RISK: ...has removed 192.168.227.201...")?;

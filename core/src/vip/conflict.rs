@@ -23,6 +23,9 @@ const GRACE: Duration = Duration::from_secs(1);
 /// lost, and a switch may drop the questions, so that the machine only seems to be gone.
 const AFTERMATH: Duration = Duration::from_secs(60);
 
+/// How many questions in a row a machine must have missed before it counts as gone. Frames get lost.
+const MISSED: u32 = 8;
+
 /// How to react to a claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
@@ -45,6 +48,8 @@ pub struct AddressDefence {
     owes_defence: bool,
     /// When an answer was last reported.
     told_answer: Option<Timestamp>,
+    /// How many questions have got no answer since the last one that did; `None` unless one did in this conflict.
+    missed: Option<u32>,
 }
 
 impl AddressDefence {
@@ -56,6 +61,7 @@ impl AddressDefence {
             heard: None,
             owes_defence: false,
             told_answer: None,
+            missed: None,
         }
     }
 
@@ -63,6 +69,7 @@ impl AddressDefence {
     /// returns how to react.
     pub fn hear(&mut self, now: Timestamp, is_answer: bool) -> Verdict {
         self.heard = Some(now);
+        self.missed = (is_answer || self.missed.is_some()).then_some(0);
         // No neighbour has heard an answer, so none has to be told where the address is.
         self.owes_defence |= !is_answer;
         if now.since(self.since) < GRACE || is_answer && !take_turn(&mut self.told_answer, now) {
@@ -85,9 +92,12 @@ impl AddressDefence {
         let Some(heard) = self.heard else {
             return false;
         };
+        if heard < asked_at {
+            self.missed = self.missed.map(|it| it.saturating_add(1));
+        }
         let announces = (self.owes_defence || heard < asked_at) && self.defend(now);
         if announces && now.since(heard) >= AFTERMATH {
-            self.heard = None;
+            (self.heard, self.missed) = (None, None);
         }
         announces
     }
@@ -96,6 +106,19 @@ impl AddressDefence {
         let may = take_turn(&mut self.defended, now);
         self.owes_defence &= !may;
         may
+    }
+}
+
+pub(crate) mod internal {
+    use super::{AddressDefence, DEFEND_INTERVAL, MISSED, Timestamp};
+
+    /// Returns whether the other machine has stopped answering. The silence of one that has never answered shows nothing:
+    /// a switch may drop the questions. If it answers again, that is told at once, because its last turn is over by then.
+    pub fn has_rival_gone(defence: &AddressDefence, now: Timestamp) -> bool {
+        defence.missed >= Some(MISSED)
+            && defence
+                .heard
+                .is_some_and(|at| now.since(at) >= DEFEND_INTERVAL)
     }
 }
 
@@ -140,6 +163,28 @@ mod tests {
         let later = start + Duration::from_secs(5);
         assert_eq!(guard.hear(later, true), Verdict::Tell);
         assert_eq!(guard.hear(later, false), Verdict::Defend);
+    }
+
+    /// Asks every 600 ms for ten minutes, after a claim. Returns when the other machine first counts as gone.
+    fn gone_at(answers: impl Fn(u64) -> bool) -> Option<u64> {
+        let at = |ms| Timestamp::from_boot(Duration::from_millis(ms));
+        let mut guard = AddressDefence::new(at(0));
+        guard.hear(at(3000), false);
+        (6..1000).map(|turn| turn * 600).find(|ms| {
+            if answers(*ms) {
+                guard.hear(at(ms + 1), true);
+            }
+            guard.follow_up(at(ms + 600), at(*ms));
+            internal::has_rival_gone(&guard, at(ms + 600))
+        })
+    }
+
+    #[test]
+    fn only_a_machine_that_has_stopped_answering_has_gone() {
+        assert_eq!(gone_at(|ms| ms <= 300_000), Some(309_600));
+        assert_eq!(gone_at(|_| true), None);
+        assert_eq!(gone_at(|ms| ms % 9000 == 0), None, "most frames are lost");
+        assert_eq!(gone_at(|_| false), None, "a switch drops the questions");
     }
 
     /// Returns the seconds at which the address is announced, if another machine has it from second 5 until `gone`.

@@ -22,7 +22,7 @@ pub struct OtherMachines {
     /// Those that the group has removed, and whether that has yet to be read.
     removed: Vec<IpAddr>,
     lacks_marks: bool,
-    never_held: NewAddresses,
+    new_addresses: NewAddresses,
     /// Those that are up on this host.
     up: Vec<IpAddr>,
     duplicates: Duplicates,
@@ -72,18 +72,20 @@ impl OtherMachines {
         is_news
     }
 
-    /// Takes the election's `new_addresses`. Returns whether that is news.
-    pub fn note_never_held(&mut self, new: &NewAddresses) -> bool {
-        let is_news = self.never_held != *new;
-        if is_news {
-            self.never_held = new.clone();
+    /// Takes the election's `new_addresses`. Returns whether that is news about who may have them.
+    pub fn note_new(&mut self, new: &NewAddresses) -> bool {
+        let old = &self.new_addresses;
+        let is_news =
+            (&old.all, old.are_free, old.occupant) != (&new.all, new.are_free, new.occupant);
+        if old != new {
+            self.new_addresses = new.clone();
         }
         is_news
     }
 
-    /// Returns the addresses that the group has never held.
-    pub const fn never_held(&self) -> &NewAddresses {
-        &self.never_held
+    /// Returns the addresses that are new to the group.
+    pub const fn new_addresses(&self) -> &NewAddresses {
+        &self.new_addresses
     }
 
     /// Returns the addresses that the group has removed.
@@ -246,7 +248,7 @@ impl OtherMachines {
     }
 
     fn is_wanted(&self, address: IpAddr) -> bool {
-        !self.removed.contains(&address) && !self.never_held.awaited().contains(&address)
+        !self.removed.contains(&address) && !self.new_addresses.awaited().contains(&address)
     }
 
     fn is_free(&self, address: IpAddr) -> bool {
@@ -314,13 +316,13 @@ mod tests {
             all: vec![address(1)],
             ..NewAddresses::default()
         };
-        others.note_never_held(&new);
+        others.note_new(&new);
         assert_eq!(ordered(&others, 2), [0]);
         let question = others.holder_question(None, None);
         let replies = [(address(1), Reply::Stranger([2; 6]))];
         assert_eq!(others.old_holder(&question, &replies), None);
         new.are_free = true;
-        others.note_never_held(&new);
+        others.note_new(&new);
         assert_eq!(ordered(&others, 2), [0, 1]);
     }
 

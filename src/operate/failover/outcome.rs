@@ -29,6 +29,8 @@ pub(super) enum Outcome {
     NotWritten(String),
     #[error("the wait is ended; a standby takes over after the lock-delay")]
     Ended,
+    #[error("the wait is ended; a leader whose file has the new address adds it now")]
+    Recorded,
     #[error("{0} leads now")]
     Led(String),
     #[error("no leader was seen yet; `vip-elector status` says why")]
@@ -39,7 +41,7 @@ impl Reason for Outcome {
     fn kind(&self) -> Self {
         let mut kind = self.clone();
         match &mut kind {
-            Self::Waits(Promise::Unused(quoted))
+            Self::Waits(Promise::Unused(quoted) | Promise::GivenUp(quoted))
             | Self::Refused(Refusal::StillHeld(quoted))
             | Self::NotWritten(quoted) => {
                 *quoted = without_numbers(quoted);
@@ -55,10 +57,12 @@ impl Reason for Outcome {
                 | Refusal::GoesOn(_)
                 | Refusal::NoAddress
                 | Refusal::Changed
-                | Refusal::NotNamed,
+                | Refusal::NotNamed
+                | Refusal::NewAddress,
             )
             | Self::NotForced
             | Self::Ended
+            | Self::Recorded
             | Self::Led(_)
             | Self::NotLedYet => {}
         }

@@ -1,14 +1,18 @@
-//! Pure: whether a group waits for a lost leader, and what has to be silent before an operator may end that.
+//! Pure: whether a group waits for a lost leader or a new address, and what has to be silent before an operator may end that.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
 use thiserror::Error;
+use vip_core::election::candidate::GroupRead;
 use vip_core::election::lock::LockState;
 use vip_core::election::voters::{Host, Voters};
+use vip_core::internal::is_new;
 
 use crate::operate::text::{one_line, sentence};
 use crate::status::GroupReport;
+use crate::status::mistakes::list;
+use crate::status::verdict::Kind;
 use crate::status::verdict::leader::lost_leader;
 use crate::wording;
 
@@ -24,6 +28,8 @@ pub(super) struct Wait {
     pub(super) vips: Vec<VirtualIp>,
     /// Who has answered for the address, if the wait is that of a first leader.
     pub(super) occupied: Option<String>,
+    /// Whether the wait is only for `vips`, which are new to the group.
+    pub(super) is_for_new: bool,
 }
 
 /// An address of the group, with its interface on this host if that is known.
@@ -38,6 +44,8 @@ pub(super) struct VirtualIp {
 pub(super) enum Promise {
     /// A machine that answers for the address does not use it. Contains what this host's daemon says about that machine.
     Unused(String),
+    /// These addresses are silent for good, and not only while their server reboots.
+    GivenUp(String),
     /// The last leader is off.
     LeaderIsOff {
         leader: Option<String>,
@@ -80,6 +88,10 @@ pub(super) enum Refusal {
         "its address may belong to another group; to force this one, name its trigger key alone"
     )]
     NotNamed,
+    #[error(
+        "this host waits for a new address; to end that, take it off its old server for good, and run `vip-elector failover --force GROUP` with this group's name alone"
+    )]
+    NewAddress,
 }
 
 /// Returns the long wait of a group, if it has one. `configured` are the addresses in its file, and `is_own` says whether
@@ -111,6 +123,7 @@ pub(super) fn wait(
             processes: Vec::new(),
             vips: Vec::new(),
             occupied: Some(sentence(occupied)),
+            is_for_new: false,
         }));
     }
     if let Some(holder) = daemon.and_then(|it| it.old_holder.as_ref()) {
@@ -141,7 +154,27 @@ pub(super) fn wait(
         processes,
         vips,
         occupied: None,
+        is_for_new: false,
     }))
+}
+
+/// Returns the wait of this host's daemon for addresses that are new to the group, if it has one.
+pub(super) fn new_addresses(read: &GroupRead, daemon: &GroupReport) -> Option<Wait> {
+    let mut reasons = daemon.host_report.iter().flat_map(|it| &it.reasons);
+    reasons.find(|it| it.is(Kind::NewAddress))?;
+    let mut vips = Vec::from_iter(daemon.addresses.iter().map(|it| VirtualIp {
+        address: it.address,
+        interface: Some(it.interface.clone()),
+    }));
+    vips.retain(|vip| is_new(read, vip.address));
+    (!vips.is_empty()).then_some(Wait {
+        index: None,
+        leader: None,
+        processes: Vec::new(),
+        vips,
+        occupied: None,
+        is_for_new: true,
+    })
 }
 
 impl Wait {
@@ -149,6 +182,9 @@ impl Wait {
     pub(super) fn promise(&self) -> Promise {
         match &self.occupied {
             Some(occupied) => Promise::Unused(occupied.clone()),
+            None if self.is_for_new => {
+                Promise::GivenUp(list(&Vec::from_iter(self.vips.iter().map(|it| it.address))))
+            }
             None => Promise::LeaderIsOff {
                 leader: self.leader.clone(),
                 can_ask: !self.processes.is_empty(),
@@ -163,6 +199,10 @@ impl fmt::Display for Promise {
             Self::Unused(occupied) => write!(
                 f,
                 "{occupied}; with --force you vouch that it does not use the address: if it does, two hosts have it from now on"
+            ),
+            Self::GivenUp(addresses) => write!(
+                f,
+                "with --force you vouch that no other server will have {addresses} again: if one only reboots, two machines have it afterwards"
             ),
             Self::LeaderIsOff { leader, can_ask } => {
                 let name = leader.as_ref().map(|name| format!(" ({name})"));

@@ -104,6 +104,18 @@ impl Store {
     }
 }
 
+impl vip_store::internal::Marks for Store {
+    async fn set_mark(
+        &self,
+        _: &str,
+        _: &str,
+        _: Option<&[u8]>,
+        _: Duration,
+    ) -> Result<(), Failure> {
+        unreachable!("no group here has a new address")
+    }
+}
+
 impl Admin for Store {
     async fn read_lock(
         &self,

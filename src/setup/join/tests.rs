@@ -103,7 +103,7 @@ async fn a_file_of_0_7_writes_the_marks_and_the_steps_that_it_did() {
         join.machine.groups.retain(|it| is_back || it.name != "api");
         let server = serve_one_request(&mut join);
         let etcd = Etcd::new(&join).unwrap();
-        marks::write(&join, &etcd).await.unwrap();
+        marks::write(&join, &etcd, 0).await.unwrap();
         let mut now = BTreeMap::new();
         collect_puts(&server.join().unwrap(), &mut now);
 

@@ -17,8 +17,8 @@ use crate::status::why::NotLeading;
 use crate::status::{AddressConflict, GroupReport, UnansweredAddress, mistakes};
 use crate::wording;
 
-/// For how long a conflict is reported after it was last heard. Two holders answer each other at least
-/// each minute, and one that stays quiet is asked about as often.
+/// For how long a conflict is reported after it was last heard, unless the other machine is found to have gone. Two holders
+/// answer each other at least each minute, and one that stays quiet is asked about as often.
 const CONFLICT_LASTS: Duration = Duration::from_secs(150);
 
 impl GroupReport {

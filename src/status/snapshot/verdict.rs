@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::time::Duration;
 
 use vip_base::lock::lock;
 use vip_core::election::call::FailureKind;
@@ -209,7 +210,7 @@ impl Snapshot {
                 format!("run there: sudo ip address del {address}/{prefix} dev {interface}"),
             ))
         }));
-        reasons.extend(self.of_new_addresses());
+        reasons.extend(self.of_new_addresses(now));
         let unlisted = checks.unlisted.iter().map(|server| {
             format!("etcd on {server}, whose address {host} lacks in dcs-endpoints: run `sudo vip-elector join` on {host} with its newest file")
         });
@@ -229,13 +230,7 @@ impl Snapshot {
             let what = "another machine uses this name, too";
             reasons.push(AtRisk.because(Kind::SameName, what, IF_SAME_NAME));
         }
-        reasons.extend(
-            checks
-                .of_settings
-                .iter()
-                .chain(&checks.broken_file)
-                .cloned(),
-        );
+        reasons.extend(checks.of_settings.iter().chain(&checks.of_files).cloned());
         // All hosts see the same certificate of a server, and it is named once.
         for reason in reasons
             .iter_mut()
@@ -271,6 +266,7 @@ impl Snapshot {
             reasons,
             unchecked,
             failing: is_failing.then(|| verdict::line(&report.health)),
+            notes: checks.unread_files.clone(),
             warning: checks.warnings.get(&report.group).cloned(),
             address_answers: self.status.address_answers == Some(true)
                 && network
@@ -309,20 +305,38 @@ impl Snapshot {
         })
     }
 
-    /// Returns why this host would not add an address that the group has never held.
-    fn of_new_addresses(&self) -> Option<Reason> {
-        let new = lock(&self.others).never_held().clone();
+    /// Returns why this host would not add an address that is new to the group.
+    fn of_new_addresses(&self, now: Timestamp) -> Option<Reason> {
+        let new = lock(&self.others).new_addresses().clone();
         let mut awaited = new.awaited().to_vec();
         awaited.retain(|it| !self.holds(*it));
-        let what = format!("the group has never held {}", list(&awaited));
-        let (what, remedy) = match new.occupant {
-            Some(occupant) => (
+        let what = format!("{} is new to the group", list(&awaited));
+        let silence = new.silent_since.map_or(Duration::ZERO, |it| now.since(it));
+        // In coarse steps, because each new text is written into the store.
+        let left = new.needed_silence.saturating_sub(silence).as_secs() / 10 * 10 + 10;
+        let force = format!(
+            "`sudo vip-elector failover --force {}` on {}",
+            shell_word(&self.about.group),
+            self.about.value
+        );
+        let (what, remedy) = match (new.occupant, new.silent_since) {
+            (Some(occupant), None) => (
                 format!("{what}, and {occupant}"),
-                "free the address and restart the daemon there, or correct the file",
+                format!(
+                    "correct the file; or take the address off that machine, and then wait for about {left} s, or run {force}"
+                ),
             ),
-            None => (
+            (Some(occupant), Some(_)) => (
+                format!(
+                    "{what}, and {occupant}, which is silent now but may only be rebooting, so the wait lasts about {left} s more"
+                ),
+                format!(
+                    "if that machine has given the address up for good, end the wait with {force}"
+                ),
+            ),
+            (None, _) => (
                 format!("{what}, so it first makes sure that no other machine has it"),
-                "ask again in some seconds",
+                "ask again in some seconds".to_owned(),
             ),
         };
         (!awaited.is_empty()).then(|| AtRisk.because(Kind::NewAddress, what, remedy))

@@ -1,16 +1,18 @@
 //! Pure: mistakes in the hosts' files that show only at the next fault, and what hosts publish to find them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use url::Url;
+use vip_store::text::shell_word;
 
 use super::kind::Kind;
 use super::value::Reason;
 use super::value::State::{AtRisk, Ready};
 use crate::config::duration::Go;
-use crate::config::{Config, Group, Origin, Problems, WarningKind};
+use crate::config::{Config, Group, Origin, Problems, Stray, WarningKind};
 
 const CHECK_ID: &str = "check-id";
 
@@ -118,9 +120,52 @@ pub(crate) fn broken_file(problems: &Problems) -> Option<Reason> {
         | Origin::Default
         | Origin::Scale => first.setting.clone(),
     };
+    let place = match problems.repeated_file() {
+        Some(other) => format!("{place} says the same as {other}"),
+        None => place,
+    };
     Some(AtRisk.because(
         Kind::BrokenFile,
         format!("the daemon would not start again, because it refuses its configuration: {place}"),
         format!("correct what sudo vip-elector doctor names there, and reload; {TO_EACH}"),
     ))
+}
+
+/// Returns the reason of a host whose next start would get the settings `next`, because this file was edited.
+pub(crate) fn edited_file(
+    file: &Path,
+    in_force: &Config,
+    next: &Config,
+    unit: Option<&str>,
+) -> Reason {
+    let command = match (in_force.restart_for(next).is_empty(), unit) {
+        (true, _) => {
+            let group = in_force.groups.first().map(|it| shell_word(it.name()));
+            let daemon = group.map(|it| format!(" --daemon={it}"));
+            format!(
+                "run `sudo vip-elector reload{}`",
+                daemon.unwrap_or_default()
+            )
+        }
+        (false, Some(unit)) => format!("run `sudo systemctl restart {}`", shell_word(unit)),
+        (false, None) => "restart the daemon".to_owned(),
+    };
+    AtRisk.because(
+        Kind::EditedFile,
+        format!(
+            "{} has other settings than the daemon has in force, and its next start would take them untried",
+            file.display()
+        ),
+        format!("{command} there, on the leader last; or take the edit back"),
+    )
+}
+
+/// Returns a note for the first local file that nothing reads.
+pub(crate) fn unread_files(config: &Config) -> Vec<Reason> {
+    let unread = config
+        .strays
+        .iter()
+        .find(|it| matches!(it, Stray::Unread(_)));
+    let remedy = "give it the name of the address's file and reload, or delete it";
+    Vec::from_iter(unread.map(|it| Ready.because(Kind::UnreadFile, it.to_string(), remedy)))
 }

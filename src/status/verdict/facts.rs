@@ -97,6 +97,9 @@ pub struct HostReport {
     pub(crate) beside_raft_leader: bool,
     pub(crate) reasons: Vec<Reason>,
     pub(crate) unchecked: Vec<String>,
+    /// What is worth knowing about the host, and no risk.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) notes: Vec<Reason>,
     /// Why the host fails a check that only lowers its priority. The failure itself shows in the host's entry, which is written sooner.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) failing: Option<String>,
@@ -120,7 +123,7 @@ pub struct HostReport {
     /// The addresses in the host's file that the group has removed. Not kept in the store.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) removed: Vec<IpAddr>,
-    /// Whether the host may lead without an address of its file, because the group has never held that.
+    /// Whether the host may lead without an address of its file, because that is new to the group.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) waits_for_new_addresses: bool,
 }

@@ -45,6 +45,7 @@ kinds! {
     ClosedPort => code("closed-port").waits(),
     CutOff => code("cut-off").waits(),
     DiskFull => code("disk-full"),
+    EditedFile => code("edited-file"),
     Firewall => code("firewall").waits(),
     Hook => code("hook"),
     KeyOverwritten => code("key-overwritten"),
@@ -69,6 +70,7 @@ kinds! {
     StoreSilent => code("store-silent").waits().lasts_as(StoreQuorum),
     StoreTrouble => code("store-trouble"),
     TwoHolders => code("two-holders"),
+    UnreadFile => code("unread-file"),
 
     // The finer kinds. JSON has only the code, so another process reads each as the kind above that it is a case of.
 

@@ -13,7 +13,7 @@ use super::value::{Reason, Verdict};
 use crate::status::GroupReport;
 
 /// A host that has died leaves its group within this time, which is the default TTL.
-const PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
 
 /// A command may keep seeing what its daemon does not see. So this names `doctor`, which has the advice at once.
 const ASK_AGAIN: &str = "this may pass by itself, so ask again in some seconds; if it stays, vip-elector doctor says what to do";

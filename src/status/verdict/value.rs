@@ -319,8 +319,8 @@ pub(crate) fn check_line(all: &[(String, Verdict)]) -> (String, u8) {
         .iter()
         .flat_map(|(group, verdict)| verdict.notes.iter().map(move |note| (group, note)));
     if worst.state == State::Ready
-        && let Some((group, note)) =
-            notes.find(|(_, note)| note.is_any(&[Kind::LacksCheck, Kind::CheckWarns]))
+        && let Some((group, note)) = notes
+            .find(|(_, note)| note.is_any(&[Kind::LacksCheck, Kind::CheckWarns, Kind::UnreadFile]))
     {
         let group = if all.len() > 1 {
             &format!(" on {group}")

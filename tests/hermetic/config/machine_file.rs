@@ -84,7 +84,7 @@ fn a_witness_ignores_checks_and_hooks_and_needs_no_interface() {
 }
 
 #[test]
-fn two_files_with_one_key_port_or_address_are_refused() {
+fn a_key_port_or_address_that_another_service_has_is_refused() {
     let parts = [("vip/api", "vip/web"), ("8549", "8550"), ("9.9/", "9.8/")];
     let beside = |same: &str| {
         let others = parts.iter().filter(|(old, _)| *old != same);
@@ -95,9 +95,36 @@ fn two_files_with_one_key_port_or_address_are_refused() {
     };
     beside("").good();
     for (same, _) in parts {
-        let said = beside(same).refusal();
-        assert!(
-            said.contains("web.yml too") && said.lines().count() == 1,
+        for trace in [
+            "/etc/systemd/system/multi-user.target.wants/vip-elector@web.service",
+            "/run/systemd/units/invocation:vip-elector@web.service",
+        ] {
+            let said = beside(same).file(trace, "").refusal();
+            assert!(
+                said.contains("api.yml line") && said.contains("web.yml too"),
+                "{said}"
+            );
+            assert_eq!(said.lines().count(), 1, "{said}");
+        }
+        let said = beside(same).good().describe();
+        let mut warnings = said.lines().filter(|it| it.starts_with("warning: "));
+        assert!(warnings.any(|it| it.contains("web.yml too")), "{said}");
+    }
+}
+
+#[test]
+fn a_local_file_that_nothing_reads_is_named() {
+    for (name, is_named) in [
+        ("api.yml", false),
+        ("api.yml~", false),
+        ("api.yaml", true),
+        ("web.yml", true),
+    ] {
+        let path = format!("/etc/v/local/{name}");
+        let said = host(SHARED).file(&path, "").good().describe();
+        assert_eq!(
+            said.contains(&format!("nothing reads {path}")),
+            is_named,
             "{said}"
         );
     }

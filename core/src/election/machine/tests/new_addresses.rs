@@ -1,4 +1,4 @@
-//! Tests of a host whose file has an address that the group has never held.
+//! Tests of a host whose file has an address that is new to the group.
 
 use super::removed::{beside_a_free_lock, show_keys};
 use super::*;
@@ -91,4 +91,53 @@ fn a_host_without_a_carrier_has_not_heard_that_an_address_is_free() {
     bench.blocked();
     assert_eq!(awaited(&bench), 2);
     assert_eq!(bench.machine.next_new_address_probe(), None);
+}
+
+#[test]
+fn a_tenure_takes_back_once_what_its_file_lacks() {
+    let keys = |more: &[(&str, &str)]| {
+        let all = [("held/10.0.0.1", "y"), ("held/10.0.0.2", "y")];
+        let key = |(name, content): &(&str, &str)| ((*name).into(), content.as_bytes().into());
+        all.iter().chain(more).map(key).collect()
+    };
+    let unserved = |bench: &Bench| bench.machine.new_addresses().unserved.len();
+    let mut bench = host(true, &[]);
+    show_keys(
+        &mut bench,
+        7,
+        keys(&[("held/10.0.0.8", "y"), ("held/10.0.0.9", "y")]),
+    );
+    bench.answer("Acquire", Ok(Answer::Done));
+    assert_eq!(unserved(&bench), 0, "its own addresses are not up yet");
+    bench.on();
+    assert_eq!(unserved(&bench), 2);
+    show_keys(
+        &mut bench,
+        8,
+        keys(&[("held/10.0.0.8", ""), ("held/10.0.0.9", "y")]),
+    );
+    assert_eq!(unserved(&bench), 1);
+    // An operator has ended the wait of a standby.
+    show_keys(
+        &mut bench,
+        9,
+        keys(&[("held/10.0.0.8", "y"), ("held/10.0.0.9", "")]),
+    );
+    assert_eq!(unserved(&bench), 0);
+}
+
+#[test]
+fn the_wait_for_a_server_outlasts_a_change_of_another_record() {
+    let mut bench = host(true, &[("held/10.0.0.1", "y")]);
+    for _ in 0..5 {
+        probe(&mut bench, Some(SERVER));
+    }
+    let needed = bench.machine.new_addresses().needed_silence;
+    assert!(needed > (T * 2 + D) * 2);
+    show_keys(
+        &mut bench,
+        7,
+        vec![("held/10.0.0.1".into(), Arc::default())],
+    );
+    assert!(time_until_free(&mut bench) >= needed);
 }

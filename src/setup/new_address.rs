@@ -1,0 +1,75 @@
+//! Driver: keeps a leader's `join` from giving an address up before a standby could add the one that replaces it.
+//!
+//! `join` records no address as held, because its one question would miss a server that is rebooting. The standby's daemon
+//! asks for long enough.
+
+use std::net::IpAddr;
+
+use anyhow::{bail, ensure};
+
+use super::etcd::Etcd;
+use super::marks::GroupKeys;
+use super::pending::Pending;
+use super::progress::Progress;
+use super::retry::retry;
+use super::say;
+use super::site::JoinFile;
+use crate::status::verdict::Kind;
+
+/// Waits for that in each group that this host leads. Fails if a standby still waits then.
+pub(super) async fn wait_for_standby(
+    join: &JoinFile,
+    etcd: &Etcd<'_>,
+    pending: &Pending<'_>,
+) -> anyhow::Result<()> {
+    let own = &join.machine.name;
+    for (position, group, address) in pending.new_addresses() {
+        // Without etcd, nobody could take over anyway, and this `join` may be what etcd needs.
+        let Ok(keys) = GroupKeys::read(etcd, group).await else {
+            continue;
+        };
+        if keys.leader() != Some(own.as_str()) || !keys.is_new(address) {
+            continue;
+        }
+        let progress = Progress::read(join, etcd).await;
+        let standbys = join.neighbours().filter(|it| !it.is_witness);
+        let standbys = standbys.map(|it| it.name.as_str());
+        let ahead = Vec::from_iter(standbys.filter(|it| !progress.is_behind(it, position)));
+        let is_free = !ahead.is_empty() && until_free(etcd, group, address, &ahead).await?;
+        if !is_free {
+            say(format!(
+                "warning: this host leads {group}, and no standby is ready with {address}, so clients get no answer there for about 10 s, while it makes sure that no other machine has it; to avoid that, join a standby first"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether one of these standbys has found the address free, or `false` if none is asking for it.
+async fn until_free(
+    etcd: &Etcd<'_>,
+    group: &str,
+    address: IpAddr,
+    standbys: &[&str],
+) -> anyhow::Result<bool> {
+    say(format!(
+        "waiting until {} has found {address} free",
+        standbys.join(" or ")
+    ));
+    let mut wait = None;
+    let found = retry(async || {
+        let keys = GroupKeys::read(etcd, group).await?;
+        wait = standbys
+            .iter()
+            .find_map(|it| keys.reason(it, Kind::NewAddress));
+        let is_ready = |host: &&str| {
+            keys.stands_with(host, address) && keys.reason(host, Kind::NewAddress).is_none()
+        };
+        ensure!(standbys.iter().any(is_ready) || !keys.is_new(address));
+        Ok(())
+    });
+    match (found.await, wait) {
+        (Err(_), Some(wait)) => bail!("nothing has changed: {wait}; then repeat this command"),
+        (found, _) => Ok(found.is_ok()),
+    }
+}
