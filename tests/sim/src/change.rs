@@ -34,6 +34,8 @@ pub struct Sender {
     pub machine: Option<MachineId>,
     /// Whether it only does that, and is no candidate.
     pub witness: bool,
+    /// The addresses that its entry names.
+    pub vips: Vec<std::net::IpAddr>,
 }
 
 impl Sender {
@@ -100,7 +102,7 @@ impl Sender {
             machine: self.machine,
             witness: self.witness,
             addresses: None,
-            vips: &[],
+            vips: &self.vips,
             leads_since: None,
         }
     }
@@ -163,6 +165,7 @@ mod tests {
             contact: Some(group::contact(1, 42)),
             machine: Some(group::machine(1)),
             witness: false,
+            vips: Vec::new(),
         }
     }
 

@@ -96,6 +96,12 @@ pub struct Election {
     pub(crate) reclaim: Reclaim,
     /// How long it has to wait as a first leader.
     pub(crate) first_wait: FirstWait,
+    /// Whether it waits for new addresses, its probe for one, and how long it has to wait.
+    pub(crate) has_shared_file: bool,
+    pub(crate) new_probe: Option<Probe>,
+    pub(crate) new_wait: FirstWait,
+    /// Whether its address was removed, or within that wait, at the last poll.
+    pub(crate) is_kept_off: bool,
     /// For each host, whether the machine was given a heartbeat of it.
     pub has_heard: [bool; NODES],
     /// The leader that was heard last, and when the newest heartbeat from it was sent.
@@ -272,6 +278,10 @@ impl Election {
             was_answered: false,
             reclaim: Reclaim::default(),
             first_wait: FirstWait::new(now, plan),
+            has_shared_file: plan.shared_address.is_some(),
+            new_probe: None,
+            new_wait: FirstWait::new(now, plan),
+            is_kept_off: false,
             has_heard: [false; NODES],
             last_heartbeat: None,
             knew: false,

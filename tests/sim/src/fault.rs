@@ -226,11 +226,19 @@ pub enum Fault {
     },
     /// A machine that is no host of the group has the second of its two addresses.
     SecondAddressTaken,
+    /// The owner writes the address with this last number into the host's shared file, and reloads.
+    Edit { whom: Target, address: u8 },
+    /// The owner marks that address as removed, for good.
+    Retire { address: u8 },
+    /// A machine that is no host of the group has that address, and does not announce it.
+    OtherServer { address: u8 },
+    /// No host reaches another one, the clients or the store. With `splits_store`, the servers lose each other, too.
+    Outage { splits_store: bool },
 }
 
 impl Fault {
     /// The names of all kinds, as returned by [`kind`](Self::kind).
-    const KINDS: [&str; 56] = [
+    const KINDS: [&str; 60] = [
         "kill",
         "freeze",
         "freeze daemon and server",
@@ -287,6 +295,10 @@ impl Fault {
         "stray warning",
         "slow store",
         "second address taken",
+        "address edited",
+        "address retired",
+        "address given away",
+        "whole network out",
     ];
 
     /// Returns the names of the kinds that the schedules of one group have on a store.
@@ -366,6 +378,10 @@ impl Fault {
             Self::StrayWarning => 53,
             Self::SlowStore { .. } => 54,
             Self::SecondAddressTaken => 55,
+            Self::Edit { .. } => 56,
+            Self::Retire { .. } => 57,
+            Self::OtherServer { .. } => 58,
+            Self::Outage { .. } => 59,
         }]
     }
 
@@ -377,6 +393,9 @@ impl Fault {
                 | Self::ForeignAddress { .. }
                 | Self::Stranger { .. }
                 | Self::Switchover { .. }
+                | Self::Edit { .. }
+                | Self::Retire { .. }
+                | Self::OtherServer { .. }
         )
     }
 
@@ -408,6 +427,7 @@ impl Fault {
             | Self::Rename { whom }
             | Self::Restart { whom, .. }
             | Self::Move { whom, .. }
+            | Self::Edit { whom, .. }
             | Self::StopGroup { whom }
             | Self::Replace { whom }
             | Self::HoldRtnl { whom }
@@ -437,6 +457,9 @@ impl Fault {
             | Self::StrayWarning
             | Self::SlowStore { .. }
             | Self::SecondAddressTaken
+            | Self::Retire { .. }
+            | Self::OtherServer { .. }
+            | Self::Outage { .. }
             | Self::Stranger { .. }
             | Self::Replay => None,
         }

@@ -91,3 +91,8 @@ pub fn contact(host: usize, number: u64) -> Contact {
         secret: Secret(secret),
     }
 }
+
+/// Returns the virtual IP with this last number.
+pub const fn virtual_ip(last: u8) -> std::net::IpAddr {
+    std::net::IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, last))
+}

@@ -162,6 +162,7 @@ fn sender(request: &Request) -> Sender {
         contact: plan.peer_interval.map(contact),
         machine: plan.vouches().then_some(plan.identity.machine),
         witness: plan.witness,
+        vips: plan.named_addresses(),
     }
 }
 

@@ -35,6 +35,8 @@ pub enum InternalRule {
     PreferredHostReclaims,
     /// It rests after its lease has run out. Broken, that is not counted, as in 0.5.0.
     ReclaimRestsAfterExpiry,
+    /// A tenure takes back the record of each address that its file lacks. Broken, it stays, as in 0.7.0.
+    RecordIsTakenBack,
 }
 
 impl InternalRule {
@@ -57,6 +59,7 @@ impl InternalRule {
                 Self::SilenceNeedsThirdMachine,
                 Self::PreferredHostReclaims,
                 Self::ReclaimRestsAfterExpiry,
+                Self::RecordIsTakenBack,
             ])
     }
 

@@ -4,10 +4,12 @@ mod added;
 mod aimed;
 pub(crate) mod busy;
 mod direct;
+mod edits;
 mod etcd;
 mod mix;
 mod moves;
 mod neighbours;
+mod outages;
 mod plan;
 mod ports;
 mod reboots;
@@ -17,6 +19,7 @@ mod shipped;
 mod slow;
 
 use std::fmt;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use fastrand::Rng;
@@ -29,12 +32,14 @@ use vip_core::election::voters;
 use vip_store::access::StoreKind;
 
 pub use self::busy::has_busy_kernel;
+pub use self::edits::has_edits;
 pub use self::neighbours::has_neighbours;
+pub use self::outages::has_outage;
 pub use self::reboots::{has_reboot, has_stray_warnings};
 pub use self::scenarios::has_scenario;
 pub use self::slow::has_slow_store;
 use crate::fault::{Fault, Record, Target, Ways};
-use crate::group::Identity;
+use crate::group::{self, Identity};
 use crate::request::{KEYS, MOVED_KEY};
 
 /// The session TTL: the default of the daemon, and the shortest that Consul accepts by default.
@@ -136,6 +141,8 @@ pub struct HostPlan {
     pub denied: Option<Feature>,
     /// Whether it uses the second store.
     pub is_moved: bool,
+    /// The last number of the address in its file, if that is a shared one. Other hosts have the same address, and name none.
+    pub shared_address: Option<u8>,
 }
 
 /// A fault and its time.
@@ -171,6 +178,8 @@ impl Schedule {
             _ if ports::has(seed) => ports::draw(seed),
             _ if has_neighbours(seed) => neighbours::draw(seed),
             _ if has_scenario(seed) => scenarios::draw(seed),
+            _ if has_edits(seed) => edits::draw(seed),
+            _ if has_outage(seed) => outages::draw(seed),
             _ if has_reboot(seed) => reboots::draw(seed),
             _ if moves::has(seed) => moves::draw(seed),
             _ => return Self::draw_mix(seed),
@@ -455,6 +464,11 @@ impl HostPlan {
         terms
     }
 
+    /// Returns the addresses that its entry names.
+    pub fn named_addresses(&self) -> Vec<IpAddr> {
+        Vec::from_iter(self.shared_address.map(group::virtual_ip))
+    }
+
     /// Returns whether the host vouches for leaders.
     pub const fn vouches(&self) -> bool {
         self.vouch && !self.old && self.peer_interval.is_some()
@@ -479,6 +493,9 @@ impl HostPlan {
         }
         if self.address_lifetime > 0 {
             words += &format!(", address-lifetime {}s", self.address_lifetime);
+        }
+        if let Some(last) = self.shared_address {
+            words += &format!(", shared file with .{last}");
         }
         if self.has_check_id {
             words += ", check id";

@@ -31,11 +31,14 @@ pub enum Given {
     NoteLifetime,
     SetIsolated,
     SetAddressMissed,
+    WaitForNewAddresses,
+    BeginNewAddressProbe,
+    EndNewAddressProbe,
 }
 
 impl Given {
     /// All of them, each with its name in the machine.
-    pub const ALL: [(Self, &str); 20] = [
+    pub const ALL: [(Self, &str); 23] = [
         (Self::DeadlineReached, "DeadlineReached"),
         (Self::Completed, "Completed"),
         (Self::Vip, "Vip"),
@@ -56,6 +59,9 @@ impl Given {
         (Self::NoteLifetime, "note_lifetime"),
         (Self::SetIsolated, "set_isolated"),
         (Self::SetAddressMissed, "set_address_missed"),
+        (Self::WaitForNewAddresses, "wait_for_new_addresses"),
+        (Self::BeginNewAddressProbe, "begin_new_address_probe"),
+        (Self::EndNewAddressProbe, "end_new_address_probe"),
     ];
 
     pub(crate) const fn of(event: &Event) -> Self {

@@ -19,9 +19,11 @@ mod groups;
 mod leader_address;
 mod lists;
 mod lone_leader;
+mod new_addresses;
 mod notes;
 mod observer;
 mod operator;
+mod outage;
 mod peers;
 mod preference;
 mod promises;
@@ -51,6 +53,7 @@ use vip_store::access::StoreKind;
 
 use self::event::Event;
 use self::first_leader::FirstTenure;
+use self::outage::LastLeader;
 use self::promises::Overdue;
 pub(crate) use self::reclaim::Reclaim;
 use self::state::{Group, Host, Node};
@@ -207,6 +210,7 @@ struct World<'a> {
     foreign: Vec<ForeignAddress>,
     /// How many active faults give the second address to a stranger.
     second_address_taken: u32,
+    last_leader: LastLeader,
     first_tenure: FirstTenure,
     overdue: Overdue,
     tally: Tally,
@@ -256,6 +260,7 @@ impl<'a> World<'a> {
             is_reclaimed: false,
             foreign: Vec::new(),
             second_address_taken: 0,
+            last_leader: LastLeader::default(),
             first_tenure: FirstTenure::default(),
             overdue: Overdue::default(),
             tally: Tally::default(),
@@ -386,6 +391,7 @@ impl<'a> World<'a> {
             Event::Second { seat, id } => {
                 self.ask_for_leader(seat);
                 self.reclaim(seat);
+                self.keep_records(seat);
                 self.after(Duration::from_secs(1), Event::Second { seat, id });
             }
             Event::LeaderAnswer { seat, asked, .. } => self.leader_answered(seat, &asked),

@@ -47,6 +47,8 @@ pub enum Promise {
     FreeAddressIsAdded,
     /// With `reclaim-after` of up to 5 s, a fit host of higher priority gets the lead, also after one rest of 10 s.
     PreferredHostReclaims,
+    /// If nothing else has gone wrong, no host waits for the address that its leader has.
+    ServedAddressIsKnown,
 }
 
 impl Promise {
@@ -61,7 +63,7 @@ impl Promise {
             | Self::StaysWithoutStore => Duration::ZERO,
             Self::PredecessorGoes | Self::TenureIsTakenBack => Duration::from_secs(1),
             Self::PreparedGivesWay => Duration::from_secs(2),
-            Self::FailingHandsOverAtOnce => Duration::from_secs(3),
+            Self::FailingHandsOverAtOnce | Self::ServedAddressIsKnown => Duration::from_secs(3),
             Self::DeadPortWithdraws | Self::FreeAddressIsAdded => Duration::from_secs(10),
             Self::PreferredHostReclaims => Duration::from_secs(30),
             Self::SomebodyLeads
@@ -85,6 +87,7 @@ impl Promise {
             Self::StaysWithoutStore => "address lost with the store",
             Self::FreeAddressIsAdded => "a free address stays off",
             Self::PreferredHostReclaims => "a preferred host waits in vain",
+            Self::ServedAddressIsKnown => "a wait for a served address",
             Self::LoneListGoes => "a lone list stays",
             Self::SomebodyLeads => "a fit host waits in vain",
             Self::LongWaitShows => "a long wait without a word",

@@ -76,6 +76,8 @@ pub enum Violation {
     TakenAddressAdded(usize),
     /// This host asks for the lead right after its lease has run out.
     EarlyReclaim(usize),
+    /// After an outage of the whole network, this host asks for the lock before the last leader, which is a candidate again.
+    LastLeaderOvertaken(usize),
     /// A violation in this one of several groups.
     InGroup(usize, Box<Self>),
 }
@@ -106,6 +108,7 @@ impl Violation {
             Self::EarlyAnswer(_) => "a warning answered too early",
             Self::TakenAddressAdded(_) => "a taken address added",
             Self::EarlyReclaim(_) => "a reclaim without a rest",
+            Self::LastLeaderOvertaken(_) => "the last leader overtaken",
             Self::Idle(_) => "a session that nobody uses",
             Self::LockedForNobody(_) => "a key locked for nobody",
             Self::TooManyRequests(..) => "too many requests under way",
@@ -185,6 +188,7 @@ impl fmt::Display for Violation {
             Self::LostToBusyKernel(host)
             | Self::TakenAddressAdded(host)
             | Self::EarlyReclaim(host)
+            | Self::LastLeaderOvertaken(host)
             | Self::EarlyRelease(host)
             | Self::HandoverBesideCopy(host)
             | Self::BesideStranger(host)

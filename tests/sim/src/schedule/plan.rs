@@ -166,5 +166,6 @@ fn host(draw: &mut Rng, common: &Common, number: usize) -> HostPlan {
         unknown: common.unknown,
         denied: common.denied,
         is_moved: false,
+        shared_address: None,
     }
 }

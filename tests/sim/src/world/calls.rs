@@ -26,6 +26,7 @@ impl World<'_> {
     /// Makes a call for a machine.
     pub(super) fn call(&mut self, seat: Seat, op: OpId, call: Call, timeout: Duration) {
         self.note_call(seat, op, &call);
+        self.look_at_head_start(seat, &call);
         if let Call::Change(Change::Acquire { .. }) = call {
             self.look_at_first_wait(seat);
         } else if let Call::Change(Change::MarkAbandoned {

@@ -82,6 +82,7 @@ impl World<'_> {
         if self.schedule.has_probes {
             self.note_hindered_hosts();
         }
+        self.note_waiting_hosts();
         self.look_at_promises();
         self.look_for_answers();
         self.after(POLL_INTERVAL, Event::Poll);

@@ -9,11 +9,11 @@ use vip_core::election::peer::VoterAnswer;
 use vip_core::election::status::{Outcome, Phase};
 use vip_core::election::target::{VipOrder, VipTarget};
 use vip_core::election::time::Timestamp;
-use vip_core::internal::FenceNotes;
+use vip_core::internal::{FenceNotes, NewAddressProbes};
 
 use super::peers::is_heartbeat;
 use super::{Event, World};
-use crate::election::Stop;
+use crate::election::{Election, Stop};
 use crate::group::{self, Seat};
 use crate::invariants::Violation;
 use crate::rules::InternalRule;
@@ -57,7 +57,10 @@ impl World<'_> {
     /// Runs the loop of one driver until it has to wait, and returns until when.
     fn run_driver(&mut self, seat: Seat, local: Timestamp) -> Option<Timestamp> {
         loop {
-            let input = self.next_input(seat, local);
+            let input = match self.probe_new_address(seat, local) {
+                true => Some(Input::DeadlineReached),
+                false => self.next_input(seat, local),
+            };
             let fence_works = !self.hosts[seat].kernel.fence.is_lost
                 && self.game.broken_internal != Some(InternalRule::SlowGrantCounts);
             let it = &mut self.hosts[seat.host];
@@ -77,6 +80,7 @@ impl World<'_> {
                     .iter()
                     .map(|it| it.until)
                     .chain(deadline)
+                    .chain(election.machine.next_new_address_probe())
                     .min();
                 // A machine that has stopped has no deadline.
                 if deadline.is_none() {
@@ -196,6 +200,13 @@ impl World<'_> {
                 }
             }
         }
+        if self.hosts[seat]
+            .election
+            .as_mut()
+            .is_some_and(Election::note_marks)
+        {
+            self.kernel_changed(seat);
+        }
         let Some(election) = &mut self.hosts[seat].election else {
             return;
         };
@@ -221,6 +232,10 @@ impl World<'_> {
             .say(self.now, Who::Seat(seat), || "LEADS".to_owned());
         let session = self.session(seat);
         self.hosts[seat].is_moved = self.hosts[seat.host].running_plan().is_moved;
+        self.hosts[seat].address = self.hosts[seat.host]
+            .running_plan()
+            .shared_address
+            .map(group::virtual_ip);
         self.allow_one_try(seat);
         self.note_tenure(seat);
         self.take_address(seat, session.as_ref());

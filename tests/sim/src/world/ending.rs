@@ -23,7 +23,9 @@ impl World<'_> {
         if since <= stays {
             return false;
         }
-        let bound = recovery_bound(longest, self.schedule.silence()) + self.longest_first_wait();
+        let bound = recovery_bound(longest, self.schedule.silence())
+            + self.longest_first_wait()
+            + self.longest_new_wait();
         let is_late = since > bound + stays;
         let mut recovery = Duration::ZERO;
         for group in 0..self.groups.len() {

@@ -181,11 +181,12 @@ impl World<'_> {
         let Some((seat, rival)) = overlap.filter(|_| !is_counted) else {
             return;
         };
+        let is_probed = self.schedule.has_probes || self.hosts[seat].address.is_some();
         let hidden_by = if self.hosts[seat].taking.at <= rival.since + REACTION {
             "a later cause"
         } else if self.first_tenure.has_missed_request {
             "an unseen request"
-        } else if !self.schedule.has_probes && self.drops_questions() {
+        } else if !is_probed && self.drops_questions() {
             Hidden::Lost.name()
         } else if !self.is_undisturbed() {
             "another fault"
@@ -236,7 +237,8 @@ impl World<'_> {
     /// Returns whether a host may leave a free lock alone: another program has the address, or a first leader's wait runs.
     pub(super) fn may_hold_back(&self, seat: Seat) -> bool {
         let runs = |wait: &FirstWait| self.now < wait.hindered_at + wait.needed();
-        !self.foreign.is_empty() || self.first_wait(seat).is_some_and(runs) && self.is_key_unused()
+        self.foreign_machines(seat).next().is_some()
+            || self.first_wait(seat).is_some_and(runs) && self.is_key_unused()
     }
 
     /// Returns the longest wait that any daemon has as a first leader.

@@ -1,6 +1,6 @@
 //! Pure: how the groups of a daemon start and end, and how they learn their health.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 use std::time::Duration;
 
 use vip_core::election::health::Health;
@@ -12,7 +12,7 @@ use vip_core::election::pacing::Pacing;
 use vip_core::election::peer::GroupId;
 use vip_core::election::rules::Rule;
 use vip_core::election::session::SessionId;
-use vip_core::internal::LifetimeNotes;
+use vip_core::internal::{LifetimeNotes, NewAddressProbes};
 use vip_core::sharing::{LocalGroupId, SessionClass};
 use vip_core::vip::announce::Announcing;
 use vip_core::vip::reconcile::Reconciler;
@@ -29,7 +29,7 @@ use crate::schedule::HostPlan;
 use crate::tally::Given;
 use crate::trace::Who;
 
-pub(super) const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
+pub(super) const ADDRESS: IpAddr = group::virtual_ip(1);
 
 /// How soon a group that has ended is started again, if it is back in the configuration.
 const RESTART_PAUSE: Duration = Duration::from_millis(10);
@@ -112,6 +112,10 @@ impl World<'_> {
             Machine::start_paced(params, self.pacing(&plan).into(), local, self.draw.u64(..));
         self.tally.gave(Given::NoteLifetime);
         machine.note_lifetime(plan.address_lifetime > 0);
+        if plan.shared_address.is_some() {
+            self.tally.gave(Given::WaitForNewAddresses);
+            machine.wait_for_new_addresses();
+        }
         if let Some(InternalRule::Feature(rule)) = self.game.broken_internal {
             machine.break_rule(rule);
         }
@@ -125,7 +129,7 @@ impl World<'_> {
             machine,
             reconciler,
             first,
-            self.addresses(),
+            &self.addresses(seat),
             &plan,
         );
         election.first_wait.knows_of_leader = knows_of_leader;
@@ -152,7 +156,7 @@ impl World<'_> {
         self.follow_order(seat);
         self.do_all(seat, actions);
         self.plan_turn(seat, Duration::ZERO);
-        if self.schedule.surroundings.asks_leader {
+        if self.schedule.surroundings.asks_leader || plan.shared_address.is_some() {
             let pause = self.millis(0, 1_000);
             self.after(pause, Event::Second { seat, id });
         }
@@ -169,6 +173,7 @@ impl World<'_> {
                 .map(|_| group::contact(seat.host, secret)),
             machine: plan.vouches().then_some(plan.identity.machine),
             witness: plan.witness,
+            vips: plan.named_addresses().into(),
             probes: self.schedule.has_probes,
             asks_before_adding: !plan.old,
             candidates: plan.candidates,
@@ -242,6 +247,12 @@ impl World<'_> {
         } else {
             self.after(RESTART_PAUSE, Event::Reload { host });
         }
+    }
+
+    /// Returns the first address in the file of a host's daemon.
+    pub(super) fn address_of(&self, seat: Seat) -> IpAddr {
+        let last = self.hosts[seat.host].running_plan().shared_address;
+        last.map_or(ADDRESS, group::virtual_ip)
     }
 
     /// Returns the session that a group uses.

@@ -43,7 +43,7 @@ impl World<'_> {
         if let Some(host) = self.sessions.owner(&leader).filter(|_| is_held) {
             self.read_report(seat, seat.on(host));
         }
-        let machines = self.machines_with_address(seat.group);
+        let machines = self.machines_with_address(seat);
         let machines = machines
             .into_iter()
             .filter(|machine| self.hears(seat, *machine, ANSWER_TIME));

@@ -77,6 +77,7 @@ impl World<'_> {
     fn owed_by_leader(&self, leader: usize, list: Option<&Voters>) -> Vec<(Promise, usize)> {
         let mut open = Vec::from_iter(self.owed_by_dead_port(leader));
         open.extend(self.owed_second_address(leader));
+        open.extend(self.owed_to_standbys(leader));
         open.extend(self.owed_to_preferred_host(leader));
         let it = &self.hosts[leader];
         if self.hosts[Seat::first(leader)].unfit > 0
@@ -192,8 +193,14 @@ impl World<'_> {
             && self.cluster.leader.is_some_and(is_reached)
     }
 
-    /// Returns whether a group runs on a host that is healthy, is not drained, reaches the store, and can add an address.
+    /// Returns whether a host is well, and has an address that it may add.
     pub(super) fn is_fit(&self, seat: Seat) -> bool {
+        let election = self.hosts[seat].election.as_ref();
+        self.is_well(seat) && election.is_some_and(|it| !it.is_kept_off)
+    }
+
+    /// Returns whether a group runs on a host that is healthy, is not drained, reaches the store, and can add an address.
+    pub(super) fn is_well(&self, seat: Seat) -> bool {
         let (host, it) = (seat.host, &self.hosts[seat]);
         let drain = entries::drain_key(self.key(seat), &self.identity(host).value());
         self.reaches_store(host)

@@ -9,7 +9,6 @@ use vip_core::election::session::SessionId;
 use vip_core::internal::{HolderQuestion, Survey, Way};
 use vip_core::vip::duplicates::Reply;
 
-use super::groups::ADDRESS;
 use super::second_address::SECOND_ADDRESS;
 use super::strangers::{STRANGER, occupant};
 use super::{Event, World};
@@ -64,7 +63,10 @@ impl World<'_> {
     /// Sends the question of a host. Kernels answer it, whatever their daemons do. With `hosts`, only those should count.
     pub(super) fn ask_for_holder(&mut self, seat: Seat, hosts: Option<Vec<IpAddr>>) {
         let mut sight = self.sight(seat);
-        let mut heard = vec![(ADDRESS, self.ping_and_note_losses(seat, &mut sight))];
+        let mut heard = vec![(
+            self.address_of(seat),
+            self.ping_and_note_losses(seat, &mut sight),
+        )];
         for other in heard[0].1.iter().filter(|machine| **machine != STRANGER) {
             let counts = hosts
                 .as_ref()

@@ -402,6 +402,14 @@ impl World<'_> {
             // A leader does not give up its own commands.
             if proposal.request.is_none() || self.draw.bool() {
                 self.tally.saw("commands carried out late");
+                // An agent whose report got no answer sends its present state again.
+                if let Command::Consul(crate::store::Command::SetCheck { node, .. }) =
+                    &proposal.command
+                    && let Some(node) =
+                        (0..self.hosts.len()).find(|it| crate::request::node(*it) == *node)
+                {
+                    self.after(Duration::from_secs(1), Event::AntiEntropy { node });
+                }
                 self.carry_out(proposal);
             }
         }

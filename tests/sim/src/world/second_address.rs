@@ -28,10 +28,10 @@ pub(super) struct SecondAddress {
 }
 
 impl World<'_> {
-    pub(super) fn addresses(&self) -> &'static [IpAddr] {
+    pub(super) fn addresses(&self, seat: Seat) -> Vec<IpAddr> {
         match self.schedule.surroundings.has_second_address {
-            true => &[ADDRESS, SECOND_ADDRESS],
-            false => &[ADDRESS],
+            true => vec![ADDRESS, SECOND_ADDRESS],
+            false => vec![self.address_of(seat)],
         }
     }
 

@@ -89,6 +89,8 @@ pub(super) struct SeatState {
     pub(super) kernel: Kernel,
     pub(super) second_address: SecondAddress,
     pub(super) election: Option<Election>,
+    /// The address of its last tenure, if its file is a shared one.
+    pub(super) address: Option<std::net::IpAddr>,
     /// How many active faults have taken the group out of the configuration.
     pub(super) removed: u32,
     /// Whether its last lease is from the second store.

@@ -1,6 +1,7 @@
 //! Pure: other programs that have the address, on a host or on another machine, and how daemons hear of them: by a probe, as
 //! `vip::ask` sends it, or by an announcement, as `vip::conflict_monitor` passes it on.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use vip_core::election::machine::{Event as Input, HOLDER_ANSWER_TIME};
@@ -27,6 +28,7 @@ const GATEWAY_TIME: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ForeignAddress {
     machine: usize,
+    address: IpAddr,
     pub(super) since: Duration,
 }
 
@@ -38,9 +40,13 @@ pub(super) const fn occupant(machine: usize) -> Occupant {
 }
 
 impl World<'_> {
-    pub(super) fn add_foreign_address(&mut self, machine: usize, announces: bool) {
+    pub(super) fn add_foreign_address(&mut self, machine: usize, address: IpAddr, announces: bool) {
         let since = self.now;
-        self.foreign.push(ForeignAddress { machine, since });
+        self.foreign.push(ForeignAddress {
+            machine,
+            address,
+            since,
+        });
         self.show_foreign_address(machine);
         for seat in self.seats_of(0) {
             if announces && self.has_address(seat) && self.hears(seat, machine, ANSWER_TIME) {
@@ -57,27 +63,32 @@ impl World<'_> {
         }
     }
 
-    /// Sends a probe. It is ARP, which also passes a network that drops the question for the holder.
+    /// Sends the probe of a first leader.
     pub(super) fn send_probe(&mut self, seat: Seat) {
-        let found = self
-            .machines_with_address(seat.group)
-            .into_iter()
-            .find(|machine| self.hears(seat, *machine, ANSWER_TIME));
-        self.trace
-            .say(self.now, Who::Seat(seat), || format!("probes: {found:?}"));
-        let asked = self.now;
-        let ends = asked + ANSWER_TIME + found.map_or(Duration::ZERO, |_| GATEWAY_TIME);
+        let probe = self.ask_by_arp(seat);
         // The driver has one question under way at a time.
         self.hosts[seat].question = None;
         if let Some(election) = &mut self.hosts[seat].election {
             election.holder_answer = None;
-            election.probe = Some(Probe { asked, ends, found });
+            election.probe = Some(probe);
         }
-        let host = seat.host;
+    }
+
+    /// Sends a probe, and wakes the driver at its end. ARP also passes a network that drops the question for the holder.
+    pub(super) fn ask_by_arp(&mut self, seat: Seat) -> Probe {
+        let found = self
+            .machines_with_address(seat)
+            .into_iter()
+            .find(|machine| self.hears(seat, *machine, ANSWER_TIME));
+        self.trace
+            .say(self.now, Who::Seat(seat), || format!("probes: {found:?}"));
+        let (asked, host) = (self.now, seat.host);
+        let ends = asked + ANSWER_TIME + found.map_or(Duration::ZERO, |_| GATEWAY_TIME);
         if let Some(process) = &self.hosts[host].process {
             let process = process.number;
             self.at(ends, Event::Drive { host, process });
         }
+        Probe { asked, ends, found }
     }
 
     /// Takes a claim, or the result of a probe, for the machine.
@@ -96,26 +107,32 @@ impl World<'_> {
         Some(Input::Probed(probe.found.map(occupant)))
     }
 
-    /// Returns the machines that answer ARP for the address, where they are reached.
-    pub(super) fn machines_with_address(&self, group: usize) -> Vec<usize> {
-        let holders = self.seats_of(group).filter(|it| self.has_address(*it));
+    /// Returns the machines that answer ARP for the address in a host's file, where they are reached.
+    pub(super) fn machines_with_address(&self, seat: Seat) -> Vec<usize> {
+        let holders = self.seats_of(seat.group).filter(|it| self.has_address(*it));
         holders
+            .filter(|it| {
+                self.hosts[*it]
+                    .address
+                    .is_none_or(|it| it == self.address_of(seat))
+            })
             .map(|it| it.host)
-            .chain(self.foreign_machines())
+            .chain(self.foreign_machines(seat))
             .collect()
     }
 
     /// Returns the machines that answer a ping with another program's address.
     pub(super) fn ping_foreign_holders(&mut self, seat: Seat) -> Vec<usize> {
-        let mut machines = Vec::from_iter(self.foreign_machines());
+        let mut machines = Vec::from_iter(self.foreign_machines(seat));
         machines.retain(|it| !self.drops_questions() && self.hears(seat, *it, HOLDER_ANSWER_TIME));
         machines
     }
 
     /// Returns another program's address on a machine that a host reaches.
     pub(super) fn rival_of(&self, seat: Seat) -> Option<ForeignAddress> {
+        let own = self.hosts[seat].address.unwrap_or(ADDRESS);
         let mut addresses = self.foreign.iter().copied();
-        addresses.find(|address| self.is_neighbour(seat, address.machine))
+        addresses.find(|it| it.address == own && self.is_neighbour(seat, it.machine))
     }
 
     /// Checks that a host which gives the lock up makes its successor ask, if another program had the address there
@@ -130,14 +147,17 @@ impl World<'_> {
         }
     }
 
-    fn foreign_machines(&self) -> impl Iterator<Item = usize> {
-        self.foreign.iter().map(|address| address.machine)
+    /// Returns the machines on which another program has the address in a host's file.
+    pub(super) fn foreign_machines(&self, seat: Seat) -> impl Iterator<Item = usize> {
+        let own = self.address_of(seat);
+        let same = self.foreign.iter().filter(move |it| it.address == own);
+        same.map(|it| it.machine)
     }
 
     fn show_foreign_address(&mut self, machine: usize) {
         if machine != STRANGER {
             let seat = Seat::first(machine);
-            let is_there = self.foreign_machines().any(|other| other == machine);
+            let is_there = self.foreign_machines(seat).any(|other| other == machine);
             self.hosts[seat].kernel.has_foreign_address = is_there;
             self.kernel_changed(seat);
         }

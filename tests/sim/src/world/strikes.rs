@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use vip_store::entries;
 
+use super::groups::ADDRESS;
 use super::strangers::STRANGER;
 use super::{Event, World};
 use crate::fault::{Fault, Record, Symptom, Target, Ways};
@@ -178,8 +179,14 @@ impl World<'_> {
             Fault::HoldRtnl { .. } => self.hold_rtnl(host, timed.until),
             Fault::HoldNftables { .. } => self.hold_nftables(host, timed.until),
             Fault::FailPreferredCheck { .. } => self.fail_preferred_check(seat, false),
-            Fault::ForeignAddress { .. } => self.add_foreign_address(host, true),
-            Fault::Stranger { announces } => self.add_foreign_address(STRANGER, announces),
+            Fault::ForeignAddress { .. } => self.add_foreign_address(host, ADDRESS, true),
+            Fault::Stranger { announces } => self.add_foreign_address(STRANGER, ADDRESS, announces),
+            Fault::OtherServer { address } => {
+                self.add_foreign_address(STRANGER, group::virtual_ip(address), false)
+            }
+            Fault::Edit { address, .. } => self.edit(host, address),
+            Fault::Retire { address } => self.retire(address),
+            Fault::Outage { splits_store } => self.cut_all(splits_store, false),
             Fault::SecondAddressTaken => self.second_address_taken += 1,
             Fault::Replay => self.network.replays += 1,
             Fault::DeleteEntry { .. } => {
@@ -285,7 +292,10 @@ impl World<'_> {
             Fault::HoldRtnl { .. } | Fault::HoldNftables { .. } => self.free_locks(host, self.now),
             Fault::FailPreferredCheck { .. } => self.fail_preferred_check(seat, true),
             Fault::ForeignAddress { .. } => self.remove_foreign_address(host),
-            Fault::Stranger { .. } => self.remove_foreign_address(STRANGER),
+            Fault::Stranger { .. } | Fault::OtherServer { .. } => {
+                self.remove_foreign_address(STRANGER)
+            }
+            Fault::Outage { splits_store } => self.cut_all(splits_store, true),
             Fault::SecondAddressTaken => self.second_address_taken -= 1,
             Fault::Replay => self.network.replays -= 1,
             Fault::NoMemory { full, .. } => {
@@ -299,6 +309,8 @@ impl World<'_> {
             Fault::Silence => self.silence(true),
             Fault::ChangeRaftLeader
             | Fault::CopyKeys
+            | Fault::Edit { .. }
+            | Fault::Retire { .. }
             | Fault::StrayWarning
             | Fault::Restart { .. }
             | Fault::Move { .. }

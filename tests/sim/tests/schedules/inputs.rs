@@ -9,15 +9,12 @@ use vip_sim::tally::Given;
 use vip_sim::world::RunOptions;
 
 /// Only real tests give these.
-const NEVER_GIVEN: [&str; 9] = [
+const NEVER_GIVEN: [&str; 6] = [
     "Looked",
     "Moved",
     "Withdraw",
-    "begin_new_address_probe",
-    "end_new_address_probe",
     "has_vouched",
     "set_words",
-    "wait_for_new_addresses",
     "was_running",
 ];
 

@@ -50,6 +50,7 @@ fn host(number: usize) -> HostPlan {
         unknown: false,
         denied: None,
         is_moved: false,
+        shared_address: None,
     }
 }
 

@@ -21,13 +21,17 @@ mod reboots;
 mod scenarios;
 mod sharing;
 mod simulation;
+mod sites;
 mod slow_store;
 #[path = "../schedules/violations.rs"]
 mod violations;
 
 /// The kinds of fault that few schedules have.
-const RARE_FAULTS: [&str; 12] = [
+const RARE_FAULTS: [&str; 16] = [
+    "address edited",
+    "address given away",
     "address on a stranger",
+    "address retired",
     "foreign address",
     "host moved",
     "keys copied",
@@ -39,6 +43,7 @@ const RARE_FAULTS: [&str; 12] = [
     "second address taken",
     "slow store",
     "store silent",
+    "whole network out",
 ];
 
 fn assert_repeatable(seeds: [u64; 3], simulation: impl Simulation) {

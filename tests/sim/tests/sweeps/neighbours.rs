@@ -50,7 +50,7 @@ fn seeds() -> impl Iterator<Item = u64> {
     (0..).filter(|seed| has_neighbours(*seed)).take(300)
 }
 
-fn is_noticed(
+pub(crate) fn is_noticed(
     store: StoreKind,
     rule: InternalRule,
     kind: &str,

@@ -1,0 +1,101 @@
+//! Pure: the one schedule in 32 in which the owner changes the address in a shared file, host by host, and another server has
+//! the old or the new one. The hosts have the shipped defaults, and half of these schedules have other faults too.
+
+use std::time::Duration;
+
+use fastrand::Rng;
+
+use super::scenarios::{disturbance, lasting};
+use super::{CALM, Schedule, Timed, millis, plan};
+use crate::fault::{Fault, Target};
+
+/// The last numbers of the address before and after the change.
+const OLD: u8 = 1;
+const NEW: u8 = 3;
+
+/// How long the group may take to serve an address that all its hosts have: the wait for a new one, and that of a host
+/// which differs from the last leader.
+const SETTLING: Duration = Duration::from_secs(26);
+
+/// Returns whether the schedule of this seed is such a one, if each process has one group.
+pub const fn has_edits(seed: u64) -> bool {
+    seed % 32 == 18
+}
+
+pub(super) fn draw(seed: u64) -> Schedule {
+    let draw = &mut Rng::with_seed(seed);
+    let count = [2, 2, 3, 3][draw.usize(..4)];
+    let mut hosts = plan::shipped_hosts(draw, count);
+    hosts
+        .iter_mut()
+        .for_each(|it| it.shared_address = Some(OLD));
+    let mut all = Vec::from_iter(0..count);
+    draw.shuffle(&mut all);
+    let mut story = Story {
+        at: CALM + millis(draw, 2_000, 4_000),
+        faults: Vec::new(),
+        draw,
+    };
+    match story.draw.u8(..4) {
+        // The new address is another server's.
+        0 => story.beside_server(NEW, |story| story.edit(&all, NEW)),
+        // One host keeps its old file, and is asked to lead.
+        1 => {
+            story.edit(&all[1..], NEW);
+            story.at += SETTLING;
+            story.step(Fault::Retire { address: OLD });
+            story.step(Fault::Switchover { to: Some(all[1]) });
+            story.beside_server(OLD, |story| {
+                story.step(Fault::Switchover { to: Some(all[0]) })
+            });
+            story.edit(&all[..1], NEW);
+        }
+        // The change is taken back after another server has got the old address.
+        _ => {
+            story.edit(&all, NEW);
+            story.at += SETTLING;
+            story.draw.shuffle(&mut all);
+            story.beside_server(OLD, |story| story.edit(&all, OLD));
+        }
+    }
+    let mut faults = story.faults;
+    if draw.bool() {
+        let others = (0..draw.usize(1..=3)).map(|_| disturbance(draw, &hosts, &faults));
+        faults.extend(Vec::from_iter(others));
+    }
+    Schedule {
+        is_shipped: true,
+        ..Schedule::new(seed, hosts, faults)
+    }
+}
+
+struct Story<'a> {
+    draw: &'a mut Rng,
+    at: Duration,
+    faults: Vec<Timed>,
+}
+
+impl Story<'_> {
+    fn step(&mut self, fault: Fault) {
+        self.faults.push(lasting(self.at, Duration::ZERO, fault));
+        self.at += millis(self.draw, 1_000, 3_000);
+    }
+
+    /// The owner may or may not wait for a host before he goes to the next one.
+    fn edit(&mut self, hosts: &[usize], address: u8) {
+        for &host in hosts {
+            let whom = Target::Host(host);
+            self.step(Fault::Edit { whom, address });
+            self.at += millis(self.draw, 0, 10_000) * u32::from(self.draw.bool());
+        }
+    }
+
+    fn beside_server(&mut self, address: u8, steps: impl FnOnce(&mut Self)) {
+        let from = self.at;
+        self.at += millis(self.draw, 1_000, 3_000);
+        steps(self);
+        self.at += millis(self.draw, 0, 14_000);
+        let server = Fault::OtherServer { address };
+        self.faults.push(lasting(from, self.at - from, server));
+    }
+}

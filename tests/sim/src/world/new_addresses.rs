@@ -1,0 +1,152 @@
+//! Pure: hosts with a shared file: their questions for a new address as `driver` sends them, their records as `daemon::held`
+//! writes them, and the owner's edits.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use vip_core::election::time::Timestamp;
+use vip_core::internal::{NewAddressProbes, is_new, is_removed, removed_addresses, was_held};
+use vip_store::internal::{held_key, removed_key};
+
+use super::World;
+use super::strangers::occupant;
+use crate::election::Election;
+use crate::fault::Record;
+use crate::group::{self, Seat};
+use crate::invariants::Promise;
+use crate::replica::Command;
+use crate::request::KEY;
+use crate::rules::InternalRule;
+use crate::tally::Given;
+
+impl World<'_> {
+    /// A reload starts the group anew, and leaves the old address as a stop does.
+    pub(super) fn edit(&mut self, host: usize, address: u8) {
+        self.hosts[host].plan.shared_address = Some(address);
+        self.restart(host, Record::Kept);
+    }
+
+    pub(super) fn retire(&mut self, address: u8) {
+        let key = removed_key(KEY, group::virtual_ip(address));
+        self.by_hand(Command::Put(key, String::new()));
+    }
+
+    /// Ends a probe whose time is over, and sends one that is due. Returns whether the machine has to take a step.
+    pub(super) fn probe_new_address(&mut self, seat: Seat, local: Timestamp) -> bool {
+        let Some(election) = self.hosts[seat]
+            .election
+            .as_mut()
+            .filter(|it| it.has_shared_file)
+        else {
+            return false;
+        };
+        if let Some(probe) = election.new_probe.take_if(|it| it.ends <= self.now) {
+            let address = election.machine.new_addresses().all.first().copied();
+            let found = probe.found.zip(address).map(|(machine, address)| {
+                election.new_wait.hear_machine(self.now);
+                self.tally.saw("new addresses that were taken");
+                vip_core::election::status::Occupant {
+                    address,
+                    ..occupant(machine)
+                }
+            });
+            self.tally.gave(Given::EndNewAddressProbe);
+            election.machine.end_new_address_probe(local, found);
+            return true;
+        }
+        if election.machine.begin_new_address_probe(local) {
+            self.tally.gave(Given::BeginNewAddressProbe);
+            let probe = self.ask_by_arp(seat);
+            if let Some(election) = &mut self.hosts[seat].election {
+                election.new_probe = Some(probe);
+            }
+        }
+        false
+    }
+
+    /// Lets a leader write what its group serves. It does so once a second.
+    pub(super) fn keep_records(&mut self, seat: Seat) {
+        let Some(election) = self.hosts[seat]
+            .election
+            .as_ref()
+            .filter(|it| it.has_shared_file)
+        else {
+            return;
+        };
+        if !self.reaches_store(seat.host) {
+            return;
+        }
+        let (own, read) = (self.hosts[seat].address, self.cluster.newest().group(KEY));
+        let is_recorded =
+            |it: &IpAddr| was_held(&read, *it) == Some(true) || is_removed(&read, *it);
+        let served = own.filter(|it| self.has_address(seat) && !is_recorded(it));
+        let mut unserved = election.machine.new_addresses().unserved.clone();
+        unserved.retain(|_| self.game.broken_internal != Some(InternalRule::RecordIsTakenBack));
+        if let Some(address) = served {
+            self.by_hand(Command::Put(held_key(KEY, address), "held".to_owned()));
+        }
+        for address in unserved {
+            self.tally.saw("records taken back");
+            self.by_hand(Command::Put(held_key(KEY, address), String::new()));
+        }
+    }
+
+    /// Records for which daemons the wait for a new address has not begun, or may begin anew.
+    pub(super) fn note_waiting_hosts(&mut self) {
+        if self.schedule.hosts[0].shared_address.is_none() {
+            return;
+        }
+        let read = self.cluster.newest().group(KEY);
+        for seat in self.seats_of(0) {
+            let address = self.address_of(seat);
+            let is_hindered = !self.is_well(seat)
+                || !self.is_reached(seat)
+                || self.foreign_machines(seat).next().is_some();
+            let Some(election) = &mut self.hosts[seat].election else {
+                continue;
+            };
+            let (wait, is_new) = (&mut election.new_wait, is_new(&read, address));
+            if is_hindered || !is_new {
+                wait.hindered_at = self.now;
+            }
+            election.is_kept_off =
+                is_removed(&read, address) || is_new && self.now < wait.hindered_at + wait.needed();
+        }
+    }
+
+    /// If nothing goes wrong, no standby waits for the address that its leader has.
+    pub(super) fn owed_to_standbys(&self, leader: usize) -> Option<(Promise, usize)> {
+        let served = self.hosts[Seat::first(leader)].address;
+        let waits = |seat: &Seat| {
+            let election = self.hosts[*seat].election.as_ref();
+            election.is_some_and(|it| {
+                served.is_some_and(|served| it.machine.new_addresses().all.contains(&served))
+            })
+        };
+        let waiting = self
+            .seats_of(0)
+            .find(waits)
+            .filter(|_| self.is_undisturbed())?;
+        Some((Promise::ServedAddressIsKnown, waiting.host))
+    }
+
+    /// Returns the longest wait that any daemon has for a new address.
+    pub(super) fn longest_new_wait(&self) -> Duration {
+        let all = self
+            .seats_of(0)
+            .filter_map(|seat| self.hosts[seat].election.as_ref());
+        let waits = all
+            .filter(|it| it.has_shared_file)
+            .map(|it| it.new_wait.needed());
+        waits.max().unwrap_or_default()
+    }
+}
+
+impl Election {
+    /// Passes on what the machine knows of marks and records, as the driver does after each step. Returns whether that is news.
+    pub(super) fn note_marks(&mut self) -> bool {
+        self.has_shared_file
+            && self.others.note_removed(removed_addresses(&self.machine))
+                | self.others.note_new(self.machine.new_addresses())
+    }
+}

@@ -1,0 +1,69 @@
+//! Tests of what happens to a whole site: its owner changes the address, or its network fails.
+//!
+//! The sweeps of the other modules run these schedules too.
+
+use vip_sim::StoreKind;
+use vip_sim::rules::InternalRule;
+use vip_sim::schedule::{has_edits, has_outage};
+use vip_sim::simulation::Simulation;
+use vip_sim::tally::Tally;
+use vip_sim::trace::Trace;
+use vip_sim::world::RunOptions;
+
+use crate::assert_seen;
+use crate::neighbours::is_noticed;
+
+const STORES: [StoreKind; 2] = [StoreKind::Consul, StoreKind::Etcd];
+
+fn seeds(has: fn(u64) -> bool) -> impl Iterator<Item = u64> {
+    (0..).filter(move |seed| has(*seed)).take(100)
+}
+
+fn play(store: StoreKind, has: fn(u64) -> bool) -> Tally {
+    let options = RunOptions {
+        store,
+        ..RunOptions::default()
+    };
+    let mut tally = Tally::default();
+    for seed in seeds(has) {
+        let ended = options.run_seed(seed, Trace::default());
+        assert_eq!(ended.violation, None, "{}", options.replay(seed, &[]));
+        tally.add(&ended.tally);
+    }
+    tally
+}
+
+#[test]
+fn no_edit_takes_the_address_of_another_server() {
+    for store in STORES {
+        let seen = [
+            ("records taken back", 50),
+            ("new addresses that were taken", 100),
+        ];
+        let faults = ["address edited", "address retired", "address given away"];
+        assert_seen(&play(store, has_edits), (&faults, 100), &seen);
+    }
+}
+
+#[test]
+fn a_record_that_stays_lets_a_revert_take_it() {
+    for store in STORES {
+        let (rule, kind) = (
+            InternalRule::RecordIsTakenBack,
+            "address added beside a stranger",
+        );
+        assert!(is_noticed(store, rule, kind, seeds(has_edits)), "{store:?}");
+    }
+}
+
+#[test]
+fn the_last_leader_resumes_after_an_outage() {
+    for store in STORES {
+        let seen = [("leaders that went first after an outage", 5)];
+        assert_seen(
+            &play(store, has_outage),
+            (&["whole network out"], 100),
+            &seen,
+        );
+    }
+}
