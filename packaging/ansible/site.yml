@@ -26,7 +26,7 @@
       set -eu
       fail() { printf '%s\n' "$@" >&2; exit 1; }
       # Asks the daemon of one address, which answers by what it has in force.
-      ask() { RUNTIME_DIRECTORY=/run/vip-elector@$1 vip-elector status --json; }
+      ask() { RUNTIME_DIRECTORY=/run/$(systemctl show --value -p RuntimeDirectory "vip-elector@$1") vip-elector status --json; }
       of_group() { python3 -c "import json, sys; group = json.load(sys.stdin)['groups'][0]; $1"; }
       # Prints a line for each host, such as "here leader" or "other candidate".
       roles() {
@@ -43,14 +43,18 @@
       # The addresses that have been started here. Only by that list is a disabled service told from a new one.
       started=/etc/vip-elector/etcd/started
 
-    # Changes nothing. Checks the files, and prints a line for each step that this machine needs.
-    survey: |
-      {{ tools }}
+    # Writes the files of the folder into a temporary one, and goes there.
+    unpack: |
       stage=$(mktemp -d); trap 'rm -r "$stage"' EXIT
       mkdir -p "$stage/new/local"; cd "$stage/new"
       {% for path in shared_files + local_files %}
       echo '{{ lookup('file', path, rstrip=false) | b64encode }}' | base64 -d >{{ 'local/' if path in local_files else '' }}{{ path | basename | quote }}
       {% endfor %}
+
+    # Changes nothing. Checks the files, and prints a line for each step that this machine needs.
+    survey: |
+      {{ tools }}
+      {{ unpack }}
       names='{{ names | join(' ') }}' removals='{{ removals | join(' ') }}' etc=/etc/vip-elector
       has_joined() { [ -e $etc/etcd/cert.pem ]; }
       is_filled() { grep -qs '^trigger-key:' "$etc/$1.yml"; }
@@ -61,7 +65,9 @@
         cd "$(mktemp -d -p "$stage")"; mkdir local; ln -s $etc/etcd .
         cp $etc/*.yml . 2>/dev/null || true; cp $etc/local/*.yml local 2>/dev/null || true
         for it; do cp "../new/$it.yml" .; [ ! -e "../new/local/$it.yml" ] || cp "../new/local/$it.yml" local; done
-        vip-elector check-config --config "$1.yml" >/dev/null
+        said=$(vip-elector check-config --config "$1.yml") || exit
+        # A file that has no service yet is only warned of.
+        for it; do ! echo "$said" | grep "^warning: .* of ./$it.yml too" >&2 || exit; done
       )
 
       {% if join_file is file %}
@@ -114,7 +120,8 @@
     - name: Check the folder of the addresses
       ansible.builtin.fail:
         msg: "{{ problems.splitlines() | map('trim') | select }}"
-      when: problems | trim | length > 0
+      # From ansible-core 2.19 on, a template that puts out nothing is None.
+      when: problems | default('', true) | trim | length > 0
       vars:
         problems: |
           {% if address_folder is defined and not names %}
@@ -170,9 +177,17 @@
         - name: Check the files before any machine joins
           ansible.builtin.shell:
             cmd: "{{ survey }}"
-          register: early
+          register: result
           changed_when: false
+          failed_when: false
           check_mode: false
+
+        # Ansible itself would print the whole script before the reason.
+        - &stop
+          name: Stop if that has failed
+          ansible.builtin.fail:
+            msg: "{{ result.stderr_lines | default([]) or result.msg | default('') }}"
+          when: result is not skipped and result.rc | default(1) != 0
 
         # There, join checks them, and starts their daemons.
         - name: Install the files on a new machine
@@ -184,7 +199,7 @@
             mode: "0644"
             directory_mode: "0755"
           loop: "{{ local_files + shared_files }}"
-          when: "'prepare ' ~ (item | basename | splitext | first) in early.stdout_lines"
+          when: "'prepare ' ~ (item | basename | splitext | first) in result.stdout_lines"
 
     # The file holds a private key. The task after the next shows what join has printed, which holds none.
     - name: Join
@@ -222,9 +237,16 @@
     - name: Check the files, and compare the machine with them
       ansible.builtin.shell:
         cmd: "{{ survey }}"
-      register: plan
-      changed_when: ansible_check_mode and plan.stdout_lines | reject('match', 'note:') | length > 0
+      register: result
+      changed_when: ansible_check_mode and result.stdout_lines | default([]) | reject('match', 'note:') | length > 0
+      failed_when: false
       check_mode: false
+
+    - *stop
+
+    - name: Keep the plan
+      ansible.builtin.set_fact:
+        plan: "{{ result }}"
 
     - name: Show what is to do
       ansible.builtin.debug:
@@ -240,16 +262,19 @@
   vars:
     <<: *vars
     # The lines of the plan for this play, which the scripts below run as commands.
-    steps: &steps |
+    lines: &lines |
       {% for line in plan.stdout_lines | select('match', '(apply|remove) ') if ('last ' ~ line.split()[1] in plan.stdout_lines) == is_last %}
       {{ line }}
       {% endfor %}
+    steps: &steps "{{ lines | default('', true) }}"
     is_last: false
   tasks: &turn
     # The lead may have moved since the plan was made, so this asks in both plays.
     - name: Wait until another host could take over
       when: "'apply ' in steps"
+      register: result
       changed_when: false
+      failed_when: false
       ansible.builtin.shell:
         cmd: |
           {{ tools }}
@@ -259,20 +284,31 @@
           remove() { :; }
           {{ steps }}
 
-    - name: Install the files
+    - *stop
+
+    # The next task installs each just before its reload. A file that waited for its turn would make the verdict AT RISK.
+    - name: Show how the files change
       ansible.builtin.copy: *copy
+      check_mode: true
       loop: "{{ local_files + shared_files }}"
       when: "'apply ' ~ (item | basename | splitext | first) in steps.splitlines()"
 
     - name: Put the changes into force
       when: steps | trim | length > 0
+      register: result
       changed_when: true
+      failed_when: false
       ansible.builtin.shell:
         cmd: |
           {{ tools }}
           takes_part() { roles "$1" | grep -qx 'here \(leader\|candidate\|witness\|drained\)'; }
+          {{ unpack }}
           apply() {
             unit=vip-elector@$1
+            for file in "local/$1.yml" "$1.yml"; do
+              [ -e "$file" ] || continue
+              install -D -m 644 "$file" "/etc/vip-elector/$file.new"; mv "/etc/vip-elector/$file.new" "/etc/vip-elector/$file"
+            done
             if ! runs "$1"; then
               systemctl enable --quiet "$unit"
               [ ! -e $started ] || grep -qxF "$1" $started || echo "$1" >>$started
@@ -298,6 +334,8 @@
 
           {{ steps }}
 
+    - *stop
+
 - name: Change the addresses that a machine leads
   hosts: vip_elector
   become: true
@@ -305,6 +343,7 @@
   serial: 1
   vars:
     <<: *vars
+    lines: *lines
     steps: *steps
     is_last: true
   tasks: *turn
@@ -329,7 +368,15 @@
       ansible.builtin.command: vip-elector retire --ip {{ item | quote }}
       loop: "{{ retirals }}"
       register: retired
-      changed_when: "'removed already' not in retired.stdout"
+      changed_when: retired.rc == 0 and 'removed already' not in retired.stdout
+      # The IP may be left over from an address that has been removed since.
+      failed_when: retired.rc != 0 and 'no group here has had' not in retired.stderr
+      run_once: true
+
+    - name: Show what that has printed
+      ansible.builtin.debug:
+        msg: "{{ retired.results | map(attribute='stdout_lines') | flatten + retired.results | map(attribute='stderr_lines') | flatten }}"
+      when: retirals | length > 0 and not ansible_check_mode
       run_once: true
 
     # Under --check, the verdict may be bad for lack of the changes.
@@ -337,14 +384,14 @@
       when: ansible_play_hosts | map('extract', hostvars, 'plan') | select('changed') | length == 0
       block:
         - name: Wait until a failover would work
-          ansible.builtin.command: vip-elector status --check
+          ansible.builtin.shell:
+            cmd: for _ in $(seq 25); do ! vip-elector status --check 2>/dev/null | grep ^READY || exit 0; sleep 2; done; vip-elector status --check
           register: verdict
-          until: verdict.rc == 0
-          retries: 25
-          delay: 2
           changed_when: false
+          failed_when: false
           check_mode: false
 
         - name: Show the verdict
           ansible.builtin.debug:
             var: verdict.stdout
+          failed_when: verdict.rc != 0

@@ -21,7 +21,7 @@ exec $(cat "/run/enter-${@: -2:1}") -c "${@: -1}"
 
 const ENVIRONMENT: &str = "export LC_ALL=C.UTF-8 ANSIBLE_HOME=/run/ansible ANSIBLE_REMOTE_TMP=/run/ansible/remote
 export ANSIBLE_SSH_EXECUTABLE=/run/ssh ANSIBLE_SSH_TRANSFER_METHOD=piped ANSIBLE_PYTHON_INTERPRETER=/usr/bin/python3 ANSIBLE_REMOTE_USER=root
-ansible-playbook() { /usr/bin/ansible-playbook --extra-vars '{\"etcd_packages\": []}' \"$@\"; }";
+ansible-playbook() { $(cat /run/playbook 2>/dev/null || echo /usr/bin/ansible-playbook) --extra-vars '{\"etcd_packages\": []}' \"$@\"; }";
 
 const PLAY: &str = "ansible-playbook --inventory inventory site.yml";
 
@@ -46,6 +46,29 @@ pub(crate) fn trials() -> Vec<Trial> {
             "ansible::the_playbook_sets_a_site_up_once_and_leaves_no_key",
             twice,
         ),
+        of(
+            "ansible::a_current_one_adds_changes_and_removes_addresses_and_replaces_a_host",
+            |hosts| {
+                choose_current()?;
+                addresses::new_site(hosts)
+            },
+        )
+        .with_kind(ALONE),
+        of(
+            "ansible::a_current_one_stops_at_a_mistake_and_completes_what_is_left",
+            |hosts| {
+                choose_current()?;
+                addresses::mistakes(hosts)
+            },
+        )
+        .with_kind(ALONE),
+        of(
+            "ansible::a_current_one_sets_a_site_up_once_and_leaves_no_key",
+            |hosts| {
+                choose_current()?;
+                twice(hosts)
+            },
+        ),
     ];
     let released = of(
         "ansible::the_playbook_does_the_same_on_a_released_site",
@@ -54,6 +77,14 @@ pub(crate) fn trials() -> Vec<Trial> {
     let is_ignored = released.has_ignored_flag() || std::env::var_os(RELEASED).is_none();
     all.push(released.with_kind(ALONE).with_ignored_flag(is_ignored));
     all
+}
+
+/// Makes the workstation run PyPI's Ansible, and not the machine's.
+fn choose_current() -> Outcome {
+    Ok(fs::write(
+        "/run/playbook",
+        Part::Ansible.path()?.display().to_string(),
+    )?)
 }
 
 fn twice(hosts: &mut Hosts) -> Outcome {
@@ -97,6 +128,7 @@ fn twice(hosts: &mut Hosts) -> Outcome {
 
     let said = [preview, first, second, refused].concat();
     assert!(!said.contains("PRIVATE KEY"));
+    assert!(!said.contains("DEPRECATION"), "{said}");
     let keys = "grep -rlsD skip 'PRIVATE KEY'";
     hosts.shows(
         "client",

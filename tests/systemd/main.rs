@@ -90,6 +90,7 @@ fn main() -> ExitCode {
             Part::Etcdctl,
             Part::VipManager,
             Part::Patroni,
+            Part::Ansible,
         ],
         trials,
     )

@@ -14,7 +14,7 @@ use crate::hosts::Hosts;
 use crate::setup::{NAMES, install, watch};
 use crate::site::Outcome;
 
-const INSTALL: &str = "dpkg --force-confold --install";
+const INSTALL: &str = "dpkg --install";
 const FILES: &str = "cd /etc/vip-elector; tail *.yml -n +1";
 
 /// Makes a site with `vip` and `api`, and puts its `ca` away.
@@ -66,9 +66,16 @@ pub(super) fn mistakes(hosts: &mut Hosts) -> Outcome {
     let (addresses, before) = (watch(hosts)?, hosts.run("lb1", FILES)?);
     let fails = |edit: &str, why: &str| -> Outcome {
         let said = workstation(hosts, &format!("{edit}\n! {PLAY} --start-at-task Join"))?;
-        assert!(said.contains(why), "{said}");
+        // The reason is not buried under the script that has found it.
+        assert!(said.contains(why) && !said.contains("set -eu"), "{said}");
         Ok(())
     };
+
+    fails(
+        "for name in one two; do sed 's/227.201/227.208/; s|vip/api|vip/one|; s/8549/8555/' addresses/api.yml >addresses/$name.yml; done",
+        "is the key of ./two.yml too",
+    )?;
+    hosts.run("client", "rm addresses/{one,two}.yml")?;
 
     // Only lb1 can find this mistake, and lb2 would be the first to get the other file.
     fails(
@@ -172,7 +179,16 @@ fn life(hosts: &mut Hosts) -> Outcome {
     }
 
     let web = traces(hosts, "web")?;
-    let said = play(hosts, "", "")?;
+    // No group knows that IP any more.
+    let said = play(
+        hosts,
+        "sed -i 's/202]/202, 192.168.227.201]/' group_vars/vip_elector.yml",
+        "",
+    )?;
+    assert!(
+        said.contains("no group here has had 192.168.227.201"),
+        "{said}"
+    );
     assert_eq!(said.matches(" changed=0 ").count(), 3, "{said}");
     assert_eq!([traces(hosts, "vip")?, traces(hosts, "web")?], [vip, web]);
 
