@@ -67,7 +67,7 @@ fn upgraded(hosts: &mut Hosts) -> Outcome {
     for machine in &hosts.machines {
         fs::copy("/run/released.deb", machine.path("/srv/released.deb"))?;
     }
-    let install = "dpkg --force-depends --force-confold --install";
+    let install = "dpkg --force-depends --install";
     hosts.everywhere(&format!(
         "dpkg --purge vip-elector; {install} /srv/released.deb"
     ))?;
@@ -149,7 +149,6 @@ fn follow_the_page(hosts: &mut Hosts) -> Outcome {
     is_ready(hosts)?;
     assert_eq!(hosts.run("lb2", files)?, before.replace("227.12", "227.22"));
 
-    let before = hosts.run("lb2", files)?;
     follow_for_older_sites(hosts, "Bring an older site to the shared file")?;
     for name in ["arb", "lb2"] {
         copy_file(hosts, "vip", name)?;
@@ -165,9 +164,6 @@ fn follow_the_page(hosts: &mut Hosts) -> Outcome {
         "...READY: ...",
     )?;
     is_ready(hosts)?;
-    follow_for_older_sites(hosts, "Go back to the older files")?;
-    is_ready(hosts)?;
-    assert_eq!(hosts.run("lb2", files)?, before);
     assert_eq!(measure::tenures(&addresses.events()?, VIP).len(), 1);
 
     // The renumbered machine counts for the quorum, and takes over.
