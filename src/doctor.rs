@@ -310,6 +310,13 @@ pub(crate) fn run_with(
     if config.wording().is_private {
         troubles.extend(private_etcd::passed_over_program());
     }
+    // The verdict of a running daemon has the same note.
+    for stray in config.strays.iter().map(ToString::to_string) {
+        let is_noted = |it: &report::Finding| it.what != stray && it.what.ends_with(&stray);
+        if findings.iter().any(is_noted) {
+            findings.retain(|it| it.what != stray);
+        }
+    }
     Ok(Report {
         version: env!("CARGO_PKG_VERSION"),
         groups: facts.groups.len(),

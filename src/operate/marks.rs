@@ -69,7 +69,8 @@ async fn change(
         } else {
             "not removed"
         };
-        return Ok(format!("{group}: {address} is {state}\n"));
+        let doubts = if removes { doubts(read) } else { String::new() };
+        return Ok(format!("{group}: {address} is {state}\n{doubts}"));
     }
     let mark = removed_key(group, address);
     if !removes {

@@ -22,7 +22,7 @@ pub(crate) const IF_UNANSWERED: &str = "see the leader's switch port, VLAN and f
     `vip-elector switchover` moves the address";
 
 /// What to do if hosts have different addresses.
-pub(crate) const IF_MISMATCHED: &str = "if you are changing the address, give the other machines the new file and reload, the leader last; otherwise compare `ip` and `addresses` in the files of the hosts";
+pub(crate) const IF_MISMATCHED: &str = "if you are changing the address, give the other machines the new file and reload, the leader last, and only once no standby says that the address is new; otherwise compare `ip` and `addresses` in the files of the hosts";
 
 /// What to do if two hosts have one name.
 pub(crate) const IF_SAME_NAME: &str = "stop vip-elector on one of them, and give that host a trigger-value, or --hostname, of its own; \

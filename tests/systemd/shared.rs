@@ -159,7 +159,7 @@ fn old_files(hosts: &mut Hosts) -> Outcome {
     hosts.shows(
         "lb2",
         status,
-        "...192.168.227.202 is new to the group, and the machine...",
+        "...address 192.168.227.202 in this host's file...192.168.227.202 is new to the group, and the machine...",
     )?;
     let said = hosts.run("lb2", VERDICT)?;
     assert!(!said.contains("the leader last"), "{said}");

@@ -29,7 +29,9 @@ pub(super) enum Outcome {
     NotWritten(String),
     #[error("the wait is ended; a standby takes over after the lock-delay")]
     Ended,
-    #[error("the wait is ended; a leader whose file has the new address adds it now")]
+    #[error(
+        "the wait is ended, and the leader adds the address; if its file lacks that, change the file and reload there now"
+    )]
     Recorded,
     #[error("{0} leads now")]
     Led(String),

@@ -236,8 +236,14 @@ fn standing_without_store(daemon: &GroupReport) -> String {
 }
 
 fn show_group(view: &GroupView, layout: Layout) -> String {
+    // Otherwise they would be taken for those of the leader.
+    let differs = view
+        .daemon
+        .as_ref()
+        .is_some_and(|it| it.mismatch.is_some() && it.role != Own::Leader);
+    let whose = if differs { " in this host's file" } else { "" };
     let mut text = format!(
-        "{}  {}{}\n\n",
+        "{}  {}{}{whose}\n\n",
         layout.style.paint(Colour::Bold, &view.group),
         headline(view, layout),
         addresses(view.addresses.iter().copied())
