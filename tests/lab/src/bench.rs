@@ -177,6 +177,13 @@ answer. Clients again: from another host's first answer until it has greeted eve
 hang: how many it never greeted. Overlap: how long more than one living host answered for the address. Floor: what one commit and one \
 wake-up take in the same cluster, by the quicker of two ways to watch a key.
 
+With --init, two hosts and a witness run from the files of `init` and `join`, with only the paths changed, \
+and without systemd. Each run gets a new site. It needs nft and systemctl, and root for the units' Nice=-10. It fails \
+on two holders, no failover despite a quorum, an error, or a move at rest; not on a time.
+
+With --patroni, each host also runs Patroni and PostgreSQL, and a client writes through the address. The logs \
+are in target/lab/patroni.
+
 To try it (2 minutes):
   cargo lab bench --runs 2 --faults stop,crash --stacks ours
 Both stores and keepalived, when a host dies together with the raft leader (20 minutes):

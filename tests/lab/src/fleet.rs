@@ -13,6 +13,7 @@ use crate::logs;
 
 /// The arguments of `cargo lab fleet`.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "It needs two cores to itself. If it fails, the logs are in target/fleet.")]
 pub(super) struct Arguments {
     #[command(subcommand)]
     work: Work,

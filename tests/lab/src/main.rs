@@ -7,6 +7,7 @@ mod fetch;
 mod fleet;
 mod growth;
 mod guest;
+mod help;
 mod imports;
 mod logs;
 mod mixed;
@@ -35,7 +36,8 @@ use vip_lab::sandbox::{self, Sandbox};
 #[command(
     name = "cargo lab",
     bin_name = "cargo lab",
-    arg_required_else_help = true
+    arg_required_else_help = true,
+    after_help = help::KERNEL
 )]
 struct Arguments {
     #[command(subcommand)]
@@ -73,19 +75,23 @@ enum Command {
     /// Inject faults of every kind into a cluster of three hosts, in random order; fail if two
     /// hosts ever answered for an address at the same time, if clients got no answer while the
     /// leader was healthy, or if no host had the address at the end
+    #[command(after_help = help::CHAOS)]
     Chaos(rounds::Arguments),
     /// Let hosts of two versions in one cluster lead, detect each other's failures, take over from
     /// each other and be upgraded; fail if two hosts ever answered for the address at the same time,
-    /// if no host had it at the end, or if an upgrade moved it (about three minutes)
+    /// if no host had it at the end, if an operator's command was not carried out, or if an upgrade
+    /// moved it (about three minutes)
     Mixed(mixed::Arguments),
     /// Let the store fall silent, restart and forget the leader, and print for how long clients got no
     /// answer; fail if the address ever left a leader that is well (about four minutes)
     Silence(silence::Arguments),
     /// Put a site into sound and unsound states, read the verdict, and take a machine away; fail if a
     /// verdict is wrong, or clients wait for longer than it said; then play an ordinary week (about 20 minutes)
+    #[command(after_help = help::VERDICTS)]
     Verdicts(verdicts::Arguments),
     /// Run generated pairs of keepalived.conf under keepalived and, imported, under vip-elector; fail
     /// if they differ in a way that the import has not named (about 6 minutes)
+    #[command(after_help = help::IMPORTS)]
     Imports(imports::Arguments),
     /// Run elections as fast as possible, and fail if anything grows with their number: memory,
     /// open files, threads, sessions, services, keys, or the log of an election
