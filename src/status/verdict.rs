@@ -1,6 +1,6 @@
 //! Pure: whether the address of a group is held, and would be served after the loss of any one machine.
 //!
-//! Everything that shows a verdict gets it from `judge`. A daemon and a command differ only in where their facts come from.
+//! Every verdict begins in `judge`. A command then adds what only it knows of its machine, such as a service that does not run.
 //! Nothing in the election depends on it.
 
 pub(crate) mod drift;
