@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use reqwest::{Client, ClientBuilder, redirect};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 use vip_base::lock::lock;
 
@@ -38,6 +39,7 @@ pub fn builder(certificates: Option<&Certificates>) -> ClientBuilder {
 pub struct Pool {
     builder: Box<dyn Fn() -> ClientBuilder + Send + Sync>,
     current: Mutex<Connections>,
+    recovery: Arc<Notify>,
 }
 
 /// The connections of a pool until they are replaced.
@@ -54,6 +56,8 @@ struct Record {
     served_at: Option<Instant>,
     unserved_since: Option<Instant>,
     is_useless: bool,
+    /// Who is told when connections that have replaced others serve their first request.
+    recovery: Option<Arc<Notify>>,
 }
 
 /// A request that has gone unserved, unless something was served by the time that this is dropped.
@@ -74,6 +78,7 @@ impl Pool {
                 record: Arc::default(),
             }),
             builder: Box::new(builder),
+            recovery: Arc::default(),
         })
     }
 
@@ -84,11 +89,17 @@ impl Pool {
         // The builder has worked before, and uses nothing outside of the process.
         if are_replaced && let Ok(client) = (self.builder)().build() {
             (current.client, current.record) = (client, Arc::default());
+            lock(&current.record).recovery = Some(Arc::clone(&self.recovery));
         }
         Connections {
             are_replaced,
             ..current.clone()
         }
+    }
+
+    /// Waits until connections that have replaced others serve their first request.
+    pub(crate) async fn recovered(&self) {
+        self.recovery.notified().await;
     }
 }
 
@@ -100,7 +111,9 @@ impl Connections {
 
     /// Records that such a request was served, also if nobody waits for it any more.
     pub fn served(&self) {
-        *lock(&self.record) = Record {
+        let mut record = lock(&self.record);
+        record.recovery.take().inspect(|it| it.notify_waiters());
+        *record = Record {
             served_at: Some(Instant::now()),
             ..Record::default()
         };

@@ -15,6 +15,7 @@ use vip_store::access::{Access, Endpoint};
 use vip_store::etcd::{Client, EtcdConnection, Transport};
 
 use crate::member::Member;
+use crate::relay::Relay;
 use crate::store::Host;
 use crate::store::calls::{ask, candidates, read};
 use crate::{GENEROUS, KEY, block_on, on_both};
@@ -30,6 +31,9 @@ pub(crate) fn trials() -> Vec<Trial> {
         }),
         on_both("a_change_is_seen_while_any_member_answers", |part| {
             block_on(a_change_is_seen_while_any_member_answers(part));
+        }),
+        on_both("a_stream_leaves_a_connection_that_was_replaced", |part| {
+            block_on(a_stream_leaves_a_connection_that_was_replaced(part));
         }),
     ];
     trials.into_iter().flatten().collect()
@@ -89,6 +93,26 @@ async fn a_change_is_seen_while_any_member_answers(part: Part) {
         let _ = silence.send(());
     };
     sees_a_drain(&member, &group, falls_silent).await;
+}
+
+/// After an outage of the network, a host that could read but heard of no change did not see that the last leader was back.
+async fn a_stream_leaves_a_connection_that_was_replaced(part: Part) {
+    const LAST_WORD: &str = "this-connection-is-lost";
+    let member = Member::start(part, &[]);
+    let relay = Relay::start(&member.url, Duration::ZERO);
+    relay.lose_those_that_name(LAST_WORD);
+    let access = Access::plain(vec![Endpoint::Http(relay.url.parse().unwrap())]);
+    let client = Client::new(Transport::prepare(&access).unwrap(), None);
+    let group = Host::on(EtcdConnection::new(client.clone()), "web1").group(KEY);
+    let is_replaced = async {
+        until_at_least(&member, RANGES, 1).await;
+        // The read with which the stream begins is over.
+        candidates(&group).await;
+        let write = |key| client.try_to_write(key, Duration::from_millis(2200));
+        assert!(write(LAST_WORD).await.is_err());
+        assert!(write("second").await.is_ok() || write("third").await.is_ok());
+    };
+    sees_a_drain(&member, &group, is_replaced).await;
 }
 
 /// Begins to watch, and writes a drain after `first`. A watch that misses it ends with the old state.

@@ -28,7 +28,7 @@ use super::wire;
 /// It also keeps the token valid at its member, so that no takeover has to wait for a login.
 pub(super) const WATCH_WAIT: Duration = Duration::from_secs(10);
 
-/// How often a member is asked for a stream at most.
+/// How often a member is asked for a stream at most, while its connection stays.
 const PACE: Duration = Duration::from_secs(1);
 
 /// The sets that are watched, each with the revision of its last news.
@@ -82,19 +82,30 @@ impl Drop for Events {
     }
 }
 
-/// Keeps a stream open on one member. A failure is no warning: other members report the same, and reads say when all fail.
+/// Keeps a stream open on one member.
+///
+/// A stream on a connection that was replaced may hang for seconds after the member answers again. Meanwhile this host would
+/// decide by an old view, so the stream moves to the new connection.
 async fn follow(transport: &Transport, member: &Member, sets: &Sets) {
     loop {
-        let next = Instant::now() + PACE;
-        if let Ok(Err(error)) = timeout(WATCH_WAIT, stream(transport, member, sets)).await {
-            debug!(
-                member = member.label,
-                error = error.why,
-                "cannot watch at this member of etcd"
-            );
+        tokio::select! {
+            () = use_one_stream(transport, member, sets) => {}
+            () = member.pool.recovered() => {}
         }
-        sleep_until(next).await;
     }
+}
+
+/// Ends when the next stream is due. A failure is no warning: other members report the same, and reads say when all fail.
+async fn use_one_stream(transport: &Transport, member: &Member, sets: &Sets) {
+    let next = Instant::now() + PACE;
+    if let Ok(Err(error)) = timeout(WATCH_WAIT, stream(transport, member, sets)).await {
+        debug!(
+            member = member.label,
+            error = error.why,
+            "cannot watch at this member of etcd"
+        );
+    }
+    sleep_until(next).await;
 }
 
 async fn stream(transport: &Transport, member: &Member, sets: &Sets) -> Result<Infallible, Error> {
