@@ -76,7 +76,9 @@ impl OwnFiles {
                 (risk, drift::unread_files(&config), is_edited)
             }
             Err(error) => {
-                let problems = error.downcast_ref::<Problems>().filter(|_| self.has_read);
+                // A service for a copy may be enabled right after the start. No missing right looks like that.
+                let is_sure = |it: &&Problems| self.has_read || it.repeated_file().is_some();
+                let problems = error.downcast_ref::<Problems>().filter(is_sure);
                 (problems.and_then(drift::broken_file), Vec::new(), false)
             }
         };

@@ -71,7 +71,8 @@ unit() {
     printf '%s\n' '[Unit]' {After,Requires}=consul.service '[Service]' "${@:2}" Restart=always RestartSec=2 \
         '[Install]' WantedBy=multi-user.target >/etc/systemd/system/$1.service
 }
-unit vip-manager 'ExecStart=/usr/local/bin/vip-manager --config=/etc/vip-manager.yml'
+# vip-manager 1.0.1 now and then does not end after SIGTERM.
+unit vip-manager 'ExecStart=/usr/local/bin/vip-manager --config=/etc/vip-manager.yml' TimeoutStopSec=5
 unit vip-elector Environment=CONSUL_HTTP_TOKEN=11111111-1111-1111-1111-111111111111 \
     'ExecStart=/usr/local/bin/vip-elector --vip-manager-config=/etc/vip-manager.yml --check-id=vip-http --ttl=10s --lock-delay=1s'
 systemctl daemon-reload"#;

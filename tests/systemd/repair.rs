@@ -59,7 +59,8 @@ fn interrupted(hosts: &mut Hosts) -> Outcome {
     let (old_id, old_cluster) = (id()?, cluster()?);
     hosts.run(
         "lb2",
-        "echo '  health-fall: 4' >>/etc/vip-elector/vip.yml; systemctl stop vip-elector-etcd",
+        "echo '  health-fall: 4' >>/etc/vip-elector/vip.yml; systemctl reload vip-elector@vip
+        systemctl stop vip-elector-etcd",
     )?;
     hosts.shows("lb2", REPAIR, "...keeps its data READY: ...")?;
     hosts.run("lb2", DAMAGE)?;
