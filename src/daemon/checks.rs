@@ -306,6 +306,7 @@ pub(super) async fn of_host(
 ) {
     let (mut findings, mut symptoms) = (board.checks.subscribe(), Symptoms::default());
     let mut writes_at = Instant::now();
+    let mut pace = WritePace::default();
     loop {
         // A large process would spend too long on that, and a follower has other reasons.
         let lasting = store
@@ -329,9 +330,12 @@ pub(super) async fn of_host(
         findings.mark_unchanged();
         let began = Instant::now();
         if let Some(store) = store.as_ref().filter(|_| began >= writes_at) {
-            let is_refused = write_reports(&board, store).await;
-            // Each write wakes the watches of all hosts, and a slow store gives them much to report.
-            writes_at = began + began.elapsed() * 4;
+            let reports = reports_to_write(&board);
+            let writes = !reports.is_empty();
+            let is_refused = write_reports(&board, store, reports).await;
+            if writes {
+                writes_at = began + pace.after(began.elapsed());
+            }
             if is_refused {
                 sleep(REMOTE_PACE).await;
             }
@@ -360,10 +364,24 @@ fn verdicts(board: &Board) -> Vec<Verdict> {
         .collect()
 }
 
+/// Spaces the writes of reports. Each wakes the watches of all hosts, and a slow store gives them much to report.
+#[derive(Default)]
+struct WritePace {
+    last: Duration,
+}
+
+impl WritePace {
+    /// Returns the least time from the beginning of a write that `took` so long to the next. One late answer may have met
+    /// an outage of the network. The others then have this host's report from that outage, and need the next one soon.
+    fn after(&mut self, took: Duration) -> Duration {
+        std::mem::replace(&mut self.last, took).min(took) * 4
+    }
+}
+
 /// Returns whether the store has refused one.
-async fn write_reports(board: &Board, store: &AdminClient) -> bool {
+async fn write_reports(board: &Board, store: &AdminClient, reports: Reports) -> bool {
     let mut refusal = None;
-    for (host, reports) in reports_to_write(board) {
+    for (host, reports) in reports {
         let reports = Vec::from_iter(
             reports
                 .iter()
@@ -410,8 +428,10 @@ fn of_group(group: &Group, kernel: Option<&SharedKernel>, looks_for_address: boo
     reasons.collect()
 }
 
-/// Returns the groups and their reports, by this host's name in them.
-fn reports_to_write(board: &Board) -> BTreeMap<String, Vec<(String, Vec<u8>)>> {
+/// The groups and their reports, by this host's name in them.
+type Reports = BTreeMap<String, Vec<(String, Vec<u8>)>>;
+
+fn reports_to_write(board: &Board) -> Reports {
     let (mut reports, checks) = (
         BTreeMap::<_, Vec<_>>::new(),
         Arc::clone(&board.checks.borrow()),
@@ -505,5 +525,13 @@ mod tests {
             health.slow.extend(answers.then(|| "arb".to_owned()));
             assert!(!memory.compare(&mut Ok(health)).unwrap().all_commit());
         }
+    }
+
+    #[test]
+    fn only_a_store_that_is_slow_twice_gets_fewer_reports() {
+        let mut pace = WritePace::default();
+        let took = [5, 2500, 5, 900, 800, 900].map(Duration::from_millis);
+        let pauses = took.map(|it| pace.after(it).as_millis());
+        assert_eq!(pauses, [0, 20, 20, 20, 3200, 3200]);
     }
 }
