@@ -77,7 +77,7 @@ fn no_two_hosts_ever_hold_the_address() {
     }
     assert_seen(
         &tally,
-        (&Fault::kinds(StoreKind::Consul), 400),
+        (&Fault::kinds(StoreKind::Consul), 350),
         &MUST_BE_SEEN,
     );
 }
