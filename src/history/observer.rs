@@ -158,7 +158,7 @@ fn ended(host: &str, ending: &Ending, preferred: &[String]) -> Option<Event> {
             "{host} could not hold the address: {}",
             wording::of_core(why)
         ),
-        Ending::Unhealthy(why) => format!("{host} was not healthy: {why}"),
+        Ending::Unhealthy(why) => format!("{host} was not healthy: {}", plain_reason(why)),
         Ending::Switchover(to) if preferred.contains(to) => {
             format!("a switchover was asked for, by hand or by reclaim-after on {to}")
         }
@@ -176,10 +176,14 @@ fn failing_check(status: &Status) -> Option<String> {
         return Some(why.clone());
     }
     let trouble = status.trouble.as_ref()?;
-    let check = RefusedCheck::in_message(&trouble.message);
     matches!(
         trouble.kind,
         FailureKind::CheckCritical | FailureKind::CheckMissing
     )
-    .then(|| check.map_or_else(|| trouble.message.clone(), |it| it.to_string()))
+    .then(|| plain_reason(&trouble.message))
+}
+
+/// Returns only what concerns the check, if `why` is the store's refusal of a session. That may come before the check is seen to fail.
+fn plain_reason(why: &str) -> String {
+    RefusedCheck::in_message(why).map_or_else(|| why.to_owned(), |it| it.to_string())
 }
