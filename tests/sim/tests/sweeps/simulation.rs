@@ -66,7 +66,8 @@ const MUST_BE_SEEN: [(&str, u64); 40] = [
 
 #[test]
 fn no_two_hosts_ever_hold_the_address() {
-    let tally = assert_no_violation(SLICE, RunOptions::default());
+    // The slice alone has too few of the rarest ordinary faults.
+    let tally = assert_no_violation(SLICE.start..SLICE.end + 1_000, RunOptions::default());
     assert_kernels_were_busy(&tally);
     assert!(tally.longest_recovery > TTL, "{:?}", tally.longest_recovery);
     for cause in [
@@ -77,7 +78,7 @@ fn no_two_hosts_ever_hold_the_address() {
     }
     assert_seen(
         &tally,
-        (&Fault::kinds(StoreKind::Consul), 350),
+        (&Fault::kinds(StoreKind::Consul), 400),
         &MUST_BE_SEEN,
     );
 }
