@@ -1,7 +1,8 @@
 //! Applier: how messages speak of the store.
 //!
 //! A process works with one store at a time, and a reload cannot change it. So the words are chosen once, where the
-//! configuration is read, and are not handed to each function that writes a sentence. Nothing in the election depends on them.
+//! configuration is read, and are not handed to each function that writes a sentence. Nothing in the election depends on them,
+//! and the verdict gets them with its facts.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -180,7 +181,12 @@ pub(crate) fn aim_at(endpoints: &[Endpoint]) {
 
 /// Returns advice of [`vip_store`] with a command that deletes a key in the store of this process, and not in another one.
 pub(crate) fn aimed(advice: &str) -> String {
-    store().aim(advice, &lock(&ENDPOINTS))
+    store().aim(advice, &endpoints())
+}
+
+/// Returns the endpoints for [`Wording::aim`].
+pub(crate) fn endpoints() -> String {
+    lock(&ENDPOINTS).clone()
 }
 
 /// Returns the words for the store of this process.
@@ -205,8 +211,9 @@ impl Wording {
         self.with_own_client(format!("{intro}: {} {key}", self.delete))
     }
 
-    /// Without flags, etcdctl asks port 2379, where the package of etcd has started another one.
-    fn aim(&self, advice: &str, endpoints: &str) -> String {
+    /// Gives the command in `advice` the flags that reach this store. Without them, etcdctl asks port 2379, where the package of
+    /// etcd has started another one.
+    pub(crate) fn aim(&self, advice: &str, endpoints: &str) -> String {
         if !self.is_private {
             return advice.to_owned();
         }

@@ -84,7 +84,7 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
     for reason in facts
         .daemon
         .iter()
-        .flat_map(crate::status::verdict::of_host)
+        .flat_map(|daemon| crate::status::verdict::of_host(crate::wording::store(), daemon))
     {
         crate::doctor::verdict::add(&reason, findings);
     }

@@ -13,6 +13,7 @@ use vip_store::validity::Validity;
 use crate::config::Config;
 use crate::status::checks::{Certificate, Checks};
 use crate::status::verdict::{Kind, State};
+use crate::wording;
 
 /// For how long a server is not asked again, unless its certificate is near its end.
 const REMEMBERED: Duration = Duration::from_secs(600);
@@ -74,7 +75,7 @@ impl Reach {
             let ca = named("ca", shown.ca);
             let mut both = ca.iter().chain([&shown.server]);
             shown.at.elapsed() < REMEMBERED
-                && both.all(|certificate| certificate.judge(now).is_none())
+                && both.all(|certificate| certificate.judge(wording::store(), now).is_none())
         });
         for endpoint in self
             .endpoints
@@ -105,13 +106,17 @@ impl Reach {
         let client = named("client", Validity::of_client(&self.tls));
         let files = client.into_iter().chain(named("ca", ca));
         let shown = self.shown.values().map(|shown| &shown.server);
-        checks.of_servers = Vec::from_iter(shown.clone().filter_map(|shown| shown.judge(now)));
+        checks.of_servers = Vec::from_iter(
+            shown
+                .clone()
+                .filter_map(|shown| shown.judge(wording::store(), now)),
+        );
         checks.certificates = files.chain(shown.cloned()).collect();
         checks.reasons.extend(
             checks
                 .certificates
                 .iter()
-                .filter_map(|certificate| certificate.judge(now)),
+                .filter_map(|certificate| certificate.judge(wording::store(), now)),
         );
         checks
     }

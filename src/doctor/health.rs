@@ -121,7 +121,7 @@ pub(super) fn judge_missing(units: &[&str], findings: &mut Findings) {
 }
 
 /// Names the lines that keep the health command from failing.
-pub(super) fn judge_stops(stops: Vec<String>, findings: &mut Findings) {
+pub(super) fn judge_stops(stops: &[String], findings: &mut Findings) {
     for stop in stops {
         findings.problem("health", stop, script::ADVICE);
     }

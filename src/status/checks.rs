@@ -15,6 +15,7 @@ use crate::status::verdict::links::Links;
 use crate::status::verdict::network::NetworkReport;
 use crate::status::verdict::servers::ServerFaults;
 use crate::status::verdict::{Kind, Patroni, Reason, State};
+use crate::wording::Wording;
 
 /// A certificate is near its end in the last twelfth of its life, or its last 30 days if that is less. Whatever renews
 /// short-lived ones has done so by then.
@@ -106,7 +107,7 @@ fn life(from: SystemTime, until: SystemTime) -> Duration {
 
 impl Certificate {
     /// Returns a reason if it is near its end.
-    pub(crate) fn judge(&self, now: SystemTime) -> Option<Reason> {
+    pub(crate) fn judge(&self, store: &Wording, now: SystemTime) -> Option<Reason> {
         let Validity { from, until } = self.validity;
         let warning = (life(from, until) / LAST_PART).min(LONGEST_WARNING);
         let (which, remedy) = match self.name.as_str() {
@@ -119,7 +120,7 @@ impl Certificate {
                 "renew the file; if the unit loads it as a credential, run vip-elector-renew then",
             ),
         };
-        let remedy = if crate::wording::store().is_private {
+        let remedy = if store.is_private {
             crate::private_etcd::RENEW
         } else {
             remedy

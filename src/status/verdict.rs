@@ -45,9 +45,12 @@ pub(crate) fn judge(facts: &Facts<'_>) -> Verdict {
 fn judge_at_once(facts: &Facts<'_>) -> Verdict {
     let mut verdict = Verdict::default();
     let mut takeover = None;
-    verdict
-        .reasons
-        .extend(facts.daemon.iter().flat_map(|daemon| host::reasons(daemon)));
+    verdict.reasons.extend(
+        facts
+            .daemon
+            .iter()
+            .flat_map(|daemon| host::reasons(facts.store, daemon)),
+    );
     verdict.reasons.extend_from_slice(facts.found);
     verdict.unchecked.extend(
         facts
@@ -67,7 +70,9 @@ fn judge_at_once(facts: &Facts<'_>) -> Verdict {
             (Some(patroni), _, _) => patroni::judge(facts, patroni, &mut verdict),
             (None, Some(election), Some(leader)) => {
                 if matches!(election.lock, LockState::Abandoned { .. }) {
-                    verdict.reasons.push(leader::without_session(leader));
+                    verdict
+                        .reasons
+                        .push(leader::without_session(facts.store, leader));
                 }
                 let takeover = standbys::judge(facts, election, leader, &reports, &mut verdict);
                 add_differences(leader, &reports, &mut verdict);

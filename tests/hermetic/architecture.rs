@@ -371,6 +371,24 @@ fn what_happens_to_an_address_does_not_depend_on_the_verdict() {
     }
 }
 
+/// The words for the store are a global of the process, which a unit test of the verdict could not choose.
+#[test]
+fn the_verdict_depends_only_on_its_facts() {
+    for (path, text) in sources("src/status/verdict.rs src/status/verdict src/status/checks.rs") {
+        let named = BTreeSet::from_iter(named_after(&text.replace("crate::", ""), "wording::"));
+        let allowed: &[_] = match path.ends_with("verdict/facts.rs") {
+            true => &["Wording", "endpoints", "self", "store"],
+            false => &["Wording"],
+        };
+        let others = Vec::from_iter(
+            named
+                .iter()
+                .filter(|name| !allowed.contains(&name.as_str())),
+        );
+        assert!(others.is_empty(), "{}: {others:?}", path.display());
+    }
+}
+
 /// Returns whether code compares something that is called `remedy`, or searches it.
 fn reads_remedy(code: &str) -> bool {
     let searches =

@@ -137,7 +137,7 @@ fn only(facts: &Facts) -> (Level, String) {
     for reason in facts
         .daemon
         .iter()
-        .flat_map(crate::status::verdict::of_host)
+        .flat_map(|daemon| crate::status::verdict::of_host(&crate::wording::CONSUL, daemon))
     {
         crate::doctor::verdict::add(&reason, &mut findings);
     }

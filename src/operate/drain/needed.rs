@@ -9,6 +9,7 @@ use crate::operate::group::inspect::PATIENCE;
 use crate::operate::group::view::GroupView;
 use crate::operate::{Error, Operator, refuse, wait};
 use crate::status::verdict::{Kind, State, shutdown};
+use crate::wording;
 
 impl<S: Admin> Operator<'_, S> {
     /// Returns a warning if the store cannot spare this host, which is often drained in order to be switched off.
@@ -78,6 +79,7 @@ impl<S: Admin> Operator<'_, S> {
             .and_then(|daemon| daemon.host_report.as_ref());
         let health = self.inspector.servers().await;
         Ok(shutdown::relies_on(
+            wording::store(),
             &health,
             daemon,
             &entries.read,

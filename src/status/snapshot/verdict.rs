@@ -158,7 +158,7 @@ impl Snapshot {
         let mut live = entries.candidates.iter().chain(&entries.witnesses);
         (self.role == Role::Leader || live.any(|host| host.session == *session)).then_some(())?;
         let daemon = self.own_report(now, checks);
-        let reasons = verdict::reasons_to_share(&daemon);
+        let reasons = verdict::reasons_to_share(wording::store(), &daemon);
         let mut report = daemon.host_report?;
         (report.server_faults, report.passes_checks) = (None, false);
         (report.longest_pause_ms, report.lasting) = (None, None);
@@ -374,7 +374,8 @@ impl Snapshot {
             )),
             None => silence.cloned(),
         };
-        let silence = silence.map(|what| AtRisk.because(Kind::StoreSilent, what, keep_running()));
+        let silence = silence
+            .map(|what| AtRisk.because(Kind::StoreSilent, what, keep_running(wording::store())));
         let reasons = refusal.into_iter().chain(silence);
         reasons
             .map(|reason| reason.if_lost(self.leader()))

@@ -19,7 +19,7 @@ use super::value::Reason;
 use crate::status::GroupReport;
 use crate::wording::{self, Wording};
 
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub(crate) struct Facts<'a> {
     pub(crate) leader: Option<&'a str>,
     /// The name of this host.
@@ -34,6 +34,8 @@ pub(crate) struct Facts<'a> {
     /// `None` if they have not been asked for.
     pub(crate) servers: Option<&'a Result<StoreHealth, String>>,
     pub(crate) store: &'static Wording,
+    /// The store's endpoints, for the commands that a remedy names.
+    pub(crate) endpoints: String,
     /// What the caller has found by means of its own.
     pub(crate) found: &'a [Reason],
     /// Whether a host that fails its check in Consul looks like one that is off: it has no session, and no liveness check shows it.
@@ -131,7 +133,7 @@ pub struct HostReport {
 pub(super) type Reports<'a> = BTreeMap<&'a str, HostReport>;
 
 impl<'a> Facts<'a> {
-    /// Returns the facts that come from this host's daemon alone.
+    /// Returns the facts that come from this host's daemon alone, and the store of this process.
     pub(crate) fn of(daemon: Option<&'a GroupReport>) -> Self {
         let settings = daemon.and_then(|it| it.host_report.as_ref()?.settings.as_ref());
         Self {
@@ -143,6 +145,7 @@ impl<'a> Facts<'a> {
             patroni: None,
             servers: None,
             store: wording::store(),
+            endpoints: wording::endpoints(),
             found: &[],
             hides_illness: daemon.is_some_and(GroupReport::lacks_liveness_check)
                 && settings.is_some_and(Settings::has_check_id),

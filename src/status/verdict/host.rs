@@ -11,12 +11,13 @@ use crate::status::mistakes::{CUT_OFF, IF_CUT_OFF, IF_MISMATCHED, IF_STILL_HELD,
 use crate::status::since::Since;
 use crate::status::takeover::OPEN_THE_PORT;
 use crate::status::{GroupReport, Role, twin_words};
+use crate::wording::Wording;
 
 const NOT_UP: &str = "if that lasts, its log says why; vip-elector switchover moves the address";
 
 /// Returns the reasons that a host writes to the store, where they stay for up to two seconds after they are over.
-pub(crate) fn reasons_to_share(daemon: &GroupReport) -> Vec<Reason> {
-    let mut reasons = reasons(daemon);
+pub(crate) fn reasons_to_share(store: &Wording, daemon: &GroupReport) -> Vec<Reason> {
+    let mut reasons = reasons(store, daemon);
     // Only the leader reports the address as down, because it hears from all standbys whether the address answers.
     reasons.retain(|reason| daemon.role == Role::Leader || reason.state != Down);
     // If this report gets written, the store is no longer silent.
@@ -30,9 +31,9 @@ pub(crate) fn reasons_to_share(daemon: &GroupReport) -> Vec<Reason> {
     reasons
 }
 
-pub(crate) fn reasons(daemon: &GroupReport) -> Vec<Reason> {
+pub(crate) fn reasons(store: &Wording, daemon: &GroupReport) -> Vec<Reason> {
     let (host, leads) = (&daemon.value, daemon.role == Role::Leader);
-    let mut reasons = Vec::from_iter(removed::of_host(daemon));
+    let mut reasons = Vec::from_iter(removed::of_host(store, daemon));
     let mut add = |state: State, kind, what: &str, remedy: &str| {
         reasons.push(state.because(kind, format!("{host}: {what}"), remedy))
     };

@@ -13,10 +13,10 @@ use super::value::State::{AtRisk, Down, Unknown};
 use crate::status::GroupReport;
 use crate::status::mistakes::IF_OCCUPIED;
 use crate::status::reported::Reported;
-use crate::wording;
+use crate::wording::Wording;
 
-pub(super) fn without_session(leader: &str) -> Reason {
-    let (before, after) = wording::store().bring_back;
+pub(super) fn without_session(store: &Wording, leader: &str) -> Reason {
+    let (before, after) = store.bring_back;
     AtRisk.because(
         Kind::StoreSilent,
         format!("{leader} leads without a session"),
@@ -79,7 +79,7 @@ pub(super) fn nobody(facts: &Facts<'_>, election: Election<'_>) -> Reason {
         LockState::NotALock { found, .. } => {
             return down(
                 "nobody leads: the trigger key cannot be used",
-                &wording::aimed(&found.message),
+                &facts.store.aim(&found.message, &facts.endpoints),
             );
         }
         LockState::Released { .. } => "the last leader has given the lock up",

@@ -9,21 +9,21 @@ use super::kind::Kind;
 use super::value::{Reason, State};
 use crate::status::GroupReport;
 use crate::status::mistakes::list;
-use crate::wording;
+use crate::wording::Wording;
 
 /// Returns the removed addresses that a daemon's file has.
 pub(crate) fn addresses_of(daemon: &GroupReport) -> &[IpAddr] {
     daemon.host_report.as_ref().map_or(&[], |it| &it.removed)
 }
 
-pub(super) fn of_host(daemon: &GroupReport) -> Option<Reason> {
+pub(super) fn of_host(store: &Wording, daemon: &GroupReport) -> Option<Reason> {
     let removed = addresses_of(daemon);
     let mut all = daemon.addresses.iter();
     let result = match all.any(|it| it.held && removed.contains(&it.address)) {
         true => "which this leader still holds",
         false => "which this host does not add",
     };
-    (!removed.is_empty()).then(|| reason(State::AtRisk, &daemon.value, removed, result))
+    (!removed.is_empty()).then(|| reason(store, State::AtRisk, &daemon.value, removed, result))
 }
 
 /// Returns the only reason of a group without a leader, if nothing is left of the group. Any other would advise bringing it back.
@@ -33,17 +33,25 @@ pub(super) fn of_group(facts: &Facts<'_>, election: Election<'_>) -> Option<Reas
     let is_gone = !all.is_empty()
         && all.iter().all(|it| is_removed(election.entries, *it))
         && election.entries.candidates.is_empty();
-    is_gone.then(|| reason(State::Down, &daemon.value, &all, "so nobody leads"))
+    is_gone.then(|| {
+        reason(
+            facts.store,
+            State::Down,
+            &daemon.value,
+            &all,
+            "so nobody leads",
+        )
+    })
 }
 
-fn reason(state: State, host: &str, removed: &[IpAddr], result: &str) -> Reason {
+fn reason(store: &Wording, state: State, host: &str, removed: &[IpAddr], result: &str) -> Reason {
     let removed = list(removed);
     let what =
         format!("{host}: its file is out of date: the group has removed {removed}, {result}");
     let mut remedy = format!(
         "take that out of the file on {host} and reload, or stop the daemon if no address is left; if you want the address back, run `sudo vip-elector resume --ip ADDRESS`"
     );
-    if wording::store().is_private {
+    if store.is_private {
         remedy += &format!(
             "; after `init --update`, run `sudo vip-elector join {host}.join` there with the newest file instead"
         );

@@ -6,7 +6,7 @@ use vip_store::text::shell_word;
 
 use super::facts::{HostReport, server_on};
 use super::servers::{Running, ServerFaults};
-use crate::wording;
+use crate::wording::Wording;
 
 /// Returns the `others` whose servers must stay up while `host` is off. The flag in `others` marks a host as drained: such a
 /// host may be switched off at any moment.
@@ -14,13 +14,13 @@ use crate::wording;
 /// # Errors
 /// A warning, if the store would have no quorum, or if that is not known.
 pub(crate) fn relies_on<'a>(
+    store: &Wording,
     health: &Result<StoreHealth, String>,
     daemon: Option<&HostReport>,
     entries: &GroupRead,
     host: &str,
     others: &[(&'a str, bool)],
 ) -> Result<Vec<&'a str>, String> {
-    let store = wording::store();
     let title = store.title;
     let unknown = |why: &str| {
         format!("it is not known whether {title} keeps its quorum if {host} is switched off: {why}")

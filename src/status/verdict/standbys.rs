@@ -16,7 +16,6 @@ use super::value::State::{AtRisk, Ready, Unknown};
 use super::value::{Reason, State, Verdict};
 use crate::status::mistakes::{IF_MISMATCHED, list};
 use crate::status::reported::Reported;
-use crate::wording;
 
 /// The time allowed for taking the lock, adding the address and announcing it.
 const TAKING: Duration = Duration::from_millis(500);
@@ -88,7 +87,7 @@ pub(super) fn judge(
         (None, first) => {
             let why = String::from_iter(absent.iter().map(|reason| format!("; {}", reason.what)));
             // A file written by `join` cannot be copied: it has the name and the address of its own machine.
-            let second_host = match wording::store().is_private {
+            let second_host = match facts.store.is_private {
                 true => {
                     "start vip-elector on a second host that has joined, or add one with `init --update --add-host`"
                 }
@@ -361,7 +360,7 @@ fn judge_vouching(
     reports: &Reports<'_>,
     verdict: &mut Verdict,
 ) {
-    let store = wording::store().title;
+    let store = facts.store.title;
     // If vouching is off, the failover time already allows for the store's election.
     if election.live().any(|entry| entry.machine.is_none()) {
         return;

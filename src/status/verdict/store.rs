@@ -9,20 +9,20 @@ use super::servers::{Running, ServerFaults, switch_on};
 use super::value::State::{AtRisk, Down, Ready, Unknown};
 use super::value::Verdict;
 use crate::status::Role;
-use crate::wording;
+use crate::wording::Wording;
 
 /// What an operator should do while a leader has no proof from the store.
-pub(crate) fn keep_running() -> String {
+pub(crate) fn keep_running(store: &Wording) -> String {
     format!(
         "see that {} runs and answers this host; if the leader's daemon, or that of a host that vouches for it, is stopped or restarted before that, nobody has \
          the address",
-        wording::store().title
+        store.title
     )
 }
 
 /// Judges a group that the store does not show. Only a daemon can know then that the address is held.
 pub(super) fn judge_silent(facts: &Facts<'_>, why: &str, verdict: &mut Verdict) {
-    let store = wording::store().title;
+    let store = facts.store.title;
     let is_held = sees_address(facts);
     let is_starting = facts
         .daemon
@@ -58,7 +58,7 @@ pub(super) fn judge_silent(facts: &Facts<'_>, why: &str, verdict: &mut Verdict) 
         let reason = AtRisk.because(
             Kind::StoreSilent,
             format!("no host can take over without {store}: {why}"),
-            keep_running(),
+            keep_running(facts.store),
         );
         verdict.reasons.insert(0, reason.if_lost(facts.leader));
     }
@@ -260,7 +260,7 @@ fn not_checked(facts: &Facts<'_>, why: &str, verdict: &mut Verdict) -> bool {
             Unknown.because(
                 Kind::StoreQuorum,
                 format!("it is not known {what}"),
-                wording::store().show_servers,
+                facts.store.show_servers,
             ),
             facts.daemon,
         )),

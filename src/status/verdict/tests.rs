@@ -19,7 +19,7 @@ use vip_store::validity::Validity;
 use super::State::{AtRisk, Down, Ready, Unknown};
 use super::*;
 use crate::status::checks::Certificate;
-use crate::wording::{self, Wording};
+use crate::wording::{CONSUL, PRIVATE_ETCD, Wording};
 
 /// A site in which `a` leads, as a command on another machine sees it.
 struct Site {
@@ -85,7 +85,7 @@ impl Site {
     }
 
     fn verdict(&self) -> Verdict {
-        self.verdict_on(wording::store(), self.servers.clone().into())
+        self.verdict_on(&CONSUL, self.servers.clone().into())
     }
 
     fn verdict_on(&self, store: &'static Wording, health: StoreHealth) -> Verdict {
@@ -290,7 +290,7 @@ fn a_certificate_is_near_its_end_by_the_measure_of_its_own_life() {
             name: "client".to_owned(),
             validity,
         }
-        .judge(hour(life - left))
+        .judge(&CONSUL, hour(life - left))
         .is_some()
     };
     assert!(!warns(24, 3) && warns(24, 1) && warns(24, 0));
@@ -500,6 +500,44 @@ fn an_address_that_misses_one_standby_is_down_only_if_it_answers_no_other() {
             ..Facts::of(Some(&daemon))
         });
         assert_eq!(verdict.state == Down, is_down, "{verdict:?}");
+    }
+}
+
+#[test]
+fn only_the_hosts_of_a_private_etcd_are_sent_to_join() {
+    let mut alone = Site::sound();
+    alone.stop("b");
+    alone.stop("c");
+    alone.keys.retain(|key, _| !key.starts_with("hosts/"));
+    let mut sample: Value = include_str!("../../../tests/released/597231f5/status-standby.json")
+        .parse()
+        .unwrap();
+    let daemon = &mut sample["groups"][0];
+    (daemon["value"], daemon["host-report"]) = (json!("b"), json!({"removed": ["192.0.2.10"]}));
+    let outdated = serde_json::from_value(daemon.take()).unwrap();
+    for (store, is_private) in [(&CONSUL, false), (&PRIVATE_ETCD, true)] {
+        let remedy = |verdict: Verdict, kind| {
+            let mut reasons = verdict.reasons.into_iter();
+            reasons.find(|reason| reason.is(kind)).unwrap().remedy
+        };
+        let verdict = alone.verdict_on(store, alone.servers.clone().into());
+        let second_host = remedy(verdict, Kind::NoStandby);
+        assert_eq!(
+            second_host.contains("--add-host"),
+            is_private,
+            "{second_host}"
+        );
+        assert_eq!(second_host.contains("the same file"), !is_private);
+        let verdict = judge(&Facts {
+            store,
+            ..Facts::of(Some(&outdated))
+        });
+        let newer_file = remedy(verdict, Kind::Removed);
+        assert_eq!(
+            newer_file.contains("join b.join"),
+            is_private,
+            "{newer_file}"
+        );
     }
 }
 

@@ -6,7 +6,7 @@ use vip_store::servers::{Server, StoreHealth};
 use super::{AtRisk, Ready, Site, Unknown, assert_only};
 use crate::status::verdict::servers::{Running, ServerFaults};
 use crate::status::verdict::{Facts, Kind, Verdict, judge, shutdown, store};
-use crate::wording::{PRIVATE_ETCD, RETIMED_PRIVATE_ETCD};
+use crate::wording::{CONSUL, PRIVATE_ETCD, RETIMED_PRIVATE_ETCD};
 
 fn health(change: impl FnOnce(&mut StoreHealth)) -> StoreHealth {
     let mut health = Site::sound().servers.into();
@@ -147,6 +147,7 @@ fn a_machine_can_be_spared_only_if_the_others_are_sound_and_stay() {
     let entries = Site::sound().entries();
     let without_b = |health, is_c_drained| {
         shutdown::relies_on(
+            &CONSUL,
             &health,
             None,
             &entries,
@@ -173,7 +174,9 @@ fn a_machine_can_be_spared_only_if_the_others_are_sound_and_stay() {
         let warning = without_b(health, is_c_drained).unwrap_err();
         assert!(warning.contains(words), "{warning}");
     }
-    assert!(shutdown::relies_on(&Ok(health(switch_c_off)), None, &entries, "c", &[]).is_ok());
+    assert!(
+        shutdown::relies_on(&CONSUL, &Ok(health(switch_c_off)), None, &entries, "c", &[]).is_ok()
+    );
 }
 
 #[test]

@@ -1,0 +1,79 @@
+//! Applier: judges the configuration itself, and whether a daemon runs with it.
+
+use std::collections::BTreeSet;
+
+use vip_store::access::Endpoint;
+
+use super::report::Findings;
+use crate::config::{Config, Problems};
+use crate::daemon::OpenFiles;
+use crate::status::GroupReport;
+
+pub(super) fn judge(config: &Config, mistakes: Option<&Problems>, findings: &mut Findings) {
+    for mistake in mistakes
+        .map(Problems::to_string)
+        .iter()
+        .flat_map(|all| all.lines())
+    {
+        findings.problem(
+            "configuration",
+            mistake,
+            "correct the file, then reload the daemon: until then, it does not start, or goes on with what it has read \
+             before; the group of the file was not checked",
+        );
+    }
+    if config.all_warnings().next().is_none() && mistakes.is_none() {
+        findings.ok("configuration", "it can be used");
+    }
+    for warning in config.all_warnings() {
+        findings.warning(
+            "configuration",
+            warning,
+            "vip-elector check-config --config=FILE shows where each value comes from",
+        );
+    }
+}
+
+/// Judges whether the running daemon has taken the configuration, or else whether one could start with it.
+pub(super) fn judge_loading(
+    config: &Config,
+    daemon: Option<&GroupReport>,
+    findings: &mut Findings,
+) {
+    if let Some(refused) = daemon.and_then(|daemon| daemon.refused_reload.as_ref()) {
+        findings.problem(
+            "configuration",
+            format!("the daemon has refused its last reload: {}", refused.why),
+            "correct that, then reload or restart it: until then, an earlier configuration is in force",
+        );
+    }
+    // A unit has its own limit, which this process does not know.
+    if let (None, Err(too_few)) = (daemon, OpenFiles::of(config).check()) {
+        findings.warning(
+            "open files",
+            format!("with the limits of this shell, the daemon would not start: {too_few}"),
+            "under systemd, the limit of the unit counts: systemctl show --property=LimitNOFILE UNIT",
+        );
+    }
+}
+
+/// Warns of an endpoint of the store that is a virtual IP: while nobody has that, nobody could be elected through it.
+pub(super) fn judge_endpoints(config: &Config, findings: &mut Findings) {
+    let groups = config.groups.iter();
+    let managed = groups
+        .clone()
+        .flat_map(|group| &group.vips)
+        .map(|vip| &vip.address);
+    let elected: BTreeSet<_> = managed
+        .chain(groups.flat_map(|group| &group.unmanaged))
+        .collect();
+    let endpoints = config.access.endpoints.iter().filter_map(Endpoint::ip);
+    for address in endpoints.filter(|address| elected.contains(address)) {
+        let store = config.store.name();
+        findings.warning(
+            store,
+            format!("{store} is asked at {address}, the very address that is elected: when its host is lost, so is this way to elect another"),
+            "name the hosts' own addresses in dcs-endpoints",
+        );
+    }
+}
