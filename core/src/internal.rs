@@ -3,6 +3,7 @@
 pub use crate::election::machine::new_addresses::{
     HELD, NewAddressProbes, NewAddresses, is_new, was_held,
 };
+pub use crate::election::machine::notice::LOW_PRIORITY_DELAY;
 pub use crate::election::machine::old_holder::LifetimeNotes;
 pub use crate::election::machine::removed::{REMOVED, is_removed, removed_addresses};
 pub use crate::election::machine::slow_store::{FenceNotes, longest_fenced_answer};

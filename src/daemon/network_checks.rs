@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use vip_base::clock::tick;
 use vip_base::lock::lock;
 use vip_core::election::peer::Neighbours;
-use vip_core::internal::Answerer;
+use vip_core::internal::{Answerer, LOW_PRIORITY_DELAY};
 use vip_netlink::{Netlink, Tables};
 
 use self::firewall::Suspicion;
@@ -81,7 +81,8 @@ impl NetworkChecks {
             // After a move, every host's verdict waits for the next look, and then for a standby's first answer.
             tokio::select! {
                 () = tick(OWN_PACE) => {}
-                Some(()) = change_of_roles(&board, roles.as_ref()) => {}
+                // The look and its report would compete with the handover for the store.
+                Some(()) = change_of_roles(&board, roles.as_ref()) => sleep(LOW_PRIORITY_DELAY).await,
                 Some(()) = first_answer, if awaits_answer => {}
             }
             roles = first_group(&board).map(|group| roles_in(&group.borrow()));
@@ -141,7 +142,10 @@ impl NetworkChecks {
         let mut places = BTreeMap::new();
         let mut of_group = |snapshot: &Snapshot| {
             let group = Arc::clone(groups.get(snapshot.about.group.as_str())?);
-            let (leads, mut others) = (snapshot.role == Role::Leader, snapshot.network_reports());
+            let (leads, mut others) = (
+                snapshot.role == Role::Leader,
+                snapshot.network_reports().clone(),
+            );
             let interfaces = group
                 .vips
                 .iter()

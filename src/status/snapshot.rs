@@ -10,7 +10,7 @@ mod report;
 mod verdict;
 mod why;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
@@ -42,6 +42,7 @@ use crate::status::roster::Roster;
 use crate::status::sight::ObservedHosts;
 use crate::status::takeover::{self, Obstacles, Takeover};
 use crate::status::verdict::HostReport;
+use crate::status::verdict::network::NetworkReport;
 use crate::status::why::NotLeading;
 use crate::status::{Address, Role, TRANSITIONS};
 
@@ -129,6 +130,8 @@ pub struct Snapshot {
     /// The lock and the keys below it, as they were last read.
     lock: Option<LockState>,
     entries: Option<Arc<GroupRead>>,
+    /// What the other hosts report there about the clients' network. Each change of the status needs it, so it is parsed once.
+    network_reports: Arc<BTreeMap<String, NetworkReport>>,
     pub(crate) waits_for_new_addresses: bool,
     /// Whether the store has refused a request since the session was created.
     was_refused: bool,
@@ -193,6 +196,7 @@ impl Snapshot {
             why_not: None,
             lock: None,
             entries: None,
+            network_reports: Arc::default(),
             waits_for_new_addresses: false,
             was_refused: false,
             confirmed_at: now,
@@ -234,6 +238,7 @@ impl Snapshot {
         self.ready = Arc::default();
         self.roster = Roster::default();
         (self.lock, self.entries) = (None, None);
+        self.network_reports = Arc::default();
         self.held = false;
         if std::mem::replace(&mut self.role, role) != role {
             self.since = at;
@@ -307,6 +312,13 @@ impl Snapshot {
                 said.is_news = self.entries.as_ref().is_some_and(|before| {
                     before.reports != group.reports || before.known != group.known
                 });
+                if self
+                    .entries
+                    .as_ref()
+                    .is_none_or(|before| before.reports != group.reports)
+                {
+                    self.network_reports = Arc::new(self.parse_network_reports(group));
+                }
                 self.entries = Some(Arc::new(GroupRead::clone(group)));
             }
             Ok(Answer::Created(_)) => self.was_refused = false,

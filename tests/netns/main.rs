@@ -32,6 +32,7 @@ mod follower;
 mod follower_peers;
 mod followers;
 mod groups;
+mod handover;
 mod hetzner;
 mod hidden_defects;
 mod history;
@@ -100,6 +101,7 @@ fn main() -> ExitCode {
         .chain(hidden_defects::trials())
         .chain(drift::trials())
         .chain(takeover::trials())
+        .chain(handover::trials())
         .chain(pauses::trials())
         .chain(slow_store::trials())
         .chain(cut_off::trials())

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use vip_base::lock::lock;
 use vip_core::election::call::FailureKind;
-use vip_core::election::candidate::Candidate;
+use vip_core::election::candidate::{Candidate, GroupRead};
 use vip_core::election::health::Health;
 use vip_core::election::status::{Feature, StoreOperation, StoreProblem};
 use vip_core::election::time::Timestamp;
@@ -117,8 +117,15 @@ impl Snapshot {
     }
 
     /// Returns what the other hosts have last reported about the clients' network.
-    pub(crate) fn network_reports(&self) -> BTreeMap<String, NetworkReport> {
-        let all = self.entries.iter().flat_map(|entries| &entries.reports);
+    pub(crate) fn network_reports(&self) -> &BTreeMap<String, NetworkReport> {
+        &self.network_reports
+    }
+
+    pub(super) fn parse_network_reports(
+        &self,
+        entries: &GroupRead,
+    ) -> BTreeMap<String, NetworkReport> {
+        let all = entries.reports.iter();
         let read = |content| serde_json::from_slice::<HostReport>(content).ok()?.network;
         all.filter(|(host, _)| *host != self.about.value)
             .filter_map(|(host, content)| Some((host.clone(), read(content)?)))

@@ -6,7 +6,8 @@
 use core::time::Duration;
 
 use super::attempt::Attempt;
-use super::{CALL_TIMEOUT, DeadlineReason, LOW_PRIORITY_DELAY, MachineContext};
+use super::notice::LOW_PRIORITY_DELAY;
+use super::{CALL_TIMEOUT, DeadlineReason, MachineContext};
 use crate::election::backoff::jitter;
 use crate::election::call::{Answer, Call, Failure, FailureKind, OpId};
 use crate::election::session::SessionId;

@@ -4,12 +4,13 @@ mod connection;
 mod stream;
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::Error;
 use super::setup::failed;
+use crate::history::History;
 use crate::netns::Namespace;
 use crate::worker::{Stop, Wake, Worker};
 
@@ -42,7 +43,7 @@ pub enum Trouble {
 #[derive(Debug)]
 pub struct Proxy {
     trouble: Shared,
-    requests: Arc<AtomicU64>,
+    requests: History<Instant>,
     _workers: Vec<Worker>,
 }
 
@@ -68,7 +69,13 @@ impl Proxy {
 
     /// Returns how many requests have arrived.
     pub fn requests(&self) -> u64 {
-        self.requests.load(Ordering::Relaxed)
+        self.requests.len() as u64
+    }
+
+    /// Returns how many of them have arrived during `window`.
+    pub fn requests_during(&self, window: &Range<Instant>) -> usize {
+        self.requests
+            .read(|all| all.iter().filter(|at| window.contains(at)).count())
     }
 
     fn listen(
@@ -77,9 +84,9 @@ impl Proxy {
         targets: impl Iterator<Item = Target>,
     ) -> Result<Self, Error> {
         let trouble = Arc::new(Mutex::new(Trouble::None));
-        let requests = Arc::new(AtomicU64::new(0));
+        let requests = History::default();
         let start = |(to, port): (Target, u16)| {
-            let (shared, requests) = (Arc::clone(&trouble), Arc::clone(&requests));
+            let (shared, requests) = (Arc::clone(&trouble), requests.clone());
             // A new thread is in the same network namespace as the thread that starts it.
             host.enter(move || {
                 let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
@@ -113,15 +120,14 @@ fn serve_until(
     listener: &TcpListener,
     to: Target,
     trouble: &Shared,
-    requests: &Arc<AtomicU64>,
+    requests: &History<Instant>,
 ) {
     let stop = Arc::new(stop);
     while stop.wait(listener, None) == Wake::Readable {
         let Ok((client, _)) = listener.accept() else {
             continue;
         };
-        let (stop, trouble, requests) =
-            (Arc::clone(&stop), Arc::clone(trouble), Arc::clone(requests));
+        let (stop, trouble, requests) = (Arc::clone(&stop), Arc::clone(trouble), requests.clone());
         // A connection that cannot be served is closed, which the client notices.
         let _ = std::thread::Builder::new()
             .name("proxied".to_owned())
