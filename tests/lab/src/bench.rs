@@ -162,8 +162,8 @@ pub(super) struct Arguments {
     /// Run this program instead of building the daemon in release mode
     #[arg(long, value_name = "PATH")]
     daemon: Option<PathBuf>,
-    /// Also measure this vip-elector of another version, as the stack `other`
-    #[arg(long, value_name = "PROGRAM", conflicts_with = "groups")]
+    /// Also measure this vip-elector of another version, as the stack `other`, or with the numbers of --groups
+    #[arg(long, value_name = "PROGRAM")]
     with: Option<PathBuf>,
 }
 

@@ -65,14 +65,14 @@ pub(super) fn run(
     }
     let mut figures = Figures::new(machine);
     let mut good = true;
-    for (carrier, groups, hosts) in rows(plan) {
+    for (carrier, groups, hosts) in rows(plan, programs) {
         screen.title(&format!(
             "{}, {groups} groups, {hosts} hosts",
             carrier.name()
         ));
         let mut row = Row::new(carrier.name(), groups, hosts);
         row.servers = plan.servers;
-        row.is_shared = carrier == Deployment::One
+        row.is_shared = matches!(carrier, Deployment::One | Deployment::Other)
             && (plan.shared || plan.groups.is_empty() && groups > MOST_ALONE);
         if let Err(error) = scene::measure(carrier, plan.time, programs, screen, &mut row) {
             screen.bad(&format!("{error:#}"));
@@ -100,8 +100,9 @@ pub(super) fn run(
     Ok(good)
 }
 
-fn rows(plan: &Plan<'_>) -> Vec<(Deployment, u16, u8)> {
+fn rows(plan: &Plan<'_>, programs: &Programs) -> Vec<(Deployment, u16, u8)> {
     let mut carriers = vec![Deployment::One];
+    carriers.extend(programs.other.as_ref().map(|_| Deployment::Other));
     if plan.peers {
         carriers.extend([Deployment::Each, Deployment::Keepalived]);
     }

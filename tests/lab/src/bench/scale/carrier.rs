@@ -27,6 +27,8 @@ wait
 pub(super) enum Deployment {
     /// vip-elector: one process for all groups.
     One,
+    /// The same with the program of `--with`.
+    Other,
     /// vip-elector: a process for each group.
     Each,
     /// keepalived: a VRRP instance for each group.
@@ -38,6 +40,7 @@ impl Deployment {
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::One => "vip-elector",
+            Self::Other => "other",
             Self::Each => "vip-elector, a process for each",
             Self::Keepalived => "keepalived",
         }
@@ -49,7 +52,7 @@ impl Deployment {
     /// interface has 255 virtual router ids.
     pub(super) fn groups(self) -> Option<&'static [u16]> {
         match self {
-            Self::One => None,
+            Self::One | Self::Other => None,
             Self::Each => Some(&[1, 10, 30, 50]),
             Self::Keepalived => Some(&[1, 10, 100, 255]),
         }
@@ -58,7 +61,7 @@ impl Deployment {
     /// Returns whether it guarantees that two hosts never have an address at the same time.
     pub(super) fn promises(self) -> bool {
         match self {
-            Self::One | Self::Each => true,
+            Self::One | Self::Other | Self::Each => true,
             Self::Keepalived => false,
         }
     }
@@ -76,6 +79,12 @@ impl Deployment {
         let daemon = &programs.daemon;
         Ok(match self {
             Self::One => setup.daemon(Program::manager(daemon)),
+            Self::Other => {
+                let other = programs.other.as_ref();
+                setup.daemon(Program::manager(
+                    other.ok_or("name its program with --with")?,
+                ))
+            }
             Self::Each => setup.daemon(one_for_each(daemon)),
             Self::Keepalived => {
                 let program = Program::new(programs.keepalived.clone()?).args([
