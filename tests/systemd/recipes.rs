@@ -80,20 +80,50 @@ pub(crate) fn trials() -> Vec<Trial> {
             },
         ),
         trial("groups_are_spread_by_priority_or_evenly", None, |hosts| {
-            hosts.follow("Groups spread over the hosts")
+            let blocks = hosts.blocks("Groups spread over the hosts")?;
+            let (set_up, rebalance) = blocks.split_at(blocks.len() - 2);
+            hosts.run_blocks(set_up)?;
+            hosts.run("web2", "vip-elector drain; vip-elector resume")?;
+            hosts.shows("web1", "vip-elector status | grep -c 'web1 leads'", "4")?;
+            hosts.run_blocks(rebalance)
         }),
         trial(
             "postgres_is_promoted_with_the_address_and_an_old_primary_is_not",
             Some("/usr/bin/pg_createcluster"),
-            |hosts| {
-                hosts.everywhere(POSTGRES)?;
-                hosts.follow("PostgreSQL that is promoted with the address")?;
-                hosts.cut_off("web2")?;
-                let standby = "sudo -u postgres psql -Atc 'select pg_is_in_recovery()'";
-                hosts.shows("web1", standby, "f")
-            },
+            postgres,
         ),
     ]
+}
+
+fn postgres(hosts: &Hosts) -> Outcome {
+    let is_not_promoted = |term| {
+        let hook = format!("sudo -u postgres env VIP_ELECTOR_TERM={term} pg-vip leader || true");
+        hosts.shows("web1", &hook, "not promoted: there was a newer primary")
+    };
+    hosts.everywhere(POSTGRES)?;
+    let blocks = hosts.blocks("PostgreSQL that is promoted with the address")?;
+    let (until_switchover, copy) = blocks.split_at(blocks.len() - 2);
+    hosts.run_blocks(until_switchover)?;
+    // The old primary lacks the newer writes, whatever its term. After a reboot, the daemon's hook stops it again.
+    hosts.run("web1", "systemctl restart postgresql")?;
+    hosts.shows(
+        "web1",
+        "pg_lsclusters --no-header",
+        "... main 5432 online ...",
+    )?;
+    is_not_promoted(1_000_000)?;
+    hosts.run("web1", "systemctl restart vip-elector@vip")?;
+    hosts.shows(
+        "web1",
+        "pg_lsclusters --no-header",
+        "... main 5432 down ...",
+    )?;
+    hosts.run_blocks(copy)?;
+    // A hook from an older term may run late.
+    is_not_promoted(1)?;
+    hosts.cut_off("web2")?;
+    let standby = "sudo -u postgres psql -Atc 'select pg_is_in_recovery()'";
+    hosts.shows("web1", standby, "f")
 }
 
 fn dns(hosts: &Hosts) -> Outcome {
