@@ -15,6 +15,7 @@ mod stores;
 mod version_5;
 mod version_6;
 mod version_7;
+mod version_8;
 
 use std::collections::BTreeSet;
 use std::fs;

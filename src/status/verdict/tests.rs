@@ -401,17 +401,28 @@ fn the_codes_that_came_with_0_5_stay() {
 }
 
 #[test]
-fn the_codes_that_came_with_0_7_stay() {
+fn the_codes_that_came_with_0_7_and_0_8_stay() {
     for (name, place, kind) in [
-        ("status-marks", "reasons/1", Kind::Removed),
-        ("status-marks", "reasons/2", Kind::NewAddress),
-        ("command-mistakes", "reasons/1", Kind::ChecksAddress),
-        ("command-mistakes", "reasons/2", Kind::BrokenFile),
-        ("command-mistakes", "reasons/3", Kind::OtherLockDelay),
-        ("command-mistakes", "notes/0", Kind::LacksCheck),
+        ("6908982d/status-marks", "reasons/1", Kind::Removed),
+        ("6908982d/status-marks", "reasons/2", Kind::NewAddress),
+        (
+            "6908982d/command-mistakes",
+            "reasons/1",
+            Kind::ChecksAddress,
+        ),
+        ("6908982d/command-mistakes", "reasons/2", Kind::BrokenFile),
+        (
+            "6908982d/command-mistakes",
+            "reasons/3",
+            Kind::OtherLockDelay,
+        ),
+        ("6908982d/command-mistakes", "notes/0", Kind::LacksCheck),
+        ("0.8.0/command-notes", "reasons/0", Kind::EditedFile),
+        ("0.8.0/command-notes", "notes/0", Kind::CheckWarns),
+        ("0.8.0/command-notes", "notes/2", Kind::UnreadFile),
     ] {
         let root = env!("CARGO_MANIFEST_DIR");
-        let path = format!("{root}/tests/released/6908982d/{name}.json");
+        let path = format!("{root}/tests/released/{name}.json");
         let sample: Value = std::fs::read_to_string(path).unwrap().parse().unwrap();
         let code = sample.pointer(&format!("/groups/0/verdict/{place}/code"));
         assert_eq!(code.unwrap(), kind.code());

@@ -20,6 +20,8 @@ pub(super) const V0_6: Release = Release("d5fe8649");
 pub(super) const V0_7: Release = Release("6908982d");
 /// The samples of 0.7 that are older than the commit of its release.
 pub(super) const EARLY_V0_7: Release = Release("0.7.0");
+/// It has only the samples that differ from those of 0.7.
+pub(super) const V0_8: Release = Release("0.8.0");
 
 impl Release {
     /// Returns this release and all later ones that have a full set of samples.
