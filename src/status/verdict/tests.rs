@@ -520,6 +520,7 @@ fn only_the_hosts_of_a_private_etcd_are_sent_to_join() {
     alone.stop("b");
     alone.stop("c");
     alone.keys.retain(|key, _| !key.starts_with("hosts/"));
+    alone.servers.voters.truncate(1);
     let mut sample: Value = include_str!("../../../tests/released/597231f5/status-standby.json")
         .parse()
         .unwrap();
