@@ -3,10 +3,10 @@
 pub use crate::election::machine::new_addresses::{
     HELD, NewAddressProbes, NewAddresses, is_new, was_held,
 };
-pub use crate::election::machine::notice::LOW_PRIORITY_DELAY;
 pub use crate::election::machine::old_holder::LifetimeNotes;
 pub use crate::election::machine::removed::{REMOVED, is_removed, removed_addresses};
 pub use crate::election::machine::slow_store::{FenceNotes, longest_fenced_answer};
+pub use crate::election::machine::times::WATCH_DELAY_AFTER_NEWS;
 pub use crate::election::moves::{Balancer, Reclaim, Standing};
 pub use crate::follow::machine::{BypassNotes, is_look};
 pub use crate::follow::terms::read_timeout;

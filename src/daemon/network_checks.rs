@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 use vip_base::clock::tick;
 use vip_base::lock::lock;
 use vip_core::election::peer::Neighbours;
-use vip_core::internal::{Answerer, LOW_PRIORITY_DELAY};
+use vip_core::internal::{Answerer, WATCH_DELAY_AFTER_NEWS};
 use vip_netlink::{Netlink, Tables};
 
 use self::firewall::Suspicion;
@@ -81,8 +81,9 @@ impl NetworkChecks {
             // After a move, every host's verdict waits for the next look, and then for a standby's first answer.
             tokio::select! {
                 () = tick(OWN_PACE) => {}
-                // The look and its report would compete with the handover for the store.
-                Some(()) = change_of_roles(&board, roles.as_ref()) => sleep(LOW_PRIORITY_DELAY).await,
+                // The look and its report would compete with the handover for the store. After a longer pause, a `status` that
+                // follows a `switchover` would judge the reports from before the move.
+                Some(()) = change_of_roles(&board, roles.as_ref()) => sleep(WATCH_DELAY_AFTER_NEWS).await,
                 Some(()) = first_answer, if awaits_answer => {}
             }
             roles = first_group(&board).map(|group| roles_in(&group.borrow()));

@@ -34,7 +34,7 @@ mod liveness;
 mod member;
 mod member_entry;
 pub(crate) mod new_addresses;
-pub(crate) mod notice;
+mod notice;
 pub(crate) mod old_holder;
 mod params;
 mod peers;
@@ -54,7 +54,7 @@ mod standby;
 mod tenure;
 #[cfg(test)]
 mod tests;
-mod times;
+pub(crate) mod times;
 mod troubles;
 mod vacating;
 mod vouching;
@@ -96,6 +96,11 @@ use crate::election::words::StoreWords;
 
 /// The timeout of most requests. Confirms, renewals, watches and a few others have their own.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long less urgent requests wait when the lock goes to another leader. They would delay the
+/// read with which that leader proves the lock: a read that meets another request on its way takes
+/// several times as long.
+const LOW_PRIORITY_DELAY: Duration = Duration::from_millis(50);
 
 /// The election of one group.
 #[derive(Debug)]

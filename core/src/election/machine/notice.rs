@@ -16,11 +16,6 @@ use crate::election::peer::{Datagram, Message};
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
-/// How long less urgent requests wait when the lock goes to another leader. They would delay the
-/// read with which that leader proves the lock: a read that meets another request on its way takes
-/// several times as long.
-pub const LOW_PRIORITY_DELAY: Duration = Duration::from_millis(50);
-
 /// How often a notice is sent without a receipt, and the pause after each. An earlier version sends no receipt,
 /// and some networks let no datagram through.
 const NOTICES: u32 = 3;

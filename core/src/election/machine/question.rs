@@ -6,8 +6,7 @@
 use core::time::Duration;
 
 use super::attempt::Attempt;
-use super::notice::LOW_PRIORITY_DELAY;
-use super::{CALL_TIMEOUT, DeadlineReason, MachineContext};
+use super::{CALL_TIMEOUT, DeadlineReason, LOW_PRIORITY_DELAY, MachineContext};
 use crate::election::backoff::jitter;
 use crate::election::call::{Answer, Call, Failure, FailureKind, OpId};
 use crate::election::session::SessionId;
