@@ -26,17 +26,17 @@ pub(crate) fn trials() -> Vec<Trial> {
         Trial::test(name, move || setup.run(test).map_err(Failed::from))
     };
     let stores = [
-        // The old leader's transaction, and the successor's proof.
+        // The old leader's transaction, and the successor's proof. Its read for the list of voters runs beside the add.
         (
-            "a_handover_takes_two_requests_and_two_commits",
+            "a_handover_takes_three_requests_and_two_commits",
             Store::Consul,
-            2,
+            3,
         ),
         // Each host also reads the lock, because etcd's stream only tells that it has changed.
         (
-            "on_etcd_a_handover_takes_five_requests_and_two_commits",
+            "on_etcd_a_handover_takes_six_requests_and_two_commits",
             Store::Etcd,
-            5,
+            6,
         ),
     ];
     stores.map(trial).into()

@@ -266,8 +266,7 @@ impl Leading {
         if self.shared_confirm_time(core, at) <= now {
             self.confirm.hurry(now);
         }
-        // The lease does not need this proof, and clients wait for the address. The usual confirms go on meanwhile.
-        if !core.awaits_vip() && core.backing.wants_proof() {
+        if core.backing.wants_proof() {
             self.confirm_again(now);
         }
         let may_be_deaf = core.may_be_deaf(now);

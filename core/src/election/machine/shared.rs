@@ -296,14 +296,6 @@ impl MachineContext {
                 .is_some_and(|report| report.version >= vip.order.version && !report.held)
     }
 
-    /// Returns whether the last order for the address has no report yet.
-    pub(super) fn awaits_vip(&self) -> bool {
-        self.vip.as_ref().is_some_and(|vip| {
-            let report = vip.report.as_ref();
-            report.is_none_or(|report| report.version < vip.order.version)
-        })
-    }
-
     /// Returns whether the address is on this host although ours is off: somebody else has added it.
     pub(super) fn has_foreign_address(&self) -> bool {
         let report = self.vip.as_ref().and_then(|vip| vip.report.as_ref());

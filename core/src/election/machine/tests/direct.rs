@@ -345,27 +345,3 @@ fn standbys_that_all_refuse_or_have_long_been_unheard_are_not_taken_for_dead() {
         assert!(!core.has_fallen_silent(&voter(2)));
     }
 }
-
-/// Returns a host that has just proven a lock that was handed to it.
-fn successor() -> Bench {
-    let mut bench = super::direct_takeover::voter(true);
-    bench.machine.core.params.terms = terms();
-    bench.answer("Watch {", Ok(Answer::Lock(held(8, "ours"))));
-    bench.answer_read(held(8, "ours"));
-    assert!(bench.leads() && !bench.asks("Read"));
-    bench
-}
-
-#[test]
-fn a_new_leader_reads_the_index_for_its_list_only_when_the_kernel_has_answered() {
-    let mut bench = successor();
-    bench.on();
-    assert!(bench.asks("Read"));
-}
-
-#[test]
-fn a_kernel_that_does_not_answer_holds_no_confirm_back() {
-    let mut bench = successor();
-    bench.pass(terms().confirm_interval());
-    assert!(bench.asks("Read"));
-}
