@@ -16,8 +16,13 @@ use crate::takeover::{until_all_stand, until_backed};
 
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// A renewal may happen to fall into a handover, and on a busy machine also what has waited. A request too many is in each one.
+/// A renewal may happen to fall into a handover, and on a busy machine also what has waited. A request too many may happen to
+/// come too late to be counted. So some of many handovers must keep to the count.
 const TRIES: usize = 40;
+const WITHIN_COUNT: usize = 3;
+
+/// The requests of the successor, and of the two other hosts together.
+type Requests = (usize, usize);
 
 pub(crate) fn trials() -> Vec<Trial> {
     let trial = |(name, store, requests)| {
@@ -30,19 +35,19 @@ pub(crate) fn trials() -> Vec<Trial> {
         (
             "a_handover_takes_three_requests_and_two_commits",
             Store::Consul,
-            3,
+            (2, 1),
         ),
         // Each host also reads the lock, because etcd's stream only tells that it has changed.
         (
             "on_etcd_a_handover_takes_six_requests_and_two_commits",
             Store::Etcd,
-            6,
+            (3, 3),
         ),
     ];
     stores.map(trial).into()
 }
 
-fn takes_no_more(cluster: &mut Cluster, most_requests: usize) -> Result<(), Box<dyn Error>> {
+fn takes_no_more(cluster: &mut Cluster, most: Requests) -> Result<(), Box<dyn Error>> {
     let (mut counted, mut logged) = (Vec::new(), 0);
     for _ in 0..TRIES {
         let leader = cluster.settle(LIMIT)?;
@@ -74,18 +79,20 @@ fn takes_no_more(cluster: &mut Cluster, most_requests: usize) -> Result<(), Box<
             .next()
             .zip(changes.next())
             .ok_or("nothing has moved")?;
-        let proxies = cluster.hosts().iter().map(Host::proxy);
-        let requests =
-            Vec::from_iter(proxies.map(|it| it.requests_during(&(removed.at..added.at))));
-        if requests.iter().sum::<usize>() <= most_requests {
+        let asked = |host: &Host| host.proxy().requests_during(&(removed.at..added.at));
+        counted.push((
+            asked(cluster.host(&to)?),
+            cluster.others(&to).map(asked).sum(),
+        ));
+        let is_within = |it: &&Requests| it.0 <= most.0 && it.1 <= most.1;
+        if counted.iter().filter(is_within).count() >= WITHIN_COUNT {
             return Ok(());
         }
-        counted.push(requests);
     }
-    Err(format!(
-        "the hosts' requests in each handover: {counted:?}; {most_requests} in all are needed"
+    Err(
+        format!("the requests of the successor and the others should be {most:?}: {counted:?}")
+            .into(),
     )
-    .into())
 }
 
 fn commits(cluster: &Cluster) -> Result<u32, Box<dyn Error>> {
