@@ -4,13 +4,12 @@ mod connection;
 mod stream;
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::Error;
 use super::setup::failed;
-use crate::history::History;
 use crate::netns::Namespace;
 use crate::worker::{Stop, Wake, Worker};
 
@@ -43,7 +42,7 @@ pub enum Trouble {
 #[derive(Debug)]
 pub struct Proxy {
     trouble: Shared,
-    requests: History<Instant>,
+    requests: Arc<AtomicU64>,
     _workers: Vec<Worker>,
 }
 
@@ -69,13 +68,7 @@ impl Proxy {
 
     /// Returns how many requests have arrived.
     pub fn requests(&self) -> u64 {
-        self.requests.len() as u64
-    }
-
-    /// Returns how many of them have arrived during `window`.
-    pub fn requests_during(&self, window: &Range<Instant>) -> usize {
-        self.requests
-            .read(|all| all.iter().filter(|at| window.contains(at)).count())
+        self.requests.load(Ordering::Relaxed)
     }
 
     fn listen(
@@ -84,9 +77,9 @@ impl Proxy {
         targets: impl Iterator<Item = Target>,
     ) -> Result<Self, Error> {
         let trouble = Arc::new(Mutex::new(Trouble::None));
-        let requests = History::default();
+        let requests = Arc::new(AtomicU64::new(0));
         let start = |(to, port): (Target, u16)| {
-            let (shared, requests) = (Arc::clone(&trouble), requests.clone());
+            let (shared, requests) = (Arc::clone(&trouble), Arc::clone(&requests));
             // A new thread is in the same network namespace as the thread that starts it.
             host.enter(move || {
                 let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
@@ -120,14 +113,15 @@ fn serve_until(
     listener: &TcpListener,
     to: Target,
     trouble: &Shared,
-    requests: &History<Instant>,
+    requests: &Arc<AtomicU64>,
 ) {
     let stop = Arc::new(stop);
     while stop.wait(listener, None) == Wake::Readable {
         let Ok((client, _)) = listener.accept() else {
             continue;
         };
-        let (stop, trouble, requests) = (Arc::clone(&stop), Arc::clone(trouble), requests.clone());
+        let (stop, trouble, requests) =
+            (Arc::clone(&stop), Arc::clone(trouble), Arc::clone(requests));
         // A connection that cannot be served is closed, which the client notices.
         let _ = std::thread::Builder::new()
             .name("proxied".to_owned())

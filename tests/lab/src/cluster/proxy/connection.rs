@@ -7,12 +7,11 @@
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::os::fd::AsFd;
-use std::time::Instant;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use nix::sys::socket::{setsockopt, sockopt};
 
 use super::Trouble;
-use crate::history::History;
 use crate::worker::{Ready, Stop};
 
 /// Forwards data in both directions until one side closes the connection, or until `stop`.
@@ -21,7 +20,7 @@ pub(super) fn serve(
     client: TcpStream,
     agent: SocketAddr,
     trouble: impl Fn() -> Trouble,
-    requests: &History<Instant>,
+    requests: &AtomicU64,
 ) -> io::Result<()> {
     client.set_nonblocking(false)?;
     let agent = TcpStream::connect(agent)?;
@@ -62,7 +61,7 @@ pub(super) fn serve(
 
 struct Connection<'a> {
     stop: &'a Stop,
-    requests: &'a History<Instant>,
+    requests: &'a AtomicU64,
     client: TcpStream,
     agent: TcpStream,
     /// Data that the client has sent and the agent has not yet received.
@@ -76,7 +75,7 @@ impl Connection<'_> {
     fn pass_requests(&mut self, trouble: &impl Fn() -> Trouble) -> io::Result<bool> {
         while let Some(length) = request_length(&self.asked) {
             let request: Vec<u8> = self.asked.drain(..length).collect();
-            self.requests.push(Instant::now());
+            self.requests.fetch_add(1, Ordering::Relaxed);
             self.fate = trouble();
             match self.fate {
                 Trouble::LostRequests | Trouble::Silence => continue,

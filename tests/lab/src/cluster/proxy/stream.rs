@@ -8,11 +8,11 @@ use std::collections::VecDeque;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::os::fd::AsFd;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use super::Trouble;
 use super::connection::reset;
-use crate::history::History;
 use crate::worker::{Ready, Stop};
 
 /// How long the server may take to accept a connection. Its host may be gone.
@@ -27,7 +27,7 @@ pub(super) fn serve(
     mut client: TcpStream,
     server: SocketAddr,
     trouble: impl Fn() -> Trouble,
-    count: &History<Instant>,
+    count: &AtomicU64,
 ) -> io::Result<()> {
     client.set_nonblocking(false)?;
     let mut server = TcpStream::connect_timeout(&server, CONNECT_LIMIT)?;
@@ -45,7 +45,7 @@ pub(super) fn serve(
         let (length, direction, fate, to) = match ready {
             Ready::First => {
                 let length = client.read(&mut block).unwrap_or(0);
-                (0..frames.requests(&block[..length])).for_each(|_| count.push(Instant::now()));
+                count.fetch_add(frames.requests(&block[..length]), Ordering::Relaxed);
                 (Some(length), &mut requests, of_requests, &mut server)
             }
             Ready::Second => {
