@@ -11,6 +11,7 @@ pub(super) const WATCH_PACE: Duration = Duration::from_millis(200);
 
 /// The pause before the next watch if the last one returned with news. The requests that follow
 /// from the news go first, and meet less traffic that way. A change during the pause is not missed.
+/// The daemon's look at the network waits as long after a change of roles.
 pub const WATCH_DELAY_AFTER_NEWS: Duration = Duration::from_millis(10);
 
 /// How long a host that could not hold the address lets others go first.
