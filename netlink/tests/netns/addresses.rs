@@ -7,7 +7,7 @@ use tokio::time::timeout;
 use vip_netlink::{Error, Lifetime, Netlink, PROTOCOL_MARK, Removed, Vip};
 
 use crate::monitor::Monitor;
-use crate::world::{FOREVER, Outcome, PATIENCE, World, host, link, seconds, vip};
+use crate::world::{Anything, FOREVER, Outcome, PATIENCE, World, host, link, seconds, vip};
 
 pub(crate) async fn has_its_lifetime(world: World) -> Outcome {
     let netlink = Netlink::open()?;
@@ -325,6 +325,13 @@ fn keep_no_secondaries(world: &World) -> Outcome {
     Ok(())
 }
 
+/// Returns the routes of all tables, without the seconds that each has left: those count down between two looks.
+fn all_routes(world: &World) -> Result<String, Anything> {
+    let shown = world.host.ip(&["route", "show", "table", "all"])?;
+    let words = shown.split(' ').filter(|word| !word.ends_with("sec"));
+    Ok(words.collect::<Vec<_>>().join(" "))
+}
+
 /// A host has an address and a route to its network, and then gets and loses another address, which
 /// provides that network.
 pub(crate) async fn has_a_route(world: World) -> Outcome {
@@ -361,13 +368,13 @@ pub(crate) async fn has_a_route(world: World) -> Outcome {
         }
         assert!(way().contains("dev eth0"), "{}", way());
 
-        let before = world.host.ip(&["route", "show", "table", "all"])?;
+        let before = all_routes(&world)?;
         address("add")?;
         assert!(way().contains(&format!("src {own} ")), "{}", way());
         let seen = world.there(vip(own, prefix)?)?;
         assert!(seen.get("secondary").is_none(), "{seen}");
         address("delete")?;
-        assert_eq!(world.host.ip(&["route", "show", "table", "all"])?, before);
+        assert_eq!(all_routes(&world)?, before);
 
         // One address goes, and the network is still reached by the other one's route.
         netlink.remove(&eth0, host(first)?)?;
