@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use vip_core::election::machine::Event;
 
+use crate::digest::Digest;
+
 /// An event of the machine, or one of its other methods that the simulation calls.
 #[derive(Clone, Copy, Debug)]
 #[expect(missing_docs, reason = "each has the name of its event or method")]
@@ -109,6 +111,8 @@ pub struct Tally {
     /// The longest time from the end of a leader's daemon to another leader, if nothing else went
     /// wrong: first where the leader's agent noticed the end, then where other hosts did.
     pub longest_takeover: [Duration; 2],
+    /// A hash of what the daemons did, and when.
+    pub digest: Digest,
     /// One bit for each [`Given`] that a machine has got.
     pub(crate) given: u32,
 }
@@ -151,6 +155,7 @@ impl Tally {
         self.schedules += other.schedules;
         self.events += other.events;
         self.given |= other.given;
+        self.digest.add(other.digest);
         self.simulated += other.simulated;
         for (kind, count) in &other.faults {
             *self.faults.entry(kind).or_default() += count;

@@ -182,6 +182,7 @@ fn all<S: Simulation>(arguments: &Arguments, simulation: S) -> anyhow::Result<bo
             "  {exception:<22} hidden by {hidden_by:<20} {count:>8}"
         )?;
     }
+    writeln!(out, "digest: {}", tally.digest)?;
     writeln!(out, "violations: {}", failures.len())?;
     Ok(failures.is_empty())
 }

@@ -180,6 +180,11 @@ impl World<'_> {
 
     /// Carries out the actions of the machine, then passes its newest order on to the VIP task.
     pub(super) fn do_all(&mut self, seat: Seat, actions: Vec<Action>) {
+        if let Some(election) = &self.hosts[seat].election {
+            let (order, deadline) = (election.machine.vip_order(), election.deadline);
+            let digest = &mut self.tally.digest;
+            digest.election_step(self.now, seat, &actions, order, deadline);
+        }
         self.vouch_for_itself(seat);
         for action in actions {
             match action {

@@ -7,6 +7,8 @@
     reason = "in a test, what must be there is unwrapped"
 )]
 
+use vip_core::election::rules::Rule;
+use vip_sim::sweep::sweep;
 use vip_sim::{StoreKind, follow, world};
 
 use crate::violations::assert_no_violation;
@@ -34,4 +36,23 @@ fn no_two_hosts_hold_the_address_in_a_short_sweep() {
 fn no_two_followers_have_a_lease_in_a_short_sweep() {
     let tally = assert_no_violation(0..100, follow::RunOptions::default());
     assert!(tally.count("leases handed over") > 10, "{tally}");
+}
+
+#[test]
+fn digest_is_repeatable_and_depends_on_behaviour() {
+    let digest = |seeds, broken| {
+        let options = world::RunOptions {
+            broken,
+            ..world::RunOptions::default()
+        };
+        sweep(seeds, options, usize::MAX).tally.digest
+    };
+    let usual = digest(0..40, None);
+    assert_eq!(digest(0..40, None), usual);
+    assert_ne!(digest(1..41, None), usual);
+    assert_ne!(digest(0..40, Some(Rule::LeaseCountsFromRequest)), usual);
+
+    let of_followers = |seeds| sweep(seeds, follow::RunOptions::default(), 1).tally.digest;
+    assert_eq!(of_followers(0..4), of_followers(0..4));
+    assert_ne!(of_followers(0..4), of_followers(1..5));
 }

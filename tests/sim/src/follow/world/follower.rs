@@ -189,6 +189,10 @@ impl World<'_> {
         let first = (order.target == VipTarget::Kept && is_muted())
             .then(|| machine.step(now, follow::Event::GiveUp));
         let actions = machine.step(now, event);
+        let actions = Vec::from_iter(first.into_iter().flatten().chain(actions));
+        let deadline = machine.deadline(now);
+        let digest = &mut self.tally.digest;
+        digest.follower_step(self.now, host, &actions, machine.vip_order(), deadline);
         let has_news = seen.is_some() && seen.as_ref() != machine.seen();
         let new_lease = machine.lease().filter(|it| Some(**it) != lease).copied();
         if !it.is_released
@@ -218,7 +222,7 @@ impl World<'_> {
         if has_order {
             it.kernel.follow(self.now, &machine.vip_order(), &it.clock);
         }
-        if let Some(at) = machine.deadline(now)
+        if let Some(at) = deadline
             && process.wakes_at.is_none_or(|planned| at < planned)
         {
             self.numbers += 1;
@@ -247,7 +251,7 @@ impl World<'_> {
         if has_news {
             self.refresh(host);
         }
-        for action in first.into_iter().flatten().chain(actions) {
+        for action in actions {
             let timeout = match action == follow::Action::Read {
                 true => timeouts.0,
                 false => timeouts.1,
