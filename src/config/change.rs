@@ -4,6 +4,7 @@
 
 use std::fmt;
 use std::time::Duration;
+use vip_core::follow::Source;
 
 use secrecy::ExposeSecret;
 
@@ -197,7 +198,10 @@ impl Changes {
             [
                 (
                     options::DCS_TYPE.name,
-                    format!("{:?}", follow.terms.source).to_lowercase(),
+                    match follow.terms.source {
+                        Source::Key => "key".to_owned(),
+                        Source::Patroni => "patroni".to_owned(),
+                    },
                 ),
                 ("trigger-key", group.trigger_key.clone()),
                 ("trigger-value", group.trigger_value.clone()),

@@ -14,6 +14,8 @@
 //! tells which user and process own that socket. So a user who has merely logged in cannot keep an
 //! address from this host.
 
+mod names;
+
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::net::IpAddr;
@@ -32,8 +34,9 @@ use tokio::time::{sleep, timeout};
 use tracing::warn;
 use vip_store::access::Access;
 
+use self::names::{RANGE_SIZE, range_start};
 use crate::config::{Config, Group, MANY_GROUPS, Vip};
-use crate::runtime::{RuntimeDirectory, checksum, lock};
+use crate::runtime::{RuntimeDirectory, lock};
 
 /// How long to wait for the kernel to tell who owns a socket. It answers for a frozen process too.
 const PATIENCE: Duration = Duration::from_millis(200);
@@ -43,10 +46,6 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// The user IDs of services: system users, and those that systemd allocates for `DynamicUser=`.
 const SERVICES: [RangeInclusive<u32>; 2] = [0..=999, 61_184..=65_519];
-
-/// The size of the part that an address or a candidate has in the file, in bytes. Also the limit
-/// for the number of vip-elector processes on a host.
-const RANGE_SIZE: i64 = 1 << 16;
 
 /// How many parts a process locks at most: those of the most groups that a process should have, and one for
 /// their directory. The kernel keeps the locks in a list, which it reads for each of them.
@@ -128,13 +127,18 @@ impl HostLocks {
     /// Locks an address, unless another process has it.
     pub(super) async fn take(self: &Arc<Self>, vip: &Vip) -> Result<HostLockGuard, Taken> {
         let address = vip.address;
-        let held = self.hold(&name_of(vip), &address.to_string()).await;
+        let held = self
+            .hold(
+                &names::vip(vip.address, &vip.interface),
+                &address.to_string(),
+            )
+            .await;
         held.map_err(|Other(process)| Taken { address, process })
     }
 
     /// Returns whether no other process of any user has locked an address. For a link-local one, that depends on the interface.
     pub(super) fn is_free(&self, address: IpAddr) -> bool {
-        let mut other = part(libc::F_WRLCK, start_of(&address.to_string()), RANGE_SIZE);
+        let mut other = part(libc::F_WRLCK, range_start(&address.to_string()), RANGE_SIZE);
         !matches!(address, IpAddr::V6(v6) if v6.is_unicast_link_local())
             && fcntl(&self.namespace, FcntlArg::F_GETLK(&mut other)).is_ok()
             && other.l_type == kind(libc::F_UNLCK)
@@ -153,8 +157,8 @@ impl HostLocks {
         group: &Group,
         access: &Access,
     ) -> Result<HostLockGuard, lock::Error> {
-        let (key, value) = (&group.trigger_key, &group.trigger_value);
-        let name = format!("{value} {key} {:?}", access.endpoints);
+        let key = &group.trigger_key;
+        let name = names::candidate(&group.trigger_value, key, &access.endpoints);
         let held = self.hold(&name, key).await;
         held.map_err(|Other(process)| lock::Error::Taken {
             group: key.clone(),
@@ -172,16 +176,15 @@ impl HostLocks {
         let Some(directory) = config.directory.clone() else {
             return Ok(None);
         };
-        // In containers, one path may be several directories. An inode is used again after its directory is gone.
         let (Ok(path), Ok(about)) = (directory.canonicalize(), directory.metadata()) else {
             return Ok(None);
         };
         // Processes that take part as different hosts may share their files.
         let host = match config.groups.first() {
-            Some(group) => format!("{} {:?}", group.trigger_value, config.access.endpoints),
+            Some(group) => names::participant(&group.trigger_value, &config.access.endpoints),
             None => runtime.path().display().to_string(),
         };
-        let name = format!("{path:?} {}:{} {host}", about.dev(), about.ino());
+        let name = names::directory(&path, about.dev(), about.ino(), &host);
         let held = self.hold(&name, "--config-dir").await.map(Some);
         held.map_err(|Other(process)| DirectoryTaken { directory, process })
     }
@@ -190,7 +193,7 @@ impl HostLocks {
     async fn hold(self: &Arc<Self>, name: &str, what: &str) -> Result<HostLockGuard, Other> {
         let hold = HostLockGuard {
             presence: Arc::clone(self),
-            start: start_of(name),
+            start: range_start(name),
         };
         if self.held.fetch_add(1, Ordering::Relaxed) >= MOST_LOCKS {
             return Ok(hold);
@@ -225,7 +228,11 @@ impl Drop for HostLockGuard {
 ///
 /// Never call it in a process that holds such locks: it closes the file, which releases them all.
 pub(crate) fn claimed_by(vip: &Vip) -> Option<String> {
-    let mut other = part(libc::F_WRLCK, start_of(&name_of(vip)), RANGE_SIZE);
+    let mut other = part(
+        libc::F_WRLCK,
+        range_start(&names::vip(vip.address, &vip.interface)),
+        RANGE_SIZE,
+    );
     let namespace = File::open("/proc/self/ns/net").ok()?;
     fcntl(&namespace, FcntlArg::F_GETLK(&mut other)).ok()?;
     let is_free = other.l_type == kind(libc::F_UNLCK);
@@ -280,19 +287,4 @@ fn kind(constant: c_int) -> c_short {
 /// Returns an abstract socket name (unix(7)), which is also local to this network namespace.
 fn socket_of(number: i64) -> String {
     format!("\0vip-elector/{number}")
-}
-
-/// Names an address. A link-local address is a different one on each interface.
-fn name_of(vip: &Vip) -> String {
-    match vip.address {
-        IpAddr::V6(v6) if v6.is_unicast_link_local() => format!("{v6}%{}", vip.interface),
-        IpAddr::V4(_) | IpAddr::V6(_) => vip.address.to_string(),
-    }
-}
-
-/// Returns where the part for a name begins.
-fn start_of(name: &str) -> i64 {
-    // 46 bits, so that all parts fit into the range of file offsets.
-    let place = checksum(name) >> 18;
-    i64::try_from(place).unwrap_or_default() * RANGE_SIZE
 }

@@ -169,10 +169,13 @@ fn options(config: &Config, group: &Group, machine: Option<MachineId>) -> Option
     }
 }
 
-/// Returns what stands for the virtual IPs that this host manages in a group.
+/// Returns the hash by which hosts compare the VIPs of a group, or `None` if this host manages none.
+///
+/// Hosts of different versions compare this hash, so the hashed text must not change.
 fn addresses_id(group: &Group) -> Option<AddressesId> {
-    let addresses: BTreeSet<_> = group.vips.iter().map(|vip| vip.address).collect();
-    (!addresses.is_empty()).then(|| AddressesId(checksum(&format!("{addresses:?}"))))
+    let sorted: BTreeSet<_> = group.vips.iter().map(|vip| vip.address).collect();
+    let list = Vec::from_iter(sorted.iter().map(ToString::to_string)).join(", ");
+    (!sorted.is_empty()).then(|| AddressesId(checksum(&format!("{{{list}}}"))))
 }
 
 /// Returns what a session was created for, as text. The next process adopts the session only if its
@@ -199,9 +202,10 @@ pub(super) fn released_session_terms(config: &Config, group: &Group) -> String {
         check_id,
     } = &group.session;
     let vips = group.vips.iter();
-    let vips: Vec<_> = vips.map(|vip| (vip.address, &vip.interface)).collect();
+    let vips = vips.map(|vip| format!("({}, {:?})", vip.address, vip.interface));
+    let vips = Vec::from_iter(vips).join(", ");
     format!(
-        "ttl={ttl:?} lock-delay={lock_delay:?} check-id={check_id:?} check-mode={} vips={vips:?} \
+        "ttl={ttl:?} lock-delay={lock_delay:?} check-id={check_id:?} check-mode={} vips=[{vips}] \
          kernel-lease={} liveness-ttl={:?}",
         config.check_mode.name(),
         config.kernel_lease.name(),
@@ -347,6 +351,31 @@ mod tests {
             let sample: serde_json::Value = serde_json::from_str(sample).unwrap();
             assert_eq!(session_terms(&config, group), sample["terms"]);
         }
+    }
+
+    /// The next process adopts a session only if this text is unchanged.
+    #[test]
+    fn session_terms_match_version_0_8() {
+        let config = config_with(
+            "ip: 10.77.0.100, netmask: 24, vip-elector: {addresses: ['fd00::9/64'], \
+             check-id: web, ttl: 15s, lock-delay: 2500ms, liveness-ttl: 4s}",
+        );
+        assert_eq!(
+            session_terms(&config, &config.groups[0]),
+            "ttl=15s lock-delay=2.5s check-id=Some(\"web\") check-mode=session \
+             vips=[(10.77.0.100, \"eth0\"), (fd00::9, \"eth0\")] kernel-lease=auto \
+             liveness-ttl=Some(4s) direct-lists"
+        );
+    }
+
+    #[test]
+    fn addresses_id_matches_version_0_8() {
+        let id = |settings| addresses_id(&config_with(settings).groups[0]).unwrap().0;
+        assert_eq!(id("ip: 10.77.0.100, netmask: 24"), 0xa3d9_6a84_8dde_c8dd);
+        assert_eq!(
+            id("ip: 'fd00::9', netmask: 64, vip-elector: {addresses: [10.77.0.100/24]}"),
+            0x6898_e660_f41d_7502
+        );
     }
 
     #[test]

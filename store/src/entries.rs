@@ -163,7 +163,7 @@ pub fn describe(
         since: rfc3339(since),
         peer: contact.map(|contact| contact.address),
         secret: contact.map(|contact| hex(&contact.secret)),
-        machine: candidate.machine.map(machine_text),
+        machine: candidate.machine.map(|id| id.to_string()),
         addresses: candidate.addresses.map(|id| format!("{:016x}", id.0)),
         vips: named(vips),
     })
@@ -183,7 +183,7 @@ pub(crate) fn describe_member(
     serde_json::to_vec(&WireMember {
         peer: contact.address,
         secret: hex(&contact.secret),
-        machine: machine.map(machine_text),
+        machine: machine.map(|id| id.to_string()),
     })
 }
 
@@ -206,7 +206,7 @@ pub(crate) fn describe_voters(
             .filter_map(|host| Some((host.value.clone(), host.address?)))
             .collect(),
         hosts: hosts
-            .map(|host| (host.value.clone(), machine_text(host.machine)))
+            .map(|host| (host.value.clone(), host.machine.to_string()))
             .collect(),
     })
 }
@@ -409,10 +409,6 @@ fn voters(entry: &Entry) -> (VotersRead, Vec<IpAddr>, Option<String>) {
         since,
     };
     (read, wire.vips, problem)
-}
-
-fn machine_text(machine: MachineId) -> String {
-    format!("{:016x}", machine.0)
 }
 
 fn machine(text: &str) -> Option<MachineId> {

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use crate::workspace::{Target, cargo, metadata};
 
 /// The code of the program that is shipped.
-const PRODUCT: &str = "src base/src core/src netlink/src store/src";
+pub(crate) const PRODUCT: &str = "src base/src core/src netlink/src store/src";
 
 fn has_product_code(folder: &Path) -> bool {
     let mut names = fs::read_dir(folder)
@@ -17,7 +17,7 @@ fn has_product_code(folder: &Path) -> bool {
         && names.any(|it| it != "tests.rs" && it.to_string_lossy().ends_with(".rs"))
 }
 
-fn sources(under: &str) -> Vec<(PathBuf, String)> {
+pub(crate) fn sources(under: &str) -> Vec<(PathBuf, String)> {
     fn walk(path: &Path, into: &mut Vec<(PathBuf, String)>) {
         if path.is_dir() {
             for entry in fs::read_dir(path).unwrap() {

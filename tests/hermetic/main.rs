@@ -26,6 +26,7 @@ mod monitor;
 mod operate;
 mod peers;
 mod released;
+mod serialized_names;
 mod status;
 mod supply_chain;
 mod systemd;

@@ -15,6 +15,21 @@ pub(in crate::setup) enum Difference {
     Hooks,
 }
 
+impl Difference {
+    /// Returns the tag by which the manual explains this difference.
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Lost => "lost",
+            Self::Stop => "stop",
+            Self::Script => "script",
+            Self::Weight => "weight",
+            Self::Timing => "timing",
+            Self::Root => "root",
+            Self::Hooks => "hooks",
+        }
+    }
+}
+
 pub(in crate::setup) struct Note {
     /// `None` if the hosts behave as before.
     pub(in crate::setup) difference: Option<Difference>,
@@ -38,7 +53,7 @@ pub(in crate::setup) fn apart<'a>(
 impl fmt::Display for Note {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(difference) = self.difference {
-            write!(f, "[{}] ", format!("{difference:?}").to_lowercase())?;
+            write!(f, "[{}] ", difference.name())?;
         }
         write!(f, "{}: {}", self.place, self.text)
     }

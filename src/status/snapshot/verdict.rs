@@ -193,7 +193,7 @@ impl Snapshot {
 
     fn own_report(&self, now: Timestamp, checks: &Checks) -> GroupReport {
         let mut report = self.plain_report(now);
-        let machine = checks.machine.map(|id| format!("{id:?}"));
+        let machine = checks.machine.map(|id| id.to_string());
         let namesake = machine.as_deref().and_then(|own| self.namesake(own));
         report.twin = report.twin.or_else(|| Some(namesake?.contact?.address));
         let (host, leads) = (&report.value, self.role == Role::Leader);
@@ -302,7 +302,7 @@ impl Snapshot {
                 return false;
             }
             // Only a host that vouches names its machine in its entry.
-            let machine = entry.machine.map(|id| format!("{id:?}")).or_else(|| {
+            let machine = entry.machine.map(|id| id.to_string()).or_else(|| {
                 let report = HostReport::stored(entries, name)?;
                 report
                     .machine

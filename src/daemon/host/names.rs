@@ -1,0 +1,126 @@
+//! Pure: the names of the host-wide locks, and the byte range that each name locks.
+//!
+//! Processes exclude each other only if they compute the same range, so these names must stay the
+//! same in every version, byte for byte. They are hashed and never shown.
+
+use std::net::IpAddr;
+use std::path::Path;
+
+use url::Host;
+use vip_store::access::Endpoint;
+
+use crate::runtime::checksum;
+
+/// The length of each name's range in bytes. It also limits the number of vip-elector processes on
+/// a host.
+pub(super) const RANGE_SIZE: i64 = 1 << 16;
+
+/// Returns the offset at which the range of `name` starts.
+pub(super) fn range_start(name: &str) -> i64 {
+    // 46 bits, so that every range fits into a file offset.
+    let number = checksum(name) >> 18;
+    i64::try_from(number).unwrap_or_default() * RANGE_SIZE
+}
+
+/// Names a VIP. The same link-local address on two interfaces counts as two VIPs.
+pub(super) fn vip(address: IpAddr, interface: &str) -> String {
+    match address {
+        IpAddr::V6(v6) if v6.is_unicast_link_local() => format!("{v6}%{interface}"),
+        IpAddr::V4(_) | IpAddr::V6(_) => address.to_string(),
+    }
+}
+
+/// Names a host's participation in the election for one trigger key.
+pub(super) fn candidate(trigger_value: &str, trigger_key: &str, store: &[Endpoint]) -> String {
+    format!("{trigger_value} {trigger_key} {}", endpoints(store))
+}
+
+/// Identifies a host among the processes that share a configuration directory.
+pub(super) fn participant(trigger_value: &str, store: &[Endpoint]) -> String {
+    format!("{trigger_value} {}", endpoints(store))
+}
+
+/// Names a configuration directory as used by one `participant`.
+///
+/// Neither the path nor the inode is enough: in containers one path may be several directories, and
+/// the inode of a deleted directory is reused.
+pub(super) fn directory(path: &Path, device: u64, inode: u64, participant: &str) -> String {
+    format!("{path:?} {device}:{inode} {participant}")
+}
+
+fn endpoints(endpoints: &[Endpoint]) -> String {
+    let names = Vec::from_iter(endpoints.iter().map(endpoint));
+    format!("[{}]", names.join(", "))
+}
+
+fn endpoint(endpoint: &Endpoint) -> String {
+    let url = match endpoint {
+        Endpoint::Http(url) => url,
+        Endpoint::Unix(path) => return format!("Unix({path:?})"),
+    };
+    let host = match url.host() {
+        Some(Host::Domain(name)) => format!("Some(Domain({name:?}))"),
+        Some(Host::Ipv4(address)) => format!("Some(Ipv4({address}))"),
+        Some(Host::Ipv6(address)) => format!("Some(Ipv6({address}))"),
+        None => "None".to_owned(),
+    };
+    format!(
+        "Http(Url {{ scheme: {:?}, cannot_be_a_base: {}, username: {:?}, password: {:?}, \
+         host: {host}, port: {:?}, path: {:?}, query: {:?}, fragment: {:?} }})",
+        url.scheme(),
+        url.cannot_be_a_base(),
+        url.username(),
+        url.password(),
+        url.port(),
+        url.path(),
+        url.query(),
+        url.fragment(),
+    )
+}
+
+/// The expected offsets were read from `/proc/locks` while version 0.8.0 was running.
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn http(url: &str) -> Endpoint {
+        Endpoint::Http(url.parse().unwrap())
+    }
+
+    #[test]
+    fn candidate_locks_same_range_as_version_0_8() {
+        for (endpoint, offset) in [
+            (http("http://127.0.0.1:8500"), 1_762_857_330_739_052_544),
+            (http("https://localhost/consul"), 4_474_704_116_073_168_896),
+            (http("http://[::1]:8500"), 1_849_946_566_099_402_752),
+            (
+                Endpoint::Unix("/run/consul.sock".into()),
+                1_303_295_378_753_716_224,
+            ),
+        ] {
+            let name = candidate("web2", "service/db/leader", &[endpoint]);
+            assert_eq!(range_start(&name), offset, "{name}");
+        }
+        let members = ["http://127.0.0.1:2379", "http://127.0.0.2:2379"].map(http);
+        let name = candidate("web2", "service/db/leader", &members);
+        assert_eq!(range_start(&name), 2_057_431_051_701_977_088);
+    }
+
+    #[test]
+    fn vip_locks_same_range_as_version_0_8() {
+        for (address, offset) in [
+            ("10.77.0.100", 3_584_931_755_981_275_136),
+            ("fe80::100", 4_011_370_173_508_026_368),
+        ] {
+            let name = vip(address.parse().unwrap(), "eth0");
+            assert_eq!(range_start(&name), offset, "{name}");
+        }
+    }
+
+    #[test]
+    fn directory_locks_same_range_as_version_0_8() {
+        let host = participant("web2", &[http("http://127.0.0.1:8500")]);
+        let name = directory(Path::new("/run/groups"), 41, 2, &host);
+        assert_eq!(range_start(&name), 979_752_865_389_871_104);
+    }
+}
