@@ -7,10 +7,12 @@ use vip_core::election::call::{Answer, OpId};
 use vip_core::election::lease::{Lease, LeaseTerms};
 use vip_core::election::machine::{Action, Event, Machine, Options, Params};
 use vip_core::election::note::PreviousSession;
+use vip_core::election::pacing::Pacing;
 use vip_core::election::peer::GroupId;
 use vip_core::election::session::SessionId;
 use vip_core::election::target::{VipOrder, VipTarget};
 use vip_core::election::time::Timestamp;
+use vip_core::election::words::StoreWords;
 use vip_core::vip::announce::Announcing;
 use vip_core::vip::reconcile::{Observed, ObservedLink, Reconciler};
 use vip_store::consul::kv::{Entry, KeyRead};
@@ -55,6 +57,8 @@ fn op(actions: &[Action], name: &str) -> OpId {
 /// Returns a standby that watches another host lead.
 fn standby() -> (Machine, OpId) {
     let params = Params {
+        pacing: Pacing::SINGLE.into(),
+        words: &StoreWords::CONSUL,
         terms: TERMS,
         value: "web1".into(),
         session_name: "bench".into(),

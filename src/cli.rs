@@ -6,7 +6,6 @@ mod command;
 mod follow;
 mod help;
 pub(crate) mod keepalived;
-pub(crate) mod later;
 pub mod output;
 pub(crate) mod setup;
 pub(crate) mod similar;
@@ -22,10 +21,8 @@ use clap::{ArgAction, Args, CommandFactory, FromArgMatches, Parser, ValueEnum};
 use secrecy::SecretString;
 
 pub use self::command::Command;
-#[doc(hidden)]
 pub use self::follow::FollowFlags;
 pub(crate) use self::follow::{FOLLOW, FOLLOWER_FILES};
-#[doc(hidden)]
 pub use self::setup::commands as setup_commands;
 
 /// `EX_USAGE`: the status of a process that was started with flags or a configuration it cannot
@@ -72,7 +69,7 @@ impl Cli {
         let follows = files.iter().any(|file| file.starts_with(FOLLOWER_FILES));
         self.flags.follow.follow |= follows;
         match self.follows() {
-            true => self.flags.follow.config.extend(files),
+            true => self.flags.config.extend(files),
             false => self.flags.vip_manager_config.extend(files),
         }
     }
@@ -128,9 +125,12 @@ impl Cli {
 #[derive(Clone, Debug, Default, Args)]
 pub struct Flags {
     /// The flags that were given again with another value.
-    #[doc(hidden)]
     #[arg(skip)]
     pub repeated: BTreeSet<String>,
+
+    /// Configuration file; an elector takes one for each group
+    #[arg(long, value_name = "FILE")]
+    pub(crate) config: Vec<PathBuf>,
 
     /// The same as --config, by the Go vip-elector's name
     #[arg(long, value_name = "FILE", action = ArgAction::Append)]
@@ -194,6 +194,11 @@ pub struct Flags {
     /// [default: auto]
     #[arg(long, value_name = "MODE", help_heading = "Election")]
     pub kernel_lease: Option<String>,
+
+    /// Lifetime of the address behind the fence, in whole seconds up to 15s. It is renewed at half of that, and
+    /// outlasts a dead daemon for as long [default: as short as possible]
+    #[arg(long, value_name = "DURATION", help_heading = "Address")]
+    pub(crate) address_lifetime: Option<String>,
 
     /// Duplicate address detection before an IPv6 address is used: on or off [default: off]
     #[arg(long, value_name = "MODE", help_heading = "Address")]
@@ -277,6 +282,10 @@ pub struct Flags {
     /// How long that host must have been a standby before [default: 60s]
     #[arg(long, value_name = "DURATION", help_heading = "Election")]
     pub preempt_delay: Option<String>,
+
+    /// As a standby, take over from a leader of lower priority after this time [default: never]
+    #[arg(long, value_name = "DURATION", help_heading = "Election")]
+    pub(crate) reclaim_after: Option<String>,
 
     /// After 10 minutes, hand groups to equal hosts that lead fewer
     #[arg(
@@ -440,6 +449,10 @@ pub struct Flags {
     #[arg(long, help_heading = "Operation")]
     pub open: bool,
 
+    /// For vip-elector-renew: doctor exits with 65 if the unit must not get a new process, and shows why
+    #[arg(long, hide = true, help_heading = "Operation")]
+    pub(crate) before: Option<Restart>,
+
     /// Address of Consul, or several with commas [default: the file's, else http://127.0.0.1:8500]
     #[arg(long, value_name = "URL", help_heading = "Consul")]
     pub addr: Option<String>,
@@ -545,9 +558,15 @@ pub struct Flags {
     #[arg(long, value_name = "LEVEL", help_heading = "Logging")]
     pub log_level: Option<String>,
 
-    #[doc(hidden)]
     #[command(flatten)]
     pub follow: FollowFlags,
+}
+
+/// Why a unit is to get a new process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Restart {
+    Renewal,
+    Upgrade,
 }
 
 /// Reads the arguments, the program's name first.
@@ -574,7 +593,7 @@ fn parse_all(arguments: &[OsString]) -> Result<Cli, clap::Error> {
     let mut cli =
         Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))?;
     if !cli.follows() {
-        let files = std::mem::take(&mut cli.flags.follow.config);
+        let files = std::mem::take(&mut cli.flags.config);
         cli.add_files(files);
     }
     cli.flags.repeated = repeated(arguments);
@@ -643,7 +662,7 @@ fn misplaced(cli: &Cli) -> Option<String> {
     if flags.verbose && !is(Command::Doctor) && !cli.follows() {
         return Some("--verbose belongs to doctor and follow".to_owned());
     }
-    if flags.follow.later.before.is_some() && !is(Command::Doctor) {
+    if flags.before.is_some() && !is(Command::Doctor) {
         return Some("--before belongs to doctor".to_owned());
     }
     if flags.watch && !is(Command::Status) {

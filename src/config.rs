@@ -51,6 +51,7 @@ use std::{fmt, io};
 use nix::ifaddrs::getifaddrs;
 use tracing::Level;
 use vip_core::follow::Source;
+use vip_core::vip::announce::Announcing;
 use vip_netlink::Route;
 use vip_store::access::{Access, StoreKind};
 use vip_store::renewal::Renewal;
@@ -80,10 +81,6 @@ pub(crate) use self::short_lease::{FenceNeed, ShortLeaseObstacle};
 pub(crate) use self::texts::Texts;
 pub use self::usable::load_usable;
 use crate::cli::Cli;
-#[doc(hidden)]
-pub use crate::compat::limits::{most_quick_hosts, quick_limit};
-#[doc(hidden)]
-pub use crate::compat::renamed::config::*;
 use crate::wording::{self, Wording};
 
 /// A valid configuration.

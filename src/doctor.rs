@@ -40,8 +40,6 @@ use vip_store::access::Endpoint;
 
 use self::examine::Examination;
 use self::report::{Findings, Report};
-#[doc(hidden)]
-pub use crate::compat::doctor_group as group;
 use crate::config::{Config, ProbeTarget, Problems};
 use crate::daemon::store::{self, AccessError, AdminClient};
 use crate::follow::Source;
@@ -72,7 +70,6 @@ pub enum Error {
 }
 
 /// Does the same as `run_with`, with the store of the configuration. Released versions have exported it.
-#[doc(hidden)]
 pub fn run(
     config: &Config,
     mistakes: Option<&Problems>,

@@ -20,6 +20,7 @@ use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, 
 use vip_base::clock::Clock;
 use vip_core::election::call::FailureKind;
 use vip_core::election::health::Health;
+use vip_core::election::machine::removed::removed_addresses;
 use vip_core::election::machine::{Action, DeadlineReason, Event, Machine, Params};
 use vip_core::election::pacing::Pacing;
 use vip_core::election::peer::Reachability;
@@ -27,18 +28,14 @@ use vip_core::election::session::SessionId;
 use vip_core::election::status::{Occupant, Outcome, Phase, Status};
 use vip_core::election::target::{VipOrder, VipReport, VipTarget};
 use vip_core::election::time::Timestamp;
-use vip_core::internal::{FenceNotes, LifetimeNotes, NewAddressProbes, removed_addresses};
 use vip_store::Store;
 
 pub(crate) use self::actions::Probes;
 pub use self::actions::SessionRecorder;
 use self::actions::{ActionRunner, next_answer, next_known};
-#[doc(hidden)]
-pub use crate::compat::renamed::driver::*;
 use crate::peers::{Heard, News, Peers, UNKNOWN_LEADER};
 use crate::status::snapshot::{EventSummary, Snapshot};
 use crate::system::keepalived;
-use crate::wording;
 
 /// How many calls in a row are answered without a wait. One may follow from another, but not for ever.
 const KNOWN_AT_ONCE: usize = 4;
@@ -85,15 +82,13 @@ pub fn run<S: Store, C: Clock, M: SessionRecorder, O: Peers>(
     seed: u64,
     world: Environment<S, C, M, O>,
 ) -> impl Future<Output = Outcome> + Send + use<S, C, M, O> {
-    let pacing = Arc::new(params.options.pacing());
-    run_with_probes(group, params, pacing, seed, world, None)
+    run_with_probes(group, params, seed, world, None)
 }
 
 /// Does the same with a pacing, for a group that can find out who has its addresses.
 pub(crate) fn run_with_probes<S: Store, C: Clock, M: SessionRecorder, O: Peers>(
     group: &str,
     mut params: Params,
-    pacing: Arc<Pacing>,
     seed: u64,
     world: Environment<S, C, M, O>,
     probes: Option<Box<dyn Probes>>,
@@ -111,9 +106,8 @@ pub(crate) fn run_with_probes<S: Store, C: Clock, M: SessionRecorder, O: Peers>(
         snapshot_tx: snapshot,
         turns,
     } = world;
-    let (mut machine, actions) =
-        Machine::start_paced(params, Arc::clone(&pacing), clock.now(), seed);
-    machine.set_words(&wording::store().core);
+    let pacing = Arc::clone(&params.pacing);
+    let (mut machine, actions) = Machine::start(params, clock.now(), seed);
     machine.note_lifetime(probes.as_ref().is_some_and(|it| it.has_chosen_lifetime()));
     if probes
         .as_ref()

@@ -21,8 +21,6 @@ use vip_base::lock::lock;
 
 pub(crate) use self::program::check;
 use self::state::{Follower, HookState};
-#[doc(hidden)]
-pub use crate::compat::renamed::hooks::*;
 use crate::config::duration::Go;
 use crate::config::{HookKind, Hooks};
 use crate::process::command::{Running, sandbox_advice};

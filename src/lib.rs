@@ -7,7 +7,6 @@
 pub mod cli;
 pub mod clients;
 pub mod commands;
-mod compat;
 pub mod config;
 pub mod daemon;
 pub mod doctor;
@@ -17,21 +16,15 @@ pub mod health;
 mod history;
 pub mod hooks;
 mod interfaces;
-#[doc(hidden)]
-pub mod internal;
 pub mod logging;
 pub mod operate;
 pub mod peers;
 mod private_etcd;
 pub mod process;
 pub mod runtime;
-#[doc(hidden)]
 pub mod setup;
 pub mod status;
 mod system;
 pub mod systemd;
 pub mod vip;
 mod wording;
-
-#[doc(hidden)]
-pub use self::compat::moved::*;

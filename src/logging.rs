@@ -22,6 +22,7 @@ use vip_base::calendar::rfc3339;
 use self::go::Go;
 pub use self::go::cannot_start as cannot_start_in_go;
 use self::journald::Journald;
+pub use self::journald::print_failure;
 pub use self::repeats::Repeats;
 use self::standard::{Standard, Writer};
 use crate::config::{Log, LogFormat};

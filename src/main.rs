@@ -4,7 +4,7 @@
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 
-use vip_elector::internal::print_failure;
+use vip_elector::logging::print_failure;
 use vip_elector::process::crash;
 use vip_elector::{cli, commands, daemon, logging, operate, setup};
 

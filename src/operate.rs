@@ -35,7 +35,6 @@ use thiserror::Error;
 use vip_core::election::call::{Failure, FailureKind};
 use vip_store::admin::Admin;
 pub use vip_store::admin::Note;
-use vip_store::internal::Marks;
 
 pub use self::consent::Consent;
 use self::group::alone;
@@ -67,8 +66,6 @@ pub(crate) use self::status::follower::show_follower;
 pub use self::status::page::open_page;
 pub use self::status::{StatusOptions, status_without_configuration};
 use crate::cli::{output, style};
-#[doc(hidden)]
-pub use crate::compat::renamed::operate::*;
 use crate::config::{Config, Group, Problems};
 use crate::daemon::store::{self, AccessError};
 use crate::follow::Source;
@@ -195,7 +192,6 @@ impl Error {
 }
 
 /// Does the same as `run_with`, with the store of the configuration. Released versions have exported it.
-#[doc(hidden)]
 pub fn run(
     config: &Config,
     mistakes: Option<&Problems>,
@@ -212,7 +208,7 @@ pub fn run(
 /// # Errors
 /// When the command cannot be carried out, or was not carried out in time.
 pub(crate) fn run_with(
-    store: Result<impl Admin + Marks, AccessError>,
+    store: Result<impl Admin, AccessError>,
     config: &Config,
     managed: Option<&Config>,
     mistakes: Option<&Problems>,
@@ -358,7 +354,7 @@ struct Operator<'a, S> {
     lacks_health_check: bool,
 }
 
-impl<S: Admin + Marks> Operator<'_, S> {
+impl<S: Admin> Operator<'_, S> {
     async fn carry_out(&self, order: &OperatorCommand) -> Result<bool, Error> {
         if !order.moves_leaders() {
             return self.obey(order).await;

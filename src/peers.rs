@@ -13,8 +13,6 @@ use std::future::{Future, pending};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-#[doc(hidden)]
-pub use crate::compat::renamed::peers::*;
 use vip_core::election::candidate::Contact;
 use vip_core::election::peer::{Datagram, Neighbours, Reachability, VoterAnswer};
 use vip_core::election::session::SessionId;
@@ -108,7 +106,6 @@ pub trait Peers: Send {
     }
 
     /// Returns whether that address has just missed a question, while another machine answers. This comes with that news, too.
-    #[doc(hidden)]
     fn misses_address(&self) -> bool {
         false
     }

@@ -186,7 +186,6 @@ pub struct GroupReport {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verdict: Option<verdict::Verdict>,
     /// What a command needs beside the other fields to make its own verdict.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host_report: Option<verdict::HostReport>,
     /// What [`Report::refused_reload`] says. Readers of the report add it here.

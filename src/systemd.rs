@@ -24,8 +24,6 @@ use tracing::{debug, warn};
 use vip_base::clock;
 use vip_core::election::time::Timestamp;
 
-#[doc(hidden)]
-pub use crate::compat::renamed::systemd::*;
 use crate::status::board::{Board, GroupSnapshots};
 use crate::status::snapshot::Snapshot;
 use crate::status::{GroupReport, Role};

@@ -20,6 +20,3 @@ pub(crate) mod takeover;
 pub mod task;
 pub(crate) mod unmarked;
 pub(crate) mod watchdog;
-
-#[doc(hidden)]
-pub use crate::compat::renamed::vip::*;

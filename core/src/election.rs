@@ -13,7 +13,7 @@ pub mod health;
 pub mod lease;
 pub mod lock;
 pub mod machine;
-pub(crate) mod moves;
+pub mod moves;
 pub mod note;
 pub mod pacing;
 pub mod peer;
@@ -23,5 +23,4 @@ pub mod status;
 pub mod target;
 pub mod time;
 pub mod voters;
-#[doc(hidden)]
 pub mod words;

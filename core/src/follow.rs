@@ -23,7 +23,6 @@
 //!
 //! docs/design/safety.md lists the assumptions and the limits of this argument.
 
-#[doc(hidden)]
 pub mod heartbeat;
 pub(crate) mod machine;
 pub mod patroni;
@@ -35,6 +34,5 @@ mod tests;
 pub use self::machine::{Action, Asker, Event, Machine, Position};
 pub use self::patroni::Seen;
 pub use self::rules::Rule;
-#[doc(hidden)]
 pub use self::terms::{Abilities, SHORT_LOCK_DELAY};
 pub use self::terms::{LEAST_LOCK_DELAY, LOCK_DELAY, Source, Terms};

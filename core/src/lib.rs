@@ -8,9 +8,6 @@
 extern crate alloc;
 
 pub mod election;
-#[doc(hidden)]
 pub mod follow;
-#[doc(hidden)]
-pub mod internal;
 pub mod sharing;
 pub mod vip;

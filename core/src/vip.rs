@@ -5,14 +5,12 @@ pub mod announce;
 pub mod answer;
 pub mod carrier;
 pub mod conflict;
-#[doc(hidden)]
 pub mod duplicates;
-pub(crate) mod leader_watch;
-pub(crate) mod others;
+pub mod leader_watch;
+pub mod others;
 pub mod pace;
-pub(crate) mod proxy;
+pub mod proxy;
 pub mod reconcile;
-pub(crate) mod survey;
+pub mod survey;
 pub mod timetable;
-#[doc(hidden)]
 pub mod watchdog;

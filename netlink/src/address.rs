@@ -4,10 +4,6 @@ use std::fmt;
 use std::net::IpAddr;
 use std::time::Duration;
 
-// The name that a released version has exported.
-#[doc(hidden)]
-pub use self::Ipv6Options as Manner;
-
 /// The protocol number (`IFA_PROTO`, Linux 5.18 and later) that every address added by this crate
 /// carries.
 ///

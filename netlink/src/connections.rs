@@ -3,7 +3,7 @@
 mod filter;
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::fd::{AsRawFd, OwnedFd};
 
 use netlink_packet_core::{
@@ -76,20 +76,17 @@ impl Connections {
         })
     }
 
-    /// Calls `show` for every connection that has another end, including those that no program has
-    /// accepted yet.
+    /// Calls `show` for every connection to one of `addresses` that has a remote end, including
+    /// those that no program has accepted yet. Connections to nearby addresses may be shown too,
+    /// and an empty list selects every connection.
     ///
     /// # Errors
     ///
     /// Returns [`Error::NoAnswer`] or [`Error::Refused`]. `show` may have been called for some
     /// connections by then.
-    pub fn list(&mut self, show: impl FnMut(Connection)) -> Result<(), Error> {
-        self.list_filtered(Vec::new(), show)
-    }
-
-    fn list_filtered(
+    pub fn list(
         &mut self,
-        filter: Vec<u8>,
+        addresses: &[IpAddr],
         mut show: impl FnMut(Connection),
     ) -> Result<(), Error> {
         let states = StateFlags::ESTABLISHED
@@ -104,7 +101,7 @@ impl Connections {
         let listing = Listing {
             states,
             port: 0,
-            filter,
+            filter: filter::of(addresses),
         };
         let listed = self.ask(listing, NLM_F_DUMP, &mut |message| {
             if let SockDiagMessage::InetResponse(found) = message {
@@ -179,53 +176,31 @@ impl Connections {
     }
 }
 
-pub(crate) mod internal {
-    use std::net::IpAddr;
-
-    use super::{
-        Connection, Connections, Error, Listing, NLM_F_DUMP, Operation, SockDiagMessage,
-        StateFlags, Timer, filter,
+/// Returns the clients of a TCP port that have not acknowledged what was sent to them, each with how often it was sent again.
+/// It blocks.
+///
+/// # Errors
+///
+/// Returns [`Error::NoAnswer`] or [`Error::Refused`].
+pub fn retransmissions(port: u16) -> Result<Vec<(IpAddr, u8)>, Error> {
+    let (states, mut clients) = (StateFlags::ESTABLISHED, Vec::new());
+    let listing = Listing {
+        states,
+        port,
+        filter: Vec::new(),
     };
-
-    /// Does what [`Connections::list`] does for the connections to these addresses. It may also show some to addresses near them.
-    ///
-    /// # Errors
-    ///
-    /// The same.
-    pub fn list_connections_at(
-        connections: &mut Connections,
-        addresses: &[IpAddr],
-        show: impl FnMut(Connection),
-    ) -> Result<(), Error> {
-        connections.list_filtered(filter::of(addresses), show)
-    }
-
-    /// Returns the clients of a TCP port that have not acknowledged what was sent to them, each with how often it was sent again.
-    /// It blocks.
-    ///
-    /// # Errors
-    ///
-    /// Returns [`Error::NoAnswer`] or [`Error::Refused`].
-    pub fn retransmissions(port: u16) -> Result<Vec<(IpAddr, u8)>, Error> {
-        let (states, mut clients) = (StateFlags::ESTABLISHED, Vec::new());
-        let listing = Listing {
-            states,
-            port,
-            filter: Vec::new(),
-        };
-        let listed = Connections::open()?.ask(listing, NLM_F_DUMP, &mut |message| {
-            if let SockDiagMessage::InetResponse(found) = message
-                && let Some(Timer::Retransmit(_, count)) = found.header.timer
-            {
-                clients.push((
-                    found.header.socket_id.destination_address.to_canonical(),
-                    count,
-                ));
-            }
-        });
-        listed.map_err(|failure| failure.during(Operation::Connections))?;
-        Ok(clients)
-    }
+    let listed = Connections::open()?.ask(listing, NLM_F_DUMP, &mut |message| {
+        if let SockDiagMessage::InetResponse(found) = message
+            && let Some(Timer::Retransmit(_, count)) = found.header.timer
+        {
+            clients.push((
+                found.header.socket_id.destination_address.to_canonical(),
+                count,
+            ));
+        }
+    });
+    listed.map_err(|failure| failure.during(Operation::Connections))?;
+    Ok(clients)
 }
 
 /// Opens a socket to the kernel whose reads block for a limited time.

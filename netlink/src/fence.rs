@@ -27,9 +27,8 @@ use std::{io, iter};
 
 use elements::Elements;
 use renewal::Renewals;
-#[doc(hidden)]
-pub use ruleset::Ruleset;
 use ruleset::{Entry, TIMEOUTS, lacks, no_socket, unchecked};
+pub use ruleset::{Ruleset, delete_empty_fence, fenced_addresses};
 use steps::Purpose;
 use tokio::time::{sleep, timeout};
 use watch::{Change, Watch};
@@ -171,7 +170,6 @@ impl Fence {
     /// # Errors
     ///
     /// Returns [`Error::Refused`].
-    #[doc(hidden)]
     pub fn mutes(&self, address: IpAddr) -> Result<bool, Error> {
         self.ruleset.finds(Elements::anywhere(address), |entry| {
             entry.is_held && !entry.is_live
@@ -199,7 +197,6 @@ impl Fence {
     /// # Errors
     ///
     /// The same as for [`Fence::renew`].
-    #[doc(hidden)]
     pub fn revive(&self, address: IpAddr, left: impl Fn() -> Duration) -> Result<bool, Error> {
         self.renewals
             .give(address, Purpose::Hold, left)

@@ -29,8 +29,6 @@ pub mod fence;
 mod flags;
 mod forwarded;
 pub mod heap;
-#[doc(hidden)]
-pub mod internal;
 pub mod link;
 pub mod listen;
 mod memory;
@@ -49,8 +47,6 @@ pub mod sysctl;
 pub mod tables;
 pub mod wire;
 
-#[doc(hidden)]
-pub use address::Manner;
 pub use address::{Address, Ipv6Options, Label, Lifetime, PROTOCOL_MARK, Vip};
 pub use announce::Announcer;
 pub use changes::Changes;
@@ -58,11 +54,11 @@ pub use claim::Claim;
 pub use connections::{Connection, Connections};
 pub use error::{Error, Operation};
 pub use fence::Fence;
-#[doc(hidden)]
 pub use flags::interface_flags;
 pub use forwarded::list_forwarded;
 pub use link::{Link, Mac};
 pub use listen::{Interest, Listener};
+pub use memory::lock_in_memory;
 pub use netlink::{Netlink, Removed};
 pub use prefix::{covers, is_covered};
 pub use resets::Resets;

@@ -8,7 +8,6 @@ use nix::sys::socket::{AddressFamily, LinkAddr, SockFlag, SockType, bind, recvfr
 use tokio::io::unix::AsyncFd;
 use tokio::runtime::Handle;
 
-use self::internal::HeardClaim;
 use crate::announce::link_address;
 use crate::claim::{Claim, is_announcement, is_arp_answer, is_arp_request};
 use crate::error::{Error, Operation};
@@ -67,7 +66,6 @@ impl Listener {
     }
 
     /// Sets [`Claim::is_answer`] for the reply to any ARP request, and not only to a probe.
-    #[doc(hidden)]
     #[must_use]
     pub const fn marking_all_answers(mut self) -> Self {
         self.marks_all_answers = true;
@@ -102,38 +100,18 @@ impl Listener {
             tokio::task::yield_now().await;
         }
     }
-}
-
-pub(crate) mod internal {
-    use super::{Claim, Errno, Error, FRAMES, Listener, receive, refused};
-
-    /// A claim, and how it has arrived.
-    #[derive(Clone, Copy, Debug)]
-    pub struct HeardClaim {
-        /// The index of the interface.
-        pub interface: u32,
-        /// What was claimed.
-        pub claim: Claim,
-        /// Whether it stood in an ARP request.
-        pub is_request: bool,
-        /// Whether its machine may have sent it without being asked.
-        pub is_announcement: bool,
-    }
 
     /// Passes on claims that are in the socket, without waiting. Returns whether it is empty now; if not, call again.
     ///
     /// # Errors
     ///
     /// Those of [`Listener::next`].
-    pub fn take_claims(
-        listener: &Listener,
-        mut take: impl FnMut(HeardClaim),
-    ) -> Result<bool, Error> {
-        let Some(socket) = &listener.socket else {
+    pub fn take_claims(&self, mut take: impl FnMut(HeardClaim)) -> Result<bool, Error> {
+        let Some(socket) = &self.socket else {
             return Ok(true);
         };
         for _ in 0..FRAMES {
-            match receive(socket, listener.marks_all_answers) {
+            match receive(socket, self.marks_all_answers) {
                 Ok(heard) => heard.into_iter().for_each(&mut take),
                 Err(Errno::EAGAIN) => return Ok(true),
                 Err(error) => return Err(refused(error.into())),
@@ -142,18 +120,31 @@ pub(crate) mod internal {
         Ok(false)
     }
 
-    /// Waits until a frame arrives. Call it only after [`take_claims`] has emptied the socket.
+    /// Waits until a frame arrives. Call it only after [`take_claims`](Self::take_claims) has emptied the socket.
     ///
     /// # Errors
     ///
     /// Those of [`Listener::next`].
-    pub async fn await_claims(listener: &Listener) -> Result<(), Error> {
-        let Some(socket) = &listener.socket else {
+    pub async fn await_claims(&self) -> Result<(), Error> {
+        let Some(socket) = &self.socket else {
             return std::future::pending().await;
         };
         socket.readable().await.map_err(refused)?.clear_ready();
         Ok(())
     }
+}
+
+/// A claim, and how it has arrived.
+#[derive(Clone, Copy, Debug)]
+pub struct HeardClaim {
+    /// The index of the interface.
+    pub interface: u32,
+    /// What was claimed.
+    pub claim: Claim,
+    /// Whether it stood in an ARP request.
+    pub is_request: bool,
+    /// Whether its machine may have sent it without being asked.
+    pub is_announcement: bool,
 }
 
 fn refused(source: io::Error) -> Error {

@@ -100,7 +100,6 @@ pub struct Route {
 
 /// The rarer attributes of a [`Route`], with the numbers of rtnetlink(7).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RouteOptions {
     /// `None` for global with a gateway, and link without. IPv6 ignores it.
     pub scope: Option<u8>,

@@ -1,11 +1,8 @@
 //! Pure: the flags that only a follower has. They are vip-manager's, and are named after the keys of its file.
 
-use std::path::PathBuf;
-
 use clap::Args;
 use secrecy::{ExposeSecret, SecretString};
 
-use super::later::LaterFlags;
 use super::{Cli, Command, secret};
 
 /// Says to a command that it is about a follower, also if that has no file.
@@ -20,14 +17,6 @@ pub(super) const HEADING: &str = "Following Patroni";
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = HEADING, about = None, long_about = None)]
 pub struct FollowFlags {
-    /// Configuration file; an elector takes one for each group
-    #[arg(long, value_name = "FILE", help_heading = None::<&str>, display_order = 0)]
-    pub(crate) config: Vec<PathBuf>,
-
-    // This is the only part of `Flags` that other programs cannot build field by field.
-    #[command(flatten)]
-    pub(crate) later: LaterFlags,
-
     /// For status, doctor, check-config and acl-policy: the file or the flags are a follower's
     #[arg(long)]
     pub(crate) follow: bool,
@@ -108,7 +97,7 @@ pub(super) fn misplaced(cli: &Cli) -> Option<String> {
         }
         _ if !flags.vip_manager_config.is_empty()
             || flags.config_dir.is_some()
-            || flags.follow.config.len() > 1 =>
+            || flags.config.len() > 1 =>
         {
             "a follower has one file: name it with --config, and run a process for each"
         }

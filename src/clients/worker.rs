@@ -14,7 +14,6 @@ use tracing::{debug, info, warn};
 use vip_base::clock;
 use vip_base::error_chain::Chain;
 use vip_core::election::time::Timestamp;
-use vip_netlink::internal::list_connections_at;
 use vip_netlink::{Connections, Error, Netlink, Resets, Tables, list_forwarded};
 
 use super::address::{Address, Stage};
@@ -348,9 +347,9 @@ impl Worker {
                 connections.push(Connection { port, client });
             }
         };
-        let listed = list_connections_at(&mut self.connections, addresses, |one| {
-            add(one.local, one.remote)
-        });
+        let listed = self
+            .connections
+            .list(addresses, |one| add(one.local, one.remote));
         // Most hosts that track connections forward none, so this is no reason to warn.
         if let Err(error) = list_forwarded(add) {
             debug!(%error, "cannot list the connections that are forwarded, as to containers");
@@ -396,7 +395,7 @@ impl Worker {
     /// Ends the connections to addresses that another host has.
     fn end(&mut self, addresses: &[IpAddr]) {
         let mut found = Vec::new();
-        let listed = list_connections_at(&mut self.connections, addresses, |one| {
+        let listed = self.connections.list(addresses, |one| {
             if addresses.contains(&one.local.ip()) {
                 found.push(one);
             }

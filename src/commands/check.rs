@@ -22,7 +22,7 @@ use crate::vip::fence;
 pub(super) fn description(cli: &Cli, host_name: &str) -> anyhow::Result<String> {
     let (loaded, installed) = (typed::load(cli, host_name), operate::installed_files());
     let is_unnamed = |problems: &Problems| {
-        problems.lack_a_file() || cli.follows() && cli.flags.follow.config.is_empty()
+        problems.lack_a_file() || cli.follows() && cli.flags.config.is_empty()
     };
     if installed.is_empty() || !loaded.as_ref().is_err_and(is_unnamed) {
         return describe(cli, &loaded.map_err(point_to_service)?);

@@ -9,7 +9,7 @@ use super::operator::for_each;
 use super::target::{self, Purpose, Target};
 use super::{print, typed};
 use crate::cli::Cli;
-use crate::cli::later::Restart;
+use crate::cli::Restart;
 use crate::cli::style::Style;
 use crate::config::Problems;
 use crate::doctor::{self, report::Level};
@@ -62,7 +62,7 @@ fn examine(
         store,
         ..
     } = target::find(settings, Purpose::Examine, host_name)?.map_err(|it| advise(it, settings))?;
-    let before = cli.flags.follow.later.before;
+    let before = cli.flags.before;
     let has = |word| config.describe().contains(word);
     // Only TLS can hold an upgrade up, and the doctor takes seconds.
     if before == Some(Restart::Upgrade) && !["https://", "ca-file", "ca-path"].into_iter().any(has)

@@ -36,7 +36,6 @@ pub(super) fn run(cli: &Cli) -> ExitCode {
 }
 
 /// Prints the line for a command line that was refused with this message, if it has `--check`.
-#[doc(hidden)]
 pub fn refuse_check(message: &str) -> Option<ExitCode> {
     let is_check = |word: &str| matches!(word.split('=').next(), Some("--check" | "-check"));
     typed::arguments()

@@ -71,7 +71,6 @@ pub(super) fn read_for_follower(
 ) -> (Vec<File>, Variables) {
     const VARIABLE: &str = "VIP_CONFIG";
     let typed = flags
-        .follow
         .config
         .first()
         .map(|path| (path.clone(), Origin::Flag(CONFIG.flag)));

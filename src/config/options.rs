@@ -35,7 +35,7 @@ const USER: &str = "use --etcd-user with --etcd-password-file, or a client certi
 // An option without `in` has no flag. Messages list the options and their words in this order.
 option_table! {
     ADDR = "addr" in addr, Applies, BOTH.on_consul("use --etcd-endpoints or dcs-endpoints");
-    ADDRESS_LIFETIME = "address-lifetime" in follow.later.address_lifetime, NeedsRestart(ADDRESS), BOTH;
+    ADDRESS_LIFETIME = "address-lifetime" in address_lifetime, NeedsRestart(ADDRESS), BOTH;
     ADDRESSES = "addresses", RestartsGroup(ADDRESS), BOTH;
     ANNOUNCE_COUNT = "announce-count", RestartsGroup(ADDRESS), BOTH;
     ANNOUNCE_INTERVAL = "announce-interval", RestartsGroup(ADDRESS), BOTH;
@@ -120,7 +120,7 @@ option_table! {
     PREEMPT_DELAY = "preempt-delay" in preempt_delay, RestartsGroup(ELECTION), ELECTOR;
     PRIORITY = "priority" in priority, RestartsGroup(OTHERS), ELECTOR;
     PROBE_BEFORE_TAKEOVER = "probe-before-takeover" in probe_before_takeover, NeedsRestart(ADDRESS), BOTH;
-    RECLAIM_AFTER = "reclaim-after" in follow.later.reclaim_after, Applies, ELECTOR;
+    RECLAIM_AFTER = "reclaim-after" in reclaim_after, Applies, ELECTOR;
     RESET_CLIENTS = "reset-clients" in reset_clients, NeedsRestart(ADDRESS), BOTH, bool { "on" => true, "off" => false };
     ROUTES = "routes", RestartsGroup(ADDRESS), BOTH;
     SERVICE_PORT = "service-port" in service_port, Applies, ELECTOR;

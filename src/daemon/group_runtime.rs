@@ -13,7 +13,7 @@ use vip_core::election::health::Health;
 use vip_core::election::machine::{Options, Params};
 use vip_core::election::note::PreviousSession;
 use vip_core::election::status::Outcome;
-use vip_core::internal::OtherMachines;
+use vip_core::vip::others::OtherMachines;
 use vip_store::connection::ProvenLock;
 use vip_store::session_name::session_name;
 
@@ -97,6 +97,8 @@ impl GroupRuntime {
             group: group_id(&name),
             value: group.trigger_value.clone(),
             options,
+            pacing: plan.pacing,
+            words: &wording::store().core,
             previous_session: before,
             proven: lock.proof.get().cloned(),
         };
@@ -135,7 +137,7 @@ impl GroupRuntime {
             snapshot_tx,
             turns,
         };
-        let driver = driver::run_with_probes(&name, params, plan.pacing, seed, world, Some(probes));
+        let driver = driver::run_with_probes(&name, params, seed, world, Some(probes));
         addresses.serve(driver).map(move |outcome| match outcome? {
             Outcome::Stopped => Ok(()),
             Outcome::SessionLeft => {

@@ -7,7 +7,8 @@ use tokio::sync::watch;
 use tracing::warn;
 use vip_base::clock::tick;
 use vip_core::election::call::FailureKind;
-use vip_store::internal::{Marks, held_key};
+use vip_store::admin::Admin;
+use vip_store::entries::held_key;
 
 use super::enrol::{CALL_TIMEOUT, PACE};
 use super::store::AdminClient;

@@ -7,8 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use futures_util::future::join_all;
 use tokio::task::spawn_blocking;
-use vip_netlink::internal::retransmissions;
-use vip_store::internal::peer_port;
+use vip_netlink::connections::retransmissions;
 use vip_store::servers::{Server, StoreHealth};
 
 use super::knock::knock;
@@ -19,7 +18,7 @@ use crate::status::verdict::links::{Link, Links};
 const STUCK_AFTER: u8 = 3;
 
 pub(super) async fn try_all(health: &StoreHealth, own: &Server) -> Links {
-    let Some(own_port) = peer_port(health, &own.name) else {
+    let Some(own_port) = health.peer_ports.get(&own.name).copied() else {
         return Links::new();
     };
     // After a link is repaired, new connections work. But etcd keeps its old connections, which TCP retries up to 2 minutes apart.
@@ -39,7 +38,11 @@ async fn try_one(health: &StoreHealth, other: &Server, stuck: &[IpAddr]) -> Opti
     if !other.is_up? {
         return Some(Link::Unreached);
     }
-    let port = peer_port(health, &other.name).filter(|_| !other.addresses.is_empty())?;
+    let port = health
+        .peer_ports
+        .get(&other.name)
+        .copied()
+        .filter(|_| !other.addresses.is_empty())?;
     let knocks = other.addresses.iter().map(|address| {
         let peer = SocketAddr::new(*address, port);
         knock(peer, move || tcp_socket(peer, |_| None))

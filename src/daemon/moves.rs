@@ -7,7 +7,7 @@ use tokio::sync::watch;
 use tracing::{debug, info, warn};
 use vip_base::clock;
 use vip_core::election::balance::Move;
-use vip_core::internal::{Balancer, Reclaim, Standing};
+use vip_core::election::moves::{Balancer, Reclaim, Standing};
 use vip_store::connection::Connection;
 
 use crate::status::board::Board;

@@ -9,8 +9,9 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use vip_base::clock::tick;
 use vip_base::lock::lock;
+use vip_core::election::machine::WATCH_DELAY_AFTER_NEWS;
 use vip_core::election::peer::Neighbours;
-use vip_core::internal::{Answerer, WATCH_DELAY_AFTER_NEWS};
+use vip_core::vip::leader_watch::Answerer;
 use vip_netlink::{Netlink, Tables};
 
 use self::firewall::Suspicion;

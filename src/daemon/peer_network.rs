@@ -19,7 +19,7 @@ use vip_core::election::pacing::Pacing;
 use vip_core::election::peer::{self, Datagram};
 use vip_core::election::session::SessionId;
 use vip_core::election::time::Timestamp;
-use vip_core::internal::LeaderWatch;
+use vip_core::vip::leader_watch::LeaderWatch;
 use vip_netlink::Netlink;
 use vip_store::connection::Connection;
 

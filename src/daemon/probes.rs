@@ -12,8 +12,10 @@ use tracing::{info, warn};
 use vip_base::clock;
 use vip_base::lock::lock;
 use vip_core::election::machine::Event;
+use vip_core::election::machine::new_addresses::NewAddresses;
 use vip_core::election::status::Occupant;
-use vip_core::internal::{Answerer, LeaderReport, LeaderWatch, NewAddresses, OtherMachines};
+use vip_core::vip::leader_watch::{Answerer, LeaderReport, LeaderWatch};
+use vip_core::vip::others::OtherMachines;
 
 use crate::config::Group;
 use crate::driver::Probes;

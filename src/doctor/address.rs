@@ -6,8 +6,6 @@ use vip_core::election::target::Blocker;
 
 use super::report::Findings;
 use super::{AS_ROOT, DaemonProcess};
-#[doc(hidden)]
-pub use crate::compat::renamed::doctor_address::*;
 use crate::config::Vip;
 
 /// What is known about one virtual IP, mostly from the kernel.

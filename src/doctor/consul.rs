@@ -7,9 +7,8 @@ use vip_core::election::call::{Failure, FailureKind};
 use vip_core::election::health::Health;
 use vip_store::admin::{Check, CheckState};
 use vip_store::cause::Cause;
-use vip_store::consul::GOES_WITHOUT_TOKEN;
 use vip_store::consul::probe::{AgentSettings, CheckSettings, Token, Verdict};
-use vip_store::internal::RefusedCheck;
+use vip_store::consul::{GOES_WITHOUT_TOKEN, RefusedCheck};
 
 use super::report::Findings;
 use crate::config::duration::{self, Go};
@@ -24,7 +23,6 @@ pub struct Facts {
     /// How many servers are voters.
     pub peers: Option<usize>,
     /// Not used: the verdict says which servers are down.
-    #[doc(hidden)]
     pub well: Option<usize>,
     /// The token; `None` where Consul has no ACL.
     pub token: Result<Option<Token>, Failure>,

@@ -43,7 +43,7 @@ pub(crate) struct Facts {
 
 /// A host that has an entry below the trigger key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Candidate {
+pub(crate) struct Candidate {
     /// Its trigger value.
     pub value: String,
     /// The node of its session, where the token may read that.
@@ -54,7 +54,7 @@ pub struct Candidate {
 
 /// Whether this host relies on others while the store is silent, and vouches for them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Vouching {
+pub(crate) enum Vouching {
     /// It does.
     On,
     /// `--vouch=off` or `--peer-watch=off`.

@@ -6,8 +6,6 @@ use std::time::Duration;
 
 use super::report::Findings;
 use super::{AS_ROOT, DaemonProcess};
-#[doc(hidden)]
-pub use crate::compat::renamed::doctor_host::*;
 use crate::process::privileges::DROP_IN;
 
 /// What is known about this host.

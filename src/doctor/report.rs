@@ -8,8 +8,6 @@ use super::arrange::{Section, one_by_one, summarized};
 pub use super::finding::{Finding, Findings, Level};
 use super::repeats::Explained;
 use crate::cli::style::Style;
-#[doc(hidden)]
-pub use crate::compat::renamed::doctor_report::*;
 
 /// All findings, in the order in which they are shown.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]

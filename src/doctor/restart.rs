@@ -1,10 +1,10 @@
 //! Pure: which findings keep `vip-elector-renew` from giving a unit a new process.
 
 use vip_store::cause::Cause;
-use vip_store::internal::has_unfit_ca;
+use vip_store::tls::has_unfit_ca;
 
 use super::finding::{Finding, Level};
-use crate::cli::later::Restart;
+use crate::cli::Restart;
 
 /// The findings about access to the key. A failing health check must not block a renewal.
 const ACCESS: [&str; 7] = ["consul", "etcd", "token", "acl", "user", "lock", "leader"];

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use vip_core::election::lease::{LeaseTerms, MAX_LOCK_DELAY};
-use vip_core::internal::longest_fenced_answer;
 
 use super::report::Findings;
 use crate::config::duration::Go;
@@ -13,7 +12,9 @@ const LONGEST_CALL: Duration = Duration::from_secs(2);
 
 /// Returns how long a proof may take. Behind a fence, a new leader's lease has to last for two answers in a row.
 pub(super) fn longest_answer(terms: &LeaseTerms) -> Duration {
-    terms.longest_answer().max(longest_fenced_answer(terms) / 2)
+    terms
+        .longest_answer()
+        .max(terms.longest_fenced_answer() / 2)
 }
 
 /// Adds the finding about how long the store's proof `took`. As for an endpoint, half of the allowed time is worth a warning.

@@ -13,11 +13,11 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 use tracing::trace;
 use vip_core::election::call::{Answer, Call, Failure, FailureKind, OpId};
+use vip_core::election::machine::new_addresses::NewAddresses;
 use vip_core::election::machine::{Action, Event, Machine};
 use vip_core::election::note::SessionRecord;
 use vip_core::election::peer::Neighbours;
 use vip_core::election::status::Occupant;
-use vip_core::internal::NewAddresses;
 use vip_store::Store;
 
 use super::journal;

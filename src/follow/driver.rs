@@ -16,7 +16,6 @@ use vip_core::election::health::Health;
 use vip_core::election::target::VipTarget;
 use vip_core::election::time::Timestamp;
 use vip_core::follow::{Action, Event, Machine, Position, Seen};
-use vip_core::internal::{BypassNotes, is_look};
 
 use super::answers::Answers;
 use super::cluster::Cluster;
@@ -304,7 +303,7 @@ impl Driver {
                 let how = Reading {
                     unable,
                     has_fence: self.told_fence,
-                    is_look: is_look(&self.machine, sent),
+                    is_look: self.machine.is_look(sent),
                 };
                 // An unfit replica declines, because another replica can serve instead. The primary has no substitute.
                 let declines = source.settings().is_for_replicas && !self.reporter.is_fit();

@@ -16,7 +16,6 @@ use vip_core::election::call::{Failure, FailureKind};
 use vip_core::follow::heartbeat::PeerId;
 use vip_core::follow::patroni::Answer;
 use vip_core::follow::{self, Seen};
-use vip_core::internal::read_timeout;
 use vip_store::any::AnyAdmin;
 use vip_store::consul::WATCH_TIMEOUT;
 use vip_store::follow::Reader;
@@ -126,7 +125,7 @@ impl Source {
                 false => own.answer.seen().ok_or_else(|| self.unclear(&own.answer)),
             };
         };
-        let timeout = read_timeout(&self.follow.terms, how.has_fence);
+        let timeout = self.follow.terms.read_timeout(how.has_fence);
         let key = match how.is_look {
             true => store.read_key(&self.key, timeout).await?,
             false => store.prove_key(&self.key, timeout).await?,

@@ -14,7 +14,6 @@ use vip_store::any::AnyConnection;
 use vip_store::consul::agent::Check;
 use vip_store::consul::own_agent::OwnAgent;
 use vip_store::consul::{Client, ConsulConnection};
-use vip_store::internal::is_script;
 
 use super::judge::{self, Listed, Shown, Wanted};
 use super::poll::GroupChecks;
@@ -141,7 +140,7 @@ impl Agent for OwnAgent {
 
     async fn answer(&mut self) -> Answer {
         let answer = Self::answer(self).await;
-        let is_script = |id: &str| is_script(self, id);
+        let is_script = |id: &str| self.is_script(id);
         Answer {
             shown: answer.shown.map(|it| Shown::of(&it, is_script)),
             was_interrupted: answer.was_interrupted,

@@ -8,8 +8,8 @@ use vip_core::election::call::FailureKind;
 use vip_core::election::health::Health;
 use vip_core::election::lock::{FORCED, LEAVING, LockState, VACANT};
 use vip_core::election::status::{Ending, Phase, Status};
+use vip_store::consul::RefusedCheck;
 use vip_store::history::{Event, MOVES, Move, Sign};
-use vip_store::internal::RefusedCheck;
 
 use super::Histories;
 use crate::wording;

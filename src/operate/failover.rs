@@ -16,7 +16,6 @@ use futures_util::{StreamExt, stream};
 use vip_core::election::call::{Failure, FailureKind};
 use vip_core::election::lock::LockState;
 use vip_store::admin::{Admin, GroupState};
-use vip_store::internal::Marks;
 
 use self::outcome::{Line, Outcome, show};
 use self::plan::{Refusal, VirtualIp, Wait};
@@ -50,7 +49,7 @@ pub(crate) async fn place_of(address: IpAddr, interface: Option<String>) -> Opti
     Some(place)
 }
 
-impl<S: Admin + Marks> Operator<'_, S> {
+impl<S: Admin> Operator<'_, S> {
     /// Ends the wait of those groups that have one, or only explains that without `force`. `is_named` says that the groups were typed.
     pub(super) async fn fail_over(
         &self,

@@ -3,9 +3,10 @@
 use std::net::IpAddr;
 
 use vip_core::election::candidate::GroupRead;
-use vip_core::internal::{is_removed, was_held};
+use vip_core::election::machine::new_addresses::was_held;
+use vip_core::election::machine::removed::is_removed;
 use vip_store::admin::Admin;
-use vip_store::internal::{Marks, removed_key};
+use vip_store::entries::removed_key;
 
 use super::group::inspect::PATIENCE;
 use super::text::named;

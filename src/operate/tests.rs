@@ -22,6 +22,7 @@ use super::group::survey;
 use super::render::table;
 use super::status::{WATCH_PACE, leads, pace};
 use super::*;
+use crate::cli::style::Style;
 use crate::status::{
     AddressConflict, GroupReport, RefusedReload, Role as Own, Transition, UnansweredAddress,
 };

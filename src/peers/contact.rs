@@ -1,7 +1,5 @@
 //! Pure: chooses the address at which other hosts reach this one.
 
-#[doc(hidden)]
-pub use crate::compat::renamed::peers_contact::*;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 

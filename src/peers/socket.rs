@@ -286,7 +286,6 @@ impl PeerSocket {
         self.open_inbox(secret, Some(interval), InboxState::of(group, false, false))
     }
 
-    #[doc(hidden)]
     pub fn open_in_crowd(&self, secret: &Secret, interval: Duration, group: GroupId) -> Inbox {
         self.open_sparse(secret, interval, group)
     }

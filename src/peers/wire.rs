@@ -23,8 +23,6 @@ pub mod vouch;
 use std::fmt;
 use std::time::Duration;
 
-#[doc(hidden)]
-pub use crate::compat::renamed::peers_wire::*;
 use ring::{digest, hmac};
 use vip_core::election::candidate::Secret;
 use vip_core::election::peer::{Datagram, GroupId, Message};

@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 use std::{fs, io};
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
-use vip_netlink::internal::lock_in_memory;
+use vip_netlink::lock_in_memory;
 
 /// The kernel locks a range whole or not at all, and the code alone is above the usual limit of 8 MB. This is a multiple of
 /// each page size.

@@ -104,7 +104,6 @@ fn inspect(line: &Directive, words: &[String]) {
 }
 
 /// Returns the file of each group, the first with the notes, for the fuzzer. No file is read, so `include` is refused.
-#[doc(hidden)]
 pub fn import_bytes(bytes: &[u8]) -> Result<Vec<String>, String> {
     let path = Path::new("keepalived.conf");
     let root =

@@ -10,10 +10,10 @@ use std::net::IpAddr;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
 use vip_core::election::lock::VACANT;
-use vip_core::internal::{HELD, REMOVED};
-use vip_store::entries::{prefix, voters_key};
+use vip_core::election::machine::new_addresses::HELD;
+use vip_core::election::machine::removed::REMOVED;
+use vip_store::entries::{held_key, prefix, removed_key, voters_key};
 use vip_store::etcd::lock::LockNames;
-use vip_store::internal::{held_key, removed_key};
 
 use super::change::Change;
 use super::etcd::Etcd;

@@ -10,8 +10,6 @@ use vip_base::lock::lock;
 use vip_core::election::time::Timestamp;
 use vip_store::servers::Servers;
 
-#[doc(hidden)]
-pub use crate::compat::renamed::status_board::*;
 use crate::config::MetricsDetail;
 use crate::status::checks::Checks;
 use crate::status::overview::{LastSummary, Overview};
@@ -87,7 +85,6 @@ impl Board {
     }
 
     /// Records the store's servers, or why they are not known.
-    #[doc(hidden)]
     pub fn hear_of_servers(&self, servers: Result<Servers, String>) {
         self.update_checks(|checks| checks.servers = Some(servers.map(Into::into)));
     }

@@ -11,8 +11,6 @@ use vip_core::election::call::{Call, Change, FailureKind};
 use vip_core::election::time::Timestamp;
 use vip_core::vip::reconcile::Step;
 
-#[doc(hidden)]
-pub use crate::compat::renamed::status_counters::*;
 use crate::config::{HookKind, Hooks};
 use crate::status::Role;
 use crate::status::change::Cause;

@@ -20,8 +20,6 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 use vip_base::clock;
 
-#[doc(hidden)]
-pub use crate::compat::renamed::status_serve::*;
 use crate::status::board::Board;
 use crate::status::http::{self, MAX_HEAD, Request, Response};
 use crate::status::{page, routes};

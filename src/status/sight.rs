@@ -9,8 +9,6 @@ use vip_core::election::candidate::GroupRead;
 use vip_core::election::lock::LockState;
 use vip_core::election::voters::ListNumber;
 
-#[doc(hidden)]
-pub use crate::compat::renamed::status_sight::*;
 use crate::status::hosts::{Hosts, Part};
 
 /// What is seen of the hosts of a group. Copies share the hosts.

@@ -21,18 +21,18 @@ use vip_core::election::candidate::GroupRead;
 use vip_core::election::lease::{Lease, LeaseTerms};
 use vip_core::election::lock::LockState;
 use vip_core::election::machine::Event;
+use vip_core::election::machine::new_addresses::was_held;
+use vip_core::election::machine::removed::is_removed;
 use vip_core::election::pacing::Pacing;
 use vip_core::election::session::SessionId;
 use vip_core::election::status::{Ending, Occupant, Phase, Status, VoterSupport};
 use vip_core::election::target::{Blocker, VipReport};
 use vip_core::election::time::Timestamp;
 use vip_core::follow::Seen;
-use vip_core::internal::{OtherMachines, is_removed, was_held};
+use vip_core::vip::others::OtherMachines;
 
 pub(crate) use self::follow::Following;
 use super::pauses::Pauses;
-#[doc(hidden)]
-pub use crate::compat::renamed::status_snapshot::*;
 use crate::config::Vip;
 use crate::history::MoveObserver;
 use crate::status::change::{self, Cause, Change};
@@ -146,7 +146,6 @@ pub struct Snapshot {
 /// The longest time that the driver's loop waits, unless hundreds of groups share the process.
 pub const MAX_LOOP_INTERVAL: Duration = Pacing::SINGLE.loop_interval;
 
-#[doc(hidden)]
 pub const MAX_LOOP_INTERVAL_IN_CROWD: Duration = Pacing::LARGE.loop_interval;
 
 /// What an event means for the report, kept while the election handles the event.
@@ -206,7 +205,6 @@ impl Snapshot {
     }
 
     /// Sets the moves that the page shows of a group without a store, for its tests.
-    #[doc(hidden)]
     pub fn show_moves(&mut self, moves: Vec<vip_store::history::Move>) {
         self.moves.followed = moves;
     }

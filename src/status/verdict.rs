@@ -27,7 +27,9 @@ use vip_core::election::lock::LockState;
 
 pub use self::facts::HostReport;
 pub(crate) use self::facts::{Election, Facts, Patroni};
-pub(crate) use self::host::{reasons as of_host, reasons_to_share};
+#[cfg(test)]
+pub(crate) use self::host::reasons as of_host;
+pub(crate) use self::host::reasons_to_share;
 pub(crate) use self::kind::Kind;
 pub use self::value::{Reason, State, Verdict};
 pub(crate) use self::value::{check_line, line};

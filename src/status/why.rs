@@ -10,10 +10,8 @@ use vip_core::election::status::{
     Ending, LockDelay, Occupant, Outcome, Phase, Status, StoreProblem,
 };
 use vip_core::election::target::Blocker;
-use vip_store::internal::RefusedCheck;
+use vip_store::consul::RefusedCheck;
 
-#[doc(hidden)]
-pub use crate::compat::renamed::status_why::*;
 use crate::status::change::stopped;
 use crate::status::mistakes::STILL_HELD;
 use crate::status::reported::Reported;

@@ -5,8 +5,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-#[doc(hidden)]
-pub use crate::compat::renamed::status_words::*;
 use tokio::sync::Notify;
 use vip_base::lock::lock;
 pub use vip_store::reason::HostReason;

@@ -16,8 +16,9 @@ use vip_base::clock;
 use vip_base::lock::lock;
 use vip_core::election::peer::{Neighbours, Reachability};
 use vip_core::election::session::SessionId;
-use vip_core::internal::{Answerer, Asked, LeaderWatch, MOST_ADDRESSES};
 use vip_core::vip::answer::Outcome;
+use vip_core::vip::leader_watch::{Answerer, Asked, LeaderWatch};
+use vip_core::vip::survey::MOST_ADDRESSES;
 use vip_core::vip::timetable::{self, ARP_SLOT, NDP_SLOT, ROUND, Seat};
 use vip_netlink::{Claim, Netlink, Tables};
 

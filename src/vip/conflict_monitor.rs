@@ -17,7 +17,6 @@ use vip_base::clock;
 use vip_base::error_chain::Chain;
 use vip_base::lock::lock;
 use vip_core::election::status::Occupant;
-use vip_core::internal::has_rival_gone;
 use vip_core::vip::conflict::{AddressDefence, Verdict};
 use vip_netlink::{Claim, Interest, Listener, Netlink, Tables};
 
@@ -213,7 +212,7 @@ impl Shared {
         let monitored = self.monitored();
         let mut told = lock(&self.told);
         if let Some((group, guard)) = monitored.get(&place)
-            && has_rival_gone(guard, clock::now())
+            && guard.has_rival_gone(clock::now())
             && let Some(Conflict { address, mac, .. }) = told.remove(&place)
         {
             let is_ours = |place| {

@@ -10,8 +10,8 @@ use tokio::task::JoinSet;
 use tracing::warn;
 use vip_base::lock::lock;
 use vip_core::election::target::VipReport;
-use vip_core::internal::OtherMachines;
 use vip_core::vip::duplicates::{REPEATS, Reply};
+use vip_core::vip::others::OtherMachines;
 
 use crate::config::Group;
 use crate::status::mistakes::{IF_WITHHELD, withheld};

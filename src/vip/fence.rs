@@ -53,7 +53,6 @@ pub trait KernelFence: Send + Sync + 'static {
     /// Those of [`Fence::renew`].
     fn renew(&self, address: IpAddr, left: &dyn Fn() -> Duration) -> Result<bool, Error>;
 
-    #[doc(hidden)]
     fn revive(&self, address: IpAddr, left: &dyn Fn() -> Duration) -> Result<bool, Error> {
         self.renew(address, left)
     }

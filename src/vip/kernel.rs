@@ -13,10 +13,9 @@ use vip_base::error_chain::Chain;
 use vip_base::lock::lock;
 use vip_core::election::lease::KernelLifetime;
 use vip_core::election::time::Timestamp;
-use vip_core::internal::OwnAddress;
 use vip_core::vip::announce::is_routine;
 use vip_core::vip::carrier::Carrier;
-use vip_core::vip::reconcile::{Observed, ObservedLink, ObservedVip, Step, VipState};
+use vip_core::vip::reconcile::{Observed, ObservedLink, ObservedVip, OwnAddress, Step, VipState};
 use vip_netlink::{
     Address, Changes, Error, Ipv6Options, Label, Link, Route, Tables, Vip, ipv6_disabled,
     is_covered,

@@ -24,7 +24,7 @@ use vip_base::clock;
 use vip_base::lock::lock;
 use vip_core::election::peer::Neighbours;
 use vip_core::election::time::Timestamp;
-use vip_core::internal::Answered;
+use vip_core::vip::proxy::Answered;
 use vip_netlink::{Claim, Link, Mac, Netlink, Tables, is_covered};
 
 use crate::vip::announcement_queue::AnnouncementQueue;

@@ -18,9 +18,9 @@ use vip_base::clock::Clock;
 use vip_base::lock::lock;
 use vip_core::election::target::{VipOrder, VipReport, VipTarget};
 use vip_core::election::time::Timestamp;
-use vip_core::internal::{OtherMachines, OwnAddress, OwnAddressLooks, leads};
 use vip_core::vip::announce::Announcing;
-use vip_core::vip::reconcile::{Next, Observed, Reconciler, Step};
+use vip_core::vip::others::{OtherMachines, leads};
+use vip_core::vip::reconcile::{Next, Observed, OwnAddress, Reconciler, Step};
 
 use crate::status::counters::AddressCounters;
 use crate::vip::add_permits::{AddPermit, AddPermits};

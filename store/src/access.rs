@@ -36,7 +36,6 @@ pub enum Endpoint {
 }
 
 impl Endpoint {
-    #[doc(hidden)]
     pub fn speaks_tls(&self) -> bool {
         matches!(self, Self::Http(url) if url.scheme() == "https")
     }

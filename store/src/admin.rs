@@ -7,6 +7,7 @@ mod group;
 mod hosts;
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use vip_core::election::call::{Failure, FailureKind};
@@ -15,6 +16,7 @@ use vip_core::election::lock::{LockRead, LockState};
 pub use self::group::{GroupEntries, GroupState, Note, Ownership, RegularKey, TriggerKey};
 pub(crate) use self::hosts::service_id;
 pub use self::hosts::{Check, CheckState, Instance, LIVENESS_SERVICE, READ_SESSIONS, Session};
+use crate::entries::held_key;
 use crate::servers::{Servers, StoreHealth};
 
 /// How old a read may be.
@@ -95,36 +97,23 @@ pub trait Admin {
     async fn list_daemons(&self, timeout: Duration) -> Result<Vec<Instance>, Failure>;
 
     /// Lists the store's own servers, and which of them are up.
-    #[doc(hidden)]
-    async fn servers(&self, _timeout: Duration) -> Result<Servers, Failure> {
-        Err(unsupported("list its servers"))
-    }
+    async fn servers(&self, timeout: Duration) -> Result<Servers, Failure>;
 
-    /// Does the same, and finds out whether they could commit with one another. One that needs more than `commit_limit` is slow.
-    #[doc(hidden)]
+    /// Lists the servers, and checks whether they could commit with one another. A server that needs
+    /// more than `commit_limit` for a commit is slow.
     async fn store_health(
         &self,
-        _commit_limit: Duration,
+        commit_limit: Duration,
         timeout: Duration,
-    ) -> Result<StoreHealth, Failure> {
-        let unchecked = Some("it does not show them".to_owned());
-        Ok(StoreHealth {
-            disks_unchecked: unchecked.clone(),
-            links_unchecked: unchecked,
-            ..self.servers(timeout).await?.into()
-        })
-    }
+    ) -> Result<StoreHealth, Failure>;
 
     /// Writes what a host adds to the verdict of each of these groups.
-    #[doc(hidden)]
     async fn write_reports(
         &self,
-        _reports: &[(&str, &[u8])],
-        _host: &str,
-        _timeout: Duration,
-    ) -> Result<(), Failure> {
-        Err(unsupported("keep reports"))
-    }
+        reports: &[(&str, &[u8])],
+        host: &str,
+        timeout: Duration,
+    ) -> Result<(), Failure>;
 
     /// Returns the store's name for this host, if it has one and shows it.
     async fn own_node(&self, timeout: Duration) -> Option<String>;
@@ -221,6 +210,29 @@ pub trait Admin {
 
     /// Deletes that again, and the host's report. After a failure, it may be deleted in some of the groups.
     async fn retire(&self, groups: &[&str], host: &str, timeout: Duration) -> Result<(), Failure>;
+
+    /// Writes `content` to `key`, which is below the trigger key `group`. `None` deletes the key.
+    async fn set_mark(
+        &self,
+        group: &str,
+        key: &str,
+        content: Option<&[u8]>,
+        timeout: Duration,
+    ) -> Result<(), Failure>;
+
+    /// Records whether a group serves a VIP.
+    async fn set_held(
+        &self,
+        group: &str,
+        address: IpAddr,
+        is_held: bool,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        // The key is emptied rather than deleted: in a group without any record, no VIP counts as new.
+        let content: &[u8] = if is_held { b"held" } else { b"" };
+        let key = held_key(group, address);
+        self.set_mark(group, &key, Some(content), timeout).await
+    }
 
     /// Takes the guard and the list of voters from free locks, so that hosts wait only for the lock-delay. Each group
     /// comes with the index at which its lock was seen, or `None` if it was missing. Returns a result for each:

@@ -1,7 +1,6 @@
 //! Driver: the store that is chosen at run time. Each call is passed on to it.
 
 mod history;
-pub(crate) mod marks;
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -37,7 +36,6 @@ pub type AnyAdmin = Any<consul::Client, etcd::Client>;
 
 impl AnyConnection {
     /// Returns a client that shares the daemon's connections and credentials.
-    #[doc(hidden)]
     pub fn admin(&self) -> AnyAdmin {
         match self {
             Self::Consul(consul) => Any::Consul(consul.client().clone()),
@@ -189,6 +187,7 @@ impl<C: Admin, E: Admin> Admin for Any<C, E> {
         resume_everywhere(host: &str, timeout: Duration) -> Result<(), Failure>;
         enrol(groups: &[&str], host: &str, timeout: Duration) -> Result<(), Failure>;
         retire(groups: &[&str], host: &str, timeout: Duration) -> Result<(), Failure>;
+        set_mark(group: &str, key: &str, content: Option<&[u8]>, timeout: Duration) -> Result<(), Failure>;
         force_failovers(locks: &[(&str, Option<u64>)], timeout: Duration) -> Vec<Result<(), Failure>>;
     }
 }

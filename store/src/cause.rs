@@ -12,7 +12,6 @@ pub const WRONG_PASSWORD: &str = "authentication failed";
 
 /// Why a request has failed. A message about several endpoints may have several causes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Cause {
     /// The endpoint belongs to another cluster than the others.
     OtherCluster,

@@ -27,7 +27,7 @@ mod orders;
 pub mod own_agent;
 pub mod owner;
 pub mod probe;
-pub(crate) mod refused_check;
+mod refused_check;
 mod reload;
 mod request;
 mod rights;
@@ -55,7 +55,7 @@ pub use connection::ConsulConnection;
 pub use endpoint::BuildError;
 pub use transport::Transport;
 
+pub use self::refused_check::RefusedCheck;
 pub use crate::admin::LIVENESS_SERVICE;
 pub use crate::connection::BindingSettings;
-#[doc(hidden)]
 pub use crate::names::NamedHost;

@@ -28,9 +28,10 @@ use vip_core::election::candidate::{
     AddressesId, Candidate, Contact, GroupRead, KnownHost, Member, NamedVips, Request, Secret,
 };
 use vip_core::election::lease::MAX_LOCK_DELAY;
+use vip_core::election::machine::new_addresses::HELD;
+use vip_core::election::machine::removed::REMOVED;
 use vip_core::election::session::SessionId;
 use vip_core::election::voters::{Host, ListNumber, MachineId, UNLISTED_WAIT, Voters, VotersRead};
-use vip_core::internal::{HELD, REMOVED};
 
 use crate::text::{is_name, shorten};
 
@@ -52,7 +53,6 @@ const MAX_VIPS: usize = 600;
 const MAX_VOTERS: usize = 160 * 1024;
 
 /// The longest report of a host that is read, in bytes.
-#[doc(hidden)]
 pub const MAX_REPORT: usize = 4096;
 
 /// The longest wait that a list of voters can ask for.
@@ -99,18 +99,14 @@ pub(crate) fn report_key(trigger_key: &str, value: &str) -> String {
     format!("{trigger_key}/{REPORTS}{value}")
 }
 
-pub(crate) mod internal {
-    use super::{HELD, IpAddr, REMOVED};
+/// Returns the key that says whether a group has held an address.
+pub fn held_key(trigger_key: &str, address: IpAddr) -> String {
+    format!("{trigger_key}/{HELD}{address}")
+}
 
-    /// Returns the key that says whether a group has held an address.
-    pub fn held_key(trigger_key: &str, address: IpAddr) -> String {
-        format!("{trigger_key}/{HELD}{address}")
-    }
-
-    /// Returns the key whose existence says that a group has given an address up.
-    pub fn removed_key(trigger_key: &str, address: IpAddr) -> String {
-        format!("{trigger_key}/{REMOVED}{address}")
-    }
+/// Returns the key whose existence says that a group has given an address up.
+pub fn removed_key(trigger_key: &str, address: IpAddr) -> String {
+    format!("{trigger_key}/{REMOVED}{address}")
 }
 
 /// Returns the key of the list of voters.

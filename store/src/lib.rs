@@ -14,44 +14,30 @@
 
 pub mod access;
 pub mod admin;
-#[doc(hidden)]
 pub mod any;
 mod build_error;
-#[doc(hidden)]
 pub mod cause;
-#[doc(hidden)]
 pub mod clusters;
 pub mod connection;
 pub mod consul;
 mod deadline;
 pub mod entries;
-#[doc(hidden)]
 pub mod etcd;
 mod folder;
-#[doc(hidden)]
 pub mod follow;
-#[doc(hidden)]
 pub mod history;
 pub mod hub;
-#[doc(hidden)]
-pub mod internal;
 pub mod names;
 mod owner;
-#[doc(hidden)]
 pub mod patroni;
-#[doc(hidden)]
 pub mod pool;
 pub mod reason;
-#[doc(hidden)]
 pub mod renewal;
 pub mod secret;
-#[doc(hidden)]
 pub mod servers;
 pub mod session_name;
 pub mod text;
-#[doc(hidden)]
 pub mod tls;
-#[doc(hidden)]
 pub mod validity;
 mod writer;
 

@@ -6,7 +6,6 @@ use vip_core::election::lock::{LockState, NotALock};
 use vip_core::election::session::SessionId;
 
 pub use self::guard::Guarded;
-#[doc(hidden)]
 pub use self::guard::OwnerLooks;
 
 /// The program that a key seems to belong to.

@@ -102,7 +102,6 @@ impl Api {
     }
 
     /// Does the same, and also returns whether failsafe mode is active.
-    #[doc(hidden)]
     pub async fn status_with_failsafe(
         &self,
         base: &Url,

@@ -35,7 +35,6 @@ impl Server {
 
 /// The servers, and what would keep those that are up from committing with one another. The lists have their names.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct StoreHealth {
     pub servers: Servers,
     pub raft_leader: Option<String>,
@@ -51,14 +50,8 @@ pub struct StoreHealth {
     pub links_unchecked: Option<String>,
     /// The places of the endpoints through which this client has not reached the raft leader.
     pub failed_endpoints: Vec<usize>,
-    pub(crate) peer_ports: BTreeMap<String, u16>,
-}
-
-pub(crate) mod internal {
-    /// Returns the TCP port on which a server listens for the others, if the store shows it.
-    pub fn peer_port(health: &super::StoreHealth, server: &str) -> Option<u16> {
-        health.peer_ports.get(server).copied()
-    }
+    /// The TCP port on which each server listens for the others, if the store shows it.
+    pub peer_ports: BTreeMap<String, u16>,
 }
 
 impl From<Servers> for StoreHealth {

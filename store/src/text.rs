@@ -81,7 +81,6 @@ pub fn cut(line: &str, most: usize) -> String {
 }
 
 /// Returns the innermost cause of an error, which says the most.
-#[doc(hidden)]
 pub fn innermost(mut error: &(dyn std::error::Error + 'static)) -> String {
     loop {
         // `source` skips the error that an `io::Error` wraps.

@@ -20,6 +20,7 @@ use rustls_openssl::SUPPORTED_SIG_ALGS;
 use secrecy::ExposeSecret;
 use url::{Host, Url};
 
+pub use self::authority::has_unfit_ca;
 pub use self::explain::Server;
 use self::trust::Trust;
 use crate::access::{Endpoint, Tls};

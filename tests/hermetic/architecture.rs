@@ -112,10 +112,7 @@ fn modules(folder: &Path, path: &str) -> BTreeMap<String, BTreeSet<String>> {
         let code = code.collect::<Vec<_>>().join("\n");
         let climbs = "super::".repeat(inside.len());
         let named = named_after(&code, path).chain(named_after(&code, &climbs));
-        // The old names stand apart, and living modules only re-export them.
-        let others = named
-            .filter(|name| *name != module && name != "compat")
-            .collect::<Vec<_>>();
+        let others = named.filter(|name| *name != module).collect::<Vec<_>>();
         modules.entry(module).or_default().extend(others);
     }
     modules
@@ -226,34 +223,8 @@ fn the_daemon_does_not_import_the_setup() {
         "crate::",
     );
     assert!(modules["setup"].contains("config"));
-    // `internal` only passes items on, and nothing in its crate uses it.
-    for (module, named) in modules.iter().filter(|(name, _)| *name != "internal") {
+    for (module, named) in &modules {
         assert!(!named.contains("setup"), "{module}");
-    }
-}
-
-/// `cargo surface` skips such a module, so it has to warn whoever finds it.
-#[test]
-fn a_module_internal_is_hidden_says_so_and_only_passes_items_on() {
-    for folder in PRODUCT.split(' ') {
-        let (_, root) = &sources(&format!("{folder}/lib.rs"))[0];
-        if !root.contains("mod internal") {
-            continue;
-        }
-        assert!(
-            root.contains("#[doc(hidden)]\npub mod internal;"),
-            "{folder}"
-        );
-        let (_, text) = &sources(&format!("{folder}/internal.rs"))[0];
-        let words = text.replace("\n//!", "");
-        assert!(words.contains("not offered to other programs"), "{folder}");
-        let code = String::from_iter(text.lines().filter(|line| !line.starts_with("//")));
-        for statement in code.split_terminator(';') {
-            assert!(statement.starts_with("pub use "), "{folder}: {statement}");
-        }
-        for (path, text) in sources(folder) {
-            assert!(!text.contains("crate::internal"), "{}", path.display());
-        }
     }
 }
 

@@ -12,9 +12,11 @@ use vip_core::election::health::Health;
 use vip_core::election::lease::LeaseTerms;
 use vip_core::election::machine::{Options, Params};
 use vip_core::election::note::PreviousSession;
+use vip_core::election::pacing::Pacing;
 use vip_core::election::peer::GroupId;
 use vip_core::election::status::Outcome;
 use vip_core::election::target::{VipOrder, VipReport, VipTarget};
+use vip_core::election::words::StoreWords;
 use vip_elector::driver::{self, Environment, Link, SessionRecorder};
 use vip_elector::status::Role;
 use vip_elector::status::change::Cause;
@@ -51,14 +53,21 @@ impl Host {
     ) -> Self {
         let turns = Arc::new(Semaphore::new(0));
         let peers = Nobody::default();
-        Self::with(name, consul, memory, Options::default(), &turns, peers)
+        Self::with(
+            name,
+            consul,
+            memory,
+            (Options::default(), Pacing::SINGLE),
+            &turns,
+            peers,
+        )
     }
 
     fn with(
         name: &'static str,
         consul: &Arc<MemoryConsul>,
         memory: impl SessionRecorder + 'static,
-        options: Options,
+        (options, pacing): (Options, Pacing),
         turns: &Arc<Semaphore>,
         peers: Nobody,
     ) -> Self {
@@ -75,6 +84,8 @@ impl Host {
             previous_session: PreviousSession::Nothing,
             proven: None,
             options,
+            pacing: pacing.into(),
+            words: &StoreWords::CONSUL,
         };
         let turns = Arc::clone(turns);
         let consul = Arc::clone(consul);
@@ -185,10 +196,7 @@ async fn a_stop_takes_the_address_off_before_the_lock_is_given_up() {
 async fn a_group_leads_until_it_is_its_turn_to_give_up_its_lock() {
     let consul = Arc::new(MemoryConsul::default());
     let turns = Arc::new(Semaphore::new(1));
-    let options = Options {
-        one_of_many: true,
-        ..Options::default()
-    };
+    let options = (Options::default(), Pacing::SEVERAL);
     let mut host = Host::with(
         "web1",
         &consul,
@@ -224,7 +232,14 @@ async fn a_promise_that_the_socket_has_made_is_kept() {
     let start = tokio::time::Instant::now();
     let vouches_until = Some(start + 10 * D);
     let (options, peers) = (Options::default(), Nobody { vouches_until });
-    let mut host = Host::with("web1", &consul, Forgetful, options, &turns, peers);
+    let mut host = Host::with(
+        "web1",
+        &consul,
+        Forgetful,
+        (options, Pacing::SINGLE),
+        &turns,
+        peers,
+    );
     host.until_held().await;
     let waited = elapsed(start);
     assert!(waited >= 11 * D - MAX_LOOP_INTERVAL, "{waited:?}");

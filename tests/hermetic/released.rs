@@ -7,8 +7,6 @@ mod consul;
 mod datagrams;
 mod host;
 mod keys;
-#[path = "../released/paths.rs"]
-mod paths;
 mod release;
 mod setup;
 mod stores;

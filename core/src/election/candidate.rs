@@ -31,11 +31,9 @@ pub struct Candidate {
 
 /// How much lower the priority in its entry is while a host is [failing](super::health::Health::Failing). Configured ones
 /// are within 1000 of zero, so earlier versions rank such a host last, too.
-#[doc(hidden)]
 pub const DEMOTION: i32 = 10_000;
 
 /// Returns whether the priority in an entry is that of such a host.
-#[doc(hidden)]
 pub const fn is_demoted(priority: i32) -> bool {
     priority < -DEMOTION / 2
 }
@@ -137,7 +135,6 @@ pub fn differ(one: &[IpAddr], other: &[IpAddr]) -> bool {
 
 /// What a [`Request`] names instead of a host, to warn the leader that the store is about to lose its quorum. No trigger value
 /// has a slash.
-#[doc(hidden)]
 pub const QUORUM_ENDS: &str = "store/quorum-ends";
 
 /// A request that another host should lead: the key `<trigger key>/switchover`.

@@ -62,7 +62,6 @@ pub const LONGEST_DIRECT_LOCK_DELAY: Duration = Duration::from_secs(2);
 pub const LEAST_BEATS: u32 = 5;
 
 // The lock-delay that the short lists of earlier versions say.
-#[doc(hidden)]
 pub const QUICK_LOCK_DELAY: Duration = Duration::from_millis(500);
 
 /// Consul allows no longer lock-delay: <https://developer.hashicorp.com/consul/api-docs/session>.
@@ -174,7 +173,6 @@ impl LeaseTerms {
         }
     }
 
-    #[doc(hidden)]
     pub const fn with_quick_lock_delay(self) -> Self {
         self.with_direct_lock_delay(DIRECT_LOCK_DELAY)
     }
@@ -223,7 +221,6 @@ impl LeaseTerms {
         self.direct.is_some_and(is_short) && self.has_fence && self.kernel_lease
     }
 
-    #[doc(hidden)]
     pub fn may_be_quick(&self) -> bool {
         self.may_be_direct()
     }
@@ -380,6 +377,15 @@ impl LeaseTerms {
         match self.is_removed_in_time() {
             true => self.longest_lending_answer(),
             false => self.time_beyond_confirm(),
+        }
+    }
+
+    /// Returns how long the store may take to respond while the fence works. Without a fence in
+    /// these parameters, this equals [`longest_answer`](Self::longest_answer).
+    pub fn longest_fenced_answer(&self) -> Duration {
+        match self.may_end_fenced() {
+            true => self.time_beyond_confirm(),
+            false => self.longest_answer(),
         }
     }
 

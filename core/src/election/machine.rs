@@ -21,7 +21,6 @@ mod attempt;
 mod backing;
 mod candidacy;
 mod exchange;
-mod feature_rules;
 mod first_leader;
 mod group;
 mod group_watch;
@@ -33,9 +32,9 @@ mod leading;
 mod liveness;
 mod member;
 mod member_entry;
-pub(crate) mod new_addresses;
+pub mod new_addresses;
 mod notice;
-pub(crate) mod old_holder;
+mod old_holder;
 mod params;
 mod peers;
 mod predecessor;
@@ -43,33 +42,30 @@ mod preference;
 mod preflight;
 mod question;
 mod reachability;
-pub(crate) mod removed;
+pub mod removed;
 mod report;
 mod resigning;
 mod session;
 pub(crate) mod setback;
 mod shared;
-pub(crate) mod slow_store;
+mod slow_store;
 mod standby;
 mod tenure;
 #[cfg(test)]
 mod tests;
-pub(crate) mod times;
+mod times;
 mod troubles;
 mod vacating;
 mod vouching;
 mod watch;
 
 use alloc::boxed::Box;
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
 use self::adopting::Adopting;
 pub use self::exchange::{Action, DeadlineReason, Event};
-#[doc(hidden)]
-pub use self::feature_rules::FeatureRule;
 pub use self::heartbeat_monitor::doubted_at;
 use self::joining::Joining;
 use self::member::{Member, Position};
@@ -82,9 +78,9 @@ use self::session::Session;
 use self::shared::{Leftover, MachineContext};
 use self::standby::Standby;
 use self::times::RECOVERY;
+pub use self::times::WATCH_DELAY_AFTER_NEWS;
 use crate::election::call::{Answer, Failure, OpId};
 use crate::election::note::PreviousSession;
-use crate::election::pacing::Pacing;
 use crate::election::peer::{Datagram, Message, VoterAnswer};
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
@@ -92,7 +88,6 @@ use crate::election::status::Outcome;
 use crate::election::target::{VipOrder, VipTarget};
 use crate::election::time::Timestamp;
 use crate::election::voters::LOYALTY;
-use crate::election::words::StoreWords;
 
 /// The timeout of most requests. Confirms, renewals, watches and a few others have their own.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -138,17 +133,6 @@ impl Machine {
     /// machine looks for that first. Otherwise, if this daemon manages the address, it sends
     /// nothing before a report says that no address of ours is up.
     pub fn start(params: Params, now: Timestamp, seed: u64) -> (Self, Vec<Action>) {
-        let pacing = Arc::new(params.options.pacing());
-        Self::start_paced(params, pacing, now, seed)
-    }
-
-    /// Does the same for a group that may share its process with others.
-    pub fn start_paced(
-        params: Params,
-        pacing: Arc<Pacing>,
-        now: Timestamp,
-        seed: u64,
-    ) -> (Self, Vec<Action>) {
         let (role, leftover) = match params.previous_session.clone() {
             PreviousSession::Nothing => (State::Clearing, None),
             PreviousSession::Leftover { name, session } => (State::Clearing, Some((name, session))),
@@ -156,7 +140,7 @@ impl Machine {
                 (State::Adopting(Adopting::new(name, session, now)), None)
             }
         };
-        let mut core = MachineContext::new(params, pacing, now, seed, leftover);
+        let mut core = MachineContext::new(params, now, seed, leftover);
         let member = Box::new(Member::new(&mut core, now));
         let mut machine = Self {
             core,
@@ -167,18 +151,6 @@ impl Machine {
         machine.settle(now);
         let actions = machine.core.take_actions();
         (machine, actions)
-    }
-
-    /// Sets the words for the store in later messages. [`Params`] is released, so it cannot get a field for them.
-    #[doc(hidden)]
-    pub fn set_words(&mut self, words: &'static StoreWords) {
-        self.core.words = words;
-    }
-
-    /// Breaks a rule, to show that the simulation notices it. The daemon never calls this.
-    #[doc(hidden)]
-    pub fn break_rule(&mut self, rule: FeatureRule) {
-        self.core.broken = Some(rule);
     }
 
     /// Applies one event and returns everything the driver must do because of it.
@@ -252,7 +224,6 @@ impl Machine {
     }
 
     /// Returns whether this host would give way to a machine that claims the address. The caller reports one as [`Event::Probed`].
-    #[doc(hidden)]
     pub fn heeds_claims(&self) -> bool {
         self.core.skips_wait() && (self.member.leading().is_some() || self.core.carried.is_some())
     }

@@ -120,6 +120,51 @@ pub enum Rule {
     SilenceFollowsAnswer,
     /// A leader that reaches nobody on the network of the address says so, and is replaced. If broken, it does not look.
     CutOffLeaderGivesWay,
+    /// A leader whose `prefer` check fails hands over to a host that passes. If broken, it stays.
+    FailingLeaderHandsOver,
+    /// The lock is not handed to a host that would hand it straight back. If broken, every candidate
+    /// counts as passing.
+    SuccessorPasses,
+    /// A first leader waits until the VIP has been silent for as long as a failover takes. If
+    /// broken, two probes are enough.
+    FirstLeaderWaits,
+    /// A reply to a probe lengthens the first leader's wait. If broken, it does not.
+    AnswerLengthensWait,
+    /// A switchover target runs its wait while another program still holds the VIP on that host. If
+    /// broken, the wait starts afterwards.
+    NamedHostPrepares,
+    /// Only the switchover target runs its wait in advance. If broken, every host does.
+    OnlyNamedHostPrepares,
+    /// A leader that skipped the wait steps down if another machine claims the VIP. If broken, it
+    /// stays.
+    PreparedLeaderGivesWay,
+    /// A first leader that steps down for a conflict marks the lock vacant. If broken, it releases
+    /// the lock.
+    TenureIsRetracted,
+    /// A process destroys its predecessor's session even if no session record names it. If broken,
+    /// that session runs until its TTL.
+    PredecessorIsEnded,
+    /// A leader acts on the warning that the store is about to lose its quorum. If broken, it
+    /// deletes the warning like a request for an unknown host.
+    WarningIsHeeded,
+    /// A warned leader without voters writes a leader-only voter list. If broken, it removes the
+    /// guard.
+    WarnedLeaderListsItself,
+    /// Only a warned leader writes a leader-only voter list. If broken, any leader without voters
+    /// does.
+    LoneListNeedsWarning,
+    /// A leader-only voter list is never direct. If broken, it is.
+    LoneListIsNotDirect,
+    /// A leader-only voter list applies once the store has confirmed it. If broken, it applies from
+    /// when it is sent.
+    LoneListIsConfirmed,
+    /// The leader deletes the quorum warning only after its list is confirmed. If broken, it does so
+    /// at once.
+    WarningWaitsForList,
+    /// A quorum warning applies for 30 s. If broken, it applies for the whole tenure.
+    WarningExpires,
+    /// A quorum warning ends once another host has vouched. If broken, it still applies.
+    VoterEndsWarning,
     /// A read that several groups share answers only the groups that asked before it was sent. If
     /// broken, a call joins a read that is under way.
     ReadAnswersEarlierCalls,
@@ -144,7 +189,7 @@ impl Rule {
     ];
 
     /// All rules about a single group.
-    pub const ALL: [Self; 39] = [
+    pub const ALL: [Self; 56] = [
         Self::LeaseWithinLockDelay,
         Self::ConfirmByConsistentRead,
         Self::LeaseCountsFromRequest,
@@ -184,6 +229,23 @@ impl Rule {
         Self::NetworkIsAsked,
         Self::SilenceFollowsAnswer,
         Self::CutOffLeaderGivesWay,
+        Self::FailingLeaderHandsOver,
+        Self::SuccessorPasses,
+        Self::FirstLeaderWaits,
+        Self::AnswerLengthensWait,
+        Self::NamedHostPrepares,
+        Self::OnlyNamedHostPrepares,
+        Self::PreparedLeaderGivesWay,
+        Self::TenureIsRetracted,
+        Self::PredecessorIsEnded,
+        Self::WarningIsHeeded,
+        Self::WarnedLeaderListsItself,
+        Self::LoneListNeedsWarning,
+        Self::LoneListIsNotDirect,
+        Self::LoneListIsConfirmed,
+        Self::WarningWaitsForList,
+        Self::WarningExpires,
+        Self::VoterEndsWarning,
     ];
 
     /// Returns the rule as a short sentence.
@@ -228,6 +290,23 @@ impl Rule {
             Self::NetworkIsAsked => "the network is asked before the address is added",
             Self::SilenceFollowsAnswer => "a lock-delay of silence follows an answer",
             Self::CutOffLeaderGivesWay => "a leader that nobody reaches gives way",
+            Self::FailingLeaderHandsOver => "a failing leader hands over to a passing host",
+            Self::SuccessorPasses => "a successor must pass its check",
+            Self::FirstLeaderWaits => "a first leader waits for the VIP to be silent",
+            Self::AnswerLengthensWait => "a reply lengthens the first leader's wait",
+            Self::NamedHostPrepares => "a switchover target waits in advance",
+            Self::OnlyNamedHostPrepares => "only a switchover target waits in advance",
+            Self::PreparedLeaderGivesWay => "a leader that skipped the wait yields to a conflict",
+            Self::TenureIsRetracted => "a yielding first leader marks the lock vacant",
+            Self::PredecessorIsEnded => "a predecessor's unrecorded session is destroyed",
+            Self::WarningIsHeeded => "a leader acts on a quorum warning",
+            Self::WarnedLeaderListsItself => "a warned leader without voters lists itself",
+            Self::LoneListNeedsWarning => "a leader-only list needs a warning",
+            Self::LoneListIsNotDirect => "a leader-only list is not direct",
+            Self::LoneListIsConfirmed => "a leader-only list applies once confirmed",
+            Self::WarningWaitsForList => "a warning is deleted after the list is confirmed",
+            Self::WarningExpires => "a quorum warning expires",
+            Self::VoterEndsWarning => "a voter ends a quorum warning",
             Self::ReadAnswersEarlierCalls => "a shared read answers those who asked before it",
             Self::LeftSessionIsNotReturned => "a group is never given a session that it has left",
             Self::OneGroupEndsNoOther => "a group does not end a session that others use",

@@ -49,7 +49,6 @@ pub struct VipReport {
     /// Whether the kernel mutes the address when the lease of that order ends.
     pub is_fenced: bool,
     /// Whether somebody else has put the address on this host, where it answers whatever our lease says.
-    #[doc(hidden)]
     pub is_bypassed: bool,
     /// Why the address cannot be held here, if something prevents it.
     pub blocker: Option<Blocker>,

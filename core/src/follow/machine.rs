@@ -89,23 +89,6 @@ pub struct Machine {
     actions: Vec<Action>,
 }
 
-/// Tells a follower what [`Event::Vip`] does not.
-pub trait BypassNotes {
-    /// Records, for the next [`Event::Vip`], whether somebody else has put the address on this host.
-    fn note_bypass(&mut self, is_bypassed: bool);
-}
-
-impl BypassNotes for Machine {
-    fn note_bypass(&mut self, is_bypassed: bool) {
-        self.is_bypassed = is_bypassed;
-    }
-}
-
-/// Returns whether the [`Action::Read`] of the step at `sent` may be a *look*: a read that is no proof, and costs etcd no write.
-pub fn is_look(machine: &Machine, sent: Timestamp) -> bool {
-    machine.requests.looks.contains(&sent)
-}
-
 impl Machine {
     /// Returns a follower that knows nothing. `random` must be impossible to guess.
     pub fn new(terms: Terms, random: u128) -> Self {
@@ -138,19 +121,16 @@ impl Machine {
         }
     }
 
-    #[doc(hidden)]
     pub fn with(self, abilities: Abilities) -> Self {
         Self { abilities, ..self }
     }
 
     /// Returns what the next process is to be told as [`Abilities::was_holder`].
-    #[doc(hidden)]
     pub const fn was_holder(&self) -> bool {
         self.abilities.was_holder
     }
 
     /// Returns whether this member may still have a lease, so that the next process has to know of it.
-    #[doc(hidden)]
     pub fn counts(&self, id: PeerId) -> bool {
         self.peers
             .all
@@ -159,9 +139,19 @@ impl Machine {
     }
 
     /// Records that the answer in the next [`Event::Patroni`] with this `sent` has `failsafe_mode_is_active`.
-    #[doc(hidden)]
     pub const fn note_failsafe(&mut self, sent: Timestamp) {
         self.failsafe_at = Some(sent);
+    }
+
+    /// Records, for the next [`Event::Vip`], whether another program has added the VIP on this host.
+    pub fn note_bypass(&mut self, is_bypassed: bool) {
+        self.is_bypassed = is_bypassed;
+    }
+
+    /// Returns whether the [`Action::Read`] of the step at `sent` may be a stale read, which
+    /// confirms nothing and costs etcd no write.
+    pub fn is_look(&self, sent: Timestamp) -> bool {
+        self.requests.looks.contains(&sent)
     }
 
     /// Handles an event. The lease is compared with the clock first, because the process may have been frozen.
@@ -235,7 +225,7 @@ impl Machine {
             Event::DeadlineReached => {}
             Event::Read { sent, seen } => {
                 // A holder goes on asking a silent store at its usual pace, to be in time when that has elected a leader.
-                let is_measure = self.lease().is_none() || seen.is_some() && !is_look(self, sent);
+                let is_measure = self.lease().is_none() || seen.is_some() && !self.is_look(sent);
                 let took = is_measure.then(|| now.since(sent));
                 let read = self.requests.read_ended(sent, took);
                 let is_newest = self.seen.as_ref().is_none_or(|(last, _)| *last <= sent);

@@ -4,7 +4,6 @@ use core::time::Duration;
 
 use super::rules::Rule;
 use crate::election::lease::LeaseTerms;
-use crate::election::machine::slow_store::longest_fenced_answer;
 
 /// The default lock-delay. The address then outlasts 2.3 s without a proof, and etcd needs up to 1.9 s for a
 /// new leader.
@@ -75,6 +74,18 @@ impl Terms {
         self.longest_gap()
     }
 
+    /// Returns the timeout of [`Action::Read`](super::Action::Read). With a fence, the store may
+    /// take nearly the whole lease that its response grants.
+    pub fn read_timeout(&self, has_fence: bool) -> Duration {
+        match self.source == Source::Key && has_fence {
+            true => self
+                .of_long_lease(true)
+                .longest_fenced_answer()
+                .min(LOCK_DELAY),
+            false => self.timeout(),
+        }
+    }
+
     /// Returns how far apart two requests may have been sent, if their answers are to show that nothing happened in between.
     pub(super) fn longest_gap(&self) -> Duration {
         self.of_lease().longest_answer().min(Duration::from_secs(2))
@@ -115,14 +126,5 @@ impl Terms {
         let longest = Duration::from_millis(milliseconds);
         self.interval
             .clamp(Duration::from_millis(ALERT_PACE), longest)
-    }
-}
-
-/// Returns how long to wait for the answer to [`Action::Read`](super::Action::Read). Behind a fence, a store may take nearly
-/// all of the lease that its answer gives.
-pub fn read_timeout(terms: &Terms, has_fence: bool) -> Duration {
-    match terms.source == Source::Key && has_fence {
-        true => longest_fenced_answer(&terms.of_long_lease(true)).min(LOCK_DELAY),
-        false => terms.timeout(),
     }
 }

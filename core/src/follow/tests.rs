@@ -184,7 +184,7 @@ fn a_leader_gives_nothing_and_one_that_was_replaced_gives_once() {
 #[test]
 fn a_holder_with_a_foreign_copy_of_the_address_gives_nothing() {
     let mut bench = Bench::holder(Source::Key);
-    machine::BypassNotes::note_bypass(&mut bench.machine, true);
+    bench.machine.note_bypass(true);
     bench.run(250, Some(Seen::Other(None)), says(503, false));
     for question in [2, 2] {
         bench.step(Event::Asked(asker(question)));

@@ -102,23 +102,22 @@ impl AddressDefence {
         announces
     }
 
+    /// Returns whether the conflicting host has stopped replying.
+    ///
+    /// Silence from a host that has never replied proves nothing, because a switch may drop the
+    /// probes. If the host replies again, the conflict is reported at once, because its rate limit
+    /// has expired by then.
+    pub fn has_rival_gone(&self, now: Timestamp) -> bool {
+        self.missed >= Some(MISSED)
+            && self
+                .heard
+                .is_some_and(|at| now.since(at) >= DEFEND_INTERVAL)
+    }
+
     fn defend(&mut self, now: Timestamp) -> bool {
         let may = take_turn(&mut self.defended, now);
         self.owes_defence &= !may;
         may
-    }
-}
-
-pub(crate) mod internal {
-    use super::{AddressDefence, DEFEND_INTERVAL, MISSED, Timestamp};
-
-    /// Returns whether the other machine has stopped answering. The silence of one that has never answered shows nothing:
-    /// a switch may drop the questions. If it answers again, that is told at once, because its last turn is over by then.
-    pub fn has_rival_gone(defence: &AddressDefence, now: Timestamp) -> bool {
-        defence.missed >= Some(MISSED)
-            && defence
-                .heard
-                .is_some_and(|at| now.since(at) >= DEFEND_INTERVAL)
     }
 }
 
@@ -175,7 +174,7 @@ mod tests {
                 guard.hear(at(ms + 1), true);
             }
             guard.follow_up(at(ms + 600), at(*ms));
-            internal::has_rival_gone(&guard, at(ms + 600))
+            guard.has_rival_gone(at(ms + 600))
         })
     }
 

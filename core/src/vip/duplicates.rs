@@ -14,7 +14,6 @@ pub const REPEATS: u32 = 4;
 
 /// What came back for an address that could be asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Reply {
     /// Nothing.
     Silence,

@@ -23,7 +23,7 @@
 //! leaves no whole second.
 
 mod observed;
-pub(crate) mod put_back;
+mod put_back;
 #[cfg(test)]
 mod tests;
 
@@ -33,6 +33,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 pub use self::observed::{Observed, ObservedLink, ObservedVip, VipState};
+pub use self::put_back::OwnAddress;
 use self::put_back::{EMPTIED, PutBack, Wait};
 use crate::election::lease::{KernelLifetime, Lease};
 use crate::election::target::{Blocker, VipOrder, VipReport, VipTarget};

@@ -4,7 +4,6 @@ use std::io::{ErrorKind, Read};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
 
-use vip_netlink::internal::list_connections_at;
 use vip_netlink::{Connection, Connections, Error, Netlink, Resets};
 
 use crate::world::{Outcome, PATIENCE, World, host, link, seconds};
@@ -13,7 +12,7 @@ const ADDRESSES: [&str; 2] = ["192.0.2.9", "2001:db8::9"];
 
 fn of(connections: &mut Connections, client: SocketAddr) -> Result<Vec<Connection>, Error> {
     let mut found = Vec::new();
-    connections.list(|one| found.push(one))?;
+    connections.list(&[], |one| found.push(one))?;
     found.retain(|one| one.remote == client);
     Ok(found)
 }
@@ -43,7 +42,7 @@ pub(crate) async fn filtered(world: World) -> Outcome {
     for wanted in [&[1][..], &[0, 1], &[3], &[3, 4], &[2, 4], &[0, 1, 3]] {
         let wanted = Vec::from_iter(wanted.iter().map(|it| all[*it]));
         let mut found = Vec::new();
-        list_connections_at(&mut connections, &wanted, |one| found.push(one.local))?;
+        connections.list(&wanted, |one| found.push(one.local))?;
         found.sort();
         let mut expected: Vec<_> = clients
             .iter()

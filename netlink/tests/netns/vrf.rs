@@ -40,7 +40,7 @@ pub(crate) async fn muted_and_reset(world: World) -> Outcome {
         sleep(SILENCE);
         assert!(connect(SILENCE)?.is_err(), "{address}");
         let mut found = Vec::new();
-        connections.list(|connection| found.push(connection))?;
+        connections.list(&[], |connection| found.push(connection))?;
         found.retain(|connection| connection.local == service);
         assert_eq!(found.len(), 1, "{found:?}");
         connections.end(&found[0])?;

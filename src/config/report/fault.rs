@@ -224,7 +224,6 @@ pub enum Fault {
          `mtu`, `advmss` or `onlink` if needed"
     )]
     Route { why: String },
-    #[doc(hidden)]
     #[error("is given beside {other}; keep one of them")]
     TwoProbes { other: Origin },
     #[error("is no URL; write one like http://127.0.0.1:80/health")]

@@ -9,7 +9,6 @@ use vip_store::access;
 use vip_store::admin::{Check, CheckState};
 use vip_store::consul::Client;
 use vip_store::consul::probe::Verdict;
-use vip_store::internal::script_checks;
 
 use crate::config::Config;
 use crate::doctor::acl::{self, Loss, Need};
@@ -122,7 +121,7 @@ async fn checks(
 pub(super) async fn scripts(facts: &Facts, client: &Client) -> BTreeSet<String> {
     let mut checks = facts.checks.iter().flat_map(|(_, it)| it).flatten();
     match checks.any(|it| it.state == CheckState::Warning) {
-        true => script_checks(client, TIMEOUT).await.unwrap_or_default(),
+        true => client.script_checks(TIMEOUT).await.unwrap_or_default(),
         false => BTreeSet::new(),
     }
 }

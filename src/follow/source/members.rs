@@ -10,7 +10,6 @@ use url::Url;
 use vip_base::clock;
 use vip_core::election::call::{Failure, FailureKind};
 use vip_core::election::time::Timestamp;
-use vip_core::internal::read_timeout;
 use vip_store::any::AnyAdmin;
 use vip_store::follow::{Key, Reader};
 use vip_store::patroni::documents::{self, Members, Settings};
@@ -119,7 +118,7 @@ impl Source {
         let [members, failsafe, config] =
             ["members/", "failsafe", "config"].map(|it| format!("{prefix}/{it}"));
         // No lease counts from this request, so a late answer is of use without a fence, too.
-        let (asked_at, timeout) = (clock::now(), read_timeout(&self.follow.terms, true));
+        let (asked_at, timeout) = (clock::now(), self.follow.terms.read_timeout(true));
         let (keys, failsafe, config) = join3(
             store.read_below(&members, timeout),
             store.read_key(&failsafe, timeout),

@@ -6,8 +6,8 @@ use std::net::{IpAddr, SocketAddr};
 use thiserror::Error;
 use vip_core::election::candidate::GroupRead;
 use vip_core::election::lock::LockState;
+use vip_core::election::machine::new_addresses::is_new;
 use vip_core::election::voters::{Host, Voters};
-use vip_core::internal::is_new;
 
 use crate::operate::text::{one_line, sentence};
 use crate::status::GroupReport;

@@ -54,7 +54,6 @@ pub enum SettingsError {
         command: String,
     },
     /// No daemon runs, and there is not exactly one file that could be meant.
-    #[doc(hidden)]
     #[error("{0}; name a file with --config, or a group with --trigger-key{1}")]
     NoneRuns(String, String),
     /// It is not clear which daemon is meant.
@@ -346,7 +345,7 @@ impl Startup {
             .flags
             .vip_manager_config
             .iter_mut()
-            .chain(&mut cli.flags.follow.config);
+            .chain(&mut cli.flags.config);
         for path in files.chain(&mut cli.flags.config_dir) {
             *path = self.directory.join(&path);
         }

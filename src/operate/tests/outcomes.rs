@@ -6,6 +6,7 @@ use std::path::Path;
 use tokio::time::Instant;
 use vip_core::election::lock::LockRead;
 use vip_store::admin::{Freshness, GroupEntries, GroupState, Ownership, TriggerKey};
+use vip_store::servers::{Servers, StoreHealth};
 
 use super::*;
 use crate::cli::style::Style;
@@ -101,18 +102,6 @@ impl Store {
                 }),
             },
         }
-    }
-}
-
-impl vip_store::internal::Marks for Store {
-    async fn set_mark(
-        &self,
-        _: &str,
-        _: &str,
-        _: Option<&[u8]>,
-        _: Duration,
-    ) -> Result<(), Failure> {
-        unreachable!("no group here has a new address")
     }
 }
 
@@ -264,6 +253,34 @@ impl Admin for Store {
 
     async fn retire(&self, _: &[&str], _: &str, _: Duration) -> Result<(), Failure> {
         unimplemented!()
+    }
+
+    async fn set_mark(
+        &self,
+        _: &str,
+        _: &str,
+        _: Option<&[u8]>,
+        _: Duration,
+    ) -> Result<(), Failure> {
+        unreachable!("no group here has a new address")
+    }
+
+    async fn store_health(&self, _: Duration, timeout: Duration) -> Result<StoreHealth, Failure> {
+        let unchecked = Some("it does not show them".to_owned());
+        Ok(StoreHealth {
+            disks_unchecked: unchecked.clone(),
+            links_unchecked: unchecked,
+            ..self.servers(timeout).await?.into()
+        })
+    }
+
+    async fn write_reports(
+        &self,
+        _: &[(&str, &[u8])],
+        _: &str,
+        _: Duration,
+    ) -> Result<(), Failure> {
+        unreachable!("only daemons write reports")
     }
 
     async fn force_failovers(

@@ -21,8 +21,6 @@ use vip_core::election::peer::GroupId;
 use vip_core::election::session::SessionId;
 
 use super::{ID, Key, MAGIC, SIGNATURE, SecretId, VERSION, hmac, take, uuid};
-#[doc(hidden)]
-pub use crate::compat::renamed::peers_wire_list::*;
 
 /// The maximum length of a part in bytes. Every network can carry it without fragmentation.
 pub const LONGEST: usize = 1200;

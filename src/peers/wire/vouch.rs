@@ -15,8 +15,6 @@ use vip_core::election::peer::GroupId;
 use vip_core::election::voters::VoterKind;
 
 use super::{ID, Key, MAGIC, SIGNATURE, SecretId, VERSION, hmac, take};
-#[doc(hidden)]
-pub use crate::compat::renamed::peers_wire_vouch::*;
 
 /// How many groups a datagram can name. Every network can carry it without fragmentation.
 pub const MAX_GROUPS: usize = 128;

@@ -12,7 +12,7 @@ use vip_core::election::status::{Feature, StoreOperation, StoreProblem};
 use vip_core::election::time::Timestamp;
 use vip_core::election::voters::UNLISTED_WAIT;
 use vip_core::follow::Seen;
-use vip_core::internal::Answerer;
+use vip_core::vip::leader_watch::Answerer;
 use vip_store::entries::MAX_REPORT;
 use vip_store::text::shell_word;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
-use vip_core::internal::Answerer;
+use vip_core::vip::leader_watch::Answerer;
 
 use super::kind::Kind;
 use super::value::State::Unknown;

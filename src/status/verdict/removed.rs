@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use vip_core::internal::is_removed;
+use vip_core::election::machine::removed::is_removed;
 
 use super::facts::{Election, Facts};
 use super::kind::Kind;

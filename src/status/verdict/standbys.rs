@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use vip_core::election::candidate::{Candidate, GroupRead, differ, is_demoted};
-use vip_core::internal::Answerer;
+use vip_core::vip::leader_watch::Answerer;
 use vip_store::text::shell_word;
 
 use super::facts::{Election, Facts, HostReport, Reports};

@@ -31,7 +31,6 @@ pub enum State {
 
 /// Why a group is not ready.
 #[derive(Clone, Debug, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Reason {
     /// The state that this reason puts the group in.
     pub state: State,
@@ -55,7 +54,6 @@ pub struct Reason {
 /// The verdict of one group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
-#[non_exhaustive]
 pub struct Verdict {
     /// The worst state of the reasons.
     pub state: State,

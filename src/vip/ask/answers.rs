@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tracing::debug;
 use vip_base::error_chain::Chain;
 use vip_base::lock::lock;
-use vip_netlink::internal::{HeardClaim, await_claims, take_claims};
+use vip_netlink::listen::HeardClaim;
 use vip_netlink::{Error, Interest, Listener, Mac};
 
 /// The pause after a failed read.
@@ -158,7 +158,7 @@ impl Socket {
     async fn keep_reading(self: Arc<Self>) {
         loop {
             let read = match self.read() {
-                Ok(true) => await_claims(&self.listener).await,
+                Ok(true) => self.listener.await_claims().await,
                 Ok(false) => {
                     yield_now().await;
                     continue;
@@ -176,7 +176,7 @@ impl Socket {
     fn read(&self) -> Result<bool, Error> {
         // Locked before the read, so that no claim is on its way in another thread when a question ends.
         let waiting = lock(&self.waiting);
-        take_claims(&self.listener, |heard| {
+        self.listener.take_claims(|heard| {
             let place = (heard.interface, heard.claim.address);
             let Some(senders) = waiting.get(&place) else {
                 return self.overhear(place);

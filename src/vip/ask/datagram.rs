@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use tokio::net::UdpSocket;
 use tokio::time::{Instant, timeout};
-use vip_core::internal::far_from;
+use vip_core::vip::proxy::far_from;
 use vip_netlink::Netlink;
 
 use super::occupant::{COMMAND_PATIENCE, COMMAND_TRIES};

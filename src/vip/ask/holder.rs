@@ -11,8 +11,8 @@ use vip_base::error_chain::Chain;
 use vip_core::election::machine::HOLDER_ANSWER_TIME;
 use vip_core::election::status::Occupant;
 use vip_core::election::time::Timestamp;
-use vip_core::internal::{MOST_ADDRESSES, Survey, SurveyQuestion, Way};
 use vip_core::vip::duplicates::Reply;
+use vip_core::vip::survey::{MOST_ADDRESSES, Survey, SurveyQuestion, Way};
 use vip_netlink::{Error, Link, Tables};
 
 use super::question::Asker;

@@ -4,7 +4,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use vip_core::internal::{Answered, far_from};
+use vip_core::vip::proxy::{Answered, far_from};
 use vip_netlink::{Claim, Error, Link, Mac, Tables};
 
 use super::question::{Asker, answers_probe};

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use vip_base::lock::lock;
-use vip_core::internal::MOST_MACHINES;
-use vip_netlink::internal::HeardClaim;
+use vip_core::vip::survey::MOST_MACHINES;
+use vip_netlink::listen::HeardClaim;
 use vip_netlink::{Announcer, Claim, Error, Interest, Link, Mac, Netlink};
 
 use super::answers::{Answers, ExpectedAnswers};

@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use vip_netlink::fence::Ruleset;
-use vip_netlink::internal::{delete_empty_fence, fenced_addresses};
+use vip_netlink::fence::{Ruleset, delete_empty_fence, fenced_addresses};
 use vip_netlink::{Error, Netlink, Tables};
 
 /// An address that is mute, although no daemon's copy of it is here.

@@ -20,7 +20,7 @@ use crate::consul::owner::patroni_siblings;
 use crate::consul::rule::Rule;
 use crate::consul::txn::GroupKeys;
 use crate::entries::{self, HOST_DRAINS};
-use crate::servers::Servers;
+use crate::servers::{Servers, StoreHealth};
 
 impl Admin for Client {
     async fn read_lock(
@@ -227,6 +227,15 @@ impl Admin for Client {
         super::servers::of(self, timeout).await
     }
 
+    async fn store_health(&self, _: Duration, timeout: Duration) -> Result<StoreHealth, Failure> {
+        let unchecked = Some("it does not show them".to_owned());
+        Ok(StoreHealth {
+            disks_unchecked: unchecked.clone(),
+            links_unchecked: unchecked,
+            ..Admin::servers(self, timeout).await?.into()
+        })
+    }
+
     async fn write_reports(
         &self,
         reports: &[(&str, &[u8])],
@@ -238,6 +247,16 @@ impl Admin for Client {
 
     async fn retire(&self, groups: &[&str], host: &str, timeout: Duration) -> Result<(), Failure> {
         Client::retire(self, groups, host, timeout).await
+    }
+
+    async fn set_mark(
+        &self,
+        group: &str,
+        key: &str,
+        content: Option<&[u8]>,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        Client::set_mark(self, group, key, content, timeout).await
     }
 
     async fn force_failovers(

@@ -187,20 +187,13 @@ impl Client {
         let node = name::node(check.node).map_err(|why| reply.invalid_answer(&why))?;
         Ok(Some(Check { node, ..check }))
     }
-}
 
-pub(crate) mod internal {
-    use super::{BTreeSet, Client, Duration, Failure};
-
-    /// Asks the agent for the IDs of its checks that are scripts.
+    /// Returns the IDs of the agent's checks that are scripts.
     ///
     /// # Errors
     /// See [`Failure`].
-    pub async fn script_checks(
-        client: &Client,
-        timeout: Duration,
-    ) -> Result<BTreeSet<String>, Failure> {
-        Ok(client.checks_and_scripts(timeout).await?.1)
+    pub async fn script_checks(&self, timeout: Duration) -> Result<BTreeSet<String>, Failure> {
+        Ok(self.checks_and_scripts(timeout).await?.1)
     }
 }
 

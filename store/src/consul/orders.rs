@@ -182,15 +182,15 @@ impl Client {
         done.into_iter().try_for_each(|done| done.map(drop))
     }
 
-    pub(crate) async fn set_mark(
+    pub(super) async fn set_mark(
         &self,
         group: &str,
         key: &str,
         content: Option<&[u8]>,
-        doing: &str,
         timeout: Duration,
     ) -> Result<(), Failure> {
         let operation = content.map_or(Op::Delete(key), |content| Op::Set(plain(key, content)));
+        let doing = &format!("change {key}");
         let done = self.order(group, &[operation], doing, timeout).await;
         done.map(drop)
     }

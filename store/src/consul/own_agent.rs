@@ -126,12 +126,10 @@ impl OwnAgent {
             was_interrupted: interrupted_at.is_some_and(|at| at >= self.last_asked),
         })
     }
-}
 
-pub(crate) mod internal {
-    /// Returns whether a check in the agent's last answer is a script.
-    pub fn is_script(agent: &super::OwnAgent, id: &str) -> bool {
-        agent.scripts.contains(id)
+    /// Returns whether the agent's last response listed the check `id` as a script.
+    pub fn is_script(&self, id: &str) -> bool {
+        self.scripts.contains(id)
     }
 }
 

@@ -101,7 +101,6 @@ impl Transport {
     }
 
     /// Does the same for a daemon, which outlives its certificates and passwords.
-    #[doc(hidden)]
     pub fn renewing(
         access: &Access,
         borrowed_for: Option<Arc<[String]>>,

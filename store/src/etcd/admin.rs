@@ -310,6 +310,21 @@ impl Admin for Client {
         done.into_iter().try_for_each(|done| done.map(drop))
     }
 
+    async fn set_mark(
+        &self,
+        _: &str,
+        key: &str,
+        content: Option<&[u8]>,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        let put = |content: &[u8]| Op::put(key, content.to_vec(), NO_LEASE);
+        let operation = content.map_or_else(|| Op::Delete(key.to_owned()), put);
+        let txn = Txn::new(Vec::new(), vec![operation]);
+        self.order(&format!("change {key}"), txn, timeout)
+            .await
+            .map(drop)
+    }
+
     async fn force_failovers(
         &self,
         locks: &[(&str, Option<u64>)],
@@ -338,19 +353,6 @@ impl Client {
     /// Carries out a transaction, and returns the index of what it has written. Fails with `Changed` if its conditions do not hold.
     async fn order(&self, doing: &str, txn: Txn, timeout: Duration) -> Result<u64, Failure> {
         index(doing, self.transact_alone((doing, &txn), timeout).await)
-    }
-
-    pub(crate) async fn set_mark(
-        &self,
-        key: &str,
-        content: Option<&[u8]>,
-        doing: &str,
-        timeout: Duration,
-    ) -> Result<(), Failure> {
-        let put = |content: &[u8]| Op::put(key, content.to_vec(), NO_LEASE);
-        let operation = content.map_or_else(|| Op::Delete(key.to_owned()), put);
-        let txn = Txn::new(Vec::new(), vec![operation]);
-        self.order(doing, txn, timeout).await.map(drop)
     }
 
     async fn order_each(

@@ -93,7 +93,6 @@ impl Transport {
     }
 
     /// Goes with most endpoints to a cluster that was set up anew. That is safe only for a client that takes no lock.
-    #[doc(hidden)]
     pub fn follow_majority(&self) {
         self.0.clusters.follow_majority();
     }

@@ -4,10 +4,11 @@ use std::fs;
 use std::net::IpAddr;
 
 use serde_json::{Value, json};
-use vip_core::internal::{is_removed, was_held};
+use vip_core::election::machine::new_addresses::was_held;
+use vip_core::election::machine::removed::is_removed;
 use vip_elector::status::verdict::{HostReport, Reason, State, Verdict};
 use vip_elector::status::{GroupReport, Report};
-use vip_store::internal::{held_key, removed_key};
+use vip_store::entries::{held_key, removed_key};
 
 use super::consul::Consul;
 use super::release::{EARLY_V0_7, V0_7};

@@ -13,7 +13,7 @@ use vip_core::follow::Rule;
 pub use self::schedule::{Fault, Schedule};
 use crate::StoreKind;
 use crate::kernel::KernelRule;
-use crate::rules::InternalRule;
+use crate::rules::ModelRule;
 use crate::simulation::{Ended, Simulation};
 use crate::trace::Trace;
 
@@ -94,8 +94,8 @@ impl Simulation for RunOptions {
         None
     }
 
-    fn broken_internal(self) -> Option<InternalRule> {
-        self.broken_kernel_rule.map(InternalRule::Kernel)
+    fn broken_in_model(self) -> Option<ModelRule> {
+        self.broken_kernel_rule.map(ModelRule::Kernel)
     }
 
     /// A follower only reads one key, which is the same on both stores.

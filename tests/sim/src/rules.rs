@@ -1,21 +1,18 @@
-//! Pure: the rules that a simulation can break besides those of the released enum `Rule`.
+//! Pure: the rules that are enforced outside `vip-core`, and that the simulation therefore breaks in
+//! its own model of the daemon.
 
 use std::fmt;
 
-use vip_core::election::machine::FeatureRule;
-
 use crate::kernel::KernelRule;
 
-/// A rule that is no part of the released API. It is displayed as the name that `--break` takes.
+/// A rule of the simulated daemon or kernel. It is displayed as the name that `--break` takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum InternalRule {
-    /// One that the model of the daemon breaks.
+pub enum ModelRule {
+    /// A rule that applies while the kernel is busy.
     Kernel(KernelRule),
-    /// One that the shipped machine breaks.
-    Feature(FeatureRule),
-    /// A host hands over only if no other program has the address on it. Broken, its kernel does not report that, as in 0.5.0.
+    /// A host hands over only if no other program has the address on it. Broken, its kernel does not report that.
     NoHandoverBesideCopy,
-    /// A late answer of the store counts while the fence works. Broken, the machine never learns that it does, as in 0.5.0.
+    /// A late answer of the store counts while the fence works. Broken, the machine never learns that it does.
     SlowGrantCounts,
     /// A machine that also answers for the own address of a host is an old holder. Broken, no host is pinged.
     OldHolderIsRecognised,
@@ -25,42 +22,37 @@ pub enum InternalRule {
     StandbyAsksForAddress,
     /// A standby whose own port is dead is no candidate. Broken, its machine is not told.
     DeadPortWithdraws,
-    /// Only a reply shows that a neighbour is reached. Broken, so does a request of that neighbour, as in 0.6.0.
+    /// Only a reply shows that a neighbour is reached. Broken, so does a request of that neighbour.
     OnlyRepliesCount,
-    /// A standby goes on asking for the address of a leader that has lost its session. Broken, it stops, as in 0.6.0.
+    /// A standby goes on asking for the address of a leader that has lost its session. Broken, it stops.
     DeadPortEndsVouching,
     /// A silent address counts against its leader only if a third machine answers. Broken, one always seems to.
     SilenceNeedsThirdMachine,
     /// With `reclaim-after`, a preferred host asks for the lead. Broken, it never does.
     PreferredHostReclaims,
-    /// It rests after its lease has run out. Broken, that is not counted, as in 0.5.0.
+    /// It rests after its lease has run out. Broken, that is not counted.
     ReclaimRestsAfterExpiry,
-    /// A tenure takes back the record of each address that its file lacks. Broken, it stays, as in 0.7.0.
+    /// A tenure takes back the record of each address that its file lacks. Broken, it stays.
     RecordIsTakenBack,
 }
 
-impl InternalRule {
+impl ModelRule {
     /// Returns all that can be broken.
     pub fn all() -> impl Iterator<Item = Self> {
-        let features = FeatureRule::ALL.iter().copied().map(Self::Feature);
-        KernelRule::ALL
-            .map(Self::Kernel)
-            .into_iter()
-            .chain(features)
-            .chain([
-                Self::NoHandoverBesideCopy,
-                Self::SlowGrantCounts,
-                Self::OldHolderIsRecognised,
-                Self::TakenAddressStaysOff,
-                Self::StandbyAsksForAddress,
-                Self::DeadPortWithdraws,
-                Self::OnlyRepliesCount,
-                Self::DeadPortEndsVouching,
-                Self::SilenceNeedsThirdMachine,
-                Self::PreferredHostReclaims,
-                Self::ReclaimRestsAfterExpiry,
-                Self::RecordIsTakenBack,
-            ])
+        KernelRule::ALL.map(Self::Kernel).into_iter().chain([
+            Self::NoHandoverBesideCopy,
+            Self::SlowGrantCounts,
+            Self::OldHolderIsRecognised,
+            Self::TakenAddressStaysOff,
+            Self::StandbyAsksForAddress,
+            Self::DeadPortWithdraws,
+            Self::OnlyRepliesCount,
+            Self::DeadPortEndsVouching,
+            Self::SilenceNeedsThirdMachine,
+            Self::PreferredHostReclaims,
+            Self::ReclaimRestsAfterExpiry,
+            Self::RecordIsTakenBack,
+        ])
     }
 
     /// Returns the rule if it is about a busy kernel.
@@ -73,9 +65,9 @@ impl InternalRule {
     }
 }
 
-impl fmt::Display for InternalRule {
+impl fmt::Display for ModelRule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Of `Kernel(Name)` and `Feature(Name)`, only the inner name is left.
+        // Of `Kernel(Name)`, only the inner name is left.
         let name = format!("{self:?}");
         f.pad(
             name.trim_end_matches(')')

@@ -7,7 +7,7 @@ use std::time::Duration;
 use vip_core::election::rules::Rule;
 use vip_store::access::StoreKind;
 
-use crate::rules::InternalRule;
+use crate::rules::ModelRule;
 use crate::tally::Tally;
 use crate::trace::{Trace, Who};
 
@@ -33,8 +33,8 @@ pub trait Simulation: Copy + Sync {
     /// Returns the rule that is broken, if any.
     fn broken(self) -> Option<Rule>;
 
-    /// Returns the internal rule that is broken, if any.
-    fn broken_internal(self) -> Option<InternalRule>;
+    /// Returns the rule that is broken in the model of the daemon, if any.
+    fn broken_in_model(self) -> Option<ModelRule>;
 
     /// Returns the store that is simulated.
     fn store(self) -> StoreKind;
@@ -60,7 +60,7 @@ pub trait Simulation: Copy + Sync {
             words.push(format!("--without {}", numbers.join(",")));
         }
         words.extend(self.broken().map(|rule| format!("--break {rule:?}")));
-        words.extend(self.broken_internal().map(|rule| format!("--break {rule}")));
+        words.extend(self.broken_in_model().map(|rule| format!("--break {rule}")));
         words.push("--trace".to_owned());
         words.join(" ")
     }

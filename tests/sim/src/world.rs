@@ -68,7 +68,7 @@ use crate::kernel::KernelRule;
 use crate::network::Network;
 use crate::raft::{Cluster, SERVERS};
 use crate::replica::Replica;
-use crate::rules::InternalRule;
+use crate::rules::ModelRule;
 use crate::schedule::Schedule;
 use crate::simulation::{Ended, Simulation};
 use crate::tally::Tally;
@@ -81,8 +81,8 @@ pub struct RunOptions {
     pub store: StoreKind,
     /// The broken rule, if any.
     pub broken: Option<Rule>,
-    /// The broken internal rule, if any.
-    pub broken_internal: Option<InternalRule>,
+    /// The rule that is broken in the model of the daemon, if any.
+    pub broken_in_model: Option<ModelRule>,
     /// Which violations end the simulation.
     pub counted_violations: CountedViolations,
     /// Whether each process looks at the lock some time before its group runs, as one with many groups does.
@@ -108,7 +108,7 @@ impl RunOptions {
         Self {
             store: StoreKind::Consul,
             broken: Some(rule),
-            broken_internal: None,
+            broken_in_model: None,
             counted_violations: CountedViolations::All,
             looks_ahead: false,
             has_several_groups: false,
@@ -116,7 +116,7 @@ impl RunOptions {
     }
 
     fn broken_kernel_rule(self) -> Option<KernelRule> {
-        self.broken_internal?.of_kernel()
+        self.broken_in_model?.of_kernel()
     }
 }
 
@@ -162,8 +162,8 @@ impl Simulation for RunOptions {
         self.broken
     }
 
-    fn broken_internal(self) -> Option<InternalRule> {
-        self.broken_internal
+    fn broken_in_model(self) -> Option<ModelRule> {
+        self.broken_in_model
     }
 
     fn store(self) -> StoreKind {

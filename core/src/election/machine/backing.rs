@@ -248,7 +248,7 @@ impl MachineContext {
         if let Some(other) = mute.find(|other| other.value != *value) {
             return Err(NoVotersReason::CannotVouch(other.value.clone()));
         }
-        let silent_for = SILENT_FOR * self.pacing.voter_time_factor;
+        let silent_for = SILENT_FOR * self.params.pacing.voter_time_factor;
         let answering = |known: &&KnownHost| known.answered.is_some_and(|at| now < at + silent_for);
         let mut voters: Vec<&KnownHost> = self.backing.known.iter().collect();
         voters.retain(answering);
@@ -359,7 +359,7 @@ impl MachineContext {
         let pending = self.call(now, CALL_TIMEOUT, Call::Change(change));
         self.backing.writing = Some((pending, index, number));
         self.backing.must_write = false;
-        self.backing.change_at = now + LIST_PACE * self.pacing.voter_time_factor;
+        self.backing.change_at = now + LIST_PACE * self.params.pacing.voter_time_factor;
     }
 
     /// Handles an answer, if `op` is the id of the request that writes the list. The inner value is that request, if it

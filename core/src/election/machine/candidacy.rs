@@ -62,7 +62,7 @@ impl Candidacy {
         if self.is_wrong(core)
             && let Attempt::Due(_) = self.entry
         {
-            let timeout = core.queued_timeout(core.pacing.entry_timeout);
+            let timeout = core.queued_timeout(core.params.pacing.entry_timeout);
             self.entry.send_if_due(core, now, timeout, || {
                 if stands && demoted {
                     Call::Change(Change::RegisterDemoted(own.clone()))

@@ -13,8 +13,9 @@
 use alloc::format;
 use core::time::Duration;
 
-use super::{Action, CALL_TIMEOUT, DeadlineReason, FeatureRule, MachineContext};
+use super::{Action, CALL_TIMEOUT, DeadlineReason, MachineContext};
 use crate::election::call::{Call, Change};
+use crate::election::rules::Rule;
 use crate::election::status::{Ending, Occupant, StoreOperation};
 use crate::election::target::{Blocker, VipTarget};
 use crate::election::time::Timestamp;
@@ -77,7 +78,7 @@ impl MachineContext {
     pub(super) fn is_named(&self) -> bool {
         let request = self.group.request();
         request.is_some_and(|request| request.to.as_ref() == Some(&self.params.value))
-            || !self.keeps(FeatureRule::OnlyNamedHostPrepares)
+            || !self.keeps(Rule::OnlyNamedHostPrepares)
     }
 
     /// Returns whether this host is to lead as soon as another program has taken the address off it.
@@ -85,7 +86,7 @@ impl MachineContext {
         self.blocker() == Some(&Blocker::Foreign)
             && self.is_named()
             && self.is_fit()
-            && self.keeps(FeatureRule::NamedHostPrepares)
+            && self.keeps(Rule::NamedHostPrepares)
     }
 
     /// Returns whether this host goes through the waits that come before it takes the lock.
@@ -125,7 +126,7 @@ impl MachineContext {
     /// Records that another machine has the address. Does nothing unless this host skips its wait.
     pub(super) fn meet_rival(&mut self, now: Timestamp, rival: Occupant) {
         self.look_at_skipped_wait(now);
-        if !self.skips_wait() || !self.keeps(FeatureRule::PreparedLeaderGivesWay) {
+        if !self.skips_wait() || !self.keeps(Rule::PreparedLeaderGivesWay) {
             return;
         }
         let target = self.vip.as_ref().map(|vip| vip.order.target);
@@ -239,8 +240,8 @@ impl MachineContext {
     /// it has gone for good: its hosts may wait for a service to be promoted, or for a leader whose voters are lost.
     pub(super) fn silence_after(&self, answered: Option<(Timestamp, Timestamp)>) -> Duration {
         match answered {
-            _ if !self.keeps(FeatureRule::FirstLeaderWaits) => Duration::ZERO,
-            Some((first, last)) if self.keeps(FeatureRule::AnswerLengthensWait) => {
+            _ if !self.keeps(Rule::FirstLeaderWaits) => Duration::ZERO,
+            Some((first, last)) if self.keeps(Rule::AnswerLengthensWait) => {
                 self.failover_time(None) + last.since(first).min(self.params.terms.unlisted_wait())
             }
             Some(_) | None => self.failover_time(self.liveness_ttl()),

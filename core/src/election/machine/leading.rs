@@ -260,7 +260,7 @@ impl Leading {
             self.confirm.hurry(now);
         }
         let terms = *self.tenure.lease.terms();
-        let often = terms.confirm_interval() * core.pacing.confirm_patience;
+        let often = terms.confirm_interval() * core.params.pacing.confirm_patience;
         let by_read = terms.keeps(Rule::ConfirmByConsistentRead);
         let (at, _) = self.confirm.deadline(DeadlineReason::Confirm);
         if self.shared_confirm_time(core, at) <= now {
@@ -448,7 +448,7 @@ impl Leading {
     /// Returns when to send a confirm that is due at `at`. With several groups, that is a little
     /// earlier, at an instant at which the other groups of the process can confirm, too.
     fn shared_confirm_time(&self, core: &MachineContext, at: Timestamp) -> Timestamp {
-        if !core.pacing.aligns_confirms {
+        if !core.params.pacing.aligns_confirms {
             return at;
         }
         core.shared_instant(at, self.tenure.lease.terms().confirm_interval())
@@ -494,7 +494,7 @@ impl Leading {
         let is_backed = core
             .backed()
             .is_some_and(|at| now < self.missed_at(core, at));
-        self.relaxed = is_backed && core.pacing.relaxes_confirms;
+        self.relaxed = is_backed && core.params.pacing.relaxes_confirms;
         let interval = match self.relaxed {
             true => terms.relaxed_interval(),
             false => terms.confirm_interval(),

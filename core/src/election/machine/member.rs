@@ -240,7 +240,7 @@ impl Member {
                 Some(give_up(HandoverPlan::default()))
             }
             Position::Standby(standby) if core.stopping => {
-                if core.pacing.leaving_needs_permit {
+                if core.params.pacing.leaving_needs_permit {
                     core.take_turn(session.is_proof_old(core, now))?;
                 }
                 core.ending = Some(Ending::Stopping);

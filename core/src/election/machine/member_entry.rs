@@ -81,7 +81,7 @@ impl MachineContext {
         let own = self
             .entry_with_our_name()
             .filter(|entry| Some(entry.contact) == self.contact);
-        if let Some(own) = own.filter(|_| self.pacing.deletes_member_entry) {
+        if let Some(own) = own.filter(|_| self.params.pacing.deletes_member_entry) {
             self.call(now, CALL_TIMEOUT, Call::Change(deletion(own)));
         }
     }

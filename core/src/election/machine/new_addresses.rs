@@ -65,23 +65,6 @@ impl NewAddresses {
     }
 }
 
-/// What a driver does for that wait. The next step acts on it.
-pub trait NewAddressProbes {
-    /// Makes this host wait. Without this call before the first step, no address is new.
-    fn wait_for_new_addresses(&mut self);
-
-    fn new_addresses(&self) -> &NewAddresses;
-
-    /// Returns when to ask who has one of them; `None` if there is no need, or a question is under way.
-    fn next_new_address_probe(&self) -> Option<Timestamp>;
-
-    /// Returns whether to ask now. The question takes the place of an earlier one.
-    fn begin_new_address_probe(&mut self, now: Timestamp) -> bool;
-
-    /// Takes the answer to that.
-    fn end_new_address_probe(&mut self, now: Timestamp, found: Option<Occupant>);
-}
-
 #[derive(Debug, Default)]
 pub(super) struct NewAddressWait {
     is_wanted: bool,
@@ -100,22 +83,27 @@ pub(super) struct NewAddressWait {
     pub(super) blocker: Option<Blocker>,
 }
 
-impl NewAddressProbes for Machine {
-    fn wait_for_new_addresses(&mut self) {
+impl Machine {
+    /// Enables the wait for new VIPs. Call this before the first step; otherwise no VIP counts as
+    /// new.
+    pub fn wait_for_new_addresses(&mut self) {
         self.core.group.new_addresses.is_wanted = true;
     }
 
-    fn new_addresses(&self) -> &NewAddresses {
+    /// Returns the VIPs that are new to the group, and the state of their wait.
+    pub fn new_addresses(&self) -> &NewAddresses {
         &self.core.group.new_addresses.new
     }
 
-    fn next_new_address_probe(&self) -> Option<Timestamp> {
+    /// Returns when to probe the new VIPs, or `None` if no probe is needed or one is in flight.
+    pub fn next_new_address_probe(&self) -> Option<Timestamp> {
         let (core, wait) = (&self.core, &self.core.group.new_addresses);
         (!wait.new.all.is_empty() && wait.asked_at.is_none() && core.silence_counts())
             .then(|| wait.due.unwrap_or(Timestamp::ZERO))
     }
 
-    fn begin_new_address_probe(&mut self, now: Timestamp) -> bool {
+    /// Starts a probe of the new VIPs if one is due, and returns whether the caller must send it.
+    pub fn begin_new_address_probe(&mut self, now: Timestamp) -> bool {
         let is_due = self.next_new_address_probe().is_some_and(|due| due <= now);
         if is_due {
             self.core.look_at_new_addresses(now);
@@ -124,7 +112,8 @@ impl NewAddressProbes for Machine {
         is_due
     }
 
-    fn end_new_address_probe(&mut self, now: Timestamp, found: Option<Occupant>) {
+    /// Records the result of the probe in flight. The next step acts on the result.
+    pub fn end_new_address_probe(&mut self, now: Timestamp, found: Option<Occupant>) {
         let core = &mut self.core;
         let Some(asked_at) = core.group.new_addresses.asked_at.take() else {
             return;

@@ -71,7 +71,7 @@ impl MachineContext {
             sent: 0,
             due: now,
         };
-        (notice.repeat(self, now, own) && self.pacing.waits_for_receipt).then_some(notice)
+        (notice.repeat(self, now, own) && self.params.pacing.waits_for_receipt).then_some(notice)
     }
 
     /// Returns whether the last leader says that it has given the lock to `own`. Its session never leads again,
@@ -82,7 +82,7 @@ impl MachineContext {
             return false;
         }
         let sender = self.group.by_session(&said.from);
-        let sender = sender.filter(|_| self.pacing.waits_for_receipt);
+        let sender = sender.filter(|_| self.params.pacing.waits_for_receipt);
         self.receipt_to = sender.and_then(|sender| sender.contact).or(self.receipt_to);
         sender.is_some() || self.listens_to() == Some(&said.from)
     }

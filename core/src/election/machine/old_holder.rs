@@ -54,15 +54,11 @@ pub(super) struct OldHolder {
     pub(super) is_lifetime_long: bool,
 }
 
-/// Tells a machine before its first step how the kernel keeps the address.
-pub trait LifetimeNotes {
-    /// Records whether an operator has chosen the address's lifetime. The previous process's address is then taken off, and
-    /// spares no question.
-    fn note_lifetime(&mut self, is_chosen: bool);
-}
-
-impl LifetimeNotes for Machine {
-    fn note_lifetime(&mut self, is_chosen: bool) {
+impl Machine {
+    /// Records whether `address-lifetime` is set. If so, a VIP left by the previous process is
+    /// removed, and the network is probed before the VIP is added again. Call this before the first
+    /// step.
+    pub fn note_lifetime(&mut self, is_chosen: bool) {
         self.core.old_holder.is_lifetime_long = is_chosen;
     }
 }
@@ -117,7 +113,6 @@ impl OldHolder {
 impl Machine {
     /// Returns the hosts that this process has met, if a stranger with only some of the addresses is no answer to
     /// [`Action::AskForHolder`]. The caller must then keep those addresses off.
-    #[doc(hidden)]
     pub fn hosts_beside_duplicates(&self) -> Option<Vec<IpAddr>> {
         (!self.core.fears_rival()).then(|| self.core.old_holder.hosts.clone().into())
     }

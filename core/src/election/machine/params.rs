@@ -14,6 +14,7 @@ use crate::election::pacing::Pacing;
 use crate::election::peer::GroupId;
 use crate::election::target::{VipOrder, VipTarget};
 use crate::election::voters::MachineId;
+use crate::election::words::StoreWords;
 
 /// The parameters of one group's machine.
 #[derive(Clone, Debug)]
@@ -32,6 +33,10 @@ pub struct Params {
     pub proven: Option<LockProof>,
     /// The features that make a takeover faster.
     pub options: Options,
+    /// The intervals and limits that depend on how many groups the process has.
+    pub pacing: Arc<Pacing>,
+    /// The nouns that messages use for the store.
+    pub words: &'static StoreWords,
 }
 
 /// The features that make a takeover faster. Safety does not depend on any of them.
@@ -55,17 +60,6 @@ pub struct Options {
     pub machine: Option<MachineId>,
     /// Whether it only does that, and never leads.
     pub witness: bool,
-    // Released versions have exported these five. Only `Options::pacing` reads any of them.
-    #[doc(hidden)]
-    pub one_of_many: bool,
-    #[doc(hidden)]
-    pub confirm_slots: u32,
-    #[doc(hidden)]
-    pub waits_for_calm: bool,
-    #[doc(hidden)]
-    pub most_quick_hosts: usize,
-    #[doc(hidden)]
-    pub in_crowd: bool,
     /// Which virtual IPs this host would hold, if it manages any.
     pub addresses: Option<AddressesId>,
     /// These addresses themselves.
@@ -93,32 +87,12 @@ impl Default for Options {
             first_contact: None,
             machine: None,
             witness: false,
-            one_of_many: false,
-            confirm_slots: 1,
-            waits_for_calm: false,
-            most_quick_hosts: usize::MAX,
-            in_crowd: false,
             addresses: None,
             vips: Arc::default(),
             probes: false,
             asks_before_adding: false,
             gives_up_unanswered: false,
             health: Health::Good,
-        }
-    }
-}
-
-impl Options {
-    /// Returns the pacing of a machine that is started without one. By default it is [`Pacing::SINGLE`].
-    pub const fn pacing(&self) -> Pacing {
-        let usual = match (self.in_crowd, self.one_of_many) {
-            (true, _) => Pacing::LARGE,
-            (false, true) => Pacing::SEVERAL,
-            (false, false) => Pacing::SINGLE,
-        };
-        Pacing {
-            confirm_slots: self.confirm_slots,
-            ..usual
         }
     }
 }

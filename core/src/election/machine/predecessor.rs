@@ -6,10 +6,11 @@
 //! can have that address now. If the session is in use all the same, its groups lose their locks for a
 //! lock-delay, which never makes a second holder.
 
-use super::{CALL_TIMEOUT, FeatureRule, MachineContext};
+use super::{CALL_TIMEOUT, MachineContext};
 use crate::election::call::Call;
 use crate::election::candidate::{Candidate, Contact};
 use crate::election::note::PreviousSession;
+use crate::election::rules::Rule;
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
@@ -23,7 +24,7 @@ impl MachineContext {
         };
         // The session that a note names may be one that other groups go on with.
         if self.params.previous_session != PreviousSession::Nothing
-            || !self.keeps(FeatureRule::PredecessorIsEnded)
+            || !self.keeps(Rule::PredecessorIsEnded)
         {
             return;
         }

@@ -3,10 +3,11 @@
 
 use core::time::Duration;
 
-use super::{FeatureRule, MachineContext};
+use super::MachineContext;
 use crate::election::call::Successor;
 use crate::election::candidate::{Candidate, DEMOTION, is_demoted};
 use crate::election::health::Health;
+use crate::election::rules::Rule;
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
@@ -44,7 +45,7 @@ impl MachineContext {
         let is_healthier = self.is_failing()
             && self.passes(candidate)
             && !(options.gives_up_unanswered && self.came_unanswered())
-            && self.keeps(FeatureRule::FailingLeaderHandsOver);
+            && self.keeps(Rule::FailingLeaderHandsOver);
         if is_healthier {
             return Some(since.max(self.failing_since) + CHECK_SKEW);
         }
@@ -59,6 +60,6 @@ impl MachineContext {
     }
 
     fn passes(&self, candidate: &Candidate) -> bool {
-        !is_demoted(candidate.priority) || !self.keeps(FeatureRule::SuccessorPasses)
+        !is_demoted(candidate.priority) || !self.keeps(Rule::SuccessorPasses)
     }
 }

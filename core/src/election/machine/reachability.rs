@@ -99,7 +99,6 @@ impl Machine {
     /// Records for the next finding whether the leader's address has missed its last question while another machine
     /// answers. That is too little for an alarm, and enough to have the leader look at its own port. Beside a finding
     /// of silence, it shows that this port is dead.
-    #[doc(hidden)]
     pub const fn set_address_missed(&mut self, is_missed: bool) {
         self.core.reachability.is_missed = is_missed;
         self.core.reachability.is_miss_confirmed &= is_missed;

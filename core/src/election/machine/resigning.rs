@@ -21,7 +21,7 @@ use super::leading::HandoverPlan;
 use super::notice::Notice;
 use super::session::Session;
 use super::vacating::Vacating;
-use super::{CALL_TIMEOUT, DeadlineReason, FeatureRule, LOW_PRIORITY_DELAY, MachineContext, State};
+use super::{CALL_TIMEOUT, DeadlineReason, LOW_PRIORITY_DELAY, MachineContext, State};
 use crate::election::backoff::Backoff;
 use crate::election::call::{Answer, Call, Change, Failure, FailureKind, OpId, Successor};
 use crate::election::note::SessionRecord;
@@ -209,7 +209,7 @@ impl Resigning {
     /// this host may be cut off. The wait for vip-manager has its own limit.
     fn is_heard(&self, core: &MachineContext, at: Timestamp) -> bool {
         let until = self.heard_until.filter(|_| self.holds_the_lock());
-        core.pacing.shares_heartbeats && until.is_some_and(|until| at < until)
+        core.params.pacing.shares_heartbeats && until.is_some_and(|until| at < until)
             || matches!(self.step, Step::Vacate(_))
     }
 
@@ -299,8 +299,8 @@ impl Resigning {
             self.step = Step::Destroy(Attempt::Due(now));
         }
         let (session, registered) = (&self.session, self.registered);
-        let timeout = core.queued_timeout(core.pacing.handover_timeout);
-        let withdraw_timeout = core.queued_timeout(core.pacing.withdraw_timeout);
+        let timeout = core.queued_timeout(core.params.pacing.handover_timeout);
+        let withdraw_timeout = core.queued_timeout(core.params.pacing.withdraw_timeout);
         let withdraw_timeout = withdraw_timeout.min(MANY_TIMEOUT);
         match &mut self.step {
             Step::AddressOff { .. } | Step::Spend(_) | Step::Receipt(_) | Step::Stuck => {}
@@ -353,7 +353,7 @@ impl Resigning {
     /// Returns the step that gives the lock to the successor in one transaction or, without a
     /// successor, to the first host that asks for it.
     fn give_away(&self, core: &MachineContext, now: Timestamp) -> Step {
-        if self.retractions > 0 && core.keeps(FeatureRule::TenureIsRetracted) {
+        if self.retractions > 0 && core.keeps(Rule::TenureIsRetracted) {
             return Step::Retract(None, Attempt::Due(now));
         }
         let to = self.plan.to.as_deref();

@@ -103,7 +103,7 @@ impl Session {
                 core.record_sign_of_life();
                 self.proven_at = self.proven_at.max(Some(sent.issued_at));
                 let interval = renewal_interval(core, leads);
-                match core.pacing.aligns_renewals {
+                match core.params.pacing.aligns_renewals {
                     // Groups that renew at the same instant share a request, whenever they got their sessions.
                     true => core.shared_instant(sent.issued_at + interval, interval),
                     false => sent.issued_at + interval,

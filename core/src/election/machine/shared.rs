@@ -2,7 +2,6 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -20,14 +19,13 @@ use super::setback::FlapDamping;
 use super::tenure::Carried;
 use super::times::WATCH_TIMEOUT;
 use super::vouching::Vouching;
-use super::{Action, FeatureRule, Params};
+use super::{Action, Params};
 use crate::election::call::{Call, OpId, Pending};
 use crate::election::candidate::Contact;
 use crate::election::health::Health;
 use crate::election::lease::LeaseTerms;
 use crate::election::lock::LockProof;
 use crate::election::note::SessionRecord;
-use crate::election::pacing::Pacing;
 use crate::election::peer::Datagram;
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
@@ -35,16 +33,11 @@ use crate::election::status::{self, Ending, Feature, Holder, StoreOperation, Sto
 use crate::election::target::{Blocker, VipOrder, VipReport, VipTarget};
 use crate::election::time::Timestamp;
 use crate::election::voters::ListNumber;
-use crate::election::words::StoreWords;
 
 /// The state that all roles share.
 #[derive(Debug)]
 pub(super) struct MachineContext {
     pub(super) params: Params,
-    pub(super) pacing: Arc<Pacing>,
-    pub(super) words: &'static StoreWords,
-    /// The rule that a simulation has broken.
-    pub(super) broken: Option<FeatureRule>,
     pub(super) rng: fastrand::Rng,
     pub(super) ops: u64,
     pub(super) sessions: u64,
@@ -127,7 +120,6 @@ impl MachineContext {
     /// Returns the state before any event.
     pub(super) fn new(
         params: Params,
-        pacing: Arc<Pacing>,
         now: Timestamp,
         seed: u64,
         leftover: Option<Leftover>,
@@ -146,9 +138,6 @@ impl MachineContext {
             twin: None,
             list_beside_twin: None,
             params,
-            pacing,
-            words: &StoreWords::CONSUL,
-            broken: None,
             rng: fastrand::Rng::with_seed(seed),
             ops: 0,
             sessions: 0,
@@ -253,7 +242,7 @@ impl MachineContext {
     /// Returns the timeout of a request that usually has this one. In a large process, it may wait behind those of all
     /// other groups. To give it up and ask again would only be more work for a store that is slow already.
     pub(super) fn queued_timeout(&self, usual: Duration) -> Duration {
-        match self.pacing.longest_queue {
+        match self.params.pacing.longest_queue {
             Some(longest) => usual.max(self.params.terms.lock_delay() / 2).min(longest),
             None => usual,
         }
@@ -261,27 +250,27 @@ impl MachineContext {
 
     /// Rounds `at` down to one of the few instants in each `interval` that all groups of the process use.
     pub(super) fn shared_instant(&self, at: Timestamp, interval: Duration) -> Timestamp {
-        let beat = interval / self.pacing.confirm_slots;
+        let beat = interval / self.params.pacing.confirm_slots;
         let past = at.since_boot().as_nanos() % beat.as_nanos().max(1);
         at.before(Duration::from_nanos(
             u64::try_from(past).unwrap_or_default(),
         ))
     }
 
-    pub(super) fn keeps(&self, rule: FeatureRule) -> bool {
-        self.broken != Some(rule)
+    pub(super) fn keeps(&self, rule: Rule) -> bool {
+        self.params.terms.keeps(rule)
     }
 
     /// Returns how long a watch may stay open.
     pub(super) fn watch_timeout(&self) -> Duration {
-        WATCH_TIMEOUT.max(self.params.terms.lock_delay() * self.pacing.watch_lock_delays)
+        WATCH_TIMEOUT.max(self.params.terms.lock_delay() * self.params.pacing.watch_lock_delays)
     }
 
     /// Returns `None` if other groups of the process have to give up their locks first. A thousand locks are
     /// given up one after the other, and this host can lead until it is the turn of its own. While the store is
     /// silent, no lock can be handed over, so nobody waits: a process that stops must not leave its addresses.
     pub(super) fn take_turn(&mut self, is_store_silent: bool) -> Option<()> {
-        let may = self.has_turn || is_store_silent || !self.pacing.handover_needs_permit;
+        let may = self.has_turn || is_store_silent || !self.params.pacing.handover_needs_permit;
         self.wants_turn = !may;
         may.then_some(())
     }

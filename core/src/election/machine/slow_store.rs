@@ -10,23 +10,11 @@ use super::{Machine, MachineContext};
 use crate::election::lease::{Lease, LeaseTerms};
 use crate::election::time::Timestamp;
 
-/// Tells a machine what no [`Event`](super::Event) does.
-pub trait FenceNotes {
-    /// Records for the next steps whether the kernel can mute an address. Until then, the machine assumes that it cannot.
-    fn note_fence(&mut self, works: bool);
-}
-
-impl FenceNotes for Machine {
-    fn note_fence(&mut self, works: bool) {
+impl Machine {
+    /// Records whether the kernel can currently mute a VIP. Until the first call, the machine
+    /// assumes that it cannot.
+    pub fn note_fence(&mut self, works: bool) {
         self.core.fence_works = works;
-    }
-}
-
-/// Returns how long an answer may take while the fence works, if these terms have one.
-pub fn longest_fenced_answer(terms: &LeaseTerms) -> Duration {
-    match terms.may_end_fenced() {
-        true => terms.time_beyond_confirm(),
-        false => terms.longest_answer(),
     }
 }
 
@@ -34,7 +22,7 @@ impl MachineContext {
     /// Returns how long the answer to a proof may take to be of use.
     pub(super) fn longest_answer(&self, terms: &LeaseTerms) -> Duration {
         match self.fence_works {
-            true => longest_fenced_answer(terms),
+            true => terms.longest_fenced_answer(),
             false => terms.longest_answer(),
         }
     }

@@ -45,10 +45,12 @@ use crate::election::health::Health;
 use crate::election::lease::{Lease, LeaseTerms};
 use crate::election::lock::{LockRead, LockState};
 use crate::election::note::SessionRecord;
+use crate::election::pacing::Pacing;
 use crate::election::peer::{Datagram, GroupId};
 use crate::election::session::SessionId;
 use crate::election::status::{Ending, Feature, Phase};
 use crate::election::target::{Blocker, VipReport, VipTarget};
+use crate::election::words::StoreWords;
 
 const D: Duration = Duration::from_secs(3);
 const T: Duration = Duration::from_secs(10);
@@ -62,6 +64,8 @@ pub(super) fn params(terms: LeaseTerms) -> Params {
         previous_session: PreviousSession::Nothing,
         proven: None,
         options: Options::default(),
+        pacing: Pacing::SINGLE.into(),
+        words: &StoreWords::CONSUL,
     }
 }
 

@@ -11,7 +11,7 @@ impl MachineContext {
     /// Records that an answer took so long that a leader could not hold the address on it.
     pub(super) fn record_slow_answer(&mut self, took: Duration) {
         let (doing, kind) = (StoreOperation::Reading, FailureKind::Refused);
-        let store = self.words.store;
+        let store = self.params.words.store;
         let message = format!(
             "{store} answers after {} ms, and with this lock-delay the address can be held on answers that take {} ms at \
              most; find out why {store} is slow, or raise --lock-delay",

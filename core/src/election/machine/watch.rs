@@ -54,7 +54,7 @@ impl Watches {
             index: 0,
         };
         let mut all = vec![watch(|index| Call::Watch { index })];
-        if core.pacing.watches_through_leader {
+        if core.params.pacing.watches_through_leader {
             all.push(watch(|index| Call::WatchThroughLeader { index }));
         }
         Self { all, seen: 0 }

@@ -6,7 +6,6 @@ use core::time::Duration;
 
 use super::{Bench, OWN, says};
 use crate::follow::heartbeat::{Roster, Times};
-use crate::follow::machine::is_look;
 use crate::follow::{Action, Event, LOCK_DELAY, Machine, Rule, Seen, Source, Terms};
 
 /// How many reads of each kind were sent.
@@ -25,7 +24,7 @@ impl Bench {
             let sent = self.now;
             while let Some(action) = self.actions.pop() {
                 if action == Action::Read {
-                    let is_look = is_look(&self.machine, sent);
+                    let is_look = self.machine.is_look(sent);
                     *(if is_look {
                         &mut all.looks
                     } else {

@@ -26,7 +26,6 @@ pub struct Observed {
     /// Whether somebody has removed the fence, so that nothing mutes the address.
     pub lacks_fence: bool,
     /// An interface of this host on which somebody else has put the address. It answers there whatever our lease says.
-    #[doc(hidden)]
     pub bypass: Option<Arc<str>>,
 }
 

@@ -23,12 +23,6 @@ pub struct OwnAddress {
     pub carrier_delay: Duration,
 }
 
-/// Tells a reconciler of the host's own address.
-pub trait OwnAddressLooks {
-    /// Does what [`Reconciler::looked`] does, for a look that has ended at `now`.
-    fn looked_with(&mut self, now: Timestamp, seen: Observed, own: OwnAddress);
-}
-
 /// How far the wait for the host's own address has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Wait {
@@ -49,8 +43,9 @@ pub(super) struct PutBack {
     pub(super) is_up: bool,
 }
 
-impl OwnAddressLooks for Reconciler {
-    fn looked_with(&mut self, now: Timestamp, seen: Observed, own: OwnAddress) {
+impl Reconciler {
+    /// Records the kernel state read at `now`, together with the state of the host's own address.
+    pub fn looked_with(&mut self, now: Timestamp, seen: Observed, own: OwnAddress) {
         let (is_lent, state) = (self.given_lifetime.is_some(), &mut self.put_back);
         if own.is_there {
             state.lost_at = None;

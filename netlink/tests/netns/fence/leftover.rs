@@ -5,8 +5,7 @@ use std::net::{IpAddr, UdpSocket};
 use std::thread::sleep;
 
 use vip_lab::netns::Namespace;
-use vip_netlink::fence::Ruleset;
-use vip_netlink::internal::delete_empty_fence;
+use vip_netlink::fence::{Ruleset, delete_empty_fence};
 use vip_netlink::{Fence, Netlink};
 
 use super::beside::nft;

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::ops::Range;
 
 use vip_core::election::rules::Rule;
-use vip_sim::rules::InternalRule;
+use vip_sim::rules::ModelRule;
 use vip_sim::sweep::sweep;
 use vip_sim::world::{CountedViolations, RunOptions, why_never_noticed};
 use vip_sim::{StoreKind, follow};
@@ -52,10 +52,10 @@ pub(crate) fn print(store: StoreKind, several: bool) -> io::Result<bool> {
         out.flush()?;
     }
     if !several {
-        for rule in InternalRule::all() {
+        for rule in ModelRule::all() {
             let line = first_noticed(RunOptions {
                 store,
-                broken_internal: Some(rule),
+                broken_in_model: Some(rule),
                 ..RunOptions::default()
             });
             all &= line.is_some();

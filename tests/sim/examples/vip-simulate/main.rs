@@ -12,7 +12,7 @@ use anyhow::bail;
 use clap::Parser;
 use vip_core::election::rules::Rule;
 use vip_sim::invariants::Violation;
-use vip_sim::rules::InternalRule;
+use vip_sim::rules::ModelRule;
 use vip_sim::shrink::shrink;
 use vip_sim::simulation::Simulation;
 use vip_sim::sweep::{Failed, Swept, sweep};
@@ -74,8 +74,8 @@ fn main() -> anyhow::Result<ExitCode> {
 
 /// Runs the simulations and prints the results. Returns whether the safety guarantee held.
 fn run(arguments: &Arguments) -> anyhow::Result<bool> {
-    let broken_internal = internal_rule(arguments);
-    if let Some(rule) = broken_internal.filter(|rule| rule.of_kernel().is_none())
+    let broken_in_model = model_rule(arguments);
+    if let Some(rule) = broken_in_model.filter(|rule| rule.of_kernel().is_none())
         && (arguments.follow || arguments.many)
     {
         bail!("{rule} is a rule of one group's election: leave --follow and --many out");
@@ -88,7 +88,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<bool> {
                 arguments,
                 follow::RunOptions {
                     broken,
-                    broken_kernel_rule: broken_internal.and_then(InternalRule::of_kernel),
+                    broken_kernel_rule: broken_in_model.and_then(ModelRule::of_kernel),
                 },
             ),
         };
@@ -113,7 +113,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     let options = world::RunOptions {
         store,
         broken,
-        broken_internal,
+        broken_in_model,
         looks_ahead: arguments.looks_ahead,
         has_several_groups: arguments.many,
         ..world::RunOptions::default()
@@ -199,8 +199,8 @@ fn broken<R: Copy + Debug>(arguments: &Arguments, rules: &[R]) -> anyhow::Result
         return Ok(None);
     };
     let rule = named(arguments, rules);
-    if rule.is_none() && internal_rule(arguments).is_none() {
-        let others = Vec::from_iter(InternalRule::all().map(|rule| rule.to_string()));
+    if rule.is_none() && model_rule(arguments).is_none() {
+        let others = Vec::from_iter(ModelRule::all().map(|rule| rule.to_string()));
         bail!(
             "--break={name}: write one of {rules:?} or [{}]",
             others.join(", ")
@@ -209,9 +209,9 @@ fn broken<R: Copy + Debug>(arguments: &Arguments, rules: &[R]) -> anyhow::Result
     Ok(rule)
 }
 
-fn internal_rule(arguments: &Arguments) -> Option<InternalRule> {
+fn model_rule(arguments: &Arguments) -> Option<ModelRule> {
     let name = arguments.broken.as_ref()?;
-    InternalRule::all().find(|rule| rule.to_string() == *name)
+    ModelRule::all().find(|rule| rule.to_string() == *name)
 }
 
 fn named<R: Copy + Debug>(arguments: &Arguments, rules: &[R]) -> Option<R> {

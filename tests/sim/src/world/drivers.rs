@@ -9,14 +9,13 @@ use vip_core::election::peer::VoterAnswer;
 use vip_core::election::status::{Outcome, Phase};
 use vip_core::election::target::{VipOrder, VipTarget};
 use vip_core::election::time::Timestamp;
-use vip_core::internal::{FenceNotes, NewAddressProbes};
 
 use super::peers::is_heartbeat;
 use super::{Event, World};
 use crate::election::{Election, Stop};
 use crate::group::{self, Seat};
 use crate::invariants::Violation;
-use crate::rules::InternalRule;
+use crate::rules::ModelRule;
 use crate::tally::Given;
 use crate::trace::Who;
 
@@ -62,7 +61,7 @@ impl World<'_> {
                 false => self.next_input(seat, local),
             };
             let fence_works = !self.hosts[seat].kernel.fence.is_lost
-                && self.game.broken_internal != Some(InternalRule::SlowGrantCounts);
+                && self.game.broken_in_model != Some(ModelRule::SlowGrantCounts);
             let it = &mut self.hosts[seat.host];
             let election = it.seats[seat.group]
                 .election

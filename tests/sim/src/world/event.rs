@@ -7,9 +7,10 @@ use std::time::Duration;
 use vip_core::election::candidate::Secret;
 use vip_core::election::peer::{Datagram, Neighbours};
 use vip_core::election::voters::VoterKind;
-use vip_core::internal::{Asked, HolderQuestion};
 use vip_core::sharing::LocalGroupId;
 use vip_core::vip::duplicates::Reply;
+use vip_core::vip::leader_watch::Asked;
+use vip_core::vip::others::HolderQuestion;
 use vip_store::Outcome;
 
 use crate::group::Seat;

@@ -6,13 +6,13 @@ use std::time::Duration;
 use vip_core::election::health::Health;
 use vip_core::election::lease::LeaseTerms;
 use vip_core::election::lock::{LockProof, LockState};
-use vip_core::election::machine::{FeatureRule, Machine, Options, Params};
+use vip_core::election::machine::{Machine, Options, Params};
 use vip_core::election::note::PreviousSession;
 use vip_core::election::pacing::Pacing;
 use vip_core::election::peer::GroupId;
 use vip_core::election::rules::Rule;
 use vip_core::election::session::SessionId;
-use vip_core::internal::{LifetimeNotes, NewAddressProbes};
+use vip_core::election::words::StoreWords;
 use vip_core::sharing::{LocalGroupId, SessionClass};
 use vip_core::vip::announce::Announcing;
 use vip_core::vip::reconcile::Reconciler;
@@ -24,7 +24,7 @@ use crate::group::{self, Seat};
 use crate::invariants::is_unused;
 use crate::kernel::Setup;
 use crate::process::STOP_TIMEOUT;
-use crate::rules::InternalRule;
+use crate::rules::ModelRule;
 use crate::schedule::HostPlan;
 use crate::tally::Given;
 use crate::trace::Who;
@@ -77,6 +77,7 @@ impl World<'_> {
         // An earlier version leaves a lock alone that somebody has written over.
         let missing = plan.old.then_some(Rule::GuardIsRestored);
         missing
+            .or(plan.drops_warnings.then_some(Rule::WarningIsHeeded))
             .or(self.game.broken)
             .map_or(terms, |rule| terms.breaking(rule))
     }
@@ -102,25 +103,20 @@ impl World<'_> {
             previous_session: before.clone(),
             proven: self.proven(seat),
             options: self.options(seat, &plan, secret),
+            pacing: self.pacing(&plan).into(),
+            words: &StoreWords::CONSUL,
         };
         let knows_of_leader = params
             .proven
             .as_ref()
             .is_some_and(|proof| !is_unused(&proof.read.state));
         let (first, local) = (params.first_order(), self.hosts[host].clock.read(self.now));
-        let (mut machine, actions) =
-            Machine::start_paced(params, self.pacing(&plan).into(), local, self.draw.u64(..));
+        let (mut machine, actions) = Machine::start(params, local, self.draw.u64(..));
         self.tally.gave(Given::NoteLifetime);
         machine.note_lifetime(plan.address_lifetime > 0);
         if plan.shared_address.is_some() {
             self.tally.gave(Given::WaitForNewAddresses);
             machine.wait_for_new_addresses();
-        }
-        if let Some(InternalRule::Feature(rule)) = self.game.broken_internal {
-            machine.break_rule(rule);
-        }
-        if plan.drops_warnings || plan.old {
-            machine.break_rule(FeatureRule::WarningIsHeeded);
         }
         let reconciler = Reconciler::new(Announcing::of(ADDRESS));
         let mut election = Election::new(
@@ -150,7 +146,7 @@ impl World<'_> {
             has_fence: plan.has_fence,
             address_lifetime: plan.address_lifetime,
             broken: self.game.broken_kernel_rule(),
-            hides_copy: self.game.broken_internal == Some(InternalRule::NoHandoverBesideCopy),
+            hides_copy: self.game.broken_in_model == Some(ModelRule::NoHandoverBesideCopy),
         };
         it.election = Some(election);
         self.follow_order(seat);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use vip_core::election::machine::Event as Input;
 use vip_core::election::peer::Neighbours;
-use vip_core::internal::{Asked, LeaderReport};
+use vip_core::vip::leader_watch::{Asked, LeaderReport};
 
 use super::strangers::occupant;
 use super::{Event, World};
@@ -13,7 +13,7 @@ use crate::fault::{Fault, Target};
 use crate::group::Seat;
 use crate::invariants::Promise;
 use crate::request::KEY;
-use crate::rules::InternalRule;
+use crate::rules::ModelRule;
 use crate::tally::Given;
 
 /// How long a standby waits for an answer.
@@ -24,7 +24,7 @@ impl World<'_> {
     pub(super) fn ask_for_leader(&mut self, seat: Seat) {
         let plan = *self.hosts[seat.host].running_plan();
         let asks = self.schedule.surroundings.asks_leader
-            && self.game.broken_internal != Some(InternalRule::StandbyAsksForAddress)
+            && self.game.broken_in_model != Some(ModelRule::StandbyAsksForAddress)
             && plan.peer_interval.is_some()
             && !plan.witness
             && !plan.old;
@@ -35,7 +35,7 @@ impl World<'_> {
         let (id, status) = (election.id, election.machine.status());
         let is_held = status.holder.is_some();
         let goes_on = status.vouches_for.is_some()
-            && self.game.broken_internal != Some(InternalRule::DeadPortEndsVouching);
+            && self.game.broken_in_model != Some(ModelRule::DeadPortEndsVouching);
         let vouched = election.machine.listens_to().filter(|_| goes_on).cloned();
         let leader = status.holder.map(|holder| holder.session).or(vouched);
         election.leader_watch.follow(leader.as_ref());
@@ -61,7 +61,7 @@ impl World<'_> {
     /// Records the result of that question.
     pub(super) fn leader_answered(&mut self, seat: Seat, asked: &Asked) {
         let neighbours =
-            match self.game.broken_internal == Some(InternalRule::SilenceNeedsThirdMachine) {
+            match self.game.broken_in_model == Some(ModelRule::SilenceNeedsThirdMachine) {
                 true => Neighbours::Others(asked.at),
                 false => self.neighbours_of(seat.host, None),
             };
@@ -78,7 +78,7 @@ impl World<'_> {
 
     /// Takes the newest finding for the machine, as the driver does.
     pub(super) fn next_finding(&mut self, seat: Seat) -> Option<Input> {
-        let tells_isolation = self.game.broken_internal != Some(InternalRule::DeadPortWithdraws);
+        let tells_isolation = self.game.broken_in_model != Some(ModelRule::DeadPortWithdraws);
         let election = self.hosts[seat].election.as_mut()?;
         std::mem::take(&mut election.has_finding).then_some(())?;
         let watch = &election.leader_watch;

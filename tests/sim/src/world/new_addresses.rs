@@ -4,9 +4,10 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use vip_core::election::machine::new_addresses::{is_new, was_held};
+use vip_core::election::machine::removed::{is_removed, removed_addresses};
 use vip_core::election::time::Timestamp;
-use vip_core::internal::{NewAddressProbes, is_new, is_removed, removed_addresses, was_held};
-use vip_store::internal::{held_key, removed_key};
+use vip_store::entries::{held_key, removed_key};
 
 use super::World;
 use super::strangers::occupant;
@@ -16,7 +17,7 @@ use crate::group::{self, Seat};
 use crate::invariants::Promise;
 use crate::replica::Command;
 use crate::request::KEY;
-use crate::rules::InternalRule;
+use crate::rules::ModelRule;
 use crate::tally::Given;
 
 impl World<'_> {
@@ -81,7 +82,7 @@ impl World<'_> {
             |it: &IpAddr| was_held(&read, *it) == Some(true) || is_removed(&read, *it);
         let served = own.filter(|it| self.has_address(seat) && !is_recorded(it));
         let mut unserved = election.machine.new_addresses().unserved.clone();
-        unserved.retain(|_| self.game.broken_internal != Some(InternalRule::RecordIsTakenBack));
+        unserved.retain(|_| self.game.broken_in_model != Some(ModelRule::RecordIsTakenBack));
         if let Some(address) = served {
             self.by_hand(Command::Put(held_key(KEY, address), "held".to_owned()));
         }

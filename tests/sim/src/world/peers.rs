@@ -14,7 +14,7 @@ use vip_core::sharing::LocalGroupId;
 
 use super::{Event, World};
 use crate::group::{self, Seat};
-use crate::rules::InternalRule;
+use crate::rules::ModelRule;
 use crate::trace::Who;
 
 /// How many datagrams wait for a frozen process. The buffer of its socket holds no more.
@@ -122,7 +122,7 @@ impl World<'_> {
     /// Returns which neighbours answer a host on the network of the address. These are the machines that are switched on and
     /// whose ports are in that network.
     pub(super) fn neighbours_of(&self, host: usize, leader: Option<usize>) -> Neighbours {
-        let counts_requests = self.game.broken_internal == Some(InternalRule::OnlyRepliesCount);
+        let counts_requests = self.game.broken_in_model == Some(ModelRule::OnlyRepliesCount);
         let answers = |other: &usize| {
             let is_on = self.hosts.get(*other).is_none_or(|other| other.off == 0);
             let is_heard = self.network.sees(host, *other)

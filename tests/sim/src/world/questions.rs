@@ -6,8 +6,9 @@ use std::time::Duration;
 use vip_core::election::machine::HOLDER_ANSWER_TIME;
 use vip_core::election::rules::Rule;
 use vip_core::election::session::SessionId;
-use vip_core::internal::{HolderQuestion, Survey, Way};
 use vip_core::vip::duplicates::Reply;
+use vip_core::vip::others::HolderQuestion;
+use vip_core::vip::survey::{Survey, Way};
 
 use super::second_address::SECOND_ADDRESS;
 use super::strangers::{STRANGER, occupant};
@@ -15,7 +16,7 @@ use super::{Event, World};
 use crate::group::{self, Seat};
 use crate::invariants::Violation;
 use crate::network::NODES;
-use crate::rules::InternalRule;
+use crate::rules::ModelRule;
 use crate::trace::Who;
 
 /// How long a round of a survey takes.
@@ -137,7 +138,7 @@ impl World<'_> {
         heard: &[(IpAddr, Vec<usize>)],
         hosts: &[IpAddr],
     ) -> (Vec<(IpAddr, Reply)>, Duration) {
-        let pings_hosts = self.game.broken_internal != Some(InternalRule::OldHolderIsRecognised);
+        let pings_hosts = self.game.broken_in_model != Some(ModelRule::OldHolderIsRecognised);
         let (mut survey, mut rounds) = (Survey::new(heard.iter().map(|it| it.0), None), 0);
         while let Some(questions) = survey.next_round(|| true) {
             rounds += 1;

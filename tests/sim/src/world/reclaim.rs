@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use vip_core::election::call::Answer;
 use vip_core::election::machine::Event as Input;
+use vip_core::election::moves::{self, Standing};
 use vip_core::election::status::Ending;
-use vip_core::internal::{self, Standing};
 use vip_store::entries;
 
 use super::World;
 use crate::group::Seat;
 use crate::invariants::{Promise, Violation};
 use crate::replica::Command;
-use crate::rules::InternalRule;
+use crate::rules::ModelRule;
 
 /// For how long a host does not ask after its lease has run out, at least. The manual says 10 s, and clocks drift.
 const REST: Duration = Duration::from_millis(9_900);
@@ -21,7 +21,7 @@ const REST: Duration = Duration::from_millis(9_900);
 /// What a daemon remembers for `reclaim-after`.
 #[derive(Debug, Default)]
 pub(crate) struct Reclaim {
-    timer: internal::Reclaim,
+    timer: moves::Reclaim,
     ready: Arc<[(String, i32)]>,
     /// When its leases have run out, in true time.
     expiries: Vec<Duration>,
@@ -70,10 +70,10 @@ impl World<'_> {
         let (plan, key) = (*self.hosts[seat.host].running_plan(), self.key(seat));
         let (now, broken) = (
             self.hosts[seat.host].clock.read(self.now),
-            self.game.broken_internal,
+            self.game.broken_in_model,
         );
         let after = self.schedule.surroundings.reclaim_after;
-        let after = after.filter(|_| broken != Some(InternalRule::PreferredHostReclaims));
+        let after = after.filter(|_| broken != Some(ModelRule::PreferredHostReclaims));
         let Some(election) = self.hosts[seat]
             .election
             .as_mut()
@@ -86,7 +86,7 @@ impl World<'_> {
             ready,
             expiries,
         } = &mut election.reclaim;
-        let counts_expiries = broken != Some(InternalRule::ReclaimRestsAfterExpiry);
+        let counts_expiries = broken != Some(ModelRule::ReclaimRestsAfterExpiry);
         let standing = Standing {
             priority: plan.priority,
             ready: Arc::clone(ready),

@@ -6,16 +6,16 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use vip_core::election::target::VipReport;
-use vip_core::internal::leads;
 use vip_core::sharing::LocalGroupId;
 use vip_core::vip::duplicates::{REPEATS, Reply};
+use vip_core::vip::others::leads;
 
 use super::groups::ADDRESS;
 use super::strangers::STRANGER;
 use super::{Event, World};
 use crate::group::Seat;
 use crate::invariants::{Promise, Violation};
-use crate::rules::InternalRule;
+use crate::rules::ModelRule;
 
 pub(super) const SECOND_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 2));
 
@@ -90,7 +90,7 @@ impl World<'_> {
             ),
         }));
         let (mut replies, took) = self.survey(seat, &heard, &[]);
-        if self.game.broken_internal == Some(InternalRule::TakenAddressStaysOff) {
+        if self.game.broken_in_model == Some(ModelRule::TakenAddressStaysOff) {
             replies
                 .iter_mut()
                 .for_each(|(_, reply)| *reply = Reply::Silence);

@@ -9,14 +9,7 @@ use vip_sim::tally::Given;
 use vip_sim::world::RunOptions;
 
 /// Only real tests give these.
-const NEVER_GIVEN: [&str; 6] = [
-    "Looked",
-    "Moved",
-    "Withdraw",
-    "has_vouched",
-    "set_words",
-    "was_running",
-];
+const NEVER_GIVEN: [&str; 5] = ["Looked", "Moved", "Withdraw", "has_vouched", "was_running"];
 
 /// Adds the public methods that change a `Machine`, as the sources below `path` have them.
 fn methods(path: &Path, found: &mut BTreeSet<String>) {
@@ -48,11 +41,8 @@ fn the_inputs_that_no_schedule_gives_are_listed() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut inputs = BTreeSet::new();
     methods(&root.join("core/src/election"), &mut inputs);
-    // `Given::of` makes the compiler ask for each event of a step. Only a simulation breaks rules.
-    assert!(
-        inputs.remove("step") && inputs.remove("break_rule"),
-        "{inputs:?}"
-    );
+    // `Given::of` makes the compiler ask for each event of a step.
+    assert!(inputs.remove("step"), "{inputs:?}");
     inputs.extend(Given::ALL.map(|(_, name)| name.to_owned()));
     let several = RunOptions {
         has_several_groups: true,

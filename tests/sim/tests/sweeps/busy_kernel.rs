@@ -3,7 +3,7 @@
 //! The other modules run these schedules too, with all rules kept.
 
 use vip_sim::kernel::KernelRule;
-use vip_sim::rules::InternalRule;
+use vip_sim::rules::ModelRule;
 use vip_sim::schedule::has_busy_kernel;
 use vip_sim::simulation::Simulation;
 use vip_sim::tally::Tally;
@@ -33,7 +33,7 @@ pub(crate) fn assert_kernels_were_busy(tally: &Tally) {
 
 fn electors(broken: KernelRule) -> world::RunOptions {
     world::RunOptions {
-        broken_internal: Some(InternalRule::Kernel(broken)),
+        broken_in_model: Some(ModelRule::Kernel(broken)),
         ..world::RunOptions::default()
     }
 }

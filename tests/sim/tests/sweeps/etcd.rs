@@ -10,6 +10,7 @@ use vip_sim::trace::Trace;
 use vip_sim::world::{self, why_never_noticed};
 
 use crate::busy_kernel::assert_kernels_were_busy;
+use crate::scenarios::has_own_test;
 use crate::simulation::SLICE;
 use crate::{assert_no_violation, assert_repeatable, assert_seen};
 
@@ -106,7 +107,7 @@ fn is_caught(simulation: impl Simulation) -> bool {
 
 #[test]
 fn every_rule_that_applies_is_caught_when_it_is_broken() {
-    let applies = |rule: &Rule| why_never_noticed(STORE, *rule).is_none();
+    let applies = |rule: &Rule| why_never_noticed(STORE, *rule).is_none() && !has_own_test(*rule);
     let of_one = Rule::ALL.into_iter().filter(applies);
     let of_several = Rule::SHARED.into_iter();
     let missed: Vec<Rule> = of_one

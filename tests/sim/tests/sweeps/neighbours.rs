@@ -3,7 +3,7 @@
 //! The sweeps of the other modules run these schedules too.
 
 use vip_sim::StoreKind;
-use vip_sim::rules::InternalRule;
+use vip_sim::rules::ModelRule;
 use vip_sim::schedule::has_neighbours;
 use vip_sim::simulation::Simulation;
 use vip_sim::tally::Tally;
@@ -23,25 +23,22 @@ const MUST_BE_SEEN: [(&str, u64); 5] = [
 ];
 
 /// The violation by which each broken rule shows.
-const NOTICED_AS: [(InternalRule, &str); 8] = [
-    (InternalRule::OnlyRepliesCount, "nobody answers"),
-    (InternalRule::DeadPortEndsVouching, "nobody answers"),
+const NOTICED_AS: [(ModelRule, &str); 8] = [
+    (ModelRule::OnlyRepliesCount, "nobody answers"),
+    (ModelRule::DeadPortEndsVouching, "nobody answers"),
     (
-        InternalRule::SilenceNeedsThirdMachine,
+        ModelRule::SilenceNeedsThirdMachine,
         "address lost with the store",
     ),
-    (InternalRule::StandbyAsksForAddress, "nobody answers"),
+    (ModelRule::StandbyAsksForAddress, "nobody answers"),
+    (ModelRule::DeadPortWithdraws, "a candidate with a dead port"),
+    (ModelRule::TakenAddressStaysOff, "a taken address added"),
     (
-        InternalRule::DeadPortWithdraws,
-        "a candidate with a dead port",
-    ),
-    (InternalRule::TakenAddressStaysOff, "a taken address added"),
-    (
-        InternalRule::PreferredHostReclaims,
+        ModelRule::PreferredHostReclaims,
         "a preferred host waits in vain",
     ),
     (
-        InternalRule::ReclaimRestsAfterExpiry,
+        ModelRule::ReclaimRestsAfterExpiry,
         "a reclaim without a rest",
     ),
 ];
@@ -52,13 +49,13 @@ fn seeds() -> impl Iterator<Item = u64> {
 
 pub(crate) fn is_noticed(
     store: StoreKind,
-    rule: InternalRule,
+    rule: ModelRule,
     kind: &str,
     seeds: impl Iterator<Item = u64>,
 ) -> bool {
     let options = RunOptions {
         store,
-        broken_internal: Some(rule),
+        broken_in_model: Some(rule),
         ..RunOptions::default()
     };
     let mut violations =
@@ -97,7 +94,7 @@ fn every_rule_about_the_network_is_missed_where_it_is_broken() {
             );
         }
         // An old holder is only met after a hazard, which other schedules have.
-        let rule = InternalRule::OldHolderIsRecognised;
+        let rule = ModelRule::OldHolderIsRecognised;
         assert!(
             is_noticed(store, rule, "two holders", 0..2_000),
             "{rule:?} on {store:?}"

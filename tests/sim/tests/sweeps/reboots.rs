@@ -2,11 +2,10 @@
 //!
 //! The sweeps of the other modules run these schedules too, and those with stray warnings.
 
-use vip_core::election::machine::FeatureRule;
 use vip_core::election::rules::Rule;
 use vip_sim::StoreKind;
 use vip_sim::invariants::Violation;
-use vip_sim::rules::InternalRule;
+use vip_sim::rules::ModelRule;
 use vip_sim::schedule::{has_reboot, has_stray_warnings};
 use vip_sim::simulation::Simulation;
 use vip_sim::tally::Tally;
@@ -26,27 +25,15 @@ const MUST_BE_SEEN: [(&str, u64); 7] = [
 ];
 
 /// The violation by which each broken rule shows.
-pub(crate) const NOTICED_AS: [(FeatureRule, &str); 8] = [
-    (FeatureRule::WarningIsHeeded, "a warning answered too early"),
-    (
-        FeatureRule::WarnedLeaderListsItself,
-        "address lost to a reboot",
-    ),
-    (
-        FeatureRule::LoneListNeedsWarning,
-        "a lone list without a warning",
-    ),
-    (FeatureRule::LoneListIsNotDirect, "a direct lone list"),
-    (FeatureRule::LoneListIsConfirmed, "lease beyond its proof"),
-    (
-        FeatureRule::WarningWaitsForList,
-        "a warning answered too early",
-    ),
-    (FeatureRule::WarningExpires, "a lone list stays"),
-    (
-        FeatureRule::VoterEndsWarning,
-        "a lone list without a warning",
-    ),
+pub(crate) const NOTICED_AS: [(Rule, &str); 8] = [
+    (Rule::WarningIsHeeded, "a warning answered too early"),
+    (Rule::WarnedLeaderListsItself, "address lost to a reboot"),
+    (Rule::LoneListNeedsWarning, "a lone list without a warning"),
+    (Rule::LoneListIsNotDirect, "a direct lone list"),
+    (Rule::LoneListIsConfirmed, "lease beyond its proof"),
+    (Rule::WarningWaitsForList, "a warning answered too early"),
+    (Rule::WarningExpires, "a lone list stays"),
+    (Rule::VoterEndsWarning, "a lone list without a warning"),
 ];
 
 fn on_both_stores() -> [RunOptions; 2] {
@@ -78,7 +65,7 @@ fn a_reboot_beside_a_machine_that_is_off_is_free_and_safe() {
 fn every_rule_of_a_lone_list_is_missed_where_it_is_broken() {
     for mut options in on_both_stores() {
         for (rule, kind) in NOTICED_AS {
-            options.broken_internal = Some(InternalRule::Feature(rule));
+            options.broken = Some(rule);
             let is_noticed = (0..20_000)
                 .filter(|seed| has_reboot(*seed) || has_stray_warnings(*seed))
                 .filter_map(|seed| options.run_seed(seed, Trace::default()).violation)

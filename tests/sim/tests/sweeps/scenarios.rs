@@ -2,9 +2,9 @@
 //!
 //! The sweeps of the other modules run these schedules too.
 
-use vip_core::election::machine::FeatureRule;
+use vip_core::election::rules::Rule;
 use vip_sim::StoreKind;
-use vip_sim::rules::InternalRule;
+use vip_sim::rules::ModelRule;
 use vip_sim::schedule::has_scenario;
 use vip_sim::simulation::Simulation;
 use vip_sim::tally::Tally;
@@ -32,26 +32,26 @@ const MUST_BE_SEEN: [(&str, u64); 13] = [
 ];
 
 /// The violation by which each broken rule shows.
-const NOTICED_AS: [(FeatureRule, &str); FeatureRule::ALL.len() - reboots::NOTICED_AS.len()] = [
+const NOTICED_AS: [(Rule, &str); 9] = [
+    (Rule::FailingLeaderHandsOver, "a failing leader stays"),
+    (Rule::SuccessorPasses, "a handover to a failing host"),
+    (Rule::FirstLeaderWaits, "a first wait cut short"),
+    (Rule::AnswerLengthensWait, "a first wait cut short"),
+    (Rule::NamedHostPrepares, "an outage in a migration"),
+    (Rule::OnlyNamedHostPrepares, "a first wait cut short"),
     (
-        FeatureRule::FailingLeaderHandsOver,
-        "a failing leader stays",
-    ),
-    (FeatureRule::SuccessorPasses, "a handover to a failing host"),
-    (FeatureRule::FirstLeaderWaits, "a first wait cut short"),
-    (FeatureRule::AnswerLengthensWait, "a first wait cut short"),
-    (FeatureRule::NamedHostPrepares, "an outage in a migration"),
-    (FeatureRule::OnlyNamedHostPrepares, "a first wait cut short"),
-    (
-        FeatureRule::PreparedLeaderGivesWay,
+        Rule::PreparedLeaderGivesWay,
         "a first leader beside a rival",
     ),
-    (FeatureRule::TenureIsRetracted, "a tenure not taken back"),
-    (
-        FeatureRule::PredecessorIsEnded,
-        "a predecessor's entry stays",
-    ),
+    (Rule::TenureIsRetracted, "a tenure not taken back"),
+    (Rule::PredecessorIsEnded, "a predecessor's entry stays"),
 ];
+
+/// Returns whether a test here or in [`reboots`] breaks `rule`, and expects a specific violation.
+pub(crate) fn has_own_test(rule: Rule) -> bool {
+    let mut tested = NOTICED_AS.iter().chain(&reboots::NOTICED_AS);
+    tested.any(|(tested, _)| *tested == rule)
+}
 
 fn seeds() -> impl Iterator<Item = u64> {
     (0..).filter(|seed| has_scenario(*seed)).take(200)
@@ -77,21 +77,18 @@ fn the_scenarios_occur_and_go_as_the_manual_says() {
 #[test]
 fn every_rule_of_a_feature_is_missed_where_it_is_broken() {
     for store in STORES {
-        let features = NOTICED_AS.map(|(rule, kind)| (InternalRule::Feature(rule), kind));
-        let copy = (
-            InternalRule::NoHandoverBesideCopy,
-            "a handover beside a foreign address",
-        );
-        for (rule, kind) in features.into_iter().chain([copy]) {
-            let options = RunOptions {
-                store,
-                broken_internal: Some(rule),
-                ..RunOptions::default()
-            };
+        let of_election = NOTICED_AS.map(|(rule, kind)| (RunOptions::breaking(rule), kind));
+        let hides_copy = RunOptions {
+            broken_in_model: Some(ModelRule::NoHandoverBesideCopy),
+            ..RunOptions::default()
+        };
+        let of_model = (hides_copy, "a handover beside a foreign address");
+        for (options, kind) in of_election.into_iter().chain([of_model]) {
+            let options = RunOptions { store, ..options };
             let is_noticed = seeds()
                 .filter_map(|seed| options.run_seed(seed, Trace::default()).violation)
                 .any(|(_, violation)| violation.kind() == kind);
-            assert!(is_noticed, "{rule:?} on {store:?}");
+            assert!(is_noticed, "{options:?}");
         }
     }
 }

@@ -14,6 +14,7 @@ use vip_sim::sweep::sweep;
 use vip_sim::world::RunOptions;
 
 use crate::busy_kernel::assert_kernels_were_busy;
+use crate::scenarios::has_own_test;
 use crate::{assert_no_violation, assert_repeatable, assert_seen};
 
 /// The seeds that are run with the correct daemon and with every broken one, on each store.
@@ -144,7 +145,7 @@ fn every_rule_that_is_broken_is_caught() {
     };
     let missed: Vec<Rule> = Rule::ALL
         .into_iter()
-        .filter(|rule| !is_caught(rule))
+        .filter(|rule| !has_own_test(*rule) && !is_caught(rule))
         .collect();
     assert_eq!(missed, []);
 }

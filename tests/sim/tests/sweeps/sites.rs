@@ -3,7 +3,7 @@
 //! The sweeps of the other modules run these schedules too.
 
 use vip_sim::StoreKind;
-use vip_sim::rules::InternalRule;
+use vip_sim::rules::ModelRule;
 use vip_sim::schedule::{has_edits, has_outage};
 use vip_sim::simulation::Simulation;
 use vip_sim::tally::Tally;
@@ -49,7 +49,7 @@ fn no_edit_takes_the_address_of_another_server() {
 fn a_record_that_stays_lets_a_revert_take_it() {
     for store in STORES {
         let (rule, kind) = (
-            InternalRule::RecordIsTakenBack,
+            ModelRule::RecordIsTakenBack,
             "address added beside a stranger",
         );
         assert!(is_noticed(store, rule, kind, seeds(has_edits)), "{store:?}");

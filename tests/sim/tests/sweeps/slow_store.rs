@@ -1,7 +1,7 @@
 //! Tests of a store whose every answer takes up to a second. The sweeps of the other modules run these schedules too.
 
 use vip_sim::StoreKind;
-use vip_sim::rules::InternalRule;
+use vip_sim::rules::ModelRule;
 use vip_sim::schedule::has_slow_store;
 use vip_sim::simulation::Simulation;
 use vip_sim::tally::Tally;
@@ -42,7 +42,7 @@ fn nobody_leads_if_a_late_grant_does_not_count() {
     for store in STORES {
         let options = RunOptions {
             store,
-            broken_internal: Some(InternalRule::SlowGrantCounts),
+            broken_in_model: Some(ModelRule::SlowGrantCounts),
             ..RunOptions::default()
         };
         let is_noticed = seeds()

@@ -10,7 +10,8 @@
 use core::time::Duration;
 
 use crate::election::candidate::{QUORUM_ENDS, Request};
-use crate::election::machine::{FeatureRule, MachineContext};
+use crate::election::machine::MachineContext;
+use crate::election::rules::Rule;
 use crate::election::session::SessionId;
 use crate::election::status::NoVotersReason;
 use crate::election::time::Timestamp;
@@ -42,8 +43,8 @@ impl MachineContext {
         index: Option<u64>,
     ) {
         let last_answer = self.backing.newest_answer();
-        let index = index.filter(|_| self.keeps(FeatureRule::WarningIsHeeded));
-        let expires = self.keeps(FeatureRule::WarningExpires);
+        let index = index.filter(|_| self.keeps(Rule::WarningIsHeeded));
+        let expires = self.keeps(Rule::WarningExpires);
         let warning = &mut self.backing.warning;
         if let Some(index) = index.filter(|index| warning.is_none_or(|last| last.index != *index)) {
             *warning = Some(Warning {
@@ -63,15 +64,14 @@ impl MachineContext {
         let warning = self.backing.warning;
         warning.is_some_and(|warning| {
             warning.index == request.index && self.backed() <= Some(warning.at)
-        }) && self.keeps(FeatureRule::WarningWaitsForList)
+        }) && self.keeps(Rule::WarningWaitsForList)
     }
 
     /// Without a contact, the next process on this host would not find itself on the list.
     pub(super) fn wants_lone_list(&self, now: Timestamp, own: &SessionId) -> bool {
-        let counts =
-            |warning: Warning| !warning.has_voter || !self.keeps(FeatureRule::VoterEndsWarning);
-        (self.backing.warning.is_some_and(counts) || !self.keeps(FeatureRule::LoneListNeedsWarning))
-            && self.keeps(FeatureRule::WarnedLeaderListsItself)
+        let counts = |warning: Warning| !warning.has_voter || !self.keeps(Rule::VoterEndsWarning);
+        (self.backing.warning.is_some_and(counts) || !self.keeps(Rule::LoneListNeedsWarning))
+            && self.keeps(Rule::WarnedLeaderListsItself)
             && self.contact.is_some()
             && matches!(
                 self.wanted_voters(now, own),
@@ -82,7 +82,7 @@ impl MachineContext {
     /// Returns whether no list that may be in force names another host.
     pub(in crate::election::machine) fn lists_nobody_else(&self) -> bool {
         let mut lists = self.backing.lists.iter();
-        match self.keeps(FeatureRule::LoneListIsConfirmed) {
+        match self.keeps(Rule::LoneListIsConfirmed) {
             true => lists.all(|list| list.others.is_empty()),
             false => lists.next_back().is_none_or(|list| list.others.is_empty()),
         }

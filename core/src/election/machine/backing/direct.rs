@@ -11,7 +11,7 @@ use core::time::Duration;
 
 use super::SentList;
 use crate::election::lease::{Lease, LeaseTerms};
-use crate::election::machine::{FeatureRule, MachineContext};
+use crate::election::machine::MachineContext;
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
 use crate::election::status::LongLeaseReason;
@@ -67,7 +67,7 @@ impl MachineContext {
             && self.backing.lock_index.is_some()
             && !usual.keeps(Rule::ShortListFollowsList);
         let voters = self.wanted_voters(now, own);
-        let counts_itself = !self.keeps(FeatureRule::LoneListIsNotDirect);
+        let counts_itself = !self.keeps(Rule::LoneListIsNotDirect);
         let has_voters = (voters.is_ok() || counts_itself) && (self.backed().is_some() || is_first);
         let is_seldom =
             voters.is_ok_and(|all| all.iter().any(|host| host.voter == VoterKind::Seldom));
@@ -100,7 +100,7 @@ impl MachineContext {
         }
         let answers = backing.known.iter().filter_map(|known| known.answered);
         let silent_since = answers.filter(|at| now >= *at + patience).max();
-        if silent_since > backing.silent_since && self.pacing.allows_short_lease {
+        if silent_since > backing.silent_since && self.params.pacing.allows_short_lease {
             backing.silent_since = silent_since;
             if backing.in_force.is_some() {
                 (backing.must_write, backing.change_at) = (true, now);
@@ -133,7 +133,9 @@ impl MachineContext {
 
     /// The groups of a large process take note of few answers, and so miss none.
     fn voter_due_at(&self) -> Option<Timestamp> {
-        let backed = self.backed().filter(|_| self.pacing.allows_short_lease)?;
+        let backed = self
+            .backed()
+            .filter(|_| self.params.pacing.allows_short_lease)?;
         Some(backed + self.voter_patience())
     }
 

@@ -68,11 +68,11 @@ impl MachineContext {
     /// seconds later.
     pub(in crate::election::machine) fn has_fallen_silent(&self, candidate: &Candidate) -> bool {
         let missed = self.params.options.peer_interval.unwrap_or_default() * MISSED_BEATS;
-        let missed = missed.max(self.pacing.least_voter_silence);
+        let missed = missed.max(self.params.pacing.least_voter_silence);
         let last = self.backing.last_answer_of(&candidate.value);
         // If no other host answers either, the silence says less. A large process takes note of few answers, voters refuse
         // a leader that gives way, and after a TTL a firewall is more likely than a death.
-        let expects_answers = self.pacing.allows_short_lease && !self.gives_way();
+        let expects_answers = self.params.pacing.allows_short_lease && !self.gives_way();
         let is_recent = |at: &Timestamp| last > Some(at.before(self.params.terms.ttl()));
         let asked_at = self
             .backing
@@ -93,7 +93,7 @@ impl MachineContext {
         now: Timestamp,
         leads_since: Option<Timestamp>,
     ) -> Vec<String> {
-        let silent_for = SILENT_FOR * self.pacing.voter_time_factor;
+        let silent_for = SILENT_FOR * self.params.pacing.voter_time_factor;
         let Some(since) = leads_since else {
             return Vec::from_iter(self.unheard_leader(now, silent_for).map(str::to_owned));
         };
@@ -130,7 +130,7 @@ impl MachineContext {
             entered.extend(member);
         }
         entered.retain(|known| known.host.value != self.params.value);
-        let silent_for = SILENT_FOR * self.pacing.voter_time_factor;
+        let silent_for = SILENT_FOR * self.params.pacing.voter_time_factor;
         let keeps_rule = self.params.terms.keeps(Rule::SecretHasOneHost);
         let VoterSupport { known, lists, .. } = &mut self.backing;
         for old in known.drain(..) {

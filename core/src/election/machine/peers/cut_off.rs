@@ -117,7 +117,7 @@ impl MachineContext {
 
     /// The heartbeats may go over another network, so what a standby says about the address comes first.
     fn misses_standbys(&self, now: Timestamp, since: Timestamp) -> bool {
-        let lately = now.before(SILENT_FOR * self.pacing.voter_time_factor);
+        let lately = now.before(SILENT_FOR * self.params.pacing.voter_time_factor);
         let is_heard = || since > lately || self.standby_heard_at() > Some(lately);
         !self.is_told_reached(now).unwrap_or_else(is_heard) && self.standby_host().is_some()
     }

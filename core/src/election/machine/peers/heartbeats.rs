@@ -26,7 +26,7 @@ impl MachineContext {
         now: Timestamp,
         needs_them: bool,
     ) {
-        if self.pacing.own_beat_interval.is_none() {
+        if self.params.pacing.own_beat_interval.is_none() {
             return;
         }
         if !core::mem::replace(&mut self.peers.needs_voters, needs_them) && needs_them {
@@ -53,7 +53,10 @@ impl MachineContext {
         let message = Message::Heartbeat { patience, question };
         self.say_to_all(now, own, own, message);
         let lock_delay = self.params.terms.lock_delay();
-        let pause = match (self.pacing.own_beat_interval, self.peers.needs_voters) {
+        let pause = match (
+            self.params.pacing.own_beat_interval,
+            self.peers.needs_voters,
+        ) {
             (None, _) => Duration::ZERO,
             (Some(usual), false) => usual.max((lock_delay / 3).min(LONGEST_SPARSE_BEAT)),
             (Some(usual), true) => usual.min(lock_delay / BEATS_ON_VOTERS),
@@ -81,7 +84,7 @@ impl MachineContext {
     /// Handles that voters vouch for this host although it does not lead. They take the heartbeats of the other groups
     /// of its last session for this one's. It first has time to lead again, as after a lease that has run out.
     pub(in crate::election::machine) fn decline_vouching(&mut self, now: Timestamp) {
-        if self.pacing.shares_heartbeats && now >= self.peers.beat_at + RECOVERY {
+        if self.params.pacing.shares_heartbeats && now >= self.peers.beat_at + RECOVERY {
             self.say_giving_way(now);
         }
     }
@@ -97,7 +100,11 @@ impl MachineContext {
         else {
             return;
         };
-        let pause = self.pacing.own_beat_interval.or(self.peer_interval());
+        let pause = self
+            .params
+            .pacing
+            .own_beat_interval
+            .or(self.peer_interval());
         self.peers.give_way_at = now + pause.unwrap_or_default();
         let group = self.params.group;
         self.say_to_all(now, &own, &own, Message::GivingWay { group });

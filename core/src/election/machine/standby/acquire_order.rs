@@ -85,7 +85,7 @@ impl MachineContext {
             terms,
             ..
         } = &self.params;
-        let Some(pause) = self.pacing.equal_candidate_pause else {
+        let Some(pause) = self.params.pacing.equal_candidate_pause else {
             return free_at;
         };
         let ahead = self.group.ahead(own, value, self.priority(), *group);

@@ -61,9 +61,10 @@ impl Bench {
     ) -> Self {
         let params = Params {
             options,
+            pacing: pacing.into(),
             ..params(terms)
         };
-        let mut bench = Self::paced(pacing, params);
+        let mut bench = Self::of(params);
         bench.off();
         bench.answer_read(held(5, "theirs"));
         if bench.asks("RegisterLivenessCheck") {
@@ -98,12 +99,8 @@ impl Bench {
     }
 
     pub(super) fn of(params: Params) -> Self {
-        Self::paced(Pacing::SINGLE, params)
-    }
-
-    pub(super) fn paced(pacing: Pacing, params: Params) -> Self {
         let now = Timestamp::from_boot(Duration::from_secs(1000));
-        let (machine, actions) = Machine::start_paced(params, Arc::new(pacing), now, 7);
+        let (machine, actions) = Machine::start(params, now, 7);
         let mut bench = Self {
             machine,
             now,
@@ -142,7 +139,7 @@ impl Bench {
 
     /// Returns the pacing, so that a test can change it from now on.
     pub(super) fn pacing(&mut self) -> &mut Pacing {
-        Arc::make_mut(&mut self.machine.core.pacing)
+        Arc::make_mut(&mut self.machine.core.params.pacing)
     }
 
     /// Breaks a rule from now on, so that a test can show that it would notice.

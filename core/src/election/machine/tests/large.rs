@@ -151,13 +151,11 @@ fn turn(mut bench: Bench) -> Duration {
 }
 
 fn turn_at_the_start(candidates: Vec<Candidate>) -> Duration {
-    let mut bench = Bench::paced(
-        Pacing::LARGE,
-        Params {
-            options: large(),
-            ..params(LeaseTerms::managed(D, T))
-        },
-    );
+    let mut bench = Bench::of(Params {
+        pacing: Pacing::LARGE.into(),
+        options: large(),
+        ..params(LeaseTerms::managed(D, T))
+    });
     bench.off();
     bench.answer_read(vacant());
     if bench.asks("RegisterLivenessCheck") {

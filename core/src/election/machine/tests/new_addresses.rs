@@ -2,7 +2,6 @@
 
 use super::removed::{beside_a_free_lock, show_keys};
 use super::*;
-use crate::election::machine::new_addresses::NewAddressProbes;
 use crate::election::status::Occupant;
 
 const SERVER: Occupant = Occupant {

@@ -2,7 +2,6 @@
 
 use super::takeover::{self, options};
 use super::*;
-use crate::election::machine::slow_store::FenceNotes;
 
 /// A machine whose requests are answered after `late`, unless their timeout is over before. Watches
 /// are not answered.
@@ -157,10 +156,10 @@ fn who_hears_too_late_for_its_lease_gives_the_lock_to_somebody_else() {
         let mut bench = Bench::with(options(), candidates);
         bench.answer("Watch {", Ok(Answer::Lock(held(9, "ours"))));
         let mut slow = Slow::new(bench, ms(800));
-        slow.bench.machine.set_words(&StoreWords {
+        slow.bench.machine.core.params.words = &StoreWords {
             store: "etcd",
             ..StoreWords::CONSUL
-        });
+        };
         slow.pass(ms(700));
         assert!(slow.bench.asks("Read"));
         slow.pass(ms(4000));

@@ -1,7 +1,7 @@
 //! A small simulated kernel: one interface with one address, and a reconciler that works on it.
 
 use super::*;
-use crate::vip::reconcile::put_back::{OwnAddress, OwnAddressLooks};
+use crate::vip::reconcile::put_back::OwnAddress;
 
 const ADDRESS: &str = "192.0.2.1";
 const FOR_EVER: Timestamp = Timestamp::from_boot(Duration::MAX);

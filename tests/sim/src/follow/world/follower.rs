@@ -6,7 +6,6 @@ use vip_core::election::target::VipTarget;
 use vip_core::election::time::Timestamp;
 use vip_core::follow::heartbeat::PeerId;
 use vip_core::follow::{self, Abilities, Machine, Position, Terms};
-use vip_core::internal::{is_look, read_timeout};
 use vip_core::vip::announce::Announcing;
 use vip_core::vip::reconcile::Reconciler;
 
@@ -233,9 +232,9 @@ impl World<'_> {
             );
         }
         let has_fence = self.schedule.has_fence[host] && !it.is_released;
-        let is_look = is_look(machine, now);
+        let is_look = machine.is_look(now);
         let timeouts = (
-            read_timeout(machine.terms(), has_fence),
+            machine.terms().read_timeout(has_fence),
             machine.terms().timeout(),
         );
         if has_order || position == Position::Stopped {
