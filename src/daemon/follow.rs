@@ -180,7 +180,7 @@ pub(super) async fn supervise(
     });
 
     let has_fence = kernel.as_ref().is_some_and(|kernel| kernel.fence.is_some());
-    let machine = Machine::new(follow.terms, random()?).with(Abilities {
+    let abilities = Abilities {
         may_be_short: has_fence
             && peers.is_some()
             && source.has_members()
@@ -189,7 +189,8 @@ pub(super) async fn supervise(
             .as_ref()
             .is_some_and(|kernel| kernel.options.asks_hosts),
         was_holder,
-    });
+    };
+    let machine = Machine::new(follow.terms, abilities, random()?);
     let network = kernel
         .as_ref()
         .map(|kernel| Network::new(kernel, &group.vips));

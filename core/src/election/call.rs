@@ -312,7 +312,7 @@ impl fmt::Display for Change {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(
     clippy::large_enum_variant,
-    reason = "released programs match on it, and no answer is kept"
+    reason = "a response is handled at once, and never stored"
 )]
 pub enum Answer {
     /// The answer to [`Call::CreateSession`].

@@ -61,9 +61,6 @@ pub const LONGEST_DIRECT_LOCK_DELAY: Duration = Duration::from_secs(2);
 /// How many heartbeats must fit into the lock-delay of a direct list.
 pub const LEAST_BEATS: u32 = 5;
 
-// The lock-delay that the short lists of earlier versions say.
-pub const QUICK_LOCK_DELAY: Duration = Duration::from_millis(500);
-
 /// Consul allows no longer lock-delay: <https://developer.hashicorp.com/consul/api-docs/session>.
 pub const MAX_LOCK_DELAY: Duration = Duration::from_secs(60);
 
@@ -173,10 +170,6 @@ impl LeaseTerms {
         }
     }
 
-    pub const fn with_quick_lock_delay(self) -> Self {
-        self.with_direct_lock_delay(DIRECT_LOCK_DELAY)
-    }
-
     /// Shortens the time for which a host waits that is no voter, so that a simulation gets there. The
     /// daemon never calls this: all hosts must agree on that time.
     pub const fn with_unlisted_wait(self, unlisted_wait: Duration) -> Self {
@@ -219,10 +212,6 @@ impl LeaseTerms {
     pub fn may_be_direct(&self) -> bool {
         let is_short = |direct: Duration| direct.min(self.lock_delay) <= LONGEST_DIRECT_LOCK_DELAY;
         self.direct.is_some_and(is_short) && self.has_fence && self.kernel_lease
-    }
-
-    pub fn may_be_quick(&self) -> bool {
-        self.may_be_direct()
     }
 
     /// Returns the terms of a leader whose list may be direct.

@@ -91,12 +91,12 @@ pub struct Machine {
 
 impl Machine {
     /// Returns a follower that knows nothing. `random` must be impossible to guess.
-    pub fn new(terms: Terms, random: u128) -> Self {
+    pub fn new(terms: Terms, abilities: Abilities, random: u128) -> Self {
         Self {
             terms,
             state: State::Standby,
             requests: Requests::default(),
-            abilities: Abilities::default(),
+            abilities,
             peers: Peers::new(terms, random),
             own_patroni: (Timestamp::ZERO, None),
             failsafe_at: None,
@@ -119,10 +119,6 @@ impl Machine {
             stops_at: None,
             actions: Vec::new(),
         }
-    }
-
-    pub fn with(self, abilities: Abilities) -> Self {
-        Self { abilities, ..self }
     }
 
     /// Returns what the next process is to be told as [`Abilities::was_holder`].

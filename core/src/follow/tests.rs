@@ -43,7 +43,7 @@ impl Bench {
             broken: None,
         };
         Self {
-            machine: Machine::new(terms, 0),
+            machine: Machine::new(terms, Abilities::default(), 0),
             now: Timestamp::from_boot(Duration::from_secs(100)),
             actions: Vec::new(),
         }

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use vip_core::election::lease::{Lease, LeaseTerms, QUICK_LOCK_DELAY};
+use vip_core::election::lease::{Lease, LeaseTerms};
 use vip_core::election::status::Phase;
 use vip_elector::config::MetricsDetail;
 use vip_elector::status::board::View;
@@ -68,7 +68,7 @@ fn metrics_are_written_as_they_are_asked_for() {
 #[test]
 fn the_fresh_lease_of_a_quick_leader_does_not_run_out() {
     let mut group = leader("a");
-    let terms = LeaseTerms::managed(QUICK_LOCK_DELAY, group.about.terms.ttl());
+    let terms = LeaseTerms::managed(Duration::from_millis(500), group.about.terms.ttl());
     then(&mut group, |status| {
         status.phase = Phase::Leading(Lease::new(terms, NOW))
     });

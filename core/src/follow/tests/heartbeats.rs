@@ -14,10 +14,14 @@ impl Bench {
     /// Returns a standby with a fence, which has run for longer than a promise lasts.
     fn of_pair() -> Self {
         let mut bench = Self::new(Source::Key);
-        bench.machine = bench.machine.with(Abilities {
-            may_be_short: true,
-            ..Abilities::default()
-        });
+        bench.machine = Machine::new(
+            *bench.machine.terms(),
+            Abilities {
+                may_be_short: true,
+                ..Abilities::default()
+            },
+            0,
+        );
         bench.step(Event::Fence(true));
         bench.list(vec![OTHER]);
         bench.stand_by(21_000);

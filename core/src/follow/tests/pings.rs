@@ -7,10 +7,14 @@ impl Bench {
     /// Returns a follower whose wait is over, except for the ping.
     fn about_to_ping() -> Self {
         let mut bench = Self::new(Source::Patroni);
-        bench.machine = bench.machine.with(Abilities {
-            asks_network: true,
-            ..Abilities::default()
-        });
+        bench.machine = Machine::new(
+            *bench.machine.terms(),
+            Abilities {
+                asks_network: true,
+                ..Abilities::default()
+            },
+            0,
+        );
         bench.run(4500, Some(OWN), says(200, true));
         assert!(!bench.holds());
         bench

@@ -154,7 +154,7 @@ fn a_wait_does_not_end_with_a_proof_that_was_sent_too_early() {
             broken,
         };
         let mut bench = Bench::new(Source::Key);
-        bench.machine = Machine::new(terms, 0);
+        bench.machine = Machine::new(terms, Abilities::default(), 0);
         bench.run(3750, Some(OWN), says(200, true));
         let (sent, seen) = (bench.now + Duration::from_millis(250), Some(OWN));
         bench.now = sent + Duration::from_secs(1);

@@ -6,7 +6,6 @@ use super::takeover::ours;
 use super::vouching::{NUMBER, all, listing, vouching};
 use super::*;
 use crate::election::health::Health;
-use crate::election::lease::QUICK_LOCK_DELAY;
 use crate::election::peer::Message;
 
 const OURS: (&str, u64) = ("web1", 1);
@@ -89,7 +88,7 @@ fn a_standby_that_stops_vouches_to_the_end() {
 /// A drained host still vouches, but keeps no heartbeat.
 #[test]
 fn a_voter_that_is_no_candidate_goes_by_the_list() {
-    for (lock_delay, backs) in [(QUICK_LOCK_DELAY, true), (D, false)] {
+    for (lock_delay, backs) in [(Duration::from_millis(500), true), (D, false)] {
         let mut bench = standby();
         let mut read = listing(7, NUMBER, &[LEADER, OURS], lock_delay);
         read.candidates.retain(|it| it.session != ours().session);

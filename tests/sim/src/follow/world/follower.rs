@@ -78,7 +78,7 @@ impl World<'_> {
         self.numbers += 1;
         self.hosts[host].process = Some(Process {
             number: self.numbers,
-            machine: Machine::new(terms, self.draw.u128(..)).with(abilities),
+            machine: Machine::new(terms, abilities, self.draw.u128(..)),
             list: memory.map(|it| it.list),
             looks: Looks::default(),
             wakes_at: None,
