@@ -1,5 +1,7 @@
-//! A Consul that contains what the released version wrote, and records what it receives.
+//! A mock Consul that serves a sample, and records the requests that it receives.
 
+use std::fs;
+use std::process::Command;
 use std::sync::{Arc, Mutex};
 
 use base64::Engine;
@@ -11,11 +13,11 @@ use vip_store::consul::Client;
 use super::KEY;
 use crate::http::{Answer, Request, Server, response};
 
-/// The server. Its threads end with the process.
+/// The mock server. Its threads end with the process.
 pub(super) struct Consul {
     pub(super) client: Client,
-    pub(super) url: String,
-    told: Arc<Mutex<Vec<Value>>>,
+    url: String,
+    bodies: Arc<Mutex<Vec<Value>>>,
 }
 
 impl Consul {
@@ -28,21 +30,43 @@ impl Consul {
                 entry["Value"] = text.into();
             }
         }
-        let told = Arc::<Mutex<Vec<Value>>>::default();
-        let telling = Arc::clone(&told);
-        let url = Server::start(move |request| respond(&request, &sample, &telling)).url();
+        let bodies = Arc::<Mutex<Vec<Value>>>::default();
+        let recorder = Arc::clone(&bodies);
+        let url = Server::start(move |request| respond(&request, &sample, &recorder)).url();
         let access = Access::plain(vec![Endpoint::Http(url.parse().unwrap())]);
         Self {
             client: Client::new(&access).unwrap(),
             url,
-            told,
+            bodies,
         }
+    }
+
+    /// Runs a command of the program for the sample's group, and returns its output.
+    pub(super) fn run(&self, command: &str) -> String {
+        let directory = tempfile::tempdir().unwrap();
+        let config = format!(
+            "dcs-type: consul\ndcs-endpoints: [{}]\ntrigger-key: {KEY}\n\
+             trigger-value: elsewhere\nip: 10.77.0.100\nnetmask: 24\ninterface: eth0\n",
+            self.url
+        );
+        fs::write(directory.path().join("db.yml"), config).unwrap();
+        // Keep the command away from any real Consul or daemon on the machine that runs the test.
+        let output = Command::new(env!("CARGO_BIN_EXE_vip-elector"))
+            .env_clear()
+            .env("RUNTIME_DIRECTORY", directory.path())
+            .current_dir(directory.path())
+            .args(command.split(' '))
+            .arg("--config=db.yml")
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{command}: {output:?}");
+        String::from_utf8(output.stdout).unwrap()
     }
 
     /// Returns the last operation of a transaction on a key.
     pub(super) fn operation(&self, key: &str) -> Value {
-        let told = self.told.lock().unwrap();
-        let operations = told.iter().filter_map(Value::as_array).flatten();
+        let bodies = self.bodies.lock().unwrap();
+        let operations = bodies.iter().filter_map(Value::as_array).flatten();
         let mut of_key = operations.filter(|operation| operation["KV"]["Key"] == key);
         of_key.next_back().unwrap()["KV"].clone()
     }
@@ -59,28 +83,32 @@ impl Consul {
         self.last_with("Check")
     }
 
-    /// Returns the session that was asked for last.
+    /// Returns the body of the last request to create a session.
     pub(super) fn session(&self) -> Value {
         self.last_with("Behavior")
     }
 
     fn last_with(&self, field: &str) -> Value {
-        let told = self.told.lock().unwrap();
-        told.iter()
+        let bodies = self.bodies.lock().unwrap();
+        bodies
+            .iter()
             .rfind(|body| body.get(field).is_some())
             .unwrap()
             .clone()
     }
 }
 
-fn respond(request: &Request, sample: &Value, told: &Mutex<Vec<Value>>) -> Answer {
+fn respond(request: &Request, sample: &Value, bodies: &Mutex<Vec<Value>>) -> Answer {
     if let Ok(body) = serde_json::from_slice(&request.body) {
-        told.lock().unwrap().push(body);
+        bodies.lock().unwrap().push(body);
     }
     let nothing = json!({ "Results": [], "Errors": null });
+    let mut below = sample["below"].as_array().into_iter().flatten();
+    let history = json!([below.find(|entry| entry["Key"] == format!("{KEY}/history"))]);
     let answer = match request.path() {
         path if path == format!("/v1/kv/{KEY}") => &sample["key"],
         path if path == format!("/v1/kv/{KEY}/") => &sample["below"],
+        path if path == format!("/v1/kv/{KEY}/history") => &history,
         "/v1/kv/vip-elector/drain/" => &sample["host_drains"],
         "/v1/session/list" => &sample["sessions"],
         "/v1/health/service/vip-elector" => &sample["services"],

@@ -1,4 +1,6 @@
-//! Tests of the electors' datagrams since 0.3. Beside its bytes, each sample has the numbers in them that differ from run to run.
+//! Tests that the previous release's datagrams between electors are read and written unchanged.
+//!
+//! Next to its bytes, each sample lists the values in them that differ from run to run.
 
 use std::time::Duration;
 
@@ -10,15 +12,16 @@ use vip_core::election::voters::VoterKind;
 use vip_elector::peers::wire::inquiry::Inquiry;
 use vip_elector::peers::wire::{Key, Unverified, group_id, list, vouch};
 
-use super::release::V0_3;
-use super::{KEY, unhex};
+use super::KEY;
+use super::release::PREVIOUS;
 
 #[test]
-fn each_kind_is_read_and_written_to_the_byte() {
-    for release in V0_3.onwards() {
-        for (kind, sample) in release.json("datagrams.json").as_object().unwrap() {
-            assert_kind(kind, sample);
-        }
+fn every_kind_is_read_and_written_byte_for_byte() {
+    let samples = PREVIOUS.json("datagrams.json");
+    let samples = samples.as_object().unwrap();
+    assert_eq!(samples.len(), 10);
+    for (kind, sample) in samples {
+        assert_kind(kind, sample);
     }
 }
 
@@ -31,28 +34,28 @@ fn assert_kind(kind: &str, sample: &Value) {
         group,
         nonce: number("number"),
     };
-    let says = |message| {
-        let means = Datagram {
+    let assert_message = |message| {
+        let expected = Datagram {
             from: session("from"),
             leader: session("leader"),
             sequence: number("sequence"),
             message,
         };
-        assert_datagram(sample, &means);
+        assert_datagram(sample, &expected);
     };
     match kind {
-        "heartbeat" => says(Message::Heartbeat {
+        "heartbeat" => assert_message(Message::Heartbeat {
             patience: time(),
             question: number("number"),
         }),
-        "question" => says(Message::Question),
-        "heard" => says(Message::Heard {
+        "question" => assert_message(Message::Question),
+        "heard" => assert_message(Message::Heard {
             question: number("number"),
             ago: time(),
         }),
-        "given" => says(Message::Given { group }),
-        "giving-way" => says(Message::GivingWay { group }),
-        "asked" => says(Message::Asked {
+        "given" => assert_message(Message::Given { group }),
+        "giving-way" => assert_message(Message::GivingWay { group }),
+        "asked" => assert_message(Message::Asked {
             group,
             silence: time(),
         }),
@@ -67,28 +70,28 @@ fn assert_kind(kind: &str, sample: &Value) {
     }
 }
 
-pub(super) fn assert_datagram(sample: &Value, means: &Datagram) {
+fn assert_datagram(sample: &Value, expected: &Datagram) {
     let (key, bytes) = signed(sample);
-    let read = Unverified::parse(&bytes).and_then(|sealed| sealed.open(&key));
-    assert_eq!(read.as_ref(), Some(means));
-    assert_eq!(key.sign(means).unwrap()[..], bytes, "{means:?}");
+    let read = Unverified::parse(&bytes).and_then(|unverified| unverified.open(&key));
+    assert_eq!(read.as_ref(), Some(expected));
+    assert_eq!(key.sign(expected).unwrap()[..], bytes, "{expected:?}");
 }
 
-pub(super) fn assert_vouch(sample: &Value, question: u64) {
+fn assert_vouch(sample: &Value, question: u64) {
     let (key, bytes) = signed(sample);
-    let means = vouch::Vouch {
+    let expected = vouch::Vouch {
         question,
         voter: VoterKind::Prompt,
         groups: vec![group_id(KEY)],
     };
-    assert_eq!(means.sign(&key), bytes);
+    assert_eq!(expected.sign(&key), bytes);
     assert_eq!(
         vouch::Unverified::parse(&bytes).unwrap().open(&key),
-        Some(means)
+        Some(expected)
     );
 }
 
-pub(super) fn assert_list(sample: &Value, from: SessionId, sequence: u64) {
+fn assert_list(sample: &Value, from: SessionId, sequence: u64) {
     let (key, bytes) = signed(sample);
     let head = list::Head {
         from,
@@ -110,4 +113,10 @@ pub(super) fn assert_list(sample: &Value, from: SessionId, sequence: u64) {
 fn signed(sample: &Value) -> (Key, Vec<u8>) {
     let secret = Secret(unhex(&sample["secret"]).try_into().unwrap());
     (Key::new(&secret), unhex(&sample["bytes"]))
+}
+
+fn unhex(text: &Value) -> Vec<u8> {
+    let digits = text.as_str().unwrap().as_bytes().chunks(2);
+    let byte = |two| u8::from_str_radix(std::str::from_utf8(two).unwrap(), 16).unwrap();
+    digits.map(byte).collect()
 }

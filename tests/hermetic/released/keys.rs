@@ -1,194 +1,173 @@
-//! Tests of the keys in Consul and in etcd since 0.3. What is read is written again, so a field that is not read is missed.
+//! Tests that the keys which any release has left in Consul or etcd keep their meaning.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
-use vip_base::calendar;
-use vip_core::election::call::Change;
-use vip_core::election::candidate::is_demoted;
+use vip_core::election::candidate::{QUORUM_ENDS, is_demoted};
 use vip_core::election::lock::{FORCED, LockState};
-use vip_elector::status::verdict::HostReport;
-use vip_store::admin::{Admin, Note};
-use vip_store::etcd::changes::Writer;
-use vip_store::etcd::lock::session_of;
+use vip_core::election::voters::Voters;
+use vip_store::admin::Note;
 
+use super::KEY;
 use super::consul::Consul;
-use super::release::V0_3;
+use super::release::{Release, V0_1, V0_2, V0_3, V0_5};
 use super::stores::Keys;
-use super::{KEY, LIMIT, assert_has, assert_read_whole};
 
-#[tokio::test]
-async fn the_lock_and_its_voters_are_read_and_written() {
-    for (release, keys) in Keys::all() {
+/// Returns the keys of the full group of each release that has one.
+fn full_groups() -> impl Iterator<Item = (Release, Keys)> {
+    let releases = Release::all_with("consul.json").into_iter();
+    releases.flat_map(|release| {
+        let stores = Keys::of_release(release).into_iter();
+        stores.map(move |keys| (release, keys))
+    })
+}
+
+/// Returns the keys at a moment in `later.json` of each release that has one.
+fn later(moment: &str) -> impl Iterator<Item = Keys> {
+    let releases = Release::all_with("later.json").into_iter();
+    releases.flat_map(move |release| Keys::later(release, moment))
+}
+
+#[test]
+fn held_lock_names_leader_and_voter_list() {
+    for (release, keys) in full_groups() {
         let group = keys.group();
-        let voters = group.voters.unwrap().voters;
-        assert!(voters.is_direct, "{release:?}");
-        assert_eq!(voters.lock_delay, Duration::from_millis(850));
-        assert!(voters.names("web3", group.candidates[1].machine));
-        let (session, index) = (
-            group.candidates[0].session.clone(),
-            keys.lock().index().unwrap(),
-        );
-        let guarded = LockState::Held {
-            by: session.clone(),
+        let list = group.voters.map(|read| read.voters.number);
+        assert_eq!(list.is_none(), release == V0_1);
+        let held = LockState::Held {
+            by: group.candidates[0].session.clone(),
             value: "web1".to_owned(),
-            index,
+            index: keys.lock().index().unwrap(),
             is_marked: true,
-            list: Some(voters.number),
+            list,
         };
-        assert_eq!(keys.lock(), guarded, "{release:?}");
-
-        let leader = Writer {
-            vips: &group.vips.of_list,
-            leads_since: Some(SystemTime::now()),
-            ..writer("web1")
-        };
-        let change = Change::SetVoters {
-            session,
-            index,
-            voters: Some(voters),
-        };
-        keys.assert_written(leader, change, &["", "/lock", "/holder", "/voters"])
-            .await;
-    }
-}
-
-#[tokio::test]
-async fn candidates_and_witnesses_are_read_and_written() {
-    for (release, keys) in Keys::all() {
-        let group = keys.group();
-        let hosts = group.candidates.iter().chain(&group.witnesses);
-        let (failing, well): (Vec<_>, Vec<_>) =
-            hosts.clone().partition(|host| is_demoted(host.priority));
-        let well = Vec::from_iter(well.iter().map(|host| (&*host.value, host.priority)));
-        assert_eq!(well, [("web1", 1), ("web3", 3), ("web4", 4)]);
-        assert_eq!(failing.len(), usize::from(release != V0_3));
-        assert_eq!(group.vips.of_candidates.len(), group.candidates.len());
-        for host in hosts {
-            let witness = group.witnesses.contains(host);
-            let (priority, change) = match &*host.value {
-                "web7" => (7, Change::RegisterDemoted(host.session.clone())),
-                _ => (
-                    host.priority,
-                    Change::RegisterCandidate(host.session.clone()),
-                ),
-            };
-            let writer = Writer {
-                priority,
-                lock_delay: host.lock_delay,
-                contact: host.contact,
-                machine: host.machine,
-                witness,
-                addresses: host.addresses,
-                vips: &group.vips.of_candidates[0].1,
-                ..writer(&host.value)
-            };
-            let folder = if witness { "witnesses" } else { "candidates" };
-            keys.assert_written(writer, change, &[&format!("/{folder}/{}", host.value)])
-                .await;
-        }
-    }
-}
-
-#[tokio::test]
-async fn members_are_read_and_written() {
-    for (_, keys) in Keys::all() {
-        let members = keys.group().members;
-        let names = Vec::from_iter(members.iter().map(|member| &*member.value));
-        assert_eq!(names, ["web2", "web5", "web6"]);
-        for member in &members {
-            let writer = Writer {
-                contact: Some(member.contact),
-                machine: member.machine,
-                ..writer(&member.value)
-            };
-            keys.assert_written(
-                writer,
-                Change::RegisterMember,
-                &[&format!("/members/{}", member.value)],
-            )
-            .await;
-        }
-    }
-}
-
-/// Both stores take the names and contents of these keys from the same code, so they are only written into Consul.
-#[tokio::test]
-async fn drains_known_hosts_and_reports_are_read_and_written() {
-    for (release, keys) in Keys::all() {
-        let (consul, group) = (Consul::start("{}"), keys.group());
-        let client = &consul.client;
-
-        assert_eq!(group.drained, ["web2"]);
-        let drains = [&format!("{KEY}/drain/web2"), "vip-elector/drain/web5"];
-        let [web2, web5]: [Note; 2] =
-            drains.map(|key| serde_json::from_str(&keys.text(key)).unwrap());
-        let _ = Admin::drain(client, KEY, "web2", &web2, &[], LIMIT).await;
-        let _ = Admin::drain_everywhere(client, "web5", &web5, &[], LIMIT).await;
-        for key in drains {
-            assert_has(
-                &consul.written(key).parse().unwrap(),
-                &keys.text(key).parse().unwrap(),
-            );
-        }
-
-        let known = Vec::from_iter(group.known.iter().map(|host| &*host.value));
-        assert_eq!(known[..5], ["web1", "web2", "web3", "web4", "web5"]);
-        let _ = Admin::enrol(client, &[KEY], "web1", LIMIT).await;
-        let key = format!("{KEY}/hosts/web1");
-        for time in [consul.written(&key), keys.text(&key)] {
-            assert!(calendar::parse(&time).is_some(), "{time}");
-        }
-
-        assert_eq!(group.reports.is_empty(), release == V0_3);
-        for (host, report) in &group.reports {
-            assert_read_whole::<HostReport>(&serde_json::from_slice(report).unwrap());
-            let _ = Admin::write_reports(client, &[(KEY, &report[..])], host, LIMIT).await;
-            let key = format!("{KEY}/reports/{host}");
-            assert_eq!(consul.written(&key), keys.text(&key));
-        }
+        assert_eq!(keys.lock(), held, "{release:?}");
     }
 }
 
 #[test]
-fn a_request_for_a_switchover_is_read() {
-    for keys in Keys::later("switchover") {
-        assert_eq!(keys.group().request.unwrap().to.as_deref(), Some("web3"));
-    }
-}
-
-#[tokio::test]
-async fn a_free_lock_says_how_it_was_left() {
+fn free_lock_shows_how_it_was_left() {
     for (moment, left_by, is_guarded) in [("abandoned", "web1", true), ("forced", FORCED, false)] {
-        for keys in Keys::later(moment) {
+        for keys in later(moment) {
             let LockState::Abandoned { value, list, .. } = keys.lock() else {
                 panic!("{moment}: {:?}", keys.lock());
             };
             assert_eq!((&*value, list.is_some()), (left_by, is_guarded));
         }
     }
-    for keys in Keys::later("released") {
+    for keys in later("released") {
         assert!(matches!(keys.lock(), LockState::Released { .. }));
-        let change = Change::Release {
-            session: session_of(1),
-            registered: true,
-        };
-        keys.assert_written(writer("web3"), change, &["", "/holder"])
-            .await;
     }
 }
 
-/// Returns a host that says nothing but its name.
-pub(super) fn writer(value: &str) -> Writer<'_> {
-    Writer {
-        key: KEY,
-        value,
-        priority: 0,
-        lock_delay: Duration::ZERO,
-        contact: None,
-        machine: None,
-        witness: false,
-        addresses: None,
-        vips: &[],
-        leads_since: None,
+fn voters(keys: &Keys) -> Voters {
+    keys.group().voters.unwrap().voters
+}
+
+#[test]
+fn voter_list_has_machine_and_address_of_each_host() {
+    for (release, keys) in full_groups().filter(|(release, _)| ![V0_1, V0_2].contains(release)) {
+        let (voters, web3) = (voters(&keys), &keys.group().candidates[1]);
+        assert!(voters.is_direct, "{release:?}");
+        assert_eq!(voters.lock_delay, Duration::from_millis(850));
+        let address = "10.77.0.13:8547".parse().ok();
+        assert!(voters.lists("web3", web3.machine, address));
+        assert!(!voters.lists("web1", web3.machine, address));
     }
+}
+
+/// Such a list still guards the lock, so its number and its times must be read.
+#[test]
+fn voter_list_without_addresses_is_parsed() {
+    let voters = voters(&Keys::load(V0_2, "consul.json"));
+    assert_eq!(voters.number.0.get(), 2_973_061_579);
+    assert_eq!(voters.lock_delay, Duration::from_millis(500));
+    assert!(!voters.is_direct);
+}
+
+#[test]
+fn leader_only_voter_list_makes_others_wait() {
+    let keys = Keys::load(V0_5, "etcd-alone.json");
+    let voters = voters(&keys);
+    assert_eq!(voters.hosts.len(), 1);
+    assert!(voters.names("lb1", keys.group().candidates[0].machine));
+    assert_eq!(voters.unlisted_wait, Duration::from_secs(600));
+    assert!(matches!(keys.lock(), LockState::Held { list, .. } if list == Some(voters.number)));
+}
+
+#[test]
+fn candidates_and_witnesses_are_read() {
+    for (release, keys) in full_groups() {
+        let group = keys.group();
+        let hosts = group.candidates.iter().chain(&group.witnesses);
+        for host in hosts.clone() {
+            let address = format!("10.77.0.1{}:8547", &host.value["web".len()..]);
+            assert_eq!(host.contact.unwrap().address.to_string(), address);
+            assert_eq!(host.lock_delay, Duration::from_secs(3));
+            assert_eq!(host.machine.is_none(), release == V0_1);
+        }
+        let (demoted, healthy): (Vec<_>, Vec<_>) =
+            hosts.partition(|host| is_demoted(host.priority));
+        let healthy = Vec::from_iter(healthy.iter().map(|host| (&*host.value, host.priority)));
+        let witnesses = usize::from(release != V0_1);
+        assert_eq!(
+            healthy,
+            [("web1", 1), ("web3", 3), ("web4", 4)][..2 + witnesses]
+        );
+        assert_eq!(group.witnesses.len(), witnesses);
+        assert_eq!(demoted.is_empty(), [V0_1, V0_2, V0_3].contains(&release));
+    }
+}
+
+#[test]
+fn members_and_known_hosts_are_read() {
+    for (_, keys) in full_groups().filter(|(release, _)| ![V0_1, V0_2].contains(release)) {
+        let group = keys.group();
+        let members = Vec::from_iter(group.members.iter().map(|member| &*member.value));
+        assert_eq!(members, ["web2", "web5", "web6"]);
+        let known = Vec::from_iter(group.known.iter().map(|host| &*host.value));
+        assert_eq!(known[..5], ["web1", "web2", "web3", "web4", "web5"]);
+    }
+}
+
+#[test]
+fn drains_are_read() {
+    for (release, keys) in full_groups() {
+        assert_eq!(keys.group().drained, ["web2"]);
+        let of_host = (release != V0_1).then(|| "vip-elector/drain/web5".to_owned());
+        for key in of_host.into_iter().chain([format!("{KEY}/drain/web2")]) {
+            let note: Note = serde_json::from_str(&keys.text(&key)).unwrap();
+            assert_eq!(note.by, "root@vm");
+        }
+    }
+}
+
+#[test]
+fn status_command_shows_stored_drains() {
+    for release in Release::all_with("consul.json") {
+        let consul = Consul::start(&release.text("consul.json"));
+        let status: serde_json::Value = consul.run("status --json").parse().unwrap();
+        let hosts = status["groups"][0]["hosts"].as_array().unwrap().iter();
+        let drained = Vec::from_iter(hosts.filter(|host| host["drained"] == true));
+        assert_eq!(drained.len(), if release == V0_1 { 1 } else { 2 });
+        for host in drained {
+            let health = host["health"].as_str().unwrap();
+            assert!(
+                health.starts_with("drained by root@vm since 20"),
+                "{health}"
+            );
+        }
+    }
+}
+
+#[test]
+fn switchover_request_is_read() {
+    for keys in later("switchover").chain(Keys::of_release(V0_1)) {
+        assert_eq!(keys.group().request.unwrap().to.as_deref(), Some("web3"));
+    }
+}
+
+#[test]
+fn quorum_warning_of_stopping_etcd_member_is_read() {
+    let request = Keys::load(V0_5, "etcd-warning.json").group().request;
+    assert_eq!(request.unwrap().to.as_deref(), Some(QUORUM_ENDS));
 }

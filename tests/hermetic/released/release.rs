@@ -1,34 +1,39 @@
-//! The releases whose samples are in a folder of `tests/released`.
+//! The directories of `tests/released`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
-/// A release, by the name of its folder.
+/// The samples of a release, identified by the name of their directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Release(&'static str);
 
+pub(super) const V0_1: Release = Release("1321d8c6");
 pub(super) const V0_2: Release = Release("c22e87ab");
 pub(super) const V0_3: Release = Release("8e77146c");
 pub(super) const V0_4: Release = Release("597231f5");
-/// It has only the samples that differ from those of 0.4.
 pub(super) const V0_5: Release = Release("280bdfea");
-/// It has only the samples that differ from those of 0.5.
+/// Samples of 0.6 that were recorded before its release commit.
+pub(super) const EARLY_V0_6: Release = Release("0.6.0");
 pub(super) const V0_6: Release = Release("d5fe8649");
-/// It has only the samples that differ from those of 0.6, and from those of [`EARLY_V0_7`].
-pub(super) const V0_7: Release = Release("6908982d");
-/// The samples of 0.7 that are older than the commit of its release.
+/// Samples of 0.7 that were recorded before its release commit.
 pub(super) const EARLY_V0_7: Release = Release("0.7.0");
-/// It has only the samples that differ from those of 0.7.
-pub(super) const V0_8: Release = Release("0.8.0");
+pub(super) const V0_7: Release = Release("6908982d");
+pub(super) const V0_8: Release = Release("d600da71");
+
+/// The release from which a rolling upgrade is supported.
+pub(super) const PREVIOUS: Release = V0_8;
 
 impl Release {
-    /// Returns this release and all later ones that have a full set of samples.
-    pub(super) fn onwards(self) -> impl Iterator<Item = Self> {
-        [V0_2, V0_3, V0_4]
-            .into_iter()
-            .skip_while(move |release| *release != self)
+    /// Returns the releases that have a file called `name`, oldest first. Panics if none has.
+    pub(super) fn all_with(name: &str) -> Vec<Self> {
+        let mut releases = vec![
+            V0_1, V0_2, V0_3, V0_4, V0_5, EARLY_V0_6, V0_6, EARLY_V0_7, V0_7, V0_8,
+        ];
+        releases.retain(|release| release.path(name).exists());
+        assert!(!releases.is_empty(), "no release has {name}");
+        releases
     }
 
     pub(super) fn path(self, name: &str) -> PathBuf {
@@ -36,7 +41,8 @@ impl Release {
     }
 
     pub(super) fn text(self, name: &str) -> String {
-        fs::read_to_string(self.path(name)).unwrap()
+        let path = self.path(name);
+        fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
     }
 
     pub(super) fn json(self, name: &str) -> Value {

@@ -1,4 +1,4 @@
-//! Reads the samples of either store, and compares them with what is written there now.
+//! Parses samples of keys from either store, and compares them with what this version writes.
 
 use std::time::{Duration, SystemTime};
 
@@ -15,8 +15,8 @@ use vip_store::etcd::lock::{self, LockKeys, LockNames};
 use vip_store::etcd::txn::{KeyValue, NO_LEASE, Op};
 
 use super::consul::Consul;
-use super::release::{Release, V0_3};
-use super::{KEY, LIMIT, assert_has};
+use super::release::{Release, V0_1, V0_2};
+use super::{KEY, TIMEOUT, assert_has};
 
 /// The keys of a store at one moment.
 pub(super) enum Keys {
@@ -25,37 +25,39 @@ pub(super) enum Keys {
 }
 
 impl Keys {
-    /// Returns `consul.json` and `etcd.json` of each release.
-    pub(super) fn all() -> impl Iterator<Item = (Release, Self)> {
-        V0_3.onwards().flat_map(|release| {
-            let consul = release.json("consul.json");
-            let lists = ["key", "below", "host_drains"]
-                .map(|list| consul[list].as_array().unwrap().clone());
-            [
-                Self::Consul(lists.concat()),
-                Self::of_etcd(&release.json("etcd.json")),
-            ]
-            .map(|keys| (release, keys))
-        })
+    /// Reads a sample of keys. Those of a site of `init` are moved to the trigger key [`KEY`].
+    pub(super) fn load(release: Release, file: &str) -> Self {
+        let text = release.text(file);
+        let text = text.replace("vip/vip", KEY).replace("vip/api", KEY);
+        Self::parse(file, &text.parse().unwrap())
     }
 
-    /// Returns a moment in `later.json` of each release and store.
-    pub(super) fn later(moment: &str) -> impl Iterator<Item = Self> {
-        V0_3.onwards().flat_map(move |release| {
-            let later = release.json("later.json");
-            [
-                Self::Consul(later["consul"][moment].as_array().unwrap().clone()),
-                Self::of_etcd(&later["etcd"][moment]),
-            ]
-        })
+    /// Returns the keys of a release's full group, on each store for which it has a sample.
+    pub(super) fn of_release(release: Release) -> Vec<Self> {
+        let files = match release {
+            V0_1 | V0_2 => &["consul.json"][..],
+            _ => &["consul.json", "etcd.json"],
+        };
+        Vec::from_iter(files.iter().map(|file| Self::load(release, file)))
     }
 
-    pub(super) fn of_consul(keys: &Value) -> Self {
-        Self::Consul(keys.as_array().unwrap().clone())
+    /// Returns the keys of both stores at a moment in `later.json`.
+    pub(super) fn later(release: Release, moment: &str) -> [Self; 2] {
+        let later = release.json("later.json");
+        ["consul", "etcd"].map(|store| Self::parse(store, &later[store][moment]))
     }
 
-    pub(super) fn of_etcd(keys: &Value) -> Self {
-        let keys = keys.as_array().unwrap().iter().map(|key| KeyValue {
+    /// Parses a sample whose `name` begins with the name of its store.
+    fn parse(name: &str, sample: &Value) -> Self {
+        let keys = sample.as_array().cloned().unwrap_or_else(|| {
+            let lists = ["key", "below", "host_drains"].map(|list| sample[list].as_array());
+            lists.into_iter().flatten().flatten().cloned().collect()
+        });
+        assert!(!keys.is_empty(), "{name}");
+        if name.starts_with("consul") {
+            return Self::Consul(keys);
+        }
+        let keys = keys.iter().map(|key| KeyValue {
             key: key["key"].as_str().unwrap().into(),
             value: key["value"].as_str().unwrap().into(),
             created: key["create_revision"].as_u64().unwrap(),
@@ -89,7 +91,7 @@ impl Keys {
         }
     }
 
-    /// Reads the keys below the trigger key, none of which may be refused.
+    /// Parses the keys below the trigger key. Panics if one is rejected.
     pub(super) fn group(&self) -> GroupRead {
         let (group, refused) = entries::read(KEY, 1, self.entries());
         assert_eq!(refused, [""; 0]);
@@ -112,28 +114,29 @@ impl Keys {
         }
     }
 
-    /// Checks that a change writes the keys of the sample that have one of these suffixes after the trigger key.
+    /// Asserts that `change` writes the sample's keys whose names are the trigger key followed by
+    /// one of `suffixes`.
     pub(super) async fn assert_written(
         &self,
         writer: Writer<'_>,
         change: Change,
         suffixes: &[&str],
     ) {
-        let is_meant = |name: &str| {
+        let is_selected = |name: &str| {
             name.strip_prefix(KEY)
                 .is_some_and(|suffix| suffixes.contains(&suffix))
         };
-        assert!(self.entries().iter().any(|(name, _)| is_meant(name)));
+        assert!(self.entries().iter().any(|(name, _)| is_selected(name)));
         match self {
             Self::Consul(keys) => {
                 let consul = Consul::start("{}");
-                // The answer does not matter here.
+                // Only the request matters, not the response.
                 let _ = binding(&consul, writer)
-                    .call(Call::Change(change), LIMIT)
+                    .call(Call::Change(change), TIMEOUT)
                     .await;
                 for then in keys {
                     let (name, entry) = consul_entry(then);
-                    if is_meant(&name) {
+                    if is_selected(&name) {
                         let now = consul.operation(&name);
                         assert_eq!(now["Flags"].as_u64().unwrap_or(0), then["Flags"], "{name}");
                         assert_eq!(now["Verb"] == "lock", entry.session.is_some(), "{name}");
@@ -145,7 +148,7 @@ impl Keys {
                 let txn = Transaction::new(writer, &change, SystemTime::now())
                     .unwrap()
                     .txn;
-                for then in keys.iter().filter(|then| is_meant(&then.key)) {
+                for then in keys.iter().filter(|then| is_selected(&then.key)) {
                     let put = txn.operations.iter().find_map(|operation| match operation {
                         Op::Put { key, value, lease } => {
                             (*key == then.key).then_some((value, *lease))
@@ -176,7 +179,7 @@ fn assert_content(now: &[u8], then: &[u8]) {
         return assert_eq!(now, then);
     };
     let now: Value = serde_json::from_slice(now).unwrap();
-    // These fields are only for people.
+    // The time and the version differ from those of the recording.
     for name in ["since", "version"] {
         if let Some(text) = fields.get_mut(name) {
             *text = now[name].as_str().unwrap().into();
@@ -185,7 +188,7 @@ fn assert_content(now: &[u8], then: &[u8]) {
     assert_has(&now, &fields);
 }
 
-fn binding(consul: &Consul, writer: Writer<'_>) -> ConsulGroup {
+pub(super) fn binding(consul: &Consul, writer: Writer<'_>) -> ConsulGroup {
     let settings = BindingSettings {
         key: writer.key.to_owned(),
         value: writer.value.to_owned(),
@@ -195,7 +198,7 @@ fn binding(consul: &Consul, writer: Writer<'_>) -> ConsulGroup {
         check_id: None,
         priority: writer.priority,
         contact: watch::channel(writer.contact).1,
-        liveness_ttl: None,
+        liveness_ttl: Some(Duration::from_secs(3)),
         machine: writer.machine,
         witness: writer.witness,
     };

@@ -1,0 +1,49 @@
+//! Tests of the hosts' reports, which stay in the store after their writers have stopped.
+
+use serde_json::{Value, json};
+use vip_elector::status::verdict::HostReport;
+
+use super::assert_read_whole;
+use super::release::{EARLY_V0_7, V0_4, V0_5, V0_6, V0_7, V0_8};
+use super::stores::Keys;
+
+/// Each row has a sample, its number of reports, and a field that shows what the sample is for.
+#[test]
+fn reports_of_every_release_keep_all_fields() {
+    let failing = json!("health-command 'false' exited with status 1");
+    let duplicate = json!([["10.77.0.101", [2, 0, 0, 0, 1, 1]]]);
+    #[rustfmt::skip]
+    let samples = [
+        (V0_4, "consul.json", 6, "/web7/failing", failing.clone()),
+        (V0_4, "etcd.json", 6, "/web7/failing", failing.clone()),
+        (V0_5, "etcd-withheld.json", 3, "/lb1/network/duplicates", duplicate),
+        (V0_5, "consul-defects.json", 2, "/web2/network/is-closed", json!(true)),
+        (V0_5, "consul-anybody.json", 2, "/web2/network/answered-by", json!("anybody")),
+        (V0_6, "etcd-ready.json", 3, "/a/links/b", json!("open")),
+        (V0_6, "etcd-closed.json", 3, "/a/links/b", json!("closed")),
+        (V0_6, "etcd-unreached.json", 3, "/a/links/c", json!("unreached")),
+        (EARLY_V0_7, "etcd.json", 3, "/a/settings/checks", json!(["health-unit"])),
+        (V0_7, "consul-mistakes.json", 2, "/web2/reasons/1/code", json!("broken-file")),
+        (V0_8, "consul.json", 6, "/web7/failing", failing.clone()),
+        (V0_8, "etcd.json", 6, "/web7/failing", failing),
+        (V0_8, "etcd-site.json", 4, "/lb1/links/lb2", json!("open")),
+        (V0_8, "consul-notes.json", 2, "/web2/notes/0/code", json!("unread-file")),
+    ];
+    for (release, file, count, pointer, expected) in samples {
+        let keys = Keys::load(release, file);
+        // The keys below `held/` and `removed/` are returned with the reports.
+        let mut stored = keys.group().reports;
+        stored.retain(|(name, _)| !name.contains('/'));
+        assert_eq!(stored.len(), count, "{release:?} {file}");
+        let reports = stored.iter().map(|(host, bytes)| {
+            let report: HostReport = assert_read_whole(&serde_json::from_slice(bytes).unwrap());
+            (host.clone(), serde_json::to_value(report).unwrap())
+        });
+        let reports = Value::from_iter(reports);
+        assert_eq!(
+            reports.pointer(pointer),
+            Some(&expected),
+            "{release:?} {file}"
+        );
+    }
+}
