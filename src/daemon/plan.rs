@@ -333,24 +333,11 @@ mod tests {
     }
 
     #[test]
-    fn a_session_that_the_released_version_made_is_adopted_by_this_one() {
+    fn session_terms_are_those_of_previous_release() {
         let config = config_with("ip: 10.77.0.100, netmask: 24");
-        let sample = include_str!("../../tests/released/live.session");
+        let sample = include_str!("../../tests/released/d600da71/live.session");
         let sample: serde_json::Value = serde_json::from_str(sample).unwrap();
-        let group = &config.groups[0];
-        assert_eq!(released_session_terms(&config, group), sample["terms"]);
-        assert_ne!(
-            session_terms(&config, group),
-            sample["terms"],
-            "and not back"
-        );
-        for sample in [
-            include_str!("../../tests/released/8e77146c/live.session"),
-            include_str!("../../tests/released/597231f5/live.session"),
-        ] {
-            let sample: serde_json::Value = serde_json::from_str(sample).unwrap();
-            assert_eq!(session_terms(&config, group), sample["terms"]);
-        }
+        assert_eq!(session_terms(&config, &config.groups[0]), sample["terms"]);
     }
 
     /// The next process adopts a session only if this text is unchanged.

@@ -255,15 +255,11 @@ mod tests {
     }
 
     #[test]
-    fn the_datagrams_of_released_versions_are_read_and_written_to_the_byte() {
-        for samples in [
-            include_str!("../../tests/released/8e77146c/follower-datagrams.json"),
-            include_str!("../../tests/released/597231f5/follower-datagrams.json"),
-        ] {
-            let samples: serde_json::Value = samples.parse().unwrap();
-            for (name, sample) in samples.as_object().unwrap() {
-                assert_released(name, sample);
-            }
+    fn datagrams_of_previous_release_are_read_and_written_byte_for_byte() {
+        let samples = include_str!("../../tests/released/d600da71/follower-datagrams.json");
+        let samples: serde_json::Value = samples.parse().unwrap();
+        for (name, sample) in samples.as_object().unwrap() {
+            assert_released(name, sample);
         }
     }
 

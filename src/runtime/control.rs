@@ -69,18 +69,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_sockets_of_released_versions_are_found() {
-        for names in [
-            include_str!("../../tests/released/8e77146c/runtime.txt"),
-            include_str!("../../tests/released/597231f5/runtime.txt"),
-        ] {
-            let folder = tempfile::tempdir().unwrap();
-            let paths = Vec::from_iter(names.lines().map(|name| folder.path().join(name)));
-            for path in &paths {
-                fs::write(path, "").unwrap();
-            }
-            assert_eq!(sockets(&folder.path().to_owned().into()), paths[..1]);
+    fn socket_of_previous_release_is_found() {
+        let names = include_str!("../../tests/released/d600da71/runtime.txt");
+        let folder = tempfile::tempdir().unwrap();
+        let paths = Vec::from_iter(names.lines().map(|name| folder.path().join(name)));
+        for path in &paths {
+            fs::write(path, "").unwrap();
         }
+        assert_eq!(sockets(&folder.path().to_owned().into()), paths[..1]);
     }
 
     #[test]

@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn the_record_of_a_released_version_is_read_and_written() {
-        let sample = include_str!("../../tests/released/597231f5/service_2fpg_2fleader.cluster");
+        let sample = include_str!("../../tests/released/d600da71/service_2fpg_2fleader.cluster");
         // As if it had been written on this machine since it was booted.
         let mut sample: Value = sample.parse().unwrap();
         *sample.get_mut("boot_id").unwrap() = boot_id().unwrap().into();

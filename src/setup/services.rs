@@ -24,7 +24,7 @@ pub(super) struct Services {
 
 /// Returns whether a join has come to its last step on this machine.
 pub(super) fn has_started_any() -> bool {
-    noted().is_some_and(|started| !started.is_empty())
+    noted(STARTED).is_some_and(|started| !started.is_empty())
         || Path::new(files::CERTIFICATE).exists()
             && system::installed_groups()
                 .keys()
@@ -38,7 +38,7 @@ impl Services {
         let installed = pending.installed_afterwards();
         let outdated = outdated::find(join, etcd, &installed).await;
         let listed = BTreeSet::from_iter(join.machine.groups.iter().map(|group| &group.name));
-        let (mut started, is_guess) = match noted() {
+        let (mut started, is_guess) = match noted(STARTED) {
             Some(started) => (started, false),
             None if is_new_machine && !Path::new(files::CERTIFICATE).exists() => {
                 (BTreeSet::new(), false)
@@ -156,8 +156,8 @@ impl Services {
     }
 }
 
-fn noted() -> Option<BTreeSet<String>> {
-    let text = system::read(STARTED.as_ref()).ok()?;
+fn noted(path: &str) -> Option<BTreeSet<String>> {
+    let text = system::read(path.as_ref()).ok()?;
     Some(text.split_whitespace().map(str::to_owned).collect())
 }
 
@@ -194,4 +194,14 @@ async fn is_first_set_up(join: &JoinFile, etcd: &Etcd<'_>) -> bool {
     let is_new = |members: Vec<Member>| !members.iter().any(Member::has_served);
     !join.has_cluster
         && (!system::has_data() || etcd.members(&join.peer_url()).await.is_ok_and(is_new))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn started_groups_of_0_6_are_read() {
+        let root = env!("CARGO_MANIFEST_DIR");
+        let started = super::noted(&format!("{root}/tests/released/d5fe8649/started"));
+        assert_eq!(started, Some(["vip".to_owned()].into()));
+    }
 }

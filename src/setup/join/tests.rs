@@ -91,6 +91,17 @@ fn a_file_of_0_7_installs_the_local_file_of_a_host_and_none_on_a_witness() {
     }
 }
 
+#[test]
+fn file_of_0_8_installs_same_files_on_host_witness_and_further_host() {
+    let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/d600da71/setup");
+    for file in ["lb1.join", "arb.join", "later/lb3.join"] {
+        let join: JoinFile = read(&samples.join(file)).unwrap();
+        let root = tempfile::tempdir().unwrap();
+        write_below(root.path(), &join, &join.machine.groups).unwrap();
+        assert_installed(root.path(), &samples.join(&join.machine.name));
+    }
+}
+
 #[tokio::test]
 async fn a_file_of_0_7_writes_the_marks_and_the_steps_that_it_did() {
     let samples = Path::new(SAMPLES_OF_0_7);

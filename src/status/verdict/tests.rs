@@ -417,9 +417,9 @@ fn the_codes_that_came_with_0_7_and_0_8_stay() {
             Kind::OtherLockDelay,
         ),
         ("6908982d/command-mistakes", "notes/0", Kind::LacksCheck),
-        ("0.8.0/command-notes", "reasons/0", Kind::EditedFile),
-        ("0.8.0/command-notes", "notes/0", Kind::CheckWarns),
-        ("0.8.0/command-notes", "notes/2", Kind::UnreadFile),
+        ("d600da71/command-notes", "reasons/0", Kind::EditedFile),
+        ("d600da71/command-notes", "notes/0", Kind::CheckWarns),
+        ("d600da71/command-notes", "notes/2", Kind::UnreadFile),
     ] {
         let root = env!("CARGO_MANIFEST_DIR");
         let path = format!("{root}/tests/released/{name}.json");
@@ -478,7 +478,7 @@ fn a_witness_does_not_call_for_the_lost_leader_while_a_host_serves_by_hand() {
 
 #[test]
 fn an_address_that_misses_one_standby_is_down_only_if_it_answers_no_other() {
-    let mut sample: Value = include_str!("../../../tests/released/597231f5/status-standby.json")
+    let mut sample: Value = include_str!("../../../tests/released/d600da71/status-standby.json")
         .parse()
         .unwrap();
     let daemon = &mut sample["groups"][0];
@@ -521,7 +521,7 @@ fn only_the_hosts_of_a_private_etcd_are_sent_to_join() {
     alone.stop("c");
     alone.keys.retain(|key, _| !key.starts_with("hosts/"));
     alone.servers.voters.truncate(1);
-    let mut sample: Value = include_str!("../../../tests/released/597231f5/status-standby.json")
+    let mut sample: Value = include_str!("../../../tests/released/d600da71/status-standby.json")
         .parse()
         .unwrap();
     let daemon = &mut sample["groups"][0];

@@ -222,6 +222,7 @@ mod tests {
         for sample in [
             include_str!("../../../tests/released/8e77146c/etcd.json"),
             include_str!("../../../tests/released/597231f5/etcd.json"),
+            include_str!("../../../tests/released/d600da71/etcd.json"),
         ] {
             let keys: Vec<Value> = serde_json::from_str(sample).unwrap();
             for host in ["web1", "web3", "web6"] {

@@ -105,9 +105,13 @@ fn what_is_read_is_checked() {
 fn the_history_of_a_released_version_is_read_and_written() {
     let consul = include_str!("../../../tests/released/597231f5/consul.json");
     let etcd = include_str!("../../../tests/released/597231f5/etcd.json");
+    let consul_0_8 = include_str!("../../../tests/released/d600da71/consul.json");
+    let etcd_0_8 = include_str!("../../../tests/released/d600da71/etcd.json");
     for (sample, list, name, value) in [
         (consul, "/below", "Key", "Value"),
         (etcd, "", "key", "value"),
+        (consul_0_8, "/below", "Key", "Value"),
+        (etcd_0_8, "", "key", "value"),
     ] {
         let sample: serde_json::Value = sample.parse().unwrap();
         let mut entries = sample.pointer(list).unwrap().as_array().unwrap().iter();
