@@ -11,7 +11,7 @@
 //!   when the leader *sent* the question that was answered, and is shorter than D.
 //! - It is no voter. It waits for [`UNLISTED_WAIT`] from its first proof that nobody holds the lock.
 //!   A leader never acts for that long without a proof that it holds the lock.
-//! - It does not know about voters: another program, or an earlier version. The lock is *guarded*
+//! - It does not know about voters: another program, such as the Go vip-elector. The lock is *guarded*
 //!   then: it carries a mark that those do not take for a lock.
 //!
 //! If the list is *direct*, a voter does not wait for the leader's session to end: it takes the lock from the leader.
@@ -78,7 +78,8 @@ pub struct Host {
     pub value: String,
     /// The machine.
     pub machine: MachineId,
-    /// Where it receives heartbeats. Only this tells it from a clone. `None` in the list of an earlier version.
+    /// Where the host receives heartbeats, which is all that distinguishes it from a clone. `None`
+    /// in a list that version 0.2 left in the store; no host counts as a voter by such an entry.
     pub address: Option<SocketAddr>,
 }
 
@@ -143,7 +144,7 @@ impl Voters {
         self.hosts.iter().any(|host| {
             host.value == value
                 && Some(host.machine) == machine
-                && host.address.is_none_or(is_there)
+                && host.address.is_some_and(is_there)
         })
     }
 

@@ -1,5 +1,7 @@
 //! Tests of the metrics, and of the names that the alerts and the dashboard use.
 
+use std::time::Duration;
+
 use std::path::Path;
 use std::sync::Arc;
 

@@ -59,11 +59,6 @@ impl MachineContext {
         if !terms.keeps(Rule::VoterIsOneMachine) {
             return voters.names(value, options.machine);
         }
-        if voters.hosts.iter().any(|host| host.address.is_none()) {
-            // An earlier version has written the list, and may mean either of two twins.
-            return self.list_beside_twin != Some(voters.number)
-                && voters.names(value, options.machine);
-        }
         voters.lists(value, options.machine, self.contact.map(|own| own.address))
             || self.backing.wrote(Some(voters.number))
     }

@@ -107,9 +107,6 @@ impl MachineContext {
         if let Some(twin) = held.chain(written.map(|it| it.contact)).find(is_other) {
             self.twin = Some((twin.address, now));
         }
-        if self.twin.is_some() {
-            self.list_beside_twin = read.voters.as_ref().map(|read| read.voters.number);
-        }
     }
 
     fn entry_with_our_name(&self) -> Option<&Member> {

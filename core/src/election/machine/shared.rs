@@ -32,7 +32,6 @@ use crate::election::session::SessionId;
 use crate::election::status::{self, Ending, Feature, Holder, StoreOperation, StoreProblem};
 use crate::election::target::{Blocker, VipOrder, VipReport, VipTarget};
 use crate::election::time::Timestamp;
-use crate::election::voters::ListNumber;
 
 /// The state that all roles share.
 #[derive(Debug)]
@@ -53,8 +52,6 @@ pub(super) struct MachineContext {
     pub(super) contact: Option<Contact>,
     /// Another host with our trigger value, and when it was last seen.
     pub(super) twin: Option<(SocketAddr, Timestamp)>,
-    /// The last list of voters that was in force beside such a host.
-    pub(super) list_beside_twin: Option<ListNumber>,
     pub(super) stopping: bool,
     /// Whether this host stops, or is about to.
     pub(super) has_withdrawn: bool,
@@ -136,7 +133,6 @@ impl MachineContext {
             contact: params.options.first_contact,
             lacks_session: false,
             twin: None,
-            list_beside_twin: None,
             params,
             rng: fastrand::Rng::with_seed(seed),
             ops: 0,

@@ -3,6 +3,7 @@
 use core::time::Duration;
 
 use super::{Bench, OWN, says};
+use crate::follow::Machine;
 use crate::follow::heartbeat::{Claim, Heartbeat, PeerId, Roster, Times};
 use crate::follow::patroni::Answer;
 use crate::follow::{Abilities, Action, Event, Seen, Source};

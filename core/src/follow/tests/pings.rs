@@ -1,6 +1,7 @@
 //! Tests of the ping at the end of a follower's wait.
 
 use super::{Bench, OWN, says};
+use crate::follow::Machine;
 use crate::follow::{Abilities, Event, Seen, Source};
 
 impl Bench {

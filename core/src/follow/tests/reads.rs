@@ -5,6 +5,7 @@ use core::cell::Cell;
 use core::time::Duration;
 
 use super::{Bench, OWN, says};
+use crate::follow::Abilities;
 use crate::follow::heartbeat::{Roster, Times};
 use crate::follow::{Action, Event, LOCK_DELAY, Machine, Rule, Seen, Source, Terms};
 

@@ -1,12 +1,11 @@
 //! Tests of who is a member of the group and who is a voter, whatever their health and their sessions.
 
-use std::net::SocketAddr;
 use std::num::NonZero;
 
 use super::takeover::ours;
 use super::vouching::{
-    NUMBER, after_a_loss, all, backed, end_session, guarded, left, listing, show_voters, silence,
-    voter, vouches, vouching, written,
+    NUMBER, after_a_loss, all, backed, contact, end_session, guarded, left, listing, show_voters,
+    silence, voter, vouches, vouching, with_voters, written,
 };
 use super::*;
 use crate::election::candidate::{Candidate, GroupRead, Member, Secret};
@@ -18,13 +17,6 @@ use crate::election::voters::{ListNumber, MachineId, UNLISTED_WAIT, VoterKind};
 
 const WITH_US: [(&str, u64); 2] = [("web2", 2), ("web1", 1)];
 const WITHOUT_US: [(&str, u64); 2] = [("web2", 2), ("web3", 3)];
-
-fn contact(number: u8) -> Contact {
-    Contact {
-        address: SocketAddr::from(([10, 0, 0, number], 8547)),
-        secret: Secret([number; 32]),
-    }
-}
 
 fn member(value: &str, number: u8) -> Member {
     Member {
@@ -152,19 +144,7 @@ fn a_clone_of_a_voter_is_no_voter() {
     ] {
         let mut bench = standby_at(at);
         bench.break_rule(broken);
-        let mut read = listing(7, NUMBER, &WITH_US, D);
-        for (host, number) in read
-            .voters
-            .as_mut()
-            .unwrap()
-            .voters
-            .hosts
-            .iter_mut()
-            .zip([2, 1])
-        {
-            host.address = Some(contact(number).address);
-        }
-        bench.answer("WatchGroup", Ok(Answer::Group(read)));
+        show_voters(&mut bench, 7, NUMBER, &WITH_US);
         show_lock(&mut bench, left(8, "web2", Some(NUMBER)));
         bench.pass(D * 2);
         assert_eq!(bench.asks("Acquire"), asks, "{at} {broken:?}");
@@ -259,26 +239,28 @@ fn a_voter_that_was_renamed_is_listed_by_its_new_name() {
     assert_eq!(next_list(Some(Rule::SecretHasOneHost)), None);
 }
 
+/// Version 0.2 wrote voter lists without IP addresses, and such a list may still be in the store.
+/// A clone has the listed name and machine id too, although only its twin has vouched.
 #[test]
-fn a_list_without_addresses_does_not_count_for_a_host_that_has_seen_its_twin() {
+fn list_entry_without_address_makes_no_host_a_voter() {
     let mut bench = standby_at(1);
-    let members = vec![member("web1", 9)];
-    bench.answer(
-        "WatchGroup",
-        Ok(Answer::Group(GroupRead {
-            members,
-            ..listing(7, NUMBER, &WITH_US, D)
-        })),
-    );
+    let mut read = listing(7, NUMBER, &WITH_US, D);
+    for host in &mut read.voters.as_mut().unwrap().voters.hosts {
+        host.address = None;
+    }
+    bench.answer("WatchGroup", Ok(Answer::Group(read)));
     show_lock(&mut bench, left(8, "web2", Some(NUMBER)));
-    bench.pass(Duration::from_secs(40));
-    show_voters(&mut bench, 9, NUMBER, &WITH_US);
+    bench.pass(D * 2);
     assert!(!bench.asks("Acquire"));
 }
 
 #[test]
 fn a_leader_that_has_left_its_listed_address_relies_on_nobody() {
-    let (mut bench, _) = backed();
+    let options = Options {
+        first_contact: None,
+        ..vouching()
+    };
+    let (mut bench, _) = with_voters(Bench::leading(options, all()), VoterKind::Prompt);
     bench.step(Event::Moved(Some(contact(1))));
     silence(&mut bench, D * 2, &[2, 3]);
     assert!(bench.leads() && written(&bench).is_some());

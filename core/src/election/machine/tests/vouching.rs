@@ -18,10 +18,18 @@ use crate::election::voters::{
 const INTERVAL: Duration = Duration::from_millis(100);
 pub(super) const NUMBER: ListNumber = ListNumber(NonZero::<u32>::MIN);
 
+pub(super) fn contact(number: u8) -> Contact {
+    Contact {
+        address: SocketAddr::from(([10, 0, 0, number], 8547)),
+        secret: Secret([number; 32]),
+    }
+}
+
 pub(super) fn vouching() -> Options {
     Options {
         peer_interval: Some(INTERVAL),
         machine: Some(MachineId(1)),
+        first_contact: Some(contact(1)),
         ..options()
     }
 }
@@ -111,7 +119,11 @@ pub(super) fn leading_beside_voters(terms: LeaseTerms) -> Bench {
 
 /// The same with other terms. `voter` is what the hosts say when they vouch.
 pub(super) fn backed_by(terms: LeaseTerms, voter: VoterKind) -> (Bench, ListNumber) {
-    let mut bench = leading_beside_voters(terms);
+    with_voters(leading_beside_voters(terms), voter)
+}
+
+/// Lets web2 and web3 vouch for a new leader until its voter list is active.
+pub(super) fn with_voters(mut bench: Bench, voter: VoterKind) -> (Bench, ListNumber) {
     bench.pass(ms(350));
     for host in [2, 3] {
         bench.step(Event::Vouched(vec![VoterAnswer {
@@ -376,7 +388,7 @@ pub(super) fn listing(
     let host = |(value, machine): &(&str, u64)| Host {
         value: (*value).to_owned(),
         machine: MachineId(*machine),
-        address: None,
+        address: Some(contact(u8::try_from(*machine).unwrap()).address),
     };
     let voters = Voters {
         number,
