@@ -17,7 +17,7 @@ use super::addresses::GroupAddresses;
 use super::group_runtime::GroupRuntime;
 use super::host::HostLocks;
 use super::peer_network::PeerNetwork;
-use super::plan::{GroupPlan, Host, Scale, released_session_terms, session_terms};
+use super::plan::{GroupPlan, Host, Scale, session_terms};
 use super::reservations::{AddressReservation, AddressReservations};
 use super::store::StoreConnection;
 use super::{Error, setup};
@@ -213,13 +213,10 @@ impl ProcessContext {
         }
     }
 
-    /// Returns what a record means to this group, whichever version has written it.
+    /// Returns whether this group can adopt the session that the previous process has recorded.
     fn judge(&self, group: &Group, last: &LastRecord) -> Result<PreviousSession, Error> {
-        let by = |terms| Ok::<_, Error>(self.session_file(group, terms)?.judge(last));
-        match by(session_terms(&self.config, group))? {
-            PreviousSession::Leftover { .. } => by(released_session_terms(&self.config, group)),
-            before @ (PreviousSession::Nothing | PreviousSession::Adoptable { .. }) => Ok(before),
-        }
+        let file = self.session_file(group, session_terms(&self.config, group))?;
+        Ok(file.judge(last))
     }
 
     fn session_file(&self, group: &Group, terms: String) -> Result<SessionFile, Error> {

@@ -182,17 +182,8 @@ fn addresses_id(group: &Group) -> Option<AddressesId> {
 /// own text is the same. If not, the address that belonged to the session is removed, or expires,
 /// while the old lock-delay runs.
 ///
-/// A version that does not know direct lists would lead on a read, so it must find another text than its own.
+/// The previous release must write the same text, byte for byte, or an upgrade costs a failover.
 pub(super) fn session_terms(config: &Config, group: &Group) -> String {
-    let released = released_session_terms(config, group);
-    match config.manage_vip {
-        true => released + " direct-lists",
-        false => released,
-    }
-}
-
-/// Returns that text as released versions write it. Their sessions are adopted, or an upgrade would cost a failover.
-pub(super) fn released_session_terms(config: &Config, group: &Group) -> String {
     let Session {
         ttl,
         lock_delay,
@@ -204,9 +195,14 @@ pub(super) fn released_session_terms(config: &Config, group: &Group) -> String {
     let vips = group.vips.iter();
     let vips = vips.map(|vip| format!("({}, {:?})", vip.address, vip.interface));
     let vips = Vec::from_iter(vips).join(", ");
+    let suffix = if config.manage_vip {
+        " direct-lists"
+    } else {
+        ""
+    };
     format!(
         "ttl={ttl:?} lock-delay={lock_delay:?} check-id={check_id:?} check-mode={} vips=[{vips}] \
-         kernel-lease={} liveness-ttl={:?}",
+         kernel-lease={} liveness-ttl={:?}{suffix}",
         config.check_mode.name(),
         config.kernel_lease.name(),
         group.liveness_ttl

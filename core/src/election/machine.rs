@@ -408,7 +408,6 @@ impl Machine {
     }
 
     fn remembered(&mut self, now: Timestamp, op: OpId, kept: bool) {
-        self.core.adoption_note.take_if(|note| kept && op >= *note);
         if let State::Resigning(resigning) = &mut self.state {
             resigning.remembered(&self.core, now, op, kept);
         }

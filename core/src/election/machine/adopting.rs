@@ -13,7 +13,6 @@ use super::session::Session;
 use super::{CALL_TIMEOUT, DeadlineReason, MachineContext, State};
 use crate::election::backoff::Backoff;
 use crate::election::call::{Answer, Call, Failure, FailureKind, OpId};
-use crate::election::note::SessionRecord;
 use crate::election::session::SessionId;
 use crate::election::status::{Outcome, StoreOperation};
 use crate::election::time::Timestamp;
@@ -70,12 +69,6 @@ impl Adopting {
             Ok(Answer::Found(Some(found))) if found == self.session => {
                 let name = self.name.clone();
                 core.record_session(&found);
-                // The note may be an earlier version's. That one must not adopt the session back: it would lead on a read.
-                let note = core.remember(SessionRecord::Live {
-                    name: name.clone(),
-                    session: found.clone(),
-                });
-                core.adoption_note = Some(note);
                 Some(State::InSession(Session::adopted(core, name, found, now)))
             }
             Ok(_) => Some(State::Clearing),

@@ -42,8 +42,6 @@ pub(super) struct MachineContext {
     pub(super) sessions: u64,
     /// The session of an earlier process, to be found and destroyed.
     pub(super) leftover: Option<Leftover>,
-    /// The note that replaces that of an adopted session, until it or a later one is written. No list is direct before.
-    pub(super) adoption_note: Option<OpId>,
     /// A session of an earlier process that no note has named.
     pub(super) predecessor: Option<SessionId>,
     /// Whether a request has failed that this host needs for its next session.
@@ -138,7 +136,6 @@ impl MachineContext {
             ops: 0,
             sessions: 0,
             leftover,
-            adoption_note: None,
             predecessor: None,
             stopping: false,
             has_withdrawn: false,

@@ -79,12 +79,11 @@ impl MachineContext {
         // A lease that is shortened must last until the next answers have come.
         let shortened = Lease::new(usual.direct(), lease.confirmed_at());
         let may_begin = shortened.left(now) > usual.direct().span() / 2;
-        let may_be_direct = usual.may_be_direct() && self.adoption_note.is_none();
         let backing = &mut self.backing;
         let was_wanted = backing.wants_direct;
         backing.obstacle = obstacle;
         backing.wants_direct =
-            may_be_direct && has_voters && obstacle.is_none() && (was_wanted || may_begin);
+            usual.may_be_direct() && has_voters && obstacle.is_none() && (was_wanted || may_begin);
         if was_wanted && !backing.wants_direct {
             backing.change_at = now;
         }

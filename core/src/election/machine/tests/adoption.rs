@@ -16,8 +16,7 @@ fn a_session_of_the_process_before_is_found_proven_and_leads_on() {
     bench.answer_read(held(9, "ours"));
     assert!(bench.leads());
     assert_eq!(bench.lease().confirmed_at(), bench.now.before(ms(20)));
-    // So an earlier version does not find its own note any more.
-    assert!(matches!(bench.notes[..], [SessionRecord::Live { .. }]));
+    assert_eq!(bench.notes, [], "the session record is still valid");
 }
 
 #[test]
