@@ -240,13 +240,6 @@ impl Driver {
         if std::mem::replace(&mut self.told_fence, has_fence) != has_fence {
             news.push(Event::Fence(has_fence));
         }
-        news.extend(
-            self.world
-                .peers
-                .as_mut()
-                .and_then(|peers| peers.released.take())
-                .map(Event::Released),
-        );
         let told = self.told_cluster.replace(Arc::clone(cluster));
         if told.is_none_or(|told| !Arc::ptr_eq(&told, cluster)) {
             news.push(Event::Paused(cluster.settings.pause));
@@ -359,8 +352,7 @@ impl Driver {
             (Action::Send(id, beat), Some(peers)) => {
                 return peers.send_heartbeat(&cluster, id, &beat);
             }
-            (Action::Ask(_) | Action::Give(_) | Action::Notify | Action::Send(..), None)
-            | (Action::AskMembers, _) => return,
+            (Action::Ask(_) | Action::Give(_) | Action::Notify | Action::Send(..), None) => return,
         };
         self.requests.push(request);
     }

@@ -38,8 +38,6 @@ pub(crate) struct Peers {
     hello: u128,
     /// The last hello of each member.
     heard: BTreeMap<String, Heard>,
-    /// Who has just sent the hello of a version without heartbeats.
-    pub(super) released: Option<PeerId>,
     listeners: Listeners,
     clients: Option<Clients>,
 }
@@ -47,7 +45,7 @@ pub(crate) struct Peers {
 struct Heard {
     at: Timestamp,
     contact: Contact,
-    /// Whether its last heartbeat has said that the address is not for it. Earlier versions do not say.
+    /// Whether its last heartbeat has said that the address is not for it.
     declines: bool,
     lock_delay: Duration,
 }
@@ -79,7 +77,6 @@ impl Peers {
             has_secret: source.secret().is_some(),
             lock_delay: source.settings().terms.lock_delay,
             hello: wire::hello_of(random),
-            released: None,
             heard: BTreeMap::new(),
             clients,
         }
@@ -162,7 +159,6 @@ impl Peers {
                 let Some(name) = sender else {
                     return News::Stranger;
                 };
-                self.released = (wire::hello_of(number) != number).then(|| peer_id(name));
                 let contact = Contact {
                     address: from,
                     secret: self.codec.secret_for(number),

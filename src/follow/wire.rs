@@ -72,7 +72,10 @@ pub(crate) fn id_of(mut addresses: Vec<IpAddr>) -> GroupId {
     group_id(&texts.join(" "))
 }
 
-/// Returns the number for the hellos of a follower that sends heartbeats. Its low 32 bits are set; in earlier versions, all are random.
+/// Returns the number that identifies this process in its hellos.
+///
+/// The low 32 bits must be set, or a follower of version 0.8 assumes that the sender has no
+/// heartbeats.
 pub(super) fn hello_of(random: u128) -> u128 {
     random | u128::from(u32::MAX)
 }

@@ -264,11 +264,6 @@ impl Machine {
                 self.actions
                     .extend(reply.map(|reply| Action::Send(id, reply)));
             }
-            Event::Released(id) => {
-                if let Some(peer) = self.peers.all.get_mut(&id) {
-                    peer.forget_heartbeats();
-                }
-            }
             Event::Fence(works) => self.has_fence = works,
             Event::GiveUp => {
                 // A holder gives up only because another host has replied to its ping.
@@ -276,13 +271,6 @@ impl Machine {
                     self.silent_pings = 0;
                 }
                 self.leave();
-            }
-            Event::Members { sent, own, others } => {
-                self.requests.members.is_open = false;
-                let denies = |other: &Option<Answer>| other.is_some_and(|answer| answer.says_no());
-                if own.is_some_and(|answer| answer.says_yes()) && others.iter().all(denies) {
-                    self.prolong(now, sent);
-                }
             }
             Event::Hint | Event::Notice => {
                 self.alert_until = now + self.terms.lock_delay;

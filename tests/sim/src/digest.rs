@@ -237,7 +237,6 @@ impl Digest {
             Action::Ask(request) => self.put((6, request)),
             Action::Give(asker) => self.put((7, asker.address, asker.question)),
             Action::Notify => self.put(8),
-            Action::AskMembers => self.put(9),
         }
     }
 }

@@ -1,6 +1,5 @@
 //! Pure: what the machine of a follower is told, and what it asks for.
 
-use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
@@ -46,19 +45,11 @@ pub enum Event {
     /// The members have changed.
     Roster(Roster),
     Heard(PeerId, Heartbeat),
-    /// This member's follower runs an older version, which has no heartbeats.
-    Released(PeerId),
     /// Whether the fence works at present.
     Fence(bool),
     /// This host must give the address up: the fence has muted the previous process's address, or another replica
     /// has the address too.
     GiveUp,
-    /// The end of [`Action::AskMembers`].
-    Members {
-        sent: Timestamp,
-        own: Option<Answer>,
-        others: Vec<Option<Answer>>,
-    },
     /// The key may have changed.
     Hint,
     /// Another follower has given the address up.
@@ -96,8 +87,6 @@ pub enum Action {
         members_only: bool,
     },
     Send(PeerId, Heartbeat),
-    /// Ask every member's Patroni for `/leader`. Only a caller that gives no [`Event::Roster`] needs to.
-    AskMembers,
     /// Ask the other followers for the lease, with this question.
     Ask(u128),
     /// Tell this follower that it now has the lease.

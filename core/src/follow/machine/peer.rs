@@ -135,15 +135,6 @@ impl Peer {
         is_later(self.owed.echo, beat.stamp)
     }
 
-    /// Handles a peer that now runs a version without heartbeats. Such a follower honours nothing that its predecessor said,
-    /// and relies on nothing that this host's previous process said.
-    pub(super) fn forget_heartbeats(&mut self) {
-        self.said = Said::default();
-        if self.owed.echo == 0 {
-            self.owed = Owed::default();
-        }
-    }
-
     /// Binds this host to its answer to a stamp that has just arrived.
     pub(super) fn answer(
         &mut self,

@@ -29,7 +29,6 @@ pub(super) struct Requests {
     spare_reads: u32,
     is_hurried: bool,
     pub(super) patroni: Single,
-    pub(super) members: Single,
     pub(super) network: Single,
 }
 

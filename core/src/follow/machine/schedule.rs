@@ -31,7 +31,6 @@ impl Machine {
                     self.peers.hurry(now);
                 }
                 (Action::Read, _) => self.requests.send_read(now, need),
-                (Action::AskMembers, _) => self.requests.members.send(now),
                 (Action::AskPatroni, _) => self.requests.patroni.send(now),
                 (Action::AskNetwork { .. }, _) => self.requests.network.send(now),
                 (Action::AskMember(id), _) => {
@@ -101,7 +100,6 @@ impl Machine {
             }
             State::Leaving(_) => {}
         }
-        let all_members = members.filter(|_| self.peers.times.is_none() && self.lease().is_some());
         let is_waiting = matches!(self.state, State::Waiting(_));
         let members = self.peers.all.iter().map(move |(id, peer)| {
             let pace = members.filter(|_| !is_waiting || now < peer.owed.promised_until);
@@ -112,10 +110,6 @@ impl Machine {
             (
                 self.requests.read_at(&self.terms, read, self.need(now)),
                 Action::Read,
-            ),
-            (
-                self.requests.members.due_at(all_members),
-                Action::AskMembers,
             ),
             (self.requests.patroni.due_at(own), Action::AskPatroni),
             (

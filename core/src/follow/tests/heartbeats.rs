@@ -214,19 +214,6 @@ fn the_last_heartbeat_of_a_process_ends_the_promises_to_that_process() {
 }
 
 #[test]
-fn beside_a_follower_without_heartbeats_waits_and_leases_last_for_the_lock_delay() {
-    let mut bench = Bench::of_pair();
-    bench.step(Event::Released(OTHER));
-    assert_eq!((bench.wait(), bench.is_short()), (4000, false));
-
-    let mut bench = Bench::of_pair();
-    bench.hear(Claim::Lease, 0, 48);
-    bench.stand_by(20_000);
-    bench.step(Event::Released(OTHER));
-    assert_eq!(bench.wait(), 4000);
-}
-
-#[test]
 fn a_primary_that_takes_its_key_again_stays_while_failsafe_mode_lasts_and_the_other_denies() {
     // Each case takes one condition away.
     for case in [

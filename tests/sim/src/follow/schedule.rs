@@ -117,8 +117,6 @@ pub struct Schedule {
     pub(super) has_fence: [bool; HOSTS],
     /// In seconds; 0 for a host without that option.
     pub(super) address_lifetimes: [u64; HOSTS],
-    /// Whose follower is of a version without heartbeats, until it is upgraded.
-    pub(super) is_released: [bool; HOSTS],
     /// A ping that is answered would hide most faults of the other rules.
     pub(super) pings_pass: bool,
     pub(super) goal: Option<Goal>,
@@ -147,7 +145,6 @@ impl Schedule {
             }
         });
         let ttl = Duration::from_secs(draw.u64(4..=14));
-        let released_of_four = [0, 0, 0, 0, 2, 3][draw.usize(..6)];
         let mut schedule = Self {
             seed,
             source,
@@ -157,7 +154,6 @@ impl Schedule {
                 false => !seed.is_multiple_of(4),
             }),
             address_lifetimes: [0; HOSTS],
-            is_released: [(); HOSTS].map(|()| draw.u8(..4) < released_of_four),
             pings_pass: draw.u8(..4) == 0,
             goal: None,
             lock_delays,
@@ -217,7 +213,7 @@ impl Schedule {
         let (goal, story) = ORDINARY[draw.usize(..ORDINARY.len())];
         (self.goal, self.ttl) = (Some(goal), Duration::from_secs(30));
         self.retry_timeout = self.ttl / 2;
-        (self.lock_delays, self.is_released) = ([LOCK_DELAY; HOSTS], [false; HOSTS]);
+        self.lock_delays = [LOCK_DELAY; HOSTS];
         self.failsafe |= goal == Goal::StaysInFailsafe;
         self.has_fence[0] |= matches!(goal, Goal::Moves | Goal::ReturnsSlowly);
         // A stopped Patroni is no source, nor is one that waits for its key.
@@ -365,7 +361,6 @@ impl fmt::Display for Schedule {
             members,
             has_fence,
             address_lifetimes,
-            is_released,
             pings_pass,
             goal,
         } = self;
@@ -375,7 +370,7 @@ impl fmt::Display for Schedule {
         )?;
         writeln!(
             f,
-            "  {members} members, fences {has_fence:?}, lifetimes {address_lifetimes:?}, released {is_released:?}, pings {pings_pass}, goal {goal:?}"
+            "  {members} members, fences {has_fence:?}, lifetimes {address_lifetimes:?}, pings {pings_pass}, goal {goal:?}"
         )?;
         for Strike {
             fault,

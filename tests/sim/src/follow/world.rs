@@ -82,7 +82,6 @@ struct Host {
     /// The request that waits for rtnl. It outlives its process.
     blocked: Option<kernel::Request>,
     process: Option<Process>,
-    is_released: bool,
     memory: Option<Memory>,
     causes: [Causes; HOSTS],
     /// How many faults of each kind are under way.
@@ -109,8 +108,7 @@ struct World<'a> {
 
 pub(super) fn run(schedule: &Schedule, options: RunOptions, trace: Trace) -> Ended<Violation> {
     let mut draw = Rng::with_seed(!schedule.seed);
-    let hosts = schedule.is_released.map(|is_released| Host {
-        is_released,
+    let hosts = [(); HOSTS].map(|()| Host {
         memory: None,
         causes: Default::default(),
         clock: Clock::new(
@@ -315,7 +313,7 @@ impl World<'_> {
             );
         }
         if matches!(fault, Fault::Upgrade | Fault::UpgradeWithoutMemory) {
-            (self.hosts[host].process, self.hosts[host].is_released) = (None, false);
+            self.hosts[host].process = None;
         }
         if matches!(fault, Fault::HostDown | Fault::UpgradeWithoutMemory) {
             self.hosts[host].memory = None;
@@ -367,7 +365,6 @@ impl World<'_> {
     fn run_loop(&mut self, host: usize, repeats: bool) {
         if repeats {
             self.after(&[LOOP_WAIT], Event::Loop { host, repeats });
-            self.greet(host);
         }
         if self.store_runs() {
             self.cluster.expire(self.now);

@@ -66,9 +66,8 @@ impl World<'_> {
     pub(super) fn note_word(&mut self, host: usize) {
         let list = self.list_of(host).unwrap_or_default();
         // In pause F2 would have no end, so one of a pair must not go on alone.
-        let knows_better = self.schedule.members == 2
-            && !self.hosts[host].is_released
-            && self.cluster.answer(self.now, host).is_paused;
+        let knows_better =
+            self.schedule.members == 2 && self.cluster.answer(self.now, host).is_paused;
         for other in 0..HOSTS {
             let causes = &mut self.hosts[host].causes[other];
             causes.on_word = Some(self.now);
@@ -103,7 +102,7 @@ impl World<'_> {
             return None;
         };
         let answers_since = self.hosts[old].kernel.answers_since(self.now);
-        let hidden_by = if !self.schedule.pings_pass || self.hosts[new].is_released {
+        let hidden_by = if !self.schedule.pings_pass {
             "no ping"
         } else if lately(causes.apart) {
             "a partition"

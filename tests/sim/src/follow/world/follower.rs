@@ -63,7 +63,7 @@ impl World<'_> {
         let it = &mut self.hosts[host];
         it.kernel.setup.broken = self.options.broken_kernel_rule;
         it.kernel.setup.address_lifetime = self.schedule.address_lifetimes[host];
-        if self.schedule.has_fence[host] && !it.is_released {
+        if self.schedule.has_fence[host] {
             it.kernel.get_fence();
         }
         let memory = it
@@ -71,7 +71,7 @@ impl World<'_> {
             .filter(|it| self.now < it.at + self.schedule.times().failover);
         let abilities = Abilities {
             may_be_short: it.kernel.setup.has_fence && terms.lock_delay == follow::LOCK_DELAY,
-            asks_network: !it.is_released,
+            asks_network: true,
             was_holder: memory.is_some_and(|it| it.was_holder),
         };
         let announcing = Announcing::of([192, 0, 2, 10].into());
@@ -114,7 +114,7 @@ impl World<'_> {
         self.deliver(
             host,
             None,
-            follow::Event::Fence(self.schedule.has_fence[host] && !self.hosts[host].is_released),
+            follow::Event::Fence(self.schedule.has_fence[host]),
         );
     }
 
@@ -180,9 +180,7 @@ impl World<'_> {
         let (seen, lease) = (machine.seen().cloned(), machine.lease().copied());
         let is_word = matches!(
             event,
-            follow::Event::Patroni { .. }
-                | follow::Event::Member { .. }
-                | follow::Event::Members { .. }
+            follow::Event::Patroni { .. } | follow::Event::Member { .. }
         );
         let is_muted = || it.kernel.answers_since(self.now).is_none() && it.kernel.is_present();
         let first = (order.target == VipTarget::Kept && is_muted())
@@ -194,8 +192,7 @@ impl World<'_> {
         digest.follower_step(self.now, host, &actions, machine.vip_order(), deadline);
         let has_news = seen.is_some() && seen.as_ref() != machine.seen();
         let new_lease = machine.lease().filter(|it| Some(**it) != lease).copied();
-        if !it.is_released
-            && process.remembers_at <= self.now
+        if process.remembers_at <= self.now
             && let Some(mut list) = process.list
         {
             process.remembers_at = self.now + MEMORY_INTERVAL;
@@ -231,7 +228,7 @@ impl World<'_> {
                 Event::Driver(host, self.numbers),
             );
         }
-        let has_fence = self.schedule.has_fence[host] && !it.is_released;
+        let has_fence = self.schedule.has_fence[host];
         let is_look = machine.is_look(now);
         let timeouts = (
             machine.terms().read_timeout(has_fence),

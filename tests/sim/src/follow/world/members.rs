@@ -119,14 +119,12 @@ impl World<'_> {
                 .filter(|it| *it != host && list.known[*it] && list.listed[*it] == is_listed);
             others.map(|it| PeerId(it as u64)).collect()
         };
-        if !self.hosts[host].is_released {
-            let roster = Roster {
-                listed: ids(true),
-                former: ids(false),
-                has_us: list.listed[host],
-                times: self.schedule.times(),
-            };
-            self.deliver(host, None, follow::Event::Roster(roster));
-        }
+        let roster = Roster {
+            listed: ids(true),
+            former: ids(false),
+            has_us: list.listed[host],
+            times: self.schedule.times(),
+        };
+        self.deliver(host, None, follow::Event::Roster(roster));
     }
 }

@@ -28,12 +28,11 @@ impl World<'_> {
         let host = request.host;
         let (event, to) = match request.action {
             Action::AskNetwork { members_only } => return self.ping(request, members_only),
-            Action::AskMembers if !self.hosts[host].is_released => return,
             Action::Send(to, beat) => (
                 follow::Event::Heard(PeerId(host as u64), beat),
                 Some(to.0 as usize),
             ),
-            Action::AskMember(_) | Action::Read | Action::AskPatroni | Action::AskMembers => {
+            Action::AskMember(_) | Action::Read | Action::AskPatroni => {
                 let way = self.stall(host).unwrap_or_else(|| self.latency(host));
                 let at = self.now + way + self.store_delay(request.action);
                 return self
@@ -50,12 +49,7 @@ impl World<'_> {
             ),
             Action::Notify => (follow::Event::Notice, None),
         };
-        let list = self.list_of(host).unwrap_or_default();
-        let all = if self.hosts[host].is_released {
-            list.listed
-        } else {
-            list.known
-        };
+        let all = self.list_of(host).unwrap_or_default().known;
         for other in
             (0..HOSTS).filter(|other| *other != host && to.map_or(all[*other], |to| to == *other))
         {
@@ -70,27 +64,6 @@ impl World<'_> {
                 self.after(
                     if is_late { &[50, 1500, 8000] } else { &[1] },
                     Event::Deliver(other, None, event.clone()),
-                );
-            }
-        }
-    }
-
-    /// Sends the hellos by which a follower without heartbeats is known. It is assumed that none is under way for so long that
-    /// both its sender and its receiver are replaced meanwhile.
-    pub(super) fn greet(&mut self, host: usize) {
-        let sender = &self.hosts[host];
-        if !sender.is_released || sender.process.is_none() || self.has(host, Fault::FollowerFrozen)
-        {
-            return;
-        }
-        for other in (0..HOSTS).filter(|other| *other != host) {
-            if self.knows(host, other)
-                && self.reaches(host, other)
-                && !self.has(other, Fault::DatagramsLost)
-            {
-                self.after(
-                    &[1],
-                    Event::Deliver(other, None, follow::Event::Released(PeerId(host as u64))),
                 );
             }
         }
@@ -152,41 +125,27 @@ impl World<'_> {
             is_look,
         } = request;
         let is_key = action == Action::Read && self.schedule.source == Source::Key;
-        let listed = self.list_of(host).unwrap_or_default().listed;
         let whom = if let Action::AskMember(id) = action {
             id.0 as usize
         } else {
             host
         };
-        let asked =
-            |other: &usize| *other == whom || action == Action::AskMembers && listed[*other];
-        let hangs = |other| !self.reaches(host, other) || self.has(other, Fault::PatroniFrozen);
         let waits = if is_key {
             !self.follower_reaches_store(host)
         } else {
-            (0..HOSTS).filter(asked).any(hangs)
+            !self.reaches(host, whom) || self.has(whom, Fault::PatroniFrozen)
         };
         if waits && self.now < times_out {
             let at = times_out.min(self.now + Duration::from_millis(100));
             return self.agenda.push(at, Event::Arrive(request));
         }
         let at = self.now + self.latency(host) + self.store_delay(action);
-        let is_in_time = at < times_out || waits && action == Action::AskMembers;
+        let is_in_time = at < times_out;
         let ask = |other: usize| -> Option<Answer> {
             let answers = is_in_time && self.patroni_runs(other) && self.reaches(host, other);
             answers.then(|| self.cluster.answer(self.now, other))
         };
-        let event = if action == Action::AskMembers {
-            let others = (0..HOSTS)
-                .filter(|other| *other != host && listed[*other])
-                .map(ask)
-                .collect();
-            follow::Event::Members {
-                sent,
-                own: ask(host).filter(|_| listed[host]),
-                others,
-            }
-        } else if action == Action::AskPatroni {
+        let event = if action == Action::AskPatroni {
             follow::Event::Patroni {
                 sent,
                 answer: ask(host),
