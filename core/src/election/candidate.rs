@@ -30,7 +30,7 @@ pub struct Candidate {
 }
 
 /// How much lower the priority in its entry is while a host is [failing](super::health::Health::Failing). Configured ones
-/// are within 1000 of zero, so earlier versions rank such a host last, too.
+/// are within 1000 of zero, so such a host ranks last.
 pub const DEMOTION: i32 = 10_000;
 
 /// Returns whether the priority in an entry is that of such a host.
@@ -111,7 +111,7 @@ pub struct GroupRead {
     pub reports: Vec<(String, Arc<[u8]>)>,
 }
 
-/// The virtual IPs of the hosts of a group. Earlier versions name none.
+/// The virtual IPs of the hosts of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NamedVips {
     /// Those of each candidate, by its session.

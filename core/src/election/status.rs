@@ -161,8 +161,8 @@ pub enum NoVotersReason {
     Off,
     /// The store's ACL does not allow to write the list.
     NotAllowed,
-    /// The candidate with this trigger value cannot vouch: it runs an earlier version, it is
-    /// switched off there, or it sends no heartbeats.
+    /// The candidate with this trigger value cannot vouch: it has `vouch` off, or it receives no
+    /// heartbeats.
     CannotVouch(String),
     /// No other host answers.
     NobodyAnswers,
@@ -191,7 +191,7 @@ impl Sentence for NoVotersReason {
             }
             Self::CannotVouch(host) => write!(
                 f,
-                "{host} cannot vouch: it runs an earlier version, has --vouch=off, or is not reached by heartbeats"
+                "{host} cannot vouch: it has --vouch=off, or is not reached by heartbeats"
             ),
             Self::NobodyAnswers => f.write_str("no other host answers"),
             Self::NotYet => f.write_str("this host has just begun to lead"),

@@ -272,7 +272,7 @@ impl Election {
             found_holder: None,
             probe: None,
             claim: None,
-            others: OtherMachines::new(addresses.to_vec(), !plan.old),
+            others: OtherMachines::new(addresses.to_vec(), !plan.ignores_voters),
             // Only the first address is modelled well enough to be asked for.
             leader_watch: LeaderWatch::new(addresses.iter().copied().take(1)),
             has_finding: false,

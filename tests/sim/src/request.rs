@@ -143,7 +143,7 @@ pub fn command(schedule: &Schedule, request: &Request, part: &Part, id: u64) -> 
     let Call::Change(change) = &part.call else {
         return None;
     };
-    let change = &if plan.old {
+    let change = &if plan.ignores_voters {
         without_list(change)
     } else {
         change.clone()
@@ -166,7 +166,7 @@ fn sender(request: &Request) -> Sender {
     }
 }
 
-/// Returns the change as an earlier version makes it, which knows no list of voters.
+/// Returns the change as made by an elector that ignores voters.
 fn without_list(change: &Change) -> Change {
     let mut change = change.clone();
     if let Change::MarkAbandoned { voters, .. } | Change::Acquire { voters, .. } = &mut change {
@@ -190,7 +190,7 @@ fn read_part(store: &Replica, request: &Request, part: &Part) -> Answer {
         return Answer::Lock(seen_by(&request.plan, read));
     }
     if let Answer::Group(read) = &mut answer
-        && request.plan.old
+        && request.plan.ignores_voters
     {
         read.voters = None;
         read.witnesses.clear();
@@ -199,10 +199,10 @@ fn read_part(store: &Replica, request: &Request, part: &Part) -> Answer {
     answer
 }
 
-/// Returns the state of the lock as a host sees it. An earlier version takes a guarded lock for
+/// Returns the state of the lock as a host sees it. An elector that ignores voters takes a guarded lock for
 /// something else.
 pub fn seen_by(plan: &HostPlan, mut read: LockRead) -> LockRead {
-    if plan.old {
+    if plan.ignores_voters {
         match &mut read.state {
             LockState::Held {
                 is_marked, list, ..

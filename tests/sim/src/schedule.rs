@@ -131,10 +131,8 @@ pub struct HostPlan {
     pub vouch: bool,
     /// Whether it only vouches, and never leads.
     pub witness: bool,
-    /// Whether it runs an earlier version, which does not know about voters.
-    pub old: bool,
-    /// Whether it knows voters, but not the warning that the store loses its quorum, like 0.2 to 0.4.0.
-    pub drops_warnings: bool,
+    /// Whether it runs an elector that does not know about voters, such as the Go vip-elector.
+    pub ignores_voters: bool,
     /// Whether its daemon starts without knowing the health of the host.
     pub unknown: bool,
     /// The feature that Consul's ACL refuses to it, if any.
@@ -212,7 +210,7 @@ impl Schedule {
         // Drawn apart, so that everything else is as it was before there were fences.
         let mut draw = Rng::with_seed(!seed);
         let all = draw.bool();
-        for host in hosts.iter_mut().filter(|host| !host.old) {
+        for host in hosts.iter_mut().filter(|host| !host.ignores_voters) {
             host.has_fence = host.kernel_lease && (all || draw.u8(..4) == 0);
             host.direct = direct_lock_delay(seed, host, &mut draw);
         }
@@ -311,7 +309,7 @@ impl Schedule {
     pub fn notices_cut_ports(&self) -> bool {
         self.hosts.iter().all(|host| {
             host.peer_interval.is_some()
-                && !host.old
+                && !host.ignores_voters
                 && !matches!(host.denied, Some(Feature::Candidates | Feature::PeerWatch))
         })
     }
@@ -380,9 +378,9 @@ impl Schedule {
         {
             return None;
         }
-        // An earlier version does not talk to witnesses.
+        // An elector that ignores voters does not talk to witnesses.
         let has = |is: fn(&HostPlan) -> bool| self.hosts.iter().any(is);
-        if has(|host| host.witness) && has(|host| host.old) {
+        if has(|host| host.witness) && has(|host| host.ignores_voters) {
             return None;
         }
         let interval = plan.peer_interval?;
@@ -471,7 +469,7 @@ impl HostPlan {
 
     /// Returns whether the host vouches for leaders.
     pub const fn vouches(&self) -> bool {
-        self.vouch && !self.old && self.peer_interval.is_some()
+        self.vouch && !self.ignores_voters && self.peer_interval.is_some()
     }
 
     /// Describes the settings that make the host's takeovers faster, and what the ACL refuses to
@@ -503,11 +501,8 @@ impl HostPlan {
         if self.witness {
             words += ", witness";
         }
-        if self.old {
-            words += ", earlier version";
-        }
-        if self.drops_warnings {
-            words += ", drops warnings";
+        if self.ignores_voters {
+            words += ", ignores voters";
         }
         if let Some(feature) = self.denied {
             words += &format!(", denied {feature:?}");

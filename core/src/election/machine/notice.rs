@@ -16,8 +16,8 @@ use crate::election::peer::{Datagram, Message};
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
-/// How often a notice is sent without a receipt, and the pause after each. An earlier version sends no receipt,
-/// and some networks let no datagram through.
+/// How often a handover notification is sent without an acknowledgement. The number is limited
+/// because some networks let no datagram through.
 const NOTICES: u32 = 3;
 const NOTICE_PAUSE: Duration = Duration::from_millis(200);
 

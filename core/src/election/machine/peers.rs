@@ -234,7 +234,7 @@ impl MachineContext {
         if absent {
             hearing.restart(now);
         }
-        // A leader of an earlier version sends its heartbeats only to hosts with a candidate entry.
+        // Without a candidate entry, this host may be unknown to the leader and get no heartbeats.
         if self.group.by_session(own).is_none() {
             hearing.require_new_heartbeat(now);
         }

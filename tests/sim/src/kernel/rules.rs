@@ -13,7 +13,7 @@ pub enum KernelRule {
     Watchdog,
     /// The VIP task reads the newest order before every look or step. Broken, it does so once in a pass.
     NewestOrder,
-    /// All of these. Version 0.4.0 has none.
+    /// All of these.
     EveryKernelRule,
 }
 

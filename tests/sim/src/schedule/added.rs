@@ -62,7 +62,7 @@ pub(super) fn to(seed: u64, hosts: &mut [HostPlan], faults: &mut Vec<Timed>) {
 fn give_fences(seed: u64, draw: &mut Rng, hosts: &mut [HostPlan]) {
     let without = draw.bool().then(|| draw.usize(..hosts.len()));
     for (number, host) in hosts.iter_mut().enumerate() {
-        host.has_fence = host.kernel_lease && !host.old && without != Some(number);
+        host.has_fence = host.kernel_lease && !host.ignores_voters && without != Some(number);
         host.direct = direct_lock_delay(seed, host, draw);
     }
 }

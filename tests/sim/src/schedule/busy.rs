@@ -34,8 +34,8 @@ pub(super) fn add(mut schedule: Schedule) -> Schedule {
     let draw = &mut Rng::with_seed(schedule.seed ^ 0x7274_6e6c);
     let all_have_fences = draw.u8(..4) > 0;
     for host in &mut schedule.hosts {
-        // The election of an earlier version stands still, which is a freeze.
-        host.old = false;
+        // The election of an elector that ignores voters stands still, which is a freeze.
+        host.ignores_voters = false;
         host.has_fence |= all_have_fences && host.kernel_lease;
         host.address_lifetime = address_lifetime(draw);
     }

@@ -19,11 +19,12 @@ pub(super) fn draw(seed: u64) -> Schedule {
     let shortest = Duration::from_millis(250);
     let direct = [shortest, DIRECT_LOCK_DELAY, LONGEST_DIRECT_LOCK_DELAY][draw.usize(..3)];
     let count = [2, 3, 3, 3][draw.usize(..4)];
-    // With `lock-delay: 2s`, 0.5.0 has no other lock-delay. Each host may run that version, by a bit of the seed.
-    let is_released = |number: usize| (seed >> (6 + number)) & 1 == 1;
+    // With `lock-delay: 2s`, a host without direct lists has no other lock-delay. One bit of the
+    // seed for each host decides whether the host has only that one.
+    let has_one_lock_delay = |number: usize| (seed >> (6 + number)) & 1 == 1;
     let with_direct = |(number, host)| HostPlan {
         direct: Some(direct),
-        lock_delay: match direct == LONGEST_DIRECT_LOCK_DELAY && is_released(number) {
+        lock_delay: match direct == LONGEST_DIRECT_LOCK_DELAY && has_one_lock_delay(number) {
             true => direct,
             false => Duration::from_secs(3),
         },

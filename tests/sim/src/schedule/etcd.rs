@@ -13,8 +13,8 @@ pub(super) fn convert(mut schedule: Schedule) -> Schedule {
     let draw = &mut Rng::with_seed(schedule.seed.rotate_left(16) ^ 0x6574_6364);
     schedule.store = StoreKind::Etcd;
     for host in &mut schedule.hosts {
-        // No earlier version speaks to etcd, and who may use the lock may use all keys below it.
-        (host.has_check_id, host.old, host.denied) = (false, false, None);
+        // The Go vip-elector does not use etcd, and who may use the lock may use all keys below it.
+        (host.has_check_id, host.ignores_voters, host.denied) = (false, false, None);
     }
     for timed in &mut schedule.faults {
         timed.fault = counterpart(draw, timed.fault);

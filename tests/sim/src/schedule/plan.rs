@@ -66,7 +66,7 @@ pub(super) fn shipped_hosts(draw: &mut Rng, count: usize) -> Vec<HostPlan> {
         has_check_id,
         has_fence: true,
         direct: Some(DIRECT_LOCK_DELAY),
-        old: false,
+        ignores_voters: false,
         ..host(draw, &common, number)
     };
     (0..count).map(shipped).collect()
@@ -90,7 +90,7 @@ pub(super) const fn set_up_by_init(host: &mut HostPlan) {
         has_fence: true,
         candidates: true,
         vouch: true,
-        old: false,
+        ignores_voters: false,
         denied: None,
         ..of_new_site(*host)
     };
@@ -161,8 +161,7 @@ fn host(draw: &mut Rng, common: &Common, number: usize) -> HostPlan {
         peer_interval: common.peer_interval,
         vouch: common.vouch,
         witness: false,
-        old: draw.u8(..24) == 0,
-        drops_warnings: false,
+        ignores_voters: draw.u8(..24) == 0,
         unknown: common.unknown,
         denied: common.denied,
         is_moved: false,

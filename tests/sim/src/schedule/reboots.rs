@@ -93,20 +93,20 @@ pub(super) fn add_stray_warnings(mut schedule: Schedule) -> Schedule {
     schedule
 }
 
-/// Draws a site as `init` makes it, perhaps with a further host that has no server, and with released versions.
+/// Draws a site as `init` makes it, perhaps with a further host that has no server,
+/// and with electors that ignore voters.
 fn hosts(draw: &mut Rng, roles: Roles, is_shipped: bool) -> Vec<HostPlan> {
     let count = [3, 3, 3, 4][draw.usize(..4)];
     let mut hosts = plan::shipped_hosts(draw, count);
     let leader = [roles.staying, roles.rebooting][draw.usize(..2)];
     let witness = [Some(roles.lost), Some(roles.rebooting), None][draw.usize(..3)];
-    let has_released = draw.u8(..4) == 0;
+    let is_mixed = draw.u8(..4) == 0;
     for (number, host) in hosts.iter_mut().enumerate() {
         host.has_check_id = false;
         host.starts = millis(draw, 1_500, 2_000) * u32::from(number != leader);
         host.witness = witness == Some(number) && number != leader;
-        host.drops_warnings = has_released && draw.bool();
-        if host.drops_warnings && !host.witness && !is_shipped && draw.u8(..4) == 0 {
-            (host.old, host.has_fence, host.direct) = (true, false, None);
+        if is_mixed && draw.bool() && !host.witness && !is_shipped && draw.u8(..4) == 0 {
+            (host.ignores_voters, host.has_fence, host.direct) = (true, false, None);
         }
     }
     hosts

@@ -63,7 +63,7 @@ pub(super) fn draw(seed: u64) -> Schedule {
     }
 }
 
-/// Gives a host `lock-delay: 2s`. That is its only lock-delay if it runs 0.5.0, or has no fence.
+/// Gives a host `lock-delay: 2s`. That is its only lock-delay if it cannot write direct lists.
 fn choose_delay(draw: &mut Rng, host: &mut HostPlan) {
     let chosen = LONGEST_DIRECT_LOCK_DELAY;
     host.direct = Some(chosen);

@@ -40,8 +40,8 @@ impl World<'_> {
         else {
             return;
         };
-        // An earlier version knows no members. The machine waits for no answer to this.
-        if process.plan.old && call == Call::Change(Change::RegisterMember) {
+        // An elector that ignores voters knows no members. The machine waits for no answer to this.
+        if process.plan.ignores_voters && call == Call::Change(Change::RegisterMember) {
             return;
         }
         let (id, local) = (election.id, it.clock.read(self.now));

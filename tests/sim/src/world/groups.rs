@@ -74,10 +74,9 @@ impl World<'_> {
         let terms = plan
             .terms()
             .with_unlisted_wait(self.schedule.unlisted_wait());
-        // An earlier version leaves a lock alone that somebody has written over.
-        let missing = plan.old.then_some(Rule::GuardIsRestored);
+        // An elector that ignores voters leaves a lock alone that somebody has written over.
+        let missing = plan.ignores_voters.then_some(Rule::GuardIsRestored);
         missing
-            .or(plan.drops_warnings.then_some(Rule::WarningIsHeeded))
             .or(self.game.broken)
             .map_or(terms, |rule| terms.breaking(rule))
     }
@@ -171,7 +170,7 @@ impl World<'_> {
             witness: plan.witness,
             vips: plan.named_addresses().into(),
             probes: self.schedule.has_probes,
-            asks_before_adding: !plan.old,
+            asks_before_adding: !plan.ignores_voters,
             candidates: plan.candidates,
             health: match plan.unknown || plan.has_check_id {
                 true => Health::Unknown,

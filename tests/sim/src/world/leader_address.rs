@@ -27,7 +27,7 @@ impl World<'_> {
             && self.game.broken_in_model != Some(ModelRule::StandbyAsksForAddress)
             && plan.peer_interval.is_some()
             && !plan.witness
-            && !plan.old;
+            && !plan.ignores_voters;
         let at = self.hosts[seat.host].clock.read(self.now);
         let Some(election) = self.hosts[seat].election.as_mut().filter(|_| asks) else {
             return;

@@ -147,7 +147,7 @@ impl World<'_> {
         let is_guarded = store.lock(part.key).state.list().is_some();
         let list = store
             .voters(part.key)
-            .filter(|_| !is_guarded && !request.plan.old);
+            .filter(|_| !is_guarded && !request.plan.ignores_voters);
         if list.is_some_and(|list| !self.is_listed(request.host, &list)) {
             self.violate(part.seat.group, Violation::ListIgnored(request.host));
         }

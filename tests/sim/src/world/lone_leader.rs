@@ -149,22 +149,17 @@ impl World<'_> {
         let [loss, reboot, ..] = self.schedule.faults.as_slice() else {
             return None;
         };
-        let mut staying = (0..self.hosts.len()).filter(|host| !self.victims[..2].contains(host));
         let is_undisturbed = matches!(
             (loss.fault, reboot.fault),
             (Fault::Crash { .. }, Fault::Reboot { .. })
         ) && self.schedule.is_shipped
             && reboot.at >= loss.at + SETTLED
-            && self.disturbances().count() == 2
-            && staying.all(|host| !self.hosts[host].plan.drops_warnings);
+            && self.disturbances().count() == 2;
         is_undisturbed.then_some(reboot)
     }
 
     fn look_at_answered_warning(&mut self, seat: Seat) {
         let lone = &self.hosts[seat].lone;
-        if lone.sees_warning && self.hosts[seat.host].plan.drops_warnings {
-            self.tally.saw("warnings dropped by a released version");
-        }
         if self.undisturbed_reboot().is_none() {
             return;
         }

@@ -32,7 +32,7 @@ pub(super) enum Hidden {
     /// The other host did not answer for the address yet.
     LaterCause,
     /// The taker asks no questions.
-    EarlierVersion,
+    OtherElector,
     /// The taker got the lock from a host that had the address. That overlap was judged before, and goes on.
     HandedOver,
     /// The taker knows its group, but has never met the other host, and so takes it for a stranger.
@@ -45,7 +45,7 @@ impl Hidden {
             Self::Cut => "a cut",
             Self::Lost => "a lost question",
             Self::LaterCause => "a later cause",
-            Self::EarlierVersion => "an earlier version",
+            Self::OtherElector => "another elector",
             Self::HandedOver => "a handover",
             Self::NeverMet => "a host never met",
         }
@@ -234,7 +234,7 @@ impl World<'_> {
         let mut sight = self.sight(seat);
         for (other, hidden) in sight.hidden.iter_mut().enumerate() {
             *hidden = match question {
-                _ if self.hosts[seat.host].plan.old => Some(Hidden::EarlierVersion),
+                _ if self.hosts[seat.host].plan.ignores_voters => Some(Hidden::OtherElector),
                 _ if is_handed_over => hidden.or(Some(Hidden::HandedOver)),
                 Some(question) => question.hidden[other],
                 None => *hidden,

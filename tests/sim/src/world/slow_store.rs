@@ -15,7 +15,7 @@ const SETTLES: Duration = Duration::from_secs(20);
 
 impl World<'_> {
     /// If at most one thing has happened beside the slow store, the same host has the address until the store is fast again.
-    /// That needs hosts with a fence and the long lock-delay, which 0.5.0 does not have with `lock-delay: 2s`.
+    /// That needs hosts with a fence and the long lock-delay.
     pub(super) fn owed_beside_slow_store(&mut self) -> Option<(Promise, usize)> {
         self.network.slow_store.as_ref()?;
         let is_slow = |timed: &&Timed| matches!(timed.fault, Fault::SlowStore { .. });

@@ -14,14 +14,13 @@ use vip_sim::world::{CountedViolations, RunOptions};
 
 use crate::assert_seen;
 
-const MUST_BE_SEEN: [(&str, u64); 7] = [
+const MUST_BE_SEEN: [(&str, u64); 6] = [
     ("lone lists", 60),
     ("undisturbed reboots, leader alone", 15),
     ("undisturbed reboots beside a voter", 4),
     ("lone leases used up beside a quorum", 4),
     ("lone leases used up without a quorum", 2),
     ("lone leaders that fell ill", 2),
-    ("warnings dropped by a released version", 5),
 ];
 
 /// The violation by which each broken rule shows.

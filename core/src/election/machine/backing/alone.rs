@@ -5,7 +5,7 @@
 //! It costs 10 minutes if this leader is then lost, which is why no leader does this unasked.
 //!
 //! The warning is a switchover request that names [`QUORUM_ENDS`]. The leader deletes it once it can do without the store,
-//! and the machine that stops waits for that. An earlier version deletes it at once, as it does for any unknown host.
+//! and the machine that stops waits for that.
 
 use core::time::Duration;
 

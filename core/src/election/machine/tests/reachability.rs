@@ -187,7 +187,7 @@ fn a_leader_keeps_an_address_that_answers_one_standby_or_if_nobody_wants_it_move
     assert!(bench.leads(), "web2 gets no answer, but could not lead");
 }
 
-/// The next leader has to know why it leads. An earlier version does not, and says nothing.
+/// The next leader has to know why it leads.
 #[test]
 fn the_address_goes_to_a_host_that_has_got_no_answer_itself() {
     let mut bench = Bench::leading(giving_up(), others());
