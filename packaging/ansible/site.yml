@@ -171,6 +171,14 @@
       throttle: 1
       when: not (ansible_check_mode and package is changed)
 
+    # The package leaves such a daemon running, and the tasks below might restart it. The script of
+    # 0.8.0 does not know the flag and exits with 64, which lets the play upgrade a site to 0.8.0.
+    - name: Refuse running daemons that are older than 0.8
+      ansible.builtin.command: vip-elector-renew --check-version
+      register: versions
+      changed_when: false
+      failed_when: versions.rc not in [0, 64]
+
     - name: Prepare the joins
       when: names | length > 0 and joiners | length > 0
       block:

@@ -21,17 +21,9 @@ case "$1" in
     if [ -d /run/systemd/system ]; then
       systemctl daemon-reload || true
     fi
-    # The tables by which the kernel mutes an address in time, and that of earlier versions.
+    # The fence's tables. Versions before 0.4 used the netdev family.
     for family in ip ip6 arp netdev; do
       nft delete table "$family" vip-elector 2>/dev/null || true
     done
-    ;;
-  upgrade)
-    # The installation of an earlier version kills what runs. The address of a killed leader stays mute, and versions
-    # before 0.4 do not know how to end that. So the daemons stop in order; the earlier program is unpacked by now.
-    if [ -d /run/systemd/system ] && dpkg --compare-versions "$2" lt 0.4; then
-      systemctl daemon-reload || true
-      systemctl try-restart 'vip-elector.service' 'vip-elector@*.service' 'vip-elector-follow@*.service' || true
-    fi
     ;;
 esac

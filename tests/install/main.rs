@@ -8,6 +8,7 @@
 
 mod build;
 mod deb;
+mod old_daemon;
 mod renewal;
 mod root;
 mod rpm;
@@ -26,7 +27,7 @@ use crate::root::Root;
 /// A test that gets a root of its own.
 type Test = fn(&Root, &Builder) -> Result<(), String>;
 
-const TESTS: [(&str, Test); 5] = [
+const TESTS: [(&str, Test); 6] = [
     (
         "a_deb_is_the_same_twice_and_has_no_fault",
         deb::has_no_fault,
@@ -36,6 +37,10 @@ const TESTS: [(&str, Test); 5] = [
     (
         "an_upgrade_replaces_no_process_that_could_not_start_again",
         upgrade::checks_first,
+    ),
+    (
+        "upgrade_leaves_daemons_before_0_8_running",
+        old_daemon::relabelled,
     ),
     (
         "renewed_credentials_arrive_and_no_address_moves",
@@ -61,13 +66,23 @@ fn main() -> ExitCode {
             Ok(test(&root, &Builder { daemon })?)
         })
     };
-    let released = trial((
-        "an_upgrade_from_a_released_package_keeps_the_address",
-        upgrade::from_released,
-    ))
-    .with_kind(format!("needs ${}", upgrade::RELEASED))
-    .with_ignored_flag(std::env::var_os(upgrade::RELEASED).is_none());
-    let trials = TESTS.map(trial).into_iter().chain([released]);
+    let with_package = |variable: &str, name, test| {
+        trial((name, test))
+            .with_kind(format!("needs ${variable}"))
+            .with_ignored_flag(std::env::var_os(variable).is_none())
+    };
+    let trials = TESTS.map(trial).into_iter().chain([
+        with_package(
+            upgrade::RELEASED,
+            "an_upgrade_from_a_released_package_keeps_the_address",
+            upgrade::from_released as Test,
+        ),
+        with_package(
+            old_daemon::OLD_DEB,
+            "upgrade_leaves_daemons_of_old_release_running",
+            old_daemon::old_release,
+        ),
+    ]);
     vip_lab::runner::main(
         &[Part::Nspawn, Part::Consul, Part::Etcd, Part::Etcdctl],
         trials.collect(),

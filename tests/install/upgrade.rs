@@ -15,7 +15,7 @@ const OTHER: &str = "vip-elector.service";
 const VIP: &str = "10.77.0.200";
 const FILE: &str = "/etc/vip-elector/vip.yml";
 
-/// The variable with the path of a released version's deb.
+/// The environment variable with the path of the previous release's deb.
 pub(crate) const RELEASED: &str = "VIP_RELEASED_DEB";
 
 pub(crate) fn from_released(root: &Root, builder: &Builder) -> Outcome<()> {
@@ -37,14 +37,16 @@ fn replace_released(site: &Site) -> Outcome<()> {
     site.wait_for_leader(HOLDER)?;
     let state = format!("cat {FILE}; consul kv get -detailed service/vip | grep ^Session");
     let (process, before) = (site.process(HOLDER)?, site.run(&state)?);
-    site.run(&format!("{dpkg} /srv/new.deb 2>&1"))?;
+    let output = site.run(&format!("{dpkg} /srv/new.deb 2>&1"))?;
+    assert!(!output.contains(HOLDER), "{output}");
     site.wait_for_another(HOLDER, &process)?;
     site.wait_for_leader(HOLDER)?;
-    let version = site.run(&format!(
-        "/proc/{}/exe --version",
-        site.process(HOLDER)?.trim()
+    // Until the next release, both packages have the same version number.
+    let pid = site.process(HOLDER)?;
+    site.run(&format!(
+        "cmp /proc/{}/exe /usr/bin/vip-elector",
+        pid.trim()
     ))?;
-    assert!(version.contains(env!("CARGO_PKG_VERSION")), "{version}");
     assert!(site.has(VIP)?);
     assert_eq!(site.run(&state)?, before, "{}", site.journal());
     Ok(())
@@ -119,19 +121,10 @@ fn upgrade(site: &Site, rpm_script: &str) -> Outcome<()> {
             "{log}"
         );
     }
-
-    // A version before 0.4 comes: this host gives the address up before it is killed.
-    for (version, is_restarted) in [("9:1-1", false), ("0.4.0-1", false), ("0.0.1-1", true)] {
-        let before = site.process(HOLDER)?;
-        site.run(&format!(
-            "sh /var/lib/dpkg/info/vip-elector.postrm upgrade {version}"
-        ))?;
-        assert_eq!(site.process(HOLDER)? != before, is_restarted, "{version}");
-    }
     Ok(())
 }
 
-fn group(key: &str, vip: &str) -> String {
+pub(crate) fn group(key: &str, vip: &str) -> String {
     format!(
         "ip: {vip}\nnetmask: 24\ninterface: vip0\ntrigger-key: {key}\ndcs-type: consul\n\
          dcs-endpoints: [http://127.0.0.1:8500]\n"

@@ -9,10 +9,10 @@ use libtest_mimic::Trial;
 use vip_lab::parts::Part;
 use vip_lab::runner::ALONE;
 
-use crate::changes::RELEASED;
 use crate::hosts::Hosts;
 use crate::setup::{NAMES, STATE, trial, until_ready};
 use crate::site::Outcome;
+use crate::upgrade::{OLD_DEB, RELEASED};
 
 /// Ansible calls it with the machine and the command last.
 const SSH: &str = r#"#!/bin/bash
@@ -74,8 +74,14 @@ pub(crate) fn trials() -> Vec<Trial> {
         "ansible::the_playbook_does_the_same_on_a_released_site",
         addresses::released_site,
     );
-    let is_ignored = released.has_ignored_flag() || std::env::var_os(RELEASED).is_none();
-    all.push(released.with_kind(ALONE).with_ignored_flag(is_ignored));
+    let old = of(
+        "ansible::playbook_refuses_running_old_release_and_manages_its_site_after_restart",
+        addresses::old_release_site,
+    );
+    for (trial, variable) in [(released, RELEASED), (old, OLD_DEB)] {
+        let is_ignored = trial.has_ignored_flag() || std::env::var_os(variable).is_none();
+        all.push(trial.with_kind(ALONE).with_ignored_flag(is_ignored));
+    }
     all
 }
 

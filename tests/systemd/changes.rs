@@ -1,7 +1,5 @@
 //! Changes and removes addresses with `init --update`, renumbers a machine, and brings an older site to shared files.
 
-use std::fs;
-
 use libtest_mimic::Trial;
 use vip_lab::observer::measure;
 use vip_lab::parts::Part;
@@ -10,9 +8,7 @@ use crate::hosts::{Hosts, VIP};
 use crate::repair::TOOLS;
 use crate::setup::{HAPROXY, NAMES, is_refused, lead, trial, until_ready, watch};
 use crate::site::Outcome;
-
-/// The variable with the path of a released version's deb.
-pub(crate) const RELEASED: &str = "VIP_RELEASED_DEB";
+use crate::upgrade::{self, OLD_DEB, RELEASED};
 
 /// Makes `init` write what 0.6 did.
 pub(crate) const AS_OLDER_SITE: &str =
@@ -39,9 +35,23 @@ pub(crate) fn trials() -> Vec<Trial> {
         of(
             "changes::a_released_site_follows_the_page_after_its_upgrade",
             Part::Etcd,
-            upgraded,
+            |hosts| {
+                set_up_release(hosts, RELEASED)?;
+                upgrade::rolling(hosts)?;
+                follow_the_page(hosts)
+            },
         )
         .with_ignored_flag(std::env::var_os(RELEASED).is_none()),
+        of(
+            "changes::site_of_old_release_is_ready_after_offline_upgrade",
+            Part::Etcd,
+            |hosts| {
+                set_up_release(hosts, OLD_DEB)?;
+                upgrade::offline(hosts)?;
+                follow_the_page(hosts)
+            },
+        )
+        .with_ignored_flag(std::env::var_os(OLD_DEB).is_none()),
         of(
             "changes::each_is_refused_when_unsafe_and_can_be_interrupted",
             Part::Etcd34,
@@ -62,25 +72,13 @@ pub(crate) fn set_up(hosts: &Hosts, prelude: &str) -> Outcome {
     hosts.everywhere("echo '  health-fall: 4 # mine' | tee -a /etc/vip-elector/{vip,api}.yml; systemctl reload vip-elector@{vip,api}")
 }
 
-fn upgraded(hosts: &mut Hosts) -> Outcome {
-    fs::copy(std::env::var(RELEASED)?, "/run/released.deb")?;
-    for machine in &hosts.machines {
-        fs::copy("/run/released.deb", machine.path("/srv/released.deb"))?;
-    }
-    let install = "dpkg --force-depends --install";
-    hosts.everywhere(&format!(
-        "dpkg --purge vip-elector; {install} /srv/released.deb"
-    ))?;
-    hosts.run(
-        "client",
-        "dpkg-deb --extract /run/released.deb /run/released",
-    )?;
-    set_up(hosts, "DAEMON=/run/released/usr/bin/vip-elector")?;
-    for name in NAMES {
-        hosts.run(name, &format!("{install} /srv/packages/*.deb"))?;
-        hosts.shows(name, "vip-elector status --check", "READY...")?;
-    }
-    follow_the_page(hosts)
+/// Like [`set_up`], but with the package and the `init` of the deb that `variable` names.
+fn set_up_release(hosts: &Hosts, variable: &str) -> Outcome {
+    upgrade::copy_release(hosts, variable)?;
+    hosts
+        .everywhere("dpkg --purge vip-elector; dpkg --force-depends --install /srv/released.deb")?;
+    set_up(hosts, upgrade::USE_RELEASED_INIT)?;
+    is_ready(hosts)
 }
 
 fn follow_the_page(hosts: &mut Hosts) -> Outcome {

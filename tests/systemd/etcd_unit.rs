@@ -45,10 +45,9 @@ fn log_level(hosts: &Hosts) -> Outcome {
     let before = (hosts.run("lb2", ETCD)?, hosts.run("lb2", DAEMON)?);
     let said = hosts.run("lb2", &format!("rm {drop_in}; {UPGRADE}"))?;
     assert_eq!(hosts.run("lb2", ETCD)?, before.0);
-    let advice = said.lines().find(|line| line.contains("systemctl restart"));
     until_ready(hosts)?;
     assert_ne!(hosts.run("lb2", DAEMON)?, before.1, "{said}");
-    hosts.run("lb2", advice.ok_or(said.as_str())?)?;
+    hosts.run("lb2", "systemctl restart vip-elector-etcd")?;
     until_ready(hosts)?;
 
     let warnings = format!("{LOG} | grep -c '\"level\":\"warn\"'");

@@ -35,6 +35,7 @@ mod shared;
 mod site;
 mod template;
 mod trouble;
+mod upgrade;
 mod walls;
 
 use std::process::ExitCode;

@@ -22,9 +22,8 @@ const RESTART: Duration = Duration::from_millis(50);
 /// How often a host is asked to lead before that counts as a failure.
 const ATTEMPTS: usize = 3;
 
-/// For how long all hosts must have been candidates before one is asked to lead. Commit 1321d8c first
-/// passes its liveness check a second after it has got a session. After a partition the check may run
-/// out in that second, and the host is no candidate again for a lock-delay.
+/// How long all hosts must have been candidates before one is asked to lead, so that a host that is
+/// still recovering from the previous fault does not refuse the switchover.
 const STEADY: Duration = Duration::from_secs(2);
 
 /// Faults of a leader of one version, while all other hosts have the other version.
@@ -43,7 +42,7 @@ const FAULTS: [(Kind, Target); 8] = [
 /// The arguments of `cargo lab mixed`.
 #[derive(clap::Args, Debug)]
 pub(super) struct Arguments {
-    /// The vip-elector of another version, such as the last release
+    /// The vip-elector of the previous release
     #[arg(long, value_name = "PROGRAM")]
     with: PathBuf,
     /// Run this program instead of building the daemon
@@ -170,7 +169,7 @@ impl Fleet {
         self.try_faults(last)?;
         self.lead(last)?;
         self.replace(last, Version::This, last)?;
-        // The package does so, too: an earlier version does not know that a killed leader's address is muted.
+        // The manual drains a host before a downgrade, so only a standby is downgraded here.
         self.lead(&first)?;
         self.replace(last, Version::Other, &first)?;
         Ok(())

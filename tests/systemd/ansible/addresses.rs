@@ -1,7 +1,6 @@
 //! Keeps the addresses of a running site with the playbook, from a folder without `ca`.
 
 use std::error::Error;
-use std::fs;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
@@ -9,13 +8,16 @@ use vip_lab::observer::Addresses;
 use vip_lab::observer::measure::{self, Span};
 
 use super::{PLAY, make_fresh, prepare, workstation};
-use crate::changes::RELEASED;
 use crate::hosts::Hosts;
 use crate::setup::{NAMES, install, watch};
 use crate::site::Outcome;
+use crate::upgrade::{self, OLD_DEB, RELEASED};
 
 const INSTALL: &str = "dpkg --install";
 const FILES: &str = "cd /etc/vip-elector; tail *.yml -n +1";
+
+/// Copies the shared files that [`INIT`] wrote into the playbook's folder.
+const KEEP_FILES: &str = "cp /run/safe/{one/,}addresses/*.yml addresses";
 
 /// Makes a site with `vip` and `api`, and puts its `ca` away.
 const INIT: &str = "mkdir /run/safe addresses
@@ -33,17 +35,28 @@ pub(super) fn new_site(hosts: &mut Hosts) -> Outcome {
 }
 
 pub(super) fn released_site(hosts: &mut Hosts) -> Outcome {
-    prepare(hosts)?;
-    fs::copy(std::env::var(RELEASED)?, "/run/released.deb")?;
-    for machine in &hosts.machines {
-        fs::copy("/run/released.deb", machine.path("/srv/released.deb"))?;
+    set_up_release(hosts, RELEASED)?;
+    upgrade::rolling(hosts)?;
+    hosts.run("client", KEEP_FILES)?;
+    life(hosts)
+}
+
+/// Needs a release before 0.7, whose `init` wrote a different file for each machine.
+pub(super) fn old_release_site(hosts: &mut Hosts) -> Outcome {
+    set_up_release(hosts, OLD_DEB)?;
+    let pids = upgrade::daemon_pids(hosts)?;
+    // apt installs the package in the first run, and has nothing to do in the second.
+    for _ in 0..2 {
+        let output = workstation(hosts, &format!("! {PLAY}"))?;
+        assert!(
+            output.contains("upgrade all hosts to 0.8 first"),
+            "{output}"
+        );
+        assert!(!output.contains("TASK [Join]"), "{output}");
+        assert_eq!(upgrade::daemon_pids(hosts)?, pids);
     }
-    let unpack = "dpkg-deb --extract /run/released.deb /run/released; DAEMON=/run/released/usr/bin/vip-elector";
-    set_up(hosts, "/srv/released.deb", unpack)?;
-    for name in NAMES {
-        hosts.run(name, &format!("{INSTALL} /srv/packages/*.deb"))?;
-        is_ready(hosts)?;
-    }
+    upgrade::offline(hosts)?;
+
     let (addresses, before) = (watch(hosts)?, hosts.run("lb1", FILES)?);
     play(hosts, "rmdir addresses", "")?;
     assert_eq!(hosts.run("lb1", FILES)?, before);
@@ -218,8 +231,14 @@ fn life(hosts: &mut Hosts) -> Outcome {
 fn set_up_new(hosts: &Hosts) -> Outcome {
     prepare(hosts)?;
     set_up(hosts, "/srv/packages/*.deb", "")?;
-    let keep = "cp /run/safe/{one/,}addresses/*.yml addresses";
-    hosts.run("client", keep).map(drop)
+    hosts.run("client", KEEP_FILES).map(drop)
+}
+
+/// Sets the site up with the package and the `init` of the deb that `variable` names.
+fn set_up_release(hosts: &Hosts, variable: &str) -> Outcome {
+    prepare(hosts)?;
+    upgrade::copy_release(hosts, variable)?;
+    set_up(hosts, "/srv/released.deb", upgrade::USE_RELEASED_INIT)
 }
 
 /// `prelude` may choose another `init`.
