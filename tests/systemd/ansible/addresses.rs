@@ -69,6 +69,12 @@ pub(super) fn old_release_site(hosts: &mut Hosts) -> Outcome {
     for last in [200, 201] {
         assert!(is_steady(&addresses, last)?);
     }
+
+    // `life` edits these two settings, which `init` only writes from 0.6 on.
+    let add_times = "for file in addresses/*.yml; do
+        grep -q '^  lock-delay:' $file || printf '  %s\\n' 'lock-delay: 2s' 'peer-interval: 150ms' >>$file
+    done";
+    play(hosts, add_times, "")?;
     life(hosts)
 }
 
