@@ -56,7 +56,7 @@ use vip_netlink::Route;
 use vip_store::access::{Access, StoreKind};
 use vip_store::renewal::Renewal;
 
-pub(crate) use self::access::health::HealthTls;
+pub use self::access::health::HealthTls;
 pub(crate) use self::access::patroni::LOCAL_API;
 pub(crate) use self::access::renewal::Disk;
 pub use self::address_options::AddressOptions;

@@ -311,9 +311,7 @@ async fn supervise(
     };
     let (sources, tls) = (settings.health.subscribe(), settings.health_tls.subscribe());
     let asked = store.clone();
-    beside.spawn(async move {
-        health::run_for_groups(&name, sources, tls, &checks, asked, health_tx).await
-    });
+    beside.spawn(async move { health::run(&name, sources, tls, &checks, asked, health_tx).await });
     let mut groups = Groups::new(Arc::new(common), failing, services.snapshots.clone());
     groups.take(&config.groups).await?;
     leftovers::start(&mut beside, kernel.as_ref(), presence, reservations);

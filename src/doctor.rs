@@ -41,7 +41,7 @@ use vip_store::access::Endpoint;
 use self::examine::Examination;
 use self::report::{Findings, Report};
 use crate::config::{Config, ProbeTarget, Problems};
-use crate::daemon::store::{self, AccessError, AdminClient};
+use crate::daemon::store::{AccessError, AdminClient};
 use crate::follow::Source;
 use crate::private_etcd;
 
@@ -69,16 +69,6 @@ pub enum Error {
     Runtime(#[source] io::Error),
 }
 
-/// Does the same as `run_with`, with the store of the configuration. Released versions have exported it.
-pub fn run(
-    config: &Config,
-    mistakes: Option<&Problems>,
-    host_name: &str,
-    user: Option<(u32, u32)>,
-) -> Result<Report, Error> {
-    run_with(store::client(config), config, mistakes, host_name, user)
-}
-
 /// Checks everything that a daemon with this configuration depends on. `mistakes` are the problems of the files
 /// that the configuration leaves out. `user` is the user and the group
 /// of the daemon that has named the configuration, if one has: its health command runs as that user.
@@ -86,7 +76,7 @@ pub fn run(
 /// # Errors
 ///
 /// When the checks cannot even start.
-pub(crate) fn run_with(
+pub(crate) fn run(
     store: Result<AdminClient, AccessError>,
     config: &Config,
     mistakes: Option<&Problems>,

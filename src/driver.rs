@@ -30,7 +30,7 @@ use vip_core::election::target::{VipOrder, VipReport, VipTarget};
 use vip_core::election::time::Timestamp;
 use vip_store::Store;
 
-pub(crate) use self::actions::Probes;
+pub use self::actions::Probes;
 pub use self::actions::SessionRecorder;
 use self::actions::{ActionRunner, next_answer, next_known};
 use crate::peers::{Heard, News, Peers, UNKNOWN_LEADER};
@@ -76,17 +76,9 @@ pub struct Link {
 }
 
 /// Runs a group until it has stopped.
+///
+/// Without `probes`, the group never checks whether another machine has its VIPs.
 pub fn run<S: Store, C: Clock, M: SessionRecorder, O: Peers>(
-    group: &str,
-    params: Params,
-    seed: u64,
-    world: Environment<S, C, M, O>,
-) -> impl Future<Output = Outcome> + Send + use<S, C, M, O> {
-    run_with_probes(group, params, seed, world, None)
-}
-
-/// Does the same with a pacing, for a group that can find out who has its addresses.
-pub(crate) fn run_with_probes<S: Store, C: Clock, M: SessionRecorder, O: Peers>(
     group: &str,
     mut params: Params,
     seed: u64,

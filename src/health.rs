@@ -35,11 +35,12 @@ use vip_core::election::check::GRACE;
 use vip_core::election::health::Health;
 use vip_store::connection::Connection;
 
-pub use self::checks::{look_for_maintenance, run};
+pub use self::checks::look_for_maintenance;
 use self::judge::Wanted;
 pub(crate) use self::judge::{Warning, is_of_check};
 use self::parts::Parts;
-pub(crate) use self::poll::{GroupCheck, GroupChecks};
+pub(crate) use self::poll::GroupCheck;
+pub use self::poll::GroupChecks;
 pub use self::probe::ProbeResult;
 use self::probe::report_change;
 use self::store_checks::{Report, StoreChecks};
@@ -84,9 +85,12 @@ impl Sources {
     }
 }
 
-/// Does the same as [`run`], and also publishes the health of the groups that have subscribed to a
-/// check.
-pub(crate) async fn run_for_groups(
+/// Publishes this host's health until all receivers of `sender` are gone, and the health of each
+/// group that has subscribed to a check in `groups`. Aborting it leaves no process behind.
+///
+/// The sources may change meanwhile. A new probe starts with the last known health, so that its
+/// first result alone decides nothing.
+pub async fn run(
     group: &str,
     sources: watch::Receiver<Sources>,
     tls: TlsSettings,
@@ -129,14 +133,11 @@ pub(crate) async fn run_probe(
     tokio::join!(follow_probes(sources, tls, &probed), publishing);
 }
 
-/// Runs the probe of [`run`] once. A command runs as `user`, a user ID and a group ID, if that is
-/// given, and otherwise as the user of this process.
-pub async fn try_once(probe: &Probe, user: Option<(u32, u32)>) -> ProbeResult {
-    try_parts(probe, HealthTls::default(), user).await.1
-}
-
-/// Does the same, and also returns the probe that the result is about: the part that has failed, if one has.
-pub(crate) async fn try_parts(
+/// Runs a probe once. Returns the result with the probe that it is about: the part that failed, if
+/// any did.
+///
+/// A command runs as `user`, a user ID and a group ID, or else as the user of this process.
+pub(crate) async fn try_once(
     probe: &Probe,
     tls: HealthTls,
     user: Option<(u32, u32)>,

@@ -98,25 +98,15 @@ pub async fn tell(
     };
     tokio::join!(
         following,
-        run_with(about, hooks, state, reported, &counters.added)
+        run(about, hooks, state, reported, &counters.added)
     );
 }
 
-/// Runs a command for the newest state again and again, until no other state can come. `told` is
-/// the state that was reported last.
+/// Runs the hook for each new `state`, until its sender is dropped. `reported` is the state whose
+/// hook ran last. While that state is "leader", a notification on `added` runs `on-address`.
 ///
 /// The configured commands may change meanwhile. A new one runs at the next change of state.
 pub async fn run(
-    about: About,
-    hooks: watch::Receiver<Hooks>,
-    state: watch::Receiver<Option<HookState>>,
-    reported: Option<HookState>,
-) {
-    run_with(about, hooks, state, reported, &Notify::new()).await;
-}
-
-/// Does the same, and runs `on-address` after `added` was notified, once it was reported that this host leads.
-async fn run_with(
     about: About,
     hooks: watch::Receiver<Hooks>,
     mut state: watch::Receiver<Option<HookState>>,

@@ -34,7 +34,6 @@ use std::time::Duration;
 use thiserror::Error;
 use vip_core::election::call::{Failure, FailureKind};
 use vip_store::admin::Admin;
-pub use vip_store::admin::Note;
 
 pub use self::consent::Consent;
 use self::group::alone;
@@ -191,23 +190,13 @@ impl Error {
     }
 }
 
-/// Does the same as `run_with`, with the store of the configuration. Released versions have exported it.
-pub fn run(
-    config: &Config,
-    mistakes: Option<&Problems>,
-    order: &OperatorCommand,
-    place: &CommandContext<'_>,
-) -> Result<bool, Error> {
-    run_with(store::client(config), config, None, mistakes, order, place)
-}
-
 /// Carries out a command. Returns whether all is well: for `status`, whether each group has a
 /// leader. `mistakes` are the problems of the files that the configuration leaves out. `managed` is the same
 /// configuration with its addresses and routes, if `status` needs those.
 ///
 /// # Errors
 /// When the command cannot be carried out, or was not carried out in time.
-pub(crate) fn run_with(
+pub(crate) fn run(
     store: Result<impl Admin, AccessError>,
     config: &Config,
     managed: Option<&Config>,

@@ -63,21 +63,17 @@ pub trait Peers: Send {
     fn vouch(&mut self, to: SocketAddr, question: u64);
 
     /// Allows to vouch in the group's name, instead of waking it for its leader's heartbeats.
-    fn give_proxy(&mut self) {}
+    fn give_proxy(&mut self);
 
     /// Ends that. Returns whether somebody has vouched in its name meanwhile.
     #[must_use]
-    fn take_proxy_back(&mut self) -> bool {
-        false
-    }
+    fn take_proxy_back(&mut self) -> bool;
 
     /// Returns when that was last done, if it is known.
-    fn vouched_at(&self) -> Option<Timestamp> {
-        None
-    }
+    fn vouched_at(&self) -> Option<Timestamp>;
 
     /// Says from now on, whenever the group vouches, that the leader cannot count on every answer.
-    fn give_notice(&mut self) {}
+    fn give_notice(&mut self);
 
     /// Waits for news. Of heartbeats, only those of `leader` are received. Cancel safe.
     fn news(&mut self, leader: Option<SessionId>) -> impl Future<Output = News> + Send;
@@ -88,30 +84,22 @@ pub trait Peers: Send {
 
     /// Returns whether [`news`](Self::news) tells when this leader falls silent, so that the group need not
     /// look for that itself.
-    fn reports_silence_of(&self, _leader: &SessionId) -> bool {
-        false
-    }
+    fn reports_silence_of(&self, leader: &SessionId) -> bool;
 
     /// Returns whether heartbeats were received all the time since then: this process was not frozen.
-    fn has_listened_since(&self, _then: Timestamp) -> bool {
-        false
-    }
+    fn has_listened_since(&self, then: Timestamp) -> bool;
 
     /// Asks from now on whether the address of this leader answers, or of none.
-    fn follow_address(&mut self, _leader: Option<&SessionId>) {}
+    fn follow_address(&mut self, leader: Option<&SessionId>);
 
     /// Returns whether nothing at all has answered there. A change comes with [`News::Reachability`].
-    fn is_isolated(&self) -> bool {
-        false
-    }
+    fn is_isolated(&self) -> bool;
 
     /// Returns whether that address has just missed a question, while another machine answers. This comes with that news, too.
-    fn misses_address(&self) -> bool {
-        false
-    }
+    fn misses_address(&self) -> bool;
 
     /// Sets how many standbys ask that in turn, and how many of them come before this host.
-    fn set_rank(&mut self, _rank: u32, _standbys: u32) {}
+    fn set_rank(&mut self, rank: u32, standbys: u32);
 
     /// Asks which machines answer on the network of the group's address, and whether the host at
     /// `leader` does. Returns `None` if there is nobody to ask. Takes no longer than `within`.

@@ -10,6 +10,7 @@ pub(crate) mod agent;
 
 use vip_core::election::call::{Call, Change, Failure, FailureKind};
 use vip_core::election::session::SessionId;
+use vip_store::connection::Published;
 use vip_store::consul::ConsulGroup;
 
 use self::agent::{Agent, TIMEOUT};
@@ -41,7 +42,7 @@ pub(crate) fn take(input: &[u8]) {
 
 /// Makes a call of the election, and checks the answer.
 fn elect(agent: &Agent, call: Call, heard: &[u8]) {
-    let binding = ConsulGroup::new(agent.client(), terms());
+    let binding = ConsulGroup::new(agent.client(), terms(), Published::default());
     let (answer, took) = agent.run(binding.call(call.clone(), TIMEOUT));
     assert!(took <= TIMEOUT * 2, "{call:?} took {took:?}");
     let says_ours = heard

@@ -17,6 +17,7 @@ use vip_store::admin::Admin;
 use vip_store::connection::{BindingSettings, Connection, Published};
 use vip_store::etcd::lock::{last_index_at, session_of};
 use vip_store::etcd::{Client, EtcdConnection, Transport};
+use vip_store::renewal::Renewal;
 
 use crate::election::{assert_answer, calls, terms};
 use crate::text::assert_line;
@@ -46,7 +47,10 @@ pub fn run(choice: u8, answers: &[u8]) -> Result<(), Failure> {
         let url = format!("http://{}", member::start(answers).await);
         let mut access = Access::plain(vec![Endpoint::Http(url.parse().expect("a URL"))]);
         access.http_auth = (choice == b'L').then(|| "user:password".into());
-        let client = Client::new(Transport::prepare(&access).expect("a transport"), None);
+        let client = Client::new(
+            Transport::new(&access, &Renewal::default()).expect("a transport"),
+            None,
+        );
         timeout(TIMEOUT * 8, ask(client, choice))
             .await
             .expect("an end")

@@ -74,7 +74,7 @@ fn look(agent: &Agent, daemon: &[u8]) {
     match seen {
         Ok(mut seen) => {
             seen.daemon = report_in(daemon, KEY);
-            let view = survey(KEY, OWN, Some(CHECK), seen);
+            let view = survey(KEY, OWN, Some(CHECK), seen, None, (Duration::ZERO, 0));
             assert_view(&view);
             assert_shown(Survey { groups: vec![view] });
         }

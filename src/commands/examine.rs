@@ -69,7 +69,7 @@ fn examine(
     {
         return Ok(ExitCode::SUCCESS);
     }
-    let mut report = doctor::run_with(
+    let mut report = doctor::run(
         store,
         &config,
         mistakes.as_ref(),

@@ -126,7 +126,7 @@ fn carry_out(settings: &Settings, host_name: &str) -> anyhow::Result<ExitCode> {
             let managed = prints_commands
                 .then(|| target::managed(settings, host_name))
                 .flatten();
-            operate::run_with(
+            operate::run(
                 store,
                 &config,
                 managed.as_ref(),

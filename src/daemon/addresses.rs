@@ -115,8 +115,7 @@ impl GroupAddresses {
             let turns = shared.add_turns.clone();
             let (fence, addresses) = (shared.fence.clone(), group.addresses());
             let task = async move {
-                let own = LinkKernel::own_address;
-                task::run_on_host(&name, kernels, turns, clock, ends, left_out, own).await;
+                task::run(&name, kernels, turns, clock, ends, left_out).await;
                 if let Some(fence) = fence {
                     fence.hand_back(&addresses).await;
                 }

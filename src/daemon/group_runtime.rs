@@ -137,7 +137,7 @@ impl GroupRuntime {
             snapshot_tx,
             turns,
         };
-        let driver = driver::run_with_probes(&name, params, seed, world, Some(probes));
+        let driver = driver::run(&name, params, seed, world, Some(probes));
         addresses.serve(driver).map(move |outcome| match outcome? {
             Outcome::Stopped => Ok(()),
             Outcome::SessionLeft => {

@@ -22,9 +22,6 @@ pub(super) type StoreAccess = <StoreConnection as Connection>::Access;
 /// The same store for a command, which uses it through [`Admin`](vip_store::admin::Admin).
 pub(crate) type AdminClient = AnyAdmin;
 
-/// The client that released versions had in their public types.
-pub(crate) type ReleasedClient = consul::Client;
-
 /// Why the endpoints or credentials of a configuration cannot be used.
 pub(crate) type AccessError = BuildError;
 
@@ -62,14 +59,14 @@ pub(super) fn access(config: &Config) -> Result<StoreAccess, AccessError> {
         StoreKind::Consul => {
             let keys = config.groups.iter().map(|group| group.trigger_key.clone());
             let keys = config.borrows_token().then(|| keys.collect());
-            Any::Consul(consul::Transport::renewing(
+            Any::Consul(consul::Transport::new(
                 &config.access,
                 keys,
                 &config.renewal,
             )?)
         }
         StoreKind::Etcd => {
-            let transport = etcd::Transport::renewing(&config.access, &config.renewal)?;
+            let transport = etcd::Transport::new(&config.access, &config.renewal)?;
             if config.follow.is_some() {
                 transport.follow_majority();
             }

@@ -8,7 +8,7 @@ pub(super) mod etcd;
 mod follow;
 
 use vip_store::access::StoreKind;
-use vip_store::consul::LIVENESS_SERVICE;
+use vip_store::admin::LIVENESS_SERVICE;
 use vip_store::consul::rule::Rule;
 use vip_store::entries::HOST_DRAINS;
 

@@ -22,8 +22,6 @@ pub struct Facts {
     pub endpoints: Vec<Endpoint>,
     /// How many servers are voters.
     pub peers: Option<usize>,
-    /// Not used: the verdict says which servers are down.
-    pub well: Option<usize>,
     /// The token; `None` where Consul has no ACL.
     pub token: Result<Option<Token>, Failure>,
     /// Whether the token is read from a file, and so can be replaced while the daemon runs.
@@ -119,13 +117,8 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 /// The remedy where only the daemon has a token.
 pub(super) const GIVE_TOKEN: &str = crate::wording::CONSUL.give_credentials;
 
-/// Adds the findings that follow from the facts.
-pub fn judge(facts: &Facts, wanted: &Wanted, findings: &mut Findings) {
-    judge_with(facts, &BTreeSet::new(), wanted, findings);
-}
-
-/// Does the same, given the IDs of the checks that are scripts.
-pub(super) fn judge_with(
+/// Adds the findings that follow from the facts. `scripts` has the IDs of the script checks.
+pub(super) fn judge(
     facts: &Facts,
     scripts: &BTreeSet<String>,
     wanted: &Wanted,

@@ -20,6 +20,9 @@ pub struct Finding {
     pub what: String,
     /// What to do about it.
     pub remedy: Option<String>,
+    /// Whether this is the verdict that a failover of the group would work.
+    #[serde(skip)]
+    pub is_ready: bool,
 }
 
 /// How serious a finding is.
@@ -58,14 +61,6 @@ impl Level {
 }
 
 impl Finding {
-    /// The prefix that marks the finding of a ready group. The struct is part of the released API, and has no field for this.
-    const READY: &str = "ready: ";
-
-    /// Returns whether [`Findings::ready`] has made it.
-    pub(super) fn is_ready(&self) -> bool {
-        self.level == Level::Ok && self.about == "verdict" && self.what.starts_with(Self::READY)
-    }
-
     /// Adds the finding to a text, with its subject padded to `width`.
     pub(super) fn write(&self, text: &mut String, width: usize, style: Style) {
         let level = format!("{:<7}", self.level.name());
@@ -73,7 +68,7 @@ impl Finding {
         let _ = writeln!(
             text,
             "{level}  {:width$}  {}",
-            // JSON keeps the name that was released.
+            // The JSON output keeps "candidates", because scripts depend on it.
             self.about.replace("candidates", "standbys"),
             plain(&self.what)
         );
@@ -123,7 +118,14 @@ impl Findings {
 
     /// Adds the finding that a failover would work.
     pub(super) fn ready(&mut self, summary: &str) {
-        self.ok("verdict", format!("{}{summary}", Finding::READY));
+        self.found.push(Finding {
+            level: Level::Ok,
+            about: "verdict",
+            group: self.group.clone(),
+            what: format!("ready: {summary}"),
+            remedy: None,
+            is_ready: true,
+        });
     }
 
     /// Adds a finding that a check was not possible, with what would make it possible.
@@ -164,6 +166,7 @@ impl Findings {
             group,
             what,
             remedy,
+            is_ready: false,
         });
     }
 }
@@ -177,7 +180,7 @@ mod tests {
         let mut findings = Findings::default();
         findings.ready("web2 takes over");
         findings.ok("verdict", "none yet");
-        let ready = Vec::from_iter(findings.done().iter().map(Finding::is_ready));
+        let ready = Vec::from_iter(findings.done().iter().map(|it| it.is_ready));
         assert_eq!(ready, [true, false]);
     }
 }

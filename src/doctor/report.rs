@@ -39,7 +39,7 @@ impl Report {
         let Self {
             groups, addresses, ..
         } = self;
-        let ready = self.findings.iter().filter(|finding| finding.is_ready());
+        let ready = self.findings.iter().filter(|finding| finding.is_ready);
         let verdicts = match &Vec::from_iter(ready.map(|finding| &finding.what))[..] {
             [] => String::new(),
             [only] if *groups == 1 => format!("{only}\n"),

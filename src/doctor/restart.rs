@@ -56,6 +56,7 @@ mod tests {
                 group: None,
                 what: what.to_owned(),
                 remedy: None,
+                is_ready: false,
             });
             let allows = |restart| judge(restart, &mut findings.clone().collect());
             let both = [Restart::Renewal, Restart::Upgrade].map(allows);

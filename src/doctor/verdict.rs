@@ -55,7 +55,7 @@ pub(crate) fn add(reason: &Reason, findings: &mut Findings) {
 
 /// Calls no group ready on a host with a broken file. `others` are the reasons of other daemons there.
 pub(crate) fn withdraw_ready(others: &[Reason], findings: &mut Vec<Finding>) {
-    findings.retain(|finding| !finding.is_ready());
+    findings.retain(|finding| !finding.is_ready);
     let mut problems = Findings::of(None);
     for Reason { what, .. } in others {
         problems.problem(
@@ -74,7 +74,8 @@ fn remedy(reason: &Reason) -> String {
     }
 }
 
-/// Returns the subject under which released versions reported this reason.
+/// Returns the subject of the finding for `reason`. Subjects appear as `about` in the JSON output,
+/// so they must not change between versions.
 fn subject(reason: &Reason) -> &'static str {
     let is_consul = crate::wording::store().name == "consul";
     let subjects: [(&[Kind], _); 7] = [

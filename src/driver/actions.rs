@@ -53,7 +53,7 @@ pub trait SessionRecorder: Send {
 }
 
 /// Tells whether somebody else has put the addresses of one group on a machine.
-pub(crate) trait Probes: Send {
+pub trait Probes: Send {
     /// Carries out [`Action::Probe`].
     fn occupant(&self, is_urgent: bool) -> BoxFuture<'static, Option<Occupant>>;
 

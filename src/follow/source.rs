@@ -57,7 +57,7 @@ impl Source {
         let (follow, group) = (config.follow.clone()?, config.groups.first()?);
         Some(Self {
             store: (follow.terms.source == follow::Source::Key).then_some(store),
-            api: Api::renewing(&follow.patroni_tls, follow.reread_tls.clone()),
+            api: Api::new(&follow.patroni_tls, follow.reread_tls.clone()),
             follow,
             key: group.trigger_key.clone(),
             value: group.trigger_value.clone(),
@@ -285,10 +285,7 @@ impl Source {
         let api = api.ok_or_else(|| {
             unavailable("it is not known where Patroni's API is; set patroni-url".to_owned())
         })?;
-        let (status, is_failsafe) = self
-            .api
-            .status_with_failsafe(api, path, self.timeout())
-            .await?;
+        let (status, is_failsafe) = self.api.status(api, path, self.timeout()).await?;
         let is_in = |prefix| format!("/{prefix}/").contains(&format!("/{}/", status.scope));
         match self.prefix().is_none_or(is_in) {
             true => Ok((status, is_failsafe)),

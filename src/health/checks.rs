@@ -5,22 +5,19 @@
 
 use std::time::Duration;
 
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, warn};
 use vip_core::election::call::{Failure, FailureKind};
 use vip_core::election::health::Health;
+use vip_store::admin::Check;
 use vip_store::any::AnyConnection;
-use vip_store::consul::agent::Check;
 use vip_store::consul::own_agent::OwnAgent;
 use vip_store::consul::{Client, ConsulConnection};
 
 use super::judge::{self, Listed, Shown, Wanted};
-use super::poll::GroupChecks;
 use super::probe::report_change;
 use super::store_checks::{Agent, Answer, Report, StoreChecks};
-use super::{Sources, run_for_groups, url};
-use crate::config::{CheckMode, HealthTls};
+use crate::config::CheckMode;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 const WATCH_WAIT: Duration = Duration::from_secs(20);
@@ -40,22 +37,6 @@ const TRIES: u32 = 3;
 /// The pause after Consul refused to answer. It is longer, because a person has to correct the
 /// token.
 const LONG_PAUSE: Duration = Duration::from_secs(5);
-
-/// Publishes this host's health until all receivers are gone. If it is aborted, it leaves no
-/// process behind.
-///
-/// The sources may change meanwhile. A new probe starts with the last known health, so that its
-/// first answer alone decides nothing.
-pub async fn run(
-    group: &str,
-    sources: watch::Receiver<Sources>,
-    client: Client,
-    sender: watch::Sender<Health>,
-) {
-    let store = ConsulConnection::new(client);
-    let tls = url::fixed(HealthTls::default());
-    run_for_groups(group, sources, tls, &GroupChecks::default(), store, sender).await;
-}
 
 /// Asks Consul once whether this host's node, or the service of this check, is in maintenance. The
 /// state of the check itself does not matter.

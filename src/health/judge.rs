@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 
 use vip_core::election::check::Seen;
 use vip_core::election::health::Health;
-use vip_store::consul::agent::{AgentChecks, Check, CheckState};
+use vip_store::admin::{Check, CheckState};
+use vip_store::consul::agent::AgentChecks;
 use vip_store::consul::rule::Rule;
 
 use crate::config::CheckMode;
 
 /// Which checks matter.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Wanted {
+pub struct Wanted {
     pub(super) check_id: Option<String>,
     pub(super) mode: CheckMode,
 }

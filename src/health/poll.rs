@@ -38,7 +38,7 @@ impl GroupCheck {
 
 /// The checks that groups depend on.
 #[derive(Clone, Default)]
-pub(crate) struct GroupChecks {
+pub struct GroupChecks {
     /// A channel for the health of the groups with each check.
     pub(super) healths: watch::Sender<BTreeMap<GroupCheck, watch::Sender<Health>>>,
     warnings: watch::Sender<BTreeMap<String, String>>,

@@ -8,7 +8,7 @@ use vip_core::election::health::Health;
 use super::judge::{Listed, Shown, Wanted};
 
 /// A store's checks of this host. A store that has none reports a good health, and is never asked for a check.
-pub(crate) trait StoreChecks: Sync {
+pub trait StoreChecks: Sync {
     /// Follows the servers' catalog for ever. If it is aborted, nothing is lost.
     fn follow_catalog(
         &self,
@@ -22,7 +22,7 @@ pub(crate) trait StoreChecks: Sync {
 }
 
 /// The agent that runs this host's checks.
-pub(crate) trait Agent: Send {
+pub trait Agent: Send {
     /// Asks for all checks, unless an answer is still owed.
     fn ask(&mut self);
 
@@ -31,7 +31,7 @@ pub(crate) trait Agent: Send {
 }
 
 /// An answer of the agent.
-pub(crate) struct Answer {
+pub struct Answer {
     /// `None` if the agent refuses to show its checks.
     pub(super) shown: Option<Shown>,
     /// Whether the agent may have restarted since its previous answer.
@@ -40,7 +40,7 @@ pub(crate) struct Answer {
 
 /// What the catalog says.
 #[derive(Default)]
-pub(crate) struct Report {
+pub struct Report {
     /// This host's health by the maintenance of its node and of the check's service.
     pub(super) maintenance: watch::Sender<Health>,
     pub(super) check: watch::Sender<Listed>,

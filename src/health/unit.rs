@@ -111,7 +111,7 @@ pub(super) async fn try_once(name: &str, limit: Duration) -> ProbeResult {
     }
 }
 
-/// The state of a unit that fails the check. It travels as text, because `ProbeResult` is released.
+/// The state of a unit that fails the check. It is recognised by the text of the reason.
 pub(crate) struct NotRunning<'a>(&'a str);
 
 impl NotRunning<'_> {

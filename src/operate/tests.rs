@@ -12,7 +12,7 @@ use vip_core::election::candidate::{Candidate, GroupRead, Request};
 use vip_core::election::lock::{LockState, VACANT};
 use vip_core::election::session::SessionId;
 use vip_core::election::voters::{Host, ListNumber, MachineId, Voters, VotersRead};
-use vip_store::admin::{Check, CheckState, Instance, Session};
+use vip_store::admin::{Check, CheckState, Instance, Note, Session};
 use vip_store::consul::kv::{Entry, KeyRead};
 use vip_store::consul::lock::LOCK_FLAG;
 use vip_store::reason::NotLeadingReason;
@@ -219,7 +219,7 @@ fn seen(own: &str, seen: GroupData) -> GroupView {
         alarms: Ok(Vec::new()),
     }
     .into());
-    survey::judged(
+    survey::survey(
         KEY,
         own,
         Some("vip-http"),
@@ -707,7 +707,7 @@ fn a_session_may_be_named_after_another_group_of_its_process() {
         ..service("web1", "n1", false)
     };
     edit(&mut seen.services).insert(0, dead);
-    let view = survey(KEY, "desk", None, seen);
+    let view = survey(KEY, "desk", None, seen, None, (Duration::ZERO, 0));
     let host = |name: &str| view.hosts.iter().find(|host| host.host == name).unwrap();
     assert_eq!(host("web1").node.as_deref(), Some("n1"));
     assert!(host("web1").fit);

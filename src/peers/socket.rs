@@ -286,10 +286,6 @@ impl PeerSocket {
         self.open_inbox(secret, Some(interval), InboxState::of(group, false, false))
     }
 
-    pub fn open_in_crowd(&self, secret: &Secret, interval: Duration, group: GroupId) -> Inbox {
-        self.open_sparse(secret, interval, group)
-    }
-
     fn open_inbox(&self, secret: &Secret, interval: Option<Duration>, state: InboxState) -> Inbox {
         let key = Key::new(secret);
         let own = key.clone();

@@ -146,8 +146,6 @@ pub struct Snapshot {
 /// The longest time that the driver's loop waits, unless hundreds of groups share the process.
 pub const MAX_LOOP_INTERVAL: Duration = Pacing::SINGLE.loop_interval;
 
-pub const MAX_LOOP_INTERVAL_IN_CROWD: Duration = Pacing::LARGE.loop_interval;
-
 /// What an event means for the report, kept while the election handles the event.
 #[derive(Debug, Default)]
 #[must_use]

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
 use vip_base::lock::lock;
-pub use vip_store::reason::HostReason;
+use vip_store::reason::HostReason;
 
 /// How long what was read counts.
 const FRESH: Duration = Duration::from_secs(60);

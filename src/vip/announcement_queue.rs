@@ -75,15 +75,13 @@ type Wanted = (u32, IpAddr);
 impl AnnouncementQueue {
     /// Opens the packet socket, and spawns the task on the current tokio runtime.
     ///
+    /// The nftables rules of `fence` do not see frames from a packet socket, so the queue itself
+    /// skips the addresses that the fence mutes.
+    ///
     /// # Errors
     ///
     /// [`Error::Permission`] without `CAP_NET_RAW`, [`Error::Refused`].
-    pub fn open(netlink: Arc<Netlink>, clients: Option<Clients>) -> Result<Self, Error> {
-        Self::behind(None, netlink, clients)
-    }
-
-    /// Does the same for addresses that a fence may mute. It does not see the frames of a packet socket.
-    pub(super) fn behind(
+    pub(super) fn open(
         fence: Option<Arc<AddressFence>>,
         netlink: Arc<Netlink>,
         clients: Option<Clients>,
@@ -158,24 +156,6 @@ impl AnnouncementQueue {
         within: Duration,
     ) -> Result<Option<Mac>, Error> {
         self.asker.first_answer(link, None, address, within).await
-    }
-
-    /// Asks the same as an ordinary neighbour, in the name of this host's own address `source`. That does not
-    /// disturb a machine whose kernel is still checking the address.
-    ///
-    /// # Errors
-    ///
-    /// Those of [`Self::ask`].
-    pub async fn ask_from(
-        &self,
-        link: &Link,
-        source: IpAddr,
-        address: IpAddr,
-        within: Duration,
-    ) -> Result<Option<Mac>, Error> {
-        self.asker
-            .first_answer(link, Some(source), address, within)
-            .await
     }
 
     /// Asks who else has an address that this host has, in the name of `source`. Does not wait for an answer.

@@ -53,9 +53,12 @@ pub trait KernelFence: Send + Sync + 'static {
     /// Those of [`Fence::renew`].
     fn renew(&self, address: IpAddr, left: &dyn Fn() -> Duration) -> Result<bool, Error>;
 
-    fn revive(&self, address: IpAddr, left: &dyn Fn() -> Duration) -> Result<bool, Error> {
-        self.renew(address, left)
-    }
+    /// As [`Fence::revive`].
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Fence::revive`].
+    fn revive(&self, address: IpAddr, left: &dyn Fn() -> Duration) -> Result<bool, Error>;
 
     /// As [`Fence::release`].
     ///
@@ -283,14 +286,15 @@ impl<K: KernelFence> AddressFence<K> {
         Ok(())
     }
 
-    /// Does the same for an address that is up, and never waits. The address stays up while the fence is missing:
-    /// [`trouble`](Self::trouble) says so, and the leader then has the others wait for longer.
+    /// Extends the lease of an address that is already up until `end`. Never waits.
+    ///
+    /// The address stays up while the fence is missing: [`trouble`](Self::trouble) reports that, and
+    /// the leader then makes the other hosts wait longer.
     ///
     /// # Errors
     ///
     /// [`Error::NoAnswer`] if too little is left of the lease.
-    #[expect(clippy::unused_async, reason = "the signature is released")]
-    pub async fn prolong(&self, link: &Link, address: IpAddr, end: Timestamp) -> Result<(), Error> {
+    pub fn prolong(&self, link: &Link, address: IpAddr, end: Timestamp) -> Result<(), Error> {
         let is_given = {
             let mut leases = self.leases();
             let lease = leases.entry(link, address);

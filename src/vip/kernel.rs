@@ -122,14 +122,6 @@ impl LinkKernel {
         self
     }
 
-    /// Returns what the last look has shown of the host's own address.
-    pub(crate) fn own_address(&self) -> OwnAddress {
-        OwnAddress {
-            is_there: self.has_own_address,
-            carrier_delay: self.shared.options.carrier_delay,
-        }
-    }
-
     /// Whether the interface has an address of the host itself in the family of ours. Old kernels do not mark those of
     /// other daemons, so the lifetime counts, too.
     fn finds_own_address(&self, tables: &Tables) -> bool {
@@ -336,6 +328,13 @@ impl Kernel for LinkKernel {
         Ok(observed)
     }
 
+    fn own_address(&self) -> OwnAddress {
+        OwnAddress {
+            is_there: self.has_own_address,
+            carrier_delay: self.shared.options.carrier_delay,
+        }
+    }
+
     async fn apply(&mut self, step: Step) -> Result<(), String> {
         if matches!(step, Step::Add { .. }) {
             // Set before the kernel answers, because its answer may be lost.
@@ -493,7 +492,7 @@ impl LinkKernel {
         let prolongs = matches!(step, Step::Refresh { .. });
         if let (Some(end), Some(fence)) = (muted_at, &self.shared.fence) {
             let muted = if prolongs {
-                fence.prolong(link, self.vip.address, end).await
+                fence.prolong(link, self.vip.address, end)
             } else {
                 fence.mute_at(link, self.vip.address, end).await
             };

@@ -57,7 +57,7 @@ impl SharedKernel {
             false => None,
         };
         let (fence, no_fence) = open_fence(kernel_lease);
-        let announcements = Arc::new(AnnouncementQueue::behind(
+        let announcements = Arc::new(AnnouncementQueue::open(
             fence.clone(),
             Arc::clone(&netlink),
             clients.clone(),

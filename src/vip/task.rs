@@ -45,6 +45,10 @@ pub trait Kernel: Send {
     /// Reads the state of the interface and of the address.
     fn observe(&mut self) -> impl Future<Output = Result<Observed, String>> + Send;
 
+    /// Returns whether the interface had an address of the host itself at the last
+    /// [`observe`](Self::observe), and the configured carrier delay.
+    fn own_address(&self) -> OwnAddress;
+
     /// Takes one step, and returns when the kernel has answered.
     fn apply(&mut self, step: Step) -> impl Future<Output = Result<(), String>> + Send;
 
@@ -65,36 +69,16 @@ pub struct Link {
 
 /// What keeps a leader from adding some of its addresses.
 #[derive(Default)]
-pub(crate) struct LeftOut {
+pub struct LeftOut {
     pub(crate) others: Arc<Mutex<OtherMachines>>,
     pub(crate) marks_changed: Arc<Notify>,
     pub(crate) duplicates: Option<Box<DuplicateWatch>>,
 }
 
 /// Runs the VIP task of a group until its driver is gone. There is one kernel for each address.
+///
+/// Does not add the addresses that [`LeftOut`] reports as in use by other machines.
 pub async fn run<K: Kernel, C: Clock>(
-    group: &str,
-    kernels: Vec<(IpAddr, Announcing, K)>,
-    turns: AddPermits,
-    clock: C,
-    link: Link,
-) {
-    let unknown = |_: &K| OwnAddress::default();
-    run_on_host(
-        group,
-        kernels,
-        turns,
-        clock,
-        link,
-        LeftOut::default(),
-        unknown,
-    )
-    .await;
-}
-
-/// Does the same, and leaves out the addresses that other machines have. `own_address` adds to a kernel's last look what
-/// [`Observed`] has no field for.
-pub(crate) async fn run_on_host<K: Kernel, C: Clock>(
     group: &str,
     kernels: Vec<(IpAddr, Announcing, K)>,
     turns: AddPermits,
@@ -105,13 +89,11 @@ pub(crate) async fn run_on_host<K: Kernel, C: Clock>(
         marks_changed,
         duplicates,
     }: LeftOut,
-    own_address: fn(&K) -> OwnAddress,
 ) {
     let hands = kernels
         .into_iter()
         .map(|(address, announcing, kernel)| ManagedAddress {
             kernel,
-            own_address,
             reconciler: Reconciler::new(announcing),
             journal: Journal::of(group, address),
             failed_looks: 0,
@@ -261,7 +243,6 @@ async fn changed<K: Kernel>(addresses: &mut [ManagedAddress<K>]) {
 /// One address of the group.
 struct ManagedAddress<K> {
     kernel: K,
-    own_address: fn(&K) -> OwnAddress,
     reconciler: Reconciler,
     journal: Journal,
     /// How many looks at the kernel have failed in a row.
@@ -291,7 +272,7 @@ impl<K: Kernel> ManagedAddress<K> {
                     Ok(seen) => {
                         self.failed_looks = 0;
                         self.journal.looked(&seen);
-                        let own = (self.own_address)(&self.kernel);
+                        let own = self.kernel.own_address();
                         self.reconciler.looked_with(clock.now(), seen, own);
                     }
                     Err(error) => {

@@ -1,6 +1,7 @@
 //! Pure: the causes of a failed request that its kind does not tell apart.
 //!
-//! `Failure` is released and cannot get a field, so these travel in its message. Only this file knows their words.
+//! A cause travels as text in the failure's message, because daemons pass these messages on in
+//! their status reports, where other hosts and commands parse them. Only this file knows the texts.
 
 use std::fmt;
 

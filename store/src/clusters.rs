@@ -16,7 +16,6 @@ use vip_base::lock::lock;
 
 pub(crate) use self::votes::Cluster;
 use self::votes::Votes;
-pub use crate::cause::OTHER_CLUSTER;
 
 /// How long the first requests wait for endpoints that are silent. A leader that restarts has 0.6 s to prove its lock.
 const FIRST_WAIT: Duration = Duration::from_millis(200);

@@ -172,6 +172,18 @@ pub struct Published {
     pub since: Box<dyn Fn() -> SystemTime + Send + Sync>,
 }
 
+impl Default for Published {
+    /// Describes a host without VIPs that is able to lead, and has just taken on its role.
+    fn default() -> Self {
+        Self {
+            addresses: None,
+            vips: Arc::default(),
+            reason: Box::new(|| None),
+            since: Box::new(SystemTime::now),
+        }
+    }
+}
+
 /// A lock that is looked at, and what is found.
 #[derive(Clone, Debug)]
 pub struct ProvenLock {

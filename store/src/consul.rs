@@ -56,6 +56,3 @@ pub use endpoint::BuildError;
 pub use transport::Transport;
 
 pub use self::refused_check::RefusedCheck;
-pub use crate::admin::LIVENESS_SERVICE;
-pub use crate::connection::BindingSettings;
-pub use crate::names::NamedHost;

@@ -5,8 +5,7 @@ mod guard;
 use vip_core::election::lock::{LockState, NotALock};
 use vip_core::election::session::SessionId;
 
-pub use self::guard::Guarded;
-pub use self::guard::OwnerLooks;
+pub(crate) use self::guard::{Guarded, OwnerLooks};
 
 /// The program that a key seems to belong to.
 #[derive(Clone, Debug, PartialEq, Eq)]

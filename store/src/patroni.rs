@@ -53,12 +53,9 @@ pub struct Api {
 
 impl Api {
     /// Prepares the client without connecting. Reads the system's trust store.
-    pub fn new(tls: &Tls) -> Self {
-        Self::renewing(tls, None)
-    }
-
-    /// Does the same for a daemon, which outlives its certificates.
-    pub fn renewing(tls: &Tls, reread: Option<Reread<Tls>>) -> Self {
+    ///
+    /// `reread`, if given, reloads the certificates so that they can be renewed without a restart.
+    pub fn new(tls: &Tls, reread: Option<Reread<Tls>>) -> Self {
         let names = Names::default();
         let client = Certificates::new(Server::Patroni, tls, reread).and_then(|certificates| {
             let builder = pool::builder(Some(&certificates))
@@ -91,25 +88,15 @@ impl Api {
             .collect()
     }
 
-    /// Asks for a health check, such as `/leader`. `base` is where the API begins.
+    /// Requests a health check, such as `/leader`, from the API at `base`. Returns the member's
+    /// status, and whether failsafe mode is active.
     pub async fn status(
         &self,
         base: &Url,
         path: &str,
         timeout: Duration,
-    ) -> Result<Status, Failure> {
-        self.get(base, path, timeout, Status::parse).await
-    }
-
-    /// Does the same, and also returns whether failsafe mode is active.
-    pub async fn status_with_failsafe(
-        &self,
-        base: &Url,
-        path: &str,
-        timeout: Duration,
     ) -> Result<(Status, bool), Failure> {
-        self.get(base, path, timeout, Status::parse_with_failsafe)
-            .await
+        self.get(base, path, timeout, Status::parse).await
     }
 
     /// Asks for the members. The answer may come from a cache, and takes one of Patroni's threads while the store is silent.

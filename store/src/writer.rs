@@ -43,12 +43,11 @@ impl<'a> Writer<'a> {
         settings: &'a BindingSettings,
         addresses: Option<AddressesId>,
         vips: &'a [IpAddr],
-        since: Option<&(dyn Fn() -> SystemTime + Send + Sync)>,
+        since: &dyn Fn() -> SystemTime,
         change: &Change,
     ) -> Self {
         let writes_list = matches!(change, Change::SetVoters { voters, .. } if voters.is_some());
-        let since_source = since.filter(|_| writes_list);
-        // Copied first, so that the channel is not locked while `since_source` runs.
+        // Copied first, so that the channel is not locked while `since` runs.
         let contact = *settings.contact.borrow();
         Self {
             key: &settings.key,
@@ -60,7 +59,7 @@ impl<'a> Writer<'a> {
             witness: settings.witness,
             addresses,
             vips,
-            leads_since: since_source.map(|since| since()),
+            leads_since: writes_list.then(since),
         }
     }
 }

@@ -15,7 +15,7 @@ use vip_core::election::health::Health;
 use vip_elector::config::MetricsDetail;
 use vip_elector::status::board::{Board, GroupSnapshots};
 use vip_elector::status::serve::serve_tcp;
-use vip_elector::status::words::HostReason;
+use vip_store::reason::HostReason;
 use vip_store::servers::{Server, Servers};
 
 use self::chrome::Browser;

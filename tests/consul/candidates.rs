@@ -10,9 +10,10 @@ use vip_core::election::call::{Answer, Call, Change, FailureKind, Successor};
 use vip_core::election::candidate::{Candidate, Contact, GroupRead, Secret};
 use vip_core::election::session::SessionId;
 use vip_store::access::Access;
+use vip_store::connection::BindingSettings;
+use vip_store::consul::WATCH_TIMEOUT;
 use vip_store::consul::kv::Entry;
 use vip_store::consul::lock::LOCK_FLAG;
-use vip_store::consul::{BindingSettings, WATCH_TIMEOUT};
 
 use crate::agent::Agent;
 use crate::{Host, KEY, access, trial};

@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use libtest_mimic::Trial;
+use vip_store::admin::CheckState;
 use vip_store::consul::Client;
-use vip_store::consul::agent::CheckState;
 
 use crate::agent::{Agent, GENEROUS};
 use crate::{access, trial};

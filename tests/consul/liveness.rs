@@ -9,7 +9,8 @@ use vip_core::election::call::{Answer, Call, FailureKind};
 use vip_core::election::lock::LockState;
 use vip_core::election::session::SessionId;
 use vip_store::access::Access;
-use vip_store::consul::{BindingSettings, WATCH_TIMEOUT};
+use vip_store::connection::BindingSettings;
+use vip_store::consul::WATCH_TIMEOUT;
 
 use crate::agent::{Agent, GENEROUS, Ports, eventually};
 use crate::{Host, access, trial};

@@ -50,8 +50,9 @@ use vip_core::election::lock::LockRead;
 use vip_core::election::session::SessionId;
 use vip_lab::parts::Part;
 use vip_store::access::{Access, Endpoint};
+use vip_store::connection::{BindingSettings, Published};
 use vip_store::consul::kv::{Consistency, Entry, KeyRead};
-use vip_store::consul::{BindingSettings, Client, ConsulGroup};
+use vip_store::consul::{Client, ConsulGroup};
 
 use crate::agent::GENEROUS;
 
@@ -137,7 +138,7 @@ impl Host {
     pub(crate) fn of(access: &Access, terms: BindingSettings) -> Self {
         let client = Client::new(access).unwrap();
         Self {
-            binding: ConsulGroup::new(client.clone(), terms),
+            binding: ConsulGroup::new(client.clone(), terms, Published::default()),
             client,
         }
     }

@@ -7,7 +7,9 @@ use secrecy::SecretString;
 use serde_json::json;
 use vip_core::election::call::{Answer, Call, Change, FailureKind, Successor, VotersChange};
 use vip_core::election::session::SessionId;
-use vip_store::consul::{BindingSettings, Client, Transport, WATCH_TIMEOUT};
+use vip_store::connection::BindingSettings;
+use vip_store::consul::{Client, Transport, WATCH_TIMEOUT};
+use vip_store::renewal::Renewal;
 
 use crate::agent::{Agent, GENEROUS, Ports, eventually};
 use crate::{Host, KEY, access, trial};
@@ -238,7 +240,7 @@ fn act_as(host: &Host, agent: &Agent, token: &str) {
     let mut access = access(&[agent.url()]);
     access.token = Some(SecretString::from(token));
     host.client
-        .replace_transport(Transport::prepare(&access).unwrap());
+        .replace_transport(Transport::new(&access, None, &Renewal::default()).unwrap());
 }
 
 /// Returns an agent that denies by default, and a token that may do everything.

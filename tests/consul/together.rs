@@ -8,9 +8,10 @@ use vip_core::election::call::{Answer, Call};
 use vip_core::election::lock::{LockState, VACANT};
 use vip_core::election::note::PreviousSession;
 use vip_store::Store;
-use vip_store::consul::head_start::{self, ProvenLock};
+use vip_store::connection::{BindingSettings, ProvenLock, Published};
+use vip_store::consul::head_start;
 use vip_store::consul::txn::KeyLookup;
-use vip_store::consul::{BindingSettings, Client, ConsulBackend, ConsulGroup};
+use vip_store::consul::{Client, ConsulBackend, ConsulGroup};
 use vip_store::hub::{GroupClient, Hub};
 
 use crate::agent::{Agent, GENEROUS};
@@ -61,7 +62,7 @@ impl Process {
             ..terms(self.value, D)
         };
         self.hub.enter(
-            ConsulGroup::new(self.client.clone(), terms),
+            ConsulGroup::new(self.client.clone(), terms, Published::default()),
             &PreviousSession::Nothing,
         )
     }

@@ -9,7 +9,9 @@ use serde_json::{Value, json};
 use vip_core::election::call::{Answer, Call, Change, FailureKind};
 use vip_core::election::session::SessionId;
 use vip_store::access::Access;
-use vip_store::consul::{BindingSettings, Transport};
+use vip_store::connection::BindingSettings;
+use vip_store::consul::Transport;
+use vip_store::renewal::Renewal;
 
 use crate::agent::{Agent, Ports, eventually};
 use crate::daemon::Site;
@@ -104,8 +106,9 @@ impl Tokens {
     }
 
     fn give(&self, host: &Host, number: usize) {
-        host.client
-            .replace_transport(Transport::prepare(&self.access(number)).unwrap());
+        host.client.replace_transport(
+            Transport::new(&self.access(number), None, &Renewal::default()).unwrap(),
+        );
     }
 
     fn revoke_the_first(&self) {
@@ -287,7 +290,7 @@ async fn a_check_is_found_again() {
     host.lead(&session).await;
 
     let moved = format!("http://127.0.0.2:{}", here.ports.http());
-    let way = Transport::prepare(&access(&[server.url(), moved])).unwrap();
+    let way = Transport::new(&access(&[server.url(), moved]), None, &Renewal::default()).unwrap();
     host.client.replace_transport(way);
     host.fails(Call::PassLivenessCheck, FailureKind::CheckMissing)
         .await;

@@ -5,6 +5,7 @@ use nix::sys::signal::Signal;
 use vip_lab::parts::Part;
 use vip_store::access::{Access, Endpoint};
 use vip_store::etcd::{Client, DAEMONS, Transport};
+use vip_store::renewal::Renewal;
 
 use crate::daemon::{Daemon, Site};
 use crate::member::Member;
@@ -168,7 +169,7 @@ fn a_change_does_not_go_to_a_member_that_is_silent() {
     let endpoints = members
         .iter()
         .map(|it| Endpoint::Http(it.url.parse().unwrap()));
-    let transport = Transport::prepare(&Access::plain(endpoints.collect()));
+    let transport = Transport::new(&Access::plain(endpoints.collect()), &Renewal::default());
     let client = Client::new(transport.unwrap(), None);
     crate::block_on(async {
         let time = crate::GENEROUS;

@@ -9,6 +9,7 @@ use vip_lab::time::until;
 use vip_store::access::{Access, Endpoint};
 use vip_store::connection::Connection;
 use vip_store::etcd::{Client, EtcdConnection, Transport};
+use vip_store::renewal::Renewal;
 
 use crate::member::{Member, free_url};
 use crate::trio::Trio;
@@ -37,7 +38,10 @@ fn a_user_learns_where_the_leader_of_etcd_is() {
             .map(|it| Endpoint::Http(it.url.parse().unwrap()));
         let mut access = Access::plain(endpoints.collect());
         access.http_auth = Some(USER.into());
-        EtcdConnection::new(Client::new(Transport::prepare(&access).unwrap(), None))
+        EtcdConnection::new(Client::new(
+            Transport::new(&access, &Renewal::default()).unwrap(),
+            None,
+        ))
     };
     let runtime = Builder::new_current_thread().enable_all().build().unwrap();
     let _inside = runtime.enter();

@@ -15,6 +15,7 @@ use vip_lab::time::until;
 use vip_store::access::{Access, Endpoint};
 use vip_store::admin::Admin;
 use vip_store::etcd::{Client, EtcdConnection, Transport};
+use vip_store::renewal::Renewal;
 
 use crate::daemon::Site;
 use crate::store::Server;
@@ -199,7 +200,7 @@ impl Member {
 
     pub(crate) fn client(&self) -> Client {
         let access = Access::plain(vec![Endpoint::Http(self.url.parse().unwrap())]);
-        Client::new(Transport::prepare(&access).unwrap(), None)
+        Client::new(Transport::new(&access, &Renewal::default()).unwrap(), None)
     }
 
     /// Returns a host of the group [`KEY`], whose file names this member.

@@ -12,6 +12,7 @@ use vip_lab::time::until;
 use vip_store::access::{Access, Endpoint};
 use vip_store::admin::Admin;
 use vip_store::etcd::{Client, Transport};
+use vip_store::renewal::Renewal;
 use vip_store::servers::StoreHealth;
 
 use crate::trio::Trio;
@@ -51,7 +52,7 @@ impl Watched {
             (0..3).filter(|number| trio.members[*number].metric("etcd_server_is_leader") == 0);
         Self {
             client: Client::new(
-                Transport::prepare(&Access::plain(endpoints.collect())).unwrap(),
+                Transport::new(&Access::plain(endpoints.collect()), &Renewal::default()).unwrap(),
                 None,
             ),
             followers: Vec::from_iter(followers).try_into().unwrap(),

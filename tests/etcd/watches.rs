@@ -13,6 +13,7 @@ use vip_lab::parts::Part;
 use vip_store::Store;
 use vip_store::access::{Access, Endpoint};
 use vip_store::etcd::{Client, EtcdConnection, Transport};
+use vip_store::renewal::Renewal;
 
 use crate::member::Member;
 use crate::relay::Relay;
@@ -85,7 +86,7 @@ async fn a_change_is_seen_while_any_member_answers(part: Part) {
         (client, server)
     });
     let access = Access::plain(urls.map(|url| Endpoint::Http(url.parse().unwrap())).into());
-    let client = Client::new(Transport::prepare(&access).unwrap(), None);
+    let client = Client::new(Transport::new(&access, &Renewal::default()).unwrap(), None);
     let group = Host::on(EtcdConnection::new(client), "web1").group(KEY);
     let falls_silent = async {
         until_at_least(&member, RANGES, 1).await;
@@ -102,7 +103,7 @@ async fn a_stream_leaves_a_connection_that_was_replaced(part: Part) {
     let relay = Relay::start(&member.url, Duration::ZERO);
     relay.lose_those_that_name(LAST_WORD);
     let access = Access::plain(vec![Endpoint::Http(relay.url.parse().unwrap())]);
-    let client = Client::new(Transport::prepare(&access).unwrap(), None);
+    let client = Client::new(Transport::new(&access, &Renewal::default()).unwrap(), None);
     let group = Host::on(EtcdConnection::new(client.clone()), "web1").group(KEY);
     let is_replaced = async {
         until_at_least(&member, RANGES, 1).await;

@@ -105,7 +105,7 @@ impl Host {
                 snapshot_tx: told,
                 turns,
             };
-            driver::run("key", params, 1, world).await
+            driver::run("key", params, 1, world, None).await
         });
         let host = Self {
             driver,

@@ -13,9 +13,9 @@ use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use vip_core::election::health::Health;
-use vip_elector::config::{CheckMode, Probe, ProbeTarget};
-use vip_elector::health::{self, Sources};
-use vip_store::consul::Client;
+use vip_elector::config::{CheckMode, HealthTls, Probe, ProbeTarget};
+use vip_elector::health::{self, GroupChecks, Sources};
+use vip_store::consul::{Client, ConsulConnection};
 
 use self::server::{Server, check};
 use crate::lines::{Lines, capture};
@@ -41,7 +41,14 @@ impl Host {
     fn through(sources: Sources, client: Client) -> Self {
         let (sender, health) = watch::channel(Health::Unknown);
         let (sources, followed) = watch::channel(sources);
-        let running = tokio::spawn(async move { health::run("g", followed, client, sender).await });
+        let running = tokio::spawn(async move {
+            let (tls, groups) = (
+                watch::channel(HealthTls::default()).1,
+                GroupChecks::default(),
+            );
+            let store = ConsulConnection::new(client);
+            health::run("g", followed, tls, &groups, store, sender).await;
+        });
         Self {
             health,
             sources,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tempfile::TempDir;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use vip_elector::config::HookKind;
 use vip_elector::config::Hooks;
@@ -54,7 +54,10 @@ impl Group {
                 .to_vec(),
             runs: Arc::clone(&runs),
         };
-        let running = tokio::spawn(hooks::run(about, told_to, stands, told));
+        let running =
+            tokio::spawn(
+                async move { hooks::run(about, told_to, stands, told, &Notify::new()).await },
+            );
         Self {
             directory,
             hooks,

@@ -11,7 +11,7 @@ use vip_base::clock::Clock;
 use vip_core::election::lease::{Lease, LeaseTerms};
 use vip_core::election::target::{Blocker, VipOrder, VipReport, VipTarget};
 use vip_core::vip::announce::Announcing;
-use vip_core::vip::reconcile::{Observed, ObservedLink, ObservedVip, Step, VipState};
+use vip_core::vip::reconcile::{Observed, ObservedLink, ObservedVip, OwnAddress, Step, VipState};
 use vip_elector::vip::add_permits::AddPermits;
 use vip_elector::vip::task::{self, Kernel};
 
@@ -74,6 +74,10 @@ impl Kernel for FickleKernel {
         })
     }
 
+    fn own_address(&self) -> OwnAddress {
+        OwnAddress::default()
+    }
+
     async fn apply(&mut self, step: Step) -> Result<(), String> {
         let mut state = self.0.0.lock().unwrap();
         match step {
@@ -119,7 +123,15 @@ impl Group {
             .map(|(address, kernel)| (address, Announcing::of(address), kernel))
             .collect();
         let running = async move {
-            task::run("key", each, AddPermits::default(), PausedClock::new(), ends).await
+            task::run(
+                "key",
+                each,
+                AddPermits::default(),
+                PausedClock::new(),
+                ends,
+                task::LeftOut::default(),
+            )
+            .await
         };
         Self {
             kernels,

@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use vip_core::election::target::{VipOrder, VipReport, VipTarget};
 use vip_core::vip::announce::Announcing;
-use vip_core::vip::reconcile::{Observed, Step};
+use vip_core::vip::reconcile::{Observed, OwnAddress, Step};
 use vip_elector::status::counters::AddressCounters;
 use vip_elector::vip::add_permits::{AT_ONCE, AddPermits};
 use vip_elector::vip::task::{self, Kernel};
@@ -47,8 +47,17 @@ impl Hand {
         };
         let address = "192.0.2.1".parse().unwrap();
         let kernels = vec![(address, Announcing::of(address), kernel.clone())];
-        let running =
-            async move { task::run("key", kernels, turns, PausedClock::new(), ends).await };
+        let running = async move {
+            task::run(
+                "key",
+                kernels,
+                turns,
+                PausedClock::new(),
+                ends,
+                task::LeftOut::default(),
+            )
+            .await
+        };
         Self {
             kernel,
             orders,
@@ -158,6 +167,10 @@ impl Kernel for StalledKernel {
         self.0.observe().await
     }
 
+    fn own_address(&self) -> OwnAddress {
+        OwnAddress::default()
+    }
+
     async fn apply(&mut self, _: Step) -> Result<(), String> {
         std::future::pending().await
     }
@@ -187,6 +200,7 @@ async fn groups_whose_adds_stall_hold_nobody_up() {
             turns.clone(),
             PausedClock::new(),
             ends,
+            task::LeftOut::default(),
         ));
     }
     Hand::among(turns, held).is(true).await;

@@ -12,7 +12,7 @@ use super::super::resolver::boolean;
 use super::{tls, warn_without_tls};
 
 #[derive(Clone, Debug)]
-pub(crate) struct HealthTls {
+pub struct HealthTls {
     pub(crate) tls: Tls,
     pub(crate) reread: Option<Reread<Tls>>,
 }

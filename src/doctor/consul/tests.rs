@@ -21,7 +21,6 @@ fn good() -> Facts {
             took: Duration::from_millis(2),
         }],
         peers: Some(3),
-        well: Some(3),
         token: Ok(None),
         token_from_file: false,
         lacks_daemons_token: false,
@@ -79,18 +78,12 @@ fn bad(facts: &Facts) -> Vec<Bad> {
         ttls: vec![Duration::from_secs(10)],
         longest_answer: Duration::from_millis(600),
     };
-    tests::bad(|findings| judge(facts, &wanted, findings))
+    tests::bad(|findings| judge(facts, &BTreeSet::new(), &wanted, findings))
 }
 
 #[test]
 fn nothing_is_wrong() {
     assert_eq!(bad(&good()), []);
-    // Two servers cannot be lost, so the token may not see them.
-    let with_one = Facts {
-        well: Some(1),
-        ..good()
-    };
-    assert_eq!(bad(&with_one), []);
 }
 
 #[test]

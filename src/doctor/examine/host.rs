@@ -127,7 +127,7 @@ fn judge_consul(
     if facts.goes_without_token {
         consul::warn_of_unused_token(findings);
     }
-    consul::judge_with(&facts.consul, &facts.scripts, wanted, findings);
+    consul::judge(&facts.consul, &facts.scripts, wanted, findings);
     if config
         .groups
         .iter()

@@ -89,7 +89,6 @@ pub(super) async fn shared(
     Facts {
         endpoints,
         peers: client.raft_peers(patience).await.ok(),
-        well: None,
         token,
         lacks_daemons_token,
         token_from_file: config.access.token_file.is_some(),

@@ -11,7 +11,7 @@ use super::host::user_of;
 use crate::config::{Config, ProbeTarget};
 use crate::doctor::health::Facts;
 use crate::doctor::host;
-use crate::health::{script, try_parts};
+use crate::health::{script, try_once};
 use crate::operate::ask_daemon;
 use crate::process::privileges::{self, FileRights};
 use crate::runtime::RuntimeDirectory;
@@ -109,7 +109,7 @@ fn look_as_daemon(
     }
     let facts = runtime.block_on(async {
         let probe = match config.probe.as_ref().filter(|_| is_harmless) {
-            Some(probe) => Some(try_parts(probe, config.health_tls.clone(), daemons).await),
+            Some(probe) => Some(try_once(probe, config.health_tls.clone(), daemons).await),
             None => None,
         };
         Facts {

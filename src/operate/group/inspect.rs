@@ -14,11 +14,10 @@ use vip_store::servers::StoreHealth;
 use vip_store::session_name::value_of;
 
 use super::data::GroupData;
-use super::survey::{judged, show_host_drains};
+use super::survey::{show_host_drains, survey};
 use super::view::GroupView;
 use crate::config::Group;
 use crate::daemon::checks;
-use crate::daemon::store::ReleasedClient;
 use crate::operate::local;
 use crate::runtime::RuntimeDirectory;
 use crate::status::GroupReport;
@@ -39,7 +38,7 @@ pub(crate) type HostDrains = Arc<BTreeMap<String, Note>>;
 
 /// Reads the state of groups.
 #[derive(Clone)]
-pub struct Inspector<S = ReleasedClient> {
+pub struct Inspector<S> {
     /// The store.
     pub client: S,
     /// The directories where the daemons of this host may have their sockets.
@@ -319,7 +318,7 @@ fn view(
     servers: Option<&Result<StoreHealth, String>>,
 ) -> GroupView {
     let (own, check_id) = (&group.trigger_value, group.session.check_id.as_deref());
-    judged(
+    survey(
         group.name(),
         own,
         check_id,

@@ -25,12 +25,9 @@ use crate::status::{GroupReport, Role as Own, mistakes};
 use crate::wording;
 
 /// Combines the data about a group into one view. `own` is this host's trigger value.
-pub fn survey(group: &str, own: &str, check_id: Option<&str>, seen: GroupData) -> GroupView {
-    judged(group, own, check_id, seen, None, (Duration::ZERO, 0))
-}
-
-/// Combines the data about a group with what else the verdict needs: the store's servers, the TTL of the sessions, and the time.
-pub(crate) fn judged(
+///
+/// The verdict also depends on the store's `servers`, the session `ttl` and the current time `at`.
+pub fn survey(
     group: &str,
     own: &str,
     check_id: Option<&str>,

@@ -62,6 +62,10 @@ impl KernelFence for Kernel {
         Ok(!left().is_zero())
     }
 
+    fn revive(&self, address: IpAddr, left: &dyn Fn() -> Duration) -> Result<bool, Error> {
+        self.renew(address, left)
+    }
+
     fn release(&self, address: IpAddr) -> Result<(), Error> {
         self.make(format!("release {address}"));
         Ok(())
@@ -193,7 +197,7 @@ async fn a_fence_that_cannot_be_put_back_is_told_until_it_is() {
     // Another address, which the kernel was not told of before.
     let next = "192.0.2.10".parse().unwrap();
     assert!(fence.mute_at(&eth0(), next, end).await.is_err());
-    let prolonged = fence.prolong(&eth0(), next, end).await;
+    let prolonged = fence.prolong(&eth0(), next, end);
     prolonged.expect("a leader that is well keeps its address");
     kernel.0.is_forbidden.store(false, Ordering::Relaxed);
     let back = timeout(WAIT_TIMEOUT, trouble.wait_for(Option::is_none)).await;
@@ -266,7 +270,6 @@ async fn an_address_that_is_up_waits_for_no_change_and_is_pinned_after_it() {
     kernel.set_busy(true);
     fence
         .prolong(&eth0(), address(), clock::now() + WAIT_TIMEOUT)
-        .await
         .unwrap();
     assert!(!fence.is_pinned(address()));
     kernel.set_busy(false);
@@ -280,7 +283,7 @@ async fn a_late_step_does_not_undo_a_newer_order() {
     let end = clock::now() + WAIT_TIMEOUT;
     fence.mute_at(&eth0(), address(), end).await.unwrap();
     fence.order(address(), Timestamp::ZERO);
-    let _ = fence.prolong(&eth0(), address(), end).await;
+    let _ = fence.prolong(&eth0(), address(), end);
     assert!(fence.has_ended(address()));
 }
 

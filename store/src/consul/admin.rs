@@ -16,10 +16,10 @@ use crate::admin::{
 use crate::consul::client::Client;
 use crate::consul::kv::{Consistency, Entry, PrefixRead};
 use crate::consul::lock::{self, LOCK_FLAG};
-use crate::consul::owner::patroni_siblings;
 use crate::consul::rule::Rule;
 use crate::consul::txn::GroupKeys;
 use crate::entries::{self, HOST_DRAINS};
+use crate::owner::patroni_siblings;
 use crate::servers::{Servers, StoreHealth};
 
 impl Admin for Client {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::Deserialize;
 use vip_core::election::call::Failure;
 
-pub use crate::admin::{Check, CheckState};
+use crate::admin::{Check, CheckState};
 use crate::consul::client::Client;
 use crate::consul::request::{Operation, Request};
 use crate::deadline::Deadline;
@@ -92,12 +92,8 @@ impl Client {
             .transpose()
     }
 
-    /// Returns the checks that the agent runs. It answers without the servers, if slowly at times.
-    pub async fn agent_checks(&self, timeout: Duration) -> Result<AgentChecks, Failure> {
-        Ok(self.checks_and_scripts(timeout).await?.0)
-    }
-
-    /// Does the same, and also says which of them are scripts.
+    /// Returns the checks that the agent runs, and which of them are scripts. The agent answers
+    /// without the servers, though sometimes slowly.
     pub(super) async fn checks_and_scripts(
         &self,
         timeout: Duration,

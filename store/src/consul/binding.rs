@@ -15,22 +15,21 @@ use vip_core::election::candidate::{AddressesId, GroupRead};
 use vip_core::election::session::SessionId;
 
 use self::liveness::{Liveness, ReasonSource};
-use crate::connection::BindingSettings;
+use crate::connection::{BindingSettings, Published};
 use crate::consul::blocking::WATCH_WAIT;
 use crate::consul::client::Client;
 use crate::consul::error;
 use crate::consul::kv::{Consistency, PrefixRead};
 use crate::deadline::Deadline;
 use crate::entries;
-use crate::reason::NotLeadingReason;
 
 /// Carries out the calls of one group in Consul.
 pub struct ConsulGroup {
     client: Client,
     settings: BindingSettings,
     liveness: Option<Liveness>,
-    reason_source: Option<ReasonSource>,
-    since_source: Option<SinceSource>,
+    reason_source: ReasonSource,
+    since_source: SinceSource,
     /// The virtual IPs that this host's candidate entry says.
     addresses: Option<AddressesId>,
     vips: Arc<[IpAddr]>,
@@ -48,56 +47,23 @@ type SinceSource = Box<dyn Fn() -> SystemTime + Send + Sync>;
 
 impl ConsulGroup {
     /// Returns a binding that sends the calls of a group through `client`.
-    pub fn new(client: Client, terms: BindingSettings) -> Self {
+    pub fn new(client: Client, settings: BindingSettings, published: Published) -> Self {
+        let reason_source: ReasonSource = published.reason.into();
+        let liveness = Liveness::of(&settings);
+        if let Some(liveness) = &liveness {
+            liveness.add_reason_source(Arc::clone(&reason_source));
+        }
         Self {
             client,
-            liveness: Liveness::of(&terms),
-            reason_source: None,
-            since_source: None,
-            addresses: None,
-            vips: Arc::default(),
-            settings: terms,
+            settings,
+            liveness,
+            reason_source,
+            since_source: published.since,
+            addresses: published.addresses,
+            vips: published.vips,
             session_node: Mutex::new(None),
             sessions: Mutex::default(),
         }
-    }
-
-    /// Makes the service of the liveness check show why this host would not lead. The function is
-    /// called each time the check is passed, to see whether the reason has changed.
-    #[must_use]
-    pub fn with_reason_source(
-        mut self,
-        word: impl Fn() -> Option<NotLeadingReason> + Send + Sync + 'static,
-    ) -> Self {
-        let word: ReasonSource = Arc::new(word);
-        if let Some(liveness) = &self.liveness {
-            liveness.add_reason_source(Arc::clone(&word));
-        }
-        self.reason_source = Some(word);
-        self
-    }
-
-    /// Makes this host's entry say which virtual IPs it would hold.
-    #[must_use]
-    pub fn with_addresses(mut self, addresses: Option<AddressesId>) -> Self {
-        self.addresses = addresses;
-        self
-    }
-
-    /// Makes this host's entry and its lists of voters name these virtual IPs.
-    pub fn with_vips(self, vips: Arc<[IpAddr]>) -> Self {
-        Self { vips, ..self }
-    }
-
-    /// Makes the list of voters say since when this host leads. The function returns since when it has
-    /// had its present role.
-    #[must_use]
-    pub fn with_since_source(
-        mut self,
-        since: impl Fn() -> SystemTime + Send + Sync + 'static,
-    ) -> Self {
-        self.since_source = Some(Box::new(since));
-        self
     }
 
     /// Carries out one call. `timeout` limits all of it, including the opening of a connection.
@@ -263,14 +229,14 @@ impl crate::Group for ConsulGroup {
     }
 
     fn add_to_class(&self, other: &Self) {
-        if let (Some(liveness), Some(source)) = (&self.liveness, &other.reason_source) {
-            liveness.add_reason_source(Arc::clone(source));
+        if let Some(liveness) = &self.liveness {
+            liveness.add_reason_source(Arc::clone(&other.reason_source));
         }
     }
 
     fn remove_from_class(&self, other: &Self) {
-        if let (Some(liveness), Some(source)) = (&self.liveness, &other.reason_source) {
-            liveness.remove_reason_source(source);
+        if let Some(liveness) = &self.liveness {
+            liveness.remove_reason_source(&other.reason_source);
         }
     }
 }

@@ -27,6 +27,7 @@ use crate::consul::tenancy::Tenancy;
 use crate::consul::transport::Transport;
 use crate::consul::{cluster, error};
 use crate::deadline::Deadline;
+use crate::renewal::Renewal;
 
 /// A client for Consul. Clones share connections, secrets and the choice of endpoint.
 ///
@@ -59,20 +60,13 @@ struct Shared {
 }
 
 impl Client {
-    /// Prepares a client without connecting to anything.
+    /// Prepares a client on the current runtime without connecting. It never reloads certificates.
     ///
     /// # Errors
     /// When the certificates, the token or an endpoint cannot be used.
     pub fn new(access: &Access) -> Result<Self, BuildError> {
-        Self::on(None, access)
-    }
-
-    /// Does the same for a client whose requests are sent by another thread.
-    ///
-    /// # Errors
-    /// As for [`new`](Self::new).
-    pub fn on(thread: Option<RuntimeThread>, access: &Access) -> Result<Self, BuildError> {
-        Ok(Self::over(Transport::prepare(access)?, thread, None))
+        let transport = Transport::new(access, None, &Renewal::default())?;
+        Ok(Self::of(transport, None))
     }
 
     /// Returns a client for a transport that is prepared already.

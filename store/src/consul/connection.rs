@@ -8,16 +8,18 @@ use std::time::Duration;
 use vip_core::election::call::Failure;
 use vip_core::election::note::PreviousSession;
 
+use crate::admin::LIVENESS_SERVICE;
 use crate::connection::{BindingSettings, Connection, HostDrains, ProvenLock, Published};
 use crate::consul::backend::ConsulBackend;
 use crate::consul::binding::ConsulGroup;
 use crate::consul::client::Client;
 use crate::consul::kv::Consistency;
-use crate::consul::owner::{Guarded, SharedLooks};
+use crate::consul::owner::SharedLooks;
 use crate::consul::transport::Transport;
-use crate::consul::{LIVENESS_SERVICE, head_start, token};
+use crate::consul::{head_start, token};
 use crate::entries::HOST_DRAINS;
 use crate::hub::{GroupClient, Hub};
+use crate::owner::Guarded;
 use crate::reason::ListedHosts;
 
 /// A client, and the requests that the groups of a process share through it.
@@ -57,11 +59,7 @@ impl Connection for ConsulConnection {
         previous: &PreviousSession,
     ) -> Self::Group {
         let key = settings.key.clone();
-        let binding = ConsulGroup::new(self.client.clone(), settings)
-            .with_reason_source(published.reason)
-            .with_since_source(published.since)
-            .with_addresses(published.addresses)
-            .with_vips(published.vips);
+        let binding = ConsulGroup::new(self.client.clone(), settings, published);
         Guarded::new(self.hub.enter(binding, previous), &key, &self.owner_looks)
     }
 

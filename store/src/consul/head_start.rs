@@ -13,7 +13,7 @@ use vip_core::election::lock::{LockProof, LockState, VACANT};
 use vip_core::election::time::Timestamp;
 use vip_core::sharing::OPERATIONS;
 
-pub use crate::connection::ProvenLock;
+use crate::connection::ProvenLock;
 use crate::consul::client::Client;
 use crate::consul::kv::{Entry, KeyRead};
 use crate::consul::lock::LOCK_FLAG;

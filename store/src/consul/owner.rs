@@ -16,8 +16,7 @@ use crate::consul::lock::{delete_command, is_lock};
 use crate::consul::txn::KeyLookup;
 use crate::deadline::Deadline;
 use crate::entries;
-use crate::owner::unmarked_holder;
-pub use crate::owner::{Guarded, Owner, OwnerLooks, patroni_siblings};
+use crate::owner::{Owner, patroni_siblings, unmarked_holder};
 use crate::text::shorten;
 
 /// How the names of the sessions of this program and of the Go tool begin. The second is the default of

@@ -10,7 +10,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use vip_core::election::call::{Failure, FailureKind};
 
@@ -101,20 +100,6 @@ impl Client {
         let doing = "ask for the servers".to_owned();
         let peers: Vec<String> = self.status("status/peers", doing, timeout).await?;
         Ok(peers.len())
-    }
-
-    /// Returns how many servers are well, as far as the token may see them. Needs the right to read nodes
-    /// and the service `consul`.
-    ///
-    /// # Errors
-    /// See [`Failure`].
-    pub async fn servers_that_are_well(&self, timeout: Duration) -> Result<usize, Failure> {
-        let doing = "ask for the servers that are healthy".to_owned();
-        let request = Request::get(Operation::ReadChecks, "health/service/consul", doing);
-        let request = request.query("passing", "true");
-        let reply = self.send(&request, Deadline::within(timeout)).await?;
-        let servers: Vec<IgnoredAny> = reply.json()?;
-        Ok(servers.len())
     }
 
     /// Returns what Consul says about our token; `None` if Consul has no ACL. Needs no right, only

@@ -1,7 +1,7 @@
 //! Pure: the check for which Consul has refused a session.
 //!
-//! `Failure` is released and cannot get a field, so this is read from its message. The log keeps Consul's own words, as the
-//! Go tool's does.
+//! The check is parsed from the failure's message, because the doctor gets only that text from a
+//! daemon's status report. The log keeps Consul's own words, as the Go tool's does.
 
 use std::fmt;
 

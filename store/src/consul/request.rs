@@ -2,7 +2,7 @@
 
 use url::Url;
 
-use crate::consul::LIVENESS_SERVICE;
+use crate::admin::LIVENESS_SERVICE;
 use crate::consul::rule::Rule;
 use crate::consul::tenancy::Tenancy;
 

@@ -6,8 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use vip_core::election::call::Failure;
 
-pub use crate::admin::Instance;
-use crate::consul::agent::CheckState;
+use crate::admin::{CheckState, Instance};
 use crate::consul::client::Client;
 use crate::consul::error;
 use crate::consul::request::{Operation, Request};

@@ -7,7 +7,7 @@ use vip_core::election::call::Failure;
 use vip_core::election::lease::MAX_LOCK_DELAY;
 use vip_core::election::session::SessionId;
 
-pub use crate::admin::Session;
+use crate::admin::Session;
 use crate::consul::client::Client;
 use crate::consul::error;
 use crate::consul::request::{Operation, Request};

@@ -48,15 +48,18 @@ struct Endpoints {
 }
 
 impl Transport {
-    /// Prepares everything without connecting. May read the system's trust store.
+    /// Prepares the endpoints of one cluster without connecting. May read the system's trust store.
+    ///
+    /// If the token is vip-manager's, `borrowed_for` has the trigger keys of all groups. `renewal`
+    /// reloads certificates and passwords while the process runs.
     ///
     /// # Errors
     /// When the certificates, a secret or an endpoint cannot be used.
-    pub fn prepare(access: &Access) -> Result<Self, BuildError> {
-        Self::with_files(access, &Renewal::default())
-    }
-
-    fn with_files(access: &Access, renewal: &Renewal) -> Result<Self, BuildError> {
+    pub fn new(
+        access: &Access,
+        borrowed_for: Option<Arc<[String]>>,
+        renewal: &Renewal,
+    ) -> Result<Self, BuildError> {
         if access.endpoints.is_empty() {
             return Err(BuildError::NoEndpoint);
         }
@@ -67,7 +70,7 @@ impl Transport {
             renewal.tls.clone(),
         )
         .map_err(BuildError::Certificates)?;
-        let endpoints = access
+        let endpoints: Vec<_> = access
             .endpoints
             .iter()
             .map(|address| Endpoint::new(address, &access.tls, certificates.as_ref()))
@@ -77,45 +80,32 @@ impl Transport {
             namespace: named(&access.namespace),
             partition: named(&access.partition),
         };
+        let labels = endpoints.iter().map(ToString::to_string);
+        let clusters = (labels.len() > 1).then(|| Clusters::new(labels));
+        let token = token_header(access.token.as_ref())?;
+        let borrowed = token
+            .clone()
+            .zip(borrowed_for)
+            .map(|(token, keys)| BorrowedToken {
+                token,
+                keys,
+                is_tried: false,
+            });
         Ok(Self {
             endpoints: Arc::new(Endpoints {
                 endpoints,
                 preferred: AtomicUsize::new(0),
             }),
-            token: token_header(access.token.as_ref())?,
+            token,
             token_file: access.token_file.clone(),
-            borrowed: None,
-            clusters: None,
+            borrowed,
+            clusters,
             login: access
                 .http_auth
                 .as_ref()
                 .map(|it| Renewable::login(it, renewal)),
             tenancy: Arc::new(tenancy),
         })
-    }
-
-    /// Does the same for the program, which uses the endpoints of one cluster only. If the token is vip-manager's,
-    /// `borrowed_for` has the trigger keys of all groups.
-    pub fn of(access: &Access, borrowed_for: Option<Arc<[String]>>) -> Result<Self, BuildError> {
-        Self::renewing(access, borrowed_for, &Renewal::default())
-    }
-
-    /// Does the same for a daemon, which outlives its certificates and passwords.
-    pub fn renewing(
-        access: &Access,
-        borrowed_for: Option<Arc<[String]>>,
-        renewal: &Renewal,
-    ) -> Result<Self, BuildError> {
-        let mut way = Self::with_files(access, renewal)?;
-        let labels = way.endpoints().iter().map(ToString::to_string);
-        way.clusters = (labels.len() > 1).then(|| Clusters::new(labels));
-        let token = way.token.clone().zip(borrowed_for);
-        way.borrowed = token.map(|(token, keys)| BorrowedToken {
-            token,
-            keys,
-            is_tried: false,
-        });
-        Ok(way)
     }
 
     /// Returns vip-manager's token if there is no other one, whether it is sent or not.

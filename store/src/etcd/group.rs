@@ -45,7 +45,7 @@ impl EtcdGroup {
             &self.settings,
             self.addresses,
             &self.vips,
-            Some(&*self.since),
+            &self.since,
             change,
         )
     }

@@ -15,8 +15,6 @@ use super::seen::Keys;
 use super::transport::Transport;
 use super::txn::{Compare, NO_LEASE, Op, Txn};
 use super::wire;
-pub use crate::cause::WRONG_PASSWORD;
-pub use crate::clusters::OTHER_CLUSTER;
 pub use crate::owner::patroni_siblings;
 use crate::text::shorten;
 

@@ -53,19 +53,13 @@ struct Inner {
 }
 
 impl Transport {
-    /// Prepares everything without connecting. May read the system's trust store.
+    /// Prepares the endpoints without connecting. May read the system's trust store.
+    ///
+    /// `renewal` reloads certificates and passwords while the process runs.
     ///
     /// # Errors
     /// When the certificates or an endpoint cannot be used.
-    pub fn prepare(access: &Access) -> Result<Self, BuildError> {
-        Self::renewing(access, &Renewal::default())
-    }
-
-    /// Does the same for a daemon, which outlives its certificates and passwords.
-    ///
-    /// # Errors
-    /// The same.
-    pub fn renewing(access: &Access, renewal: &Renewal) -> Result<Self, BuildError> {
+    pub fn new(access: &Access, renewal: &Renewal) -> Result<Self, BuildError> {
         if access.endpoints.is_empty() {
             return Err(BuildError::NoEndpoint);
         }
@@ -413,7 +407,7 @@ mod tests {
     fn three_members() -> Transport {
         let url = |port| format!("http://127.0.0.1:{port}").parse().unwrap();
         let endpoints = (1..=3).map(|port| Endpoint::Http(url(port)));
-        Transport::prepare(&Access::plain(endpoints.collect())).unwrap()
+        Transport::new(&Access::plain(endpoints.collect()), &Renewal::default()).unwrap()
     }
 
     /// Sends to members of which the first fails so, or is silent. Returns the last digit of the port of the one that answers.

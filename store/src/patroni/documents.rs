@@ -74,12 +74,9 @@ impl Written {
 }
 
 impl Status {
-    pub fn parse(status: u16, body: &[u8]) -> Option<Self> {
-        Self::parse_with_failsafe(status, body).map(|(status, _)| status)
-    }
-
-    /// Also returns whether failsafe mode is active.
-    pub(super) fn parse_with_failsafe(status: u16, body: &[u8]) -> Option<(Self, bool)> {
+    /// Parses the response to a health check. Returns the status, and whether failsafe mode is
+    /// active; `None` if the response is not from Patroni.
+    pub fn parse(status: u16, body: &[u8]) -> Option<(Self, bool)> {
         #[derive(Deserialize)]
         struct Patroni {
             scope: String,
@@ -206,7 +203,7 @@ mod tests {
         );
         assert_eq!(Status::parse(200, br#"{"state": "running"}"#), None);
         let stopped = br#"{"state": "stopped", "role": "master", "patroni": {"scope": "pg"}}"#;
-        let status = Status::parse(503, stopped).unwrap();
+        let (status, _) = Status::parse(503, stopped).unwrap();
         assert_eq!((status.answer.is_primary, status.name), (false, None));
     }
 
@@ -214,7 +211,7 @@ mod tests {
     fn failsafe_mode_is_active_only_if_patroni_says_so() {
         for (key, is_active) in [("", false), (r#""failsafe_mode_is_active": true,"#, true)] {
             let body = format!(r#"{{{key} "patroni": {{"scope": "pg"}}}}"#);
-            let parsed = Status::parse_with_failsafe(503, body.as_bytes());
+            let parsed = Status::parse(503, body.as_bytes());
             assert_eq!(parsed.unwrap().1, is_active);
         }
     }
@@ -225,7 +222,7 @@ mod tests {
             let body = format!(
                 r#"{{"role": "{role}", "postmaster_start_time": "{start}", "patroni": {{"scope": "pg"}}}}"#
             );
-            Status::parse(200, body.as_bytes()).unwrap().answer.run
+            Status::parse(200, body.as_bytes()).unwrap().0.answer.run
         };
         assert_eq!(run("replica", "10:00"), run("primary", "10:00"));
         assert_ne!(run("primary", "10:00"), run("primary", "10:01"));

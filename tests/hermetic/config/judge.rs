@@ -5,6 +5,7 @@ use proptest::test_runner::{Config as Runs, TestRng, TestRunner};
 use vip_elector::config::{Config, Hooks, ProbeTarget};
 use vip_store::access::StoreKind;
 use vip_store::consul::Transport;
+use vip_store::renewal::Renewal;
 
 use super::Host;
 
@@ -212,7 +213,8 @@ fn file(options: &[(&str, &str)]) -> String {
 fn usable(config: &Config) -> Result<(), String> {
     let is_consul = config.store == StoreKind::Consul;
     if is_consul {
-        Transport::prepare(&config.access).map_err(|error| error.to_string())?;
+        Transport::new(&config.access, None, &Renewal::default())
+            .map_err(|error| error.to_string())?;
     }
     let Hooks {
         on_leader,

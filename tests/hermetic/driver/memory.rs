@@ -16,7 +16,7 @@ use vip_core::election::note::SessionRecord;
 use vip_core::election::peer::{Datagram, Neighbours};
 use vip_core::election::session::SessionId;
 use vip_core::election::time::Timestamp;
-use vip_core::vip::reconcile::{Observed, ObservedLink, ObservedVip, Step, VipState};
+use vip_core::vip::reconcile::{Observed, ObservedLink, ObservedVip, OwnAddress, Step, VipState};
 use vip_elector::driver::SessionRecorder;
 use vip_elector::peers::{Heard, News, Peers};
 use vip_elector::vip::task::Kernel;
@@ -346,6 +346,10 @@ impl Kernel for MemoryKernel {
         })
     }
 
+    fn own_address(&self) -> OwnAddress {
+        OwnAddress::default()
+    }
+
     async fn apply(&mut self, step: Step) -> Result<(), String> {
         let mut state = self.0.lock().unwrap();
         match step {
@@ -385,6 +389,34 @@ impl Peers for Nobody {
     fn unheard(&mut self, _: &SessionId) -> Option<Heard> {
         None
     }
+
+    fn give_proxy(&mut self) {}
+
+    fn vouched_at(&self) -> Option<Timestamp> {
+        None
+    }
+
+    fn give_notice(&mut self) {}
+
+    fn reports_silence_of(&self, _: &SessionId) -> bool {
+        false
+    }
+
+    fn has_listened_since(&self, _: Timestamp) -> bool {
+        false
+    }
+
+    fn follow_address(&mut self, _: Option<&SessionId>) {}
+
+    fn is_isolated(&self) -> bool {
+        false
+    }
+
+    fn misses_address(&self) -> bool {
+        false
+    }
+
+    fn set_rank(&mut self, _: u32, _: u32) {}
 
     fn ask_neighbours(
         &self,

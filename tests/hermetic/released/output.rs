@@ -5,7 +5,7 @@ use std::fs;
 use std::sync::Arc;
 
 use serde_json::Value;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use vip_elector::config::{HookKind, Hooks, MetricsDetail};
 use vip_elector::hooks::state::HookState;
 use vip_elector::hooks::{self, About};
@@ -176,7 +176,7 @@ async fn assert_hook_gets(role: HookKind, reason: &str, sample: &str) {
     };
     // Dropping the sender makes this the last state, so the task ends after the hook.
     let (_, state) = watch::channel(Some(state));
-    hooks::run(about, hooks, state, None).await;
+    hooks::run(about, hooks, state, None, &Notify::new()).await;
     let now = fs::read_to_string(file).unwrap();
     let missing: Vec<&str> = sample
         .lines()

@@ -8,11 +8,13 @@ use vip_core::election::call::{Call, Change};
 use vip_core::election::candidate::GroupRead;
 use vip_core::election::lock::LockState;
 use vip_core::election::session::SessionId;
-use vip_store::consul::{BindingSettings, ConsulGroup, kv};
+use vip_store::connection::{BindingSettings, Published};
+use vip_store::consul::{ConsulGroup, kv};
 use vip_store::entries::{self, Entry};
 use vip_store::etcd::changes::{Transaction, Writer};
 use vip_store::etcd::lock::{self, LockKeys, LockNames};
 use vip_store::etcd::txn::{KeyValue, NO_LEASE, Op};
+use vip_store::reason::NotLeadingReason;
 
 use super::consul::Consul;
 use super::release::{Release, V0_1, V0_2};
@@ -131,7 +133,7 @@ impl Keys {
             Self::Consul(keys) => {
                 let consul = Consul::start("{}");
                 // Only the request matters, not the response.
-                let _ = binding(&consul, writer)
+                let _ = binding(&consul, writer, None)
                     .call(Call::Change(change), TIMEOUT)
                     .await;
                 for then in keys {
@@ -188,7 +190,11 @@ fn assert_content(now: &[u8], then: &[u8]) {
     assert_has(&now, &fields);
 }
 
-pub(super) fn binding(consul: &Consul, writer: Writer<'_>) -> ConsulGroup {
+pub(super) fn binding(
+    consul: &Consul,
+    writer: Writer<'_>,
+    reason: Option<NotLeadingReason>,
+) -> ConsulGroup {
     let settings = BindingSettings {
         key: writer.key.to_owned(),
         value: writer.value.to_owned(),
@@ -202,8 +208,11 @@ pub(super) fn binding(consul: &Consul, writer: Writer<'_>) -> ConsulGroup {
         machine: writer.machine,
         witness: writer.witness,
     };
-    ConsulGroup::new(consul.client.clone(), settings)
-        .with_addresses(writer.addresses)
-        .with_vips(writer.vips.into())
-        .with_since_source(SystemTime::now)
+    let published = Published {
+        addresses: writer.addresses,
+        vips: writer.vips.into(),
+        reason: Box::new(move || reason.clone()),
+        ..Published::default()
+    };
+    ConsulGroup::new(consul.client.clone(), settings, published)
 }

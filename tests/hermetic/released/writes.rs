@@ -162,12 +162,8 @@ async fn consul_service_and_session_are_unchanged() {
         machine: Keys::load(PREVIOUS, "consul.json").group().members[2].machine,
         ..writer("web6")
     };
-    let binding = binding(&consul, host).with_reason_source(move || {
-        Some(NotLeadingReason {
-            why: "health-command 'false' exited with status 1".to_owned(),
-            since: since.clone(),
-        })
-    });
+    let why = "health-command 'false' exited with status 1".to_owned();
+    let binding = binding(&consul, host, Some(NotLeadingReason { why, since }));
 
     let call = Call::RegisterLivenessCheck { leads: false };
     let _ = binding.call(call, TIMEOUT).await;

@@ -15,7 +15,7 @@ use vip_elector::status::board::{Board, GroupSnapshots};
 use vip_elector::status::counters::Conflict;
 use vip_elector::status::http::{Response, parse};
 use vip_elector::status::serve::respond;
-use vip_elector::status::words::HostReason;
+use vip_store::reason::HostReason;
 use vip_store::servers::{Server, Servers};
 
 use super::*;

@@ -45,12 +45,11 @@ pub(in crate::consul) async fn carry_out(
 }
 
 fn writer<'a>(binding: &'a ConsulGroup, change: &Change) -> Writer<'a> {
-    let since = binding.since_source.as_deref();
     Writer::of(
         &binding.settings,
         binding.addresses,
         &binding.vips,
-        since,
+        &binding.since_source,
         change,
     )
 }

@@ -10,7 +10,7 @@ use vip_core::election::check::GRACE;
 use vip_core::election::session::SessionId;
 
 use super::ConsulGroup;
-use crate::consul::agent::CheckState;
+use crate::admin::CheckState;
 use crate::consul::error;
 use crate::consul::refused_check::RefusedCheck;
 use crate::consul::session::{BoundCheck, KeysAtEnd, NewSession, SERF_HEALTH};

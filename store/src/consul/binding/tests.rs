@@ -199,7 +199,11 @@ async fn a_new_role_is_registered_only_once_the_servers_are_quick_again() {
 }
 
 fn binding(server: &Server) -> ConsulGroup {
-    ConsulGroup::new(Client::new(&access(&[server.url()])).unwrap(), settings())
+    ConsulGroup::new(
+        Client::new(&access(&[server.url()])).unwrap(),
+        settings(),
+        Published::default(),
+    )
 }
 
 fn settings() -> BindingSettings {

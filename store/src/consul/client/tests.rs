@@ -252,7 +252,9 @@ async fn the_address_that_answered_the_newest_consistent_read_is_known() {
         read(&client, GENEROUS).await.unwrap();
         assert_eq!(client.answered_from(), Some(first.address));
     }
-    client.replace_transport(Transport::prepare(&access(&[second.url()])).unwrap());
+    client.replace_transport(
+        Transport::new(&access(&[second.url()]), None, &Renewal::default()).unwrap(),
+    );
     client
         .read("k", Consistency::Stale, GENEROUS)
         .await
@@ -303,14 +305,16 @@ async fn credentials_are_sent_and_can_be_replaced() {
     assert!(head.contains("authorization: Basic dXNlcjo=\r\n"), "{head}");
 
     access.token = Some("second".into());
-    client.replace_transport(Transport::prepare(&access).unwrap());
+    client.replace_transport(Transport::new(&access, None, &Renewal::default()).unwrap());
     read(&client, GENEROUS).await.unwrap();
     assert!(server.last_head().contains("x-consul-token: second\r\n"));
 
     access.token = Some("bad\n".into());
-    Transport::prepare(&access).err().unwrap();
+    Transport::new(&access, None, &Renewal::default())
+        .err()
+        .unwrap();
     access.token = None;
-    client.replace_transport(Transport::prepare(&access).unwrap());
+    client.replace_transport(Transport::new(&access, None, &Renewal::default()).unwrap());
     read(&client, GENEROUS).await.unwrap();
     assert!(!server.last_head().contains("x-consul-token"));
 }
