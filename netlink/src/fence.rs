@@ -74,7 +74,8 @@ impl Fence {
             renewals: open_renewals()?,
             refused: Mutex::default(),
         };
-        // Who joins disturbs nobody.
+        // An intact fence is left as it is, so that other processes are not disturbed. The exception
+        // is a host that was upgraded from 0.4 without a reboot: `make` deletes the old chains.
         if !matches!(fence.is_intact(), Ok(true)) || fence.ruleset.has_earlier_chains() {
             fence.ruleset.make(|| Operation::OpenFence)?;
         }
@@ -151,7 +152,9 @@ impl Fence {
             }
         }
         ruleset.change_while(tables, |entry| !entry.is_pinned, Elements::pin, operation)?;
-        // Only now, so that the address is never outside of both. That table stays: an earlier version may still use it.
+        // A killed daemon older than 0.4 leaves its VIP muted in the `netdev` table. Remove the VIP
+        // there last, so that one of the two fences always has it. The table itself must stay: it
+        // may still mute the VIP of another group.
         ruleset.remove(iter::once(Elements::earlier(address)), address)
     }
 

@@ -28,7 +28,8 @@ impl Elements {
         })
     }
 
-    /// Returns those in the table of earlier versions, which mutes an address whose process was replaced.
+    /// Returns the address's elements in the `netdev` table of versions before 0.4. That table
+    /// survives an upgrade without a reboot, and goes on muting the VIP of a killed leader.
     pub(super) const fn earlier(address: IpAddr) -> Self {
         let sets = if address.is_ipv4() {
             ["held4", "live4"]

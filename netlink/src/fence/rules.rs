@@ -21,8 +21,8 @@
 //! }
 //! ```
 //!
-//! Version 0.4 has the same sets and packets, so after a downgrade it renews and releases an address that it finds up.
-//! Its chains have other names, and it leaves ours alone.
+//! All daemons of a host share these tables, and each one restores rules that differ from its own.
+//! So the sets, rules and priorities must stay exactly as 0.8 creates them.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
@@ -49,7 +49,7 @@ const SIZE: u32 = 4096;
 /// The timeout of the sets, which an element gets that comes from a saved ruleset without one.
 const TIMEOUT: Duration = Duration::from_secs(6);
 
-/// How much longer than its lease an address is held while its element has a timeout: until it is pinned, and for version 0.4.
+/// How much longer than its lease an address stays in `held`, until its element is pinned.
 const HELD_LONGER: Duration = Duration::from_secs(3);
 
 /// The tags of a packet that has arrived for a mute address, and from one. Their last four bits choose the usual queue.
@@ -165,7 +165,8 @@ impl Table {
         messages
     }
 
-    /// Returns the chains of version 0.4, which also drop what the host only passes on. Ours do their work.
+    /// Returns the chains of version 0.4, which survive an upgrade without a reboot. They must be
+    /// deleted, because they also drop a muted VIP's packets that this host only forwards.
     pub(super) fn earlier_chains(self) -> impl Iterator<Item = Chain> {
         let names = ["incoming", "outgoing", "renew", "steps"].into_iter();
         names.map(move |name| self.chain(name, None, Vec::new()))
@@ -184,7 +185,8 @@ impl Table {
         let hooked =
             |name, hook, rule: &[&[Attribute]]| self.chain(name, Some(hook), vec![rule.concat()]);
         let steps = self.chain(STEPS, None, self.steps());
-        // Before the chain of version 0.4, which lacks the long steps.
+        // 0.8 expects this priority. It also precedes a leftover chain of 0.4, which lacks the long
+        // steps.
         let lease = |hook| self.chain("lease", Some((hook, FIRST - 1)), self.entry());
         let dropped = [drop()];
         if self == Self::Arp {

@@ -7,7 +7,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
 /// The timeouts in milliseconds. They are close together where leases are short. The kernel counts
-/// in ticks of up to 10 ms, and all of these are whole ticks. Version 0.4 sends the numbers of the first 48.
+/// in ticks of up to 10 ms, and all of these are whole ticks. They are part of the rules, which
+/// are shared with 0.8.
 const STEPS: [u64; 62] = [
     20, 40, 60, 80, 100, 120, 140, 160, 180, 200, 220, 240, 260, 280, 300, 320, 340, 360, 380, 400,
     420, 440, 460, 480, 500, 540, 580, 620, 660, 700, 760, 820, 880, 940, 1000, 1100, 1200, 1300,
@@ -20,7 +21,8 @@ pub(super) const MUTE: (u8, Duration) = (1, Duration::from_millis(STEPS[0]));
 
 pub(super) const LONGEST: Duration = Duration::from_millis(STEPS[STEPS.len() - 1]);
 
-/// Where our ARP operations begin. Earlier versions have those from 1000 on.
+/// The first ARP operation number of the steps. A leftover table of a version before 0.4 matches
+/// the numbers from 1000 on.
 const ARP_OPERATIONS: u16 = 1100;
 
 /// What a packet is for: its protocol in IP, where both numbers are for experiments (RFC 3692), and its hardware type in ARP.

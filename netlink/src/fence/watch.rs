@@ -90,7 +90,8 @@ pub(super) enum Change {
 fn read(notification: &Answer<'_>, port: u32) -> Option<Change> {
     let (family, kind, about) = notification.of_nftables()?;
     let change = match kind {
-        // A ruleset that was saved under an earlier version may bring our addresses back into its table.
+        // Loading a ruleset that was saved under a version before 0.4 may put our VIPs back into
+        // the `netdev` table, which would mute them.
         libc::NFT_MSG_NEWRULE if family == libc::NFPROTO_NETDEV => Change::Removed,
         _ if family == libc::NFPROTO_NETDEV => return None,
         libc::NFT_MSG_DELTABLE => Change::Removed,

@@ -127,7 +127,8 @@ pub(crate) async fn saved(world: World) -> Outcome {
     Ok(())
 }
 
-/// The table of an earlier version would mute the address when the lease of its process ends.
+/// After an upgrade without a reboot, the `netdev` table of a version before 0.4 must stop muting
+/// the VIPs that this process holds or releases, and go on muting all others.
 pub(crate) async fn earlier_table(_: World) -> Outcome {
     nft("table netdev vip-elector { set live4 { type ipv4_addr; flags timeout; };
          set held4 { type ipv4_addr; flags timeout; elements = { 192.0.2.9, 192.0.2.10, 192.0.2.11 }; }; }")?;

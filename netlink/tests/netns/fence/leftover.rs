@@ -109,7 +109,8 @@ pub(crate) async fn clients(world: World) -> Outcome {
     Ok(())
 }
 
-/// Like that version's, this chain gives an element of `held` a timeout at each renewal.
+/// A leftover chain of 0.4 gives an element of `held` a timeout at each renewal. That must not end
+/// the muting, and opening the fence deletes the chain.
 pub(crate) async fn beside_earlier(world: World) -> Outcome {
     let (netlink, fence, vip) = (Netlink::open()?, Fence::open()?, host(ADDRESSES[0])?);
     nft(
@@ -135,7 +136,7 @@ pub(crate) async fn beside_earlier(world: World) -> Outcome {
     Ok(())
 }
 
-/// What a killed leader of 0.5 has left is taken over, and that version would find its sets and chains in ours.
+/// The fence of a killed leader of 0.5 is taken over, and none of its sets or chains is orphaned.
 pub(crate) async fn of_version_5(_: World) -> Outcome {
     let sample = include_str!("../../../../tests/released/280bdfea/fence.nft");
     Fence::open()?;
