@@ -38,6 +38,8 @@ pub(super) fn run(flags: &Init) -> anyhow::Result<()> {
     }
     // These come before the changes, which would hide that a new address repeats an old one.
     problems.extend(site.problems());
+    // `problems` has checked the format of a site that was read for an update.
+    site.format = FORMAT;
     site.give_ports();
     problems.extend(init_changes::make_all(&mut site, flags));
 
@@ -45,7 +47,7 @@ pub(super) fn run(flags: &Init) -> anyhow::Result<()> {
         (flags.output.join("ca").join(CA_KEY), ca.to_pem()?.1),
         (
             flags.output.join("ca").join(SITE),
-            serde_json::to_string_pretty(&site.to_write(site.further_hosts.is_empty()))? + "\n",
+            serde_json::to_string_pretty(&site)? + "\n",
         ),
     ];
     for machine in site.all().filter(|machine| machine.problems().is_empty()) {
@@ -54,7 +56,7 @@ pub(super) fn run(flags: &Init) -> anyhow::Result<()> {
             .to_pem()?;
         let join = JoinFile {
             machine: machine.clone(),
-            site: site.to_write(site.is_member(machine)),
+            site: site.clone(),
             has_cluster: flags.update.is_some(),
             certificate,
             key,

@@ -7,14 +7,9 @@ use serde::{Deserialize, Serialize};
 use super::change::Change;
 use super::group::{Group, give_ports, is_name};
 
-/// The format of `ca/site.json` and `NAME.join`.
-pub(super) const FORMAT: u32 = 1;
-
-/// The format of a file that 0.4 has to refuse: it would make a member of a further host, or drop it from `ca`.
-const FORMAT_WITH_FURTHER_HOSTS: u32 = 2;
-
-/// The format of a file that 0.5 has to refuse: it would keep an address that was removed or changed.
-const FORMAT_WITH_CHANGES: u32 = 3;
+/// The format in which `ca/site.json` and `NAME.join` are written. Formats 1 and 2 are still read:
+/// they have the same fields, except `changes`.
+pub(super) const FORMAT: u32 = 3;
 
 /// The folder into which `init` writes the files that are the same on all machines.
 pub(super) const ADDRESSES: &str = "addresses";
@@ -115,21 +110,6 @@ impl Site {
         }
     }
 
-    /// Returns the site for a file, which 0.4 may use if it only sets up members.
-    pub(super) fn to_write(&self, is_only_for_members: bool) -> Self {
-        let format = if !self.changes.is_empty() {
-            FORMAT_WITH_CHANGES
-        } else if is_only_for_members {
-            FORMAT
-        } else {
-            FORMAT_WITH_FURTHER_HOSTS
-        };
-        Self {
-            format,
-            ..self.clone()
-        }
-    }
-
     /// Returns the limits that it is past. They come first, because the other checks compare each with each.
     pub(super) fn excess(&self) -> Vec<String> {
         let mut problems = Vec::new();
@@ -169,7 +149,7 @@ impl Site {
 
     pub(super) fn problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
-        if !(FORMAT..=FORMAT_WITH_CHANGES).contains(&self.format) || !is_name(&self.token) {
+        if !(1..=FORMAT).contains(&self.format) || !is_name(&self.token) {
             problems.push(
                 "this version cannot use the file; install the version that has written it"
                     .to_owned(),

@@ -172,7 +172,7 @@ fn addresses_keep_their_ports_through_all_changes() {
         groups[0]["options"][0],
         json!(["addresses", ["192.0.2.23/24"]])
     );
-    // Later versions have to read this, and 0.5 has to refuse it.
+    // Later versions have to read this.
     assert_eq!(file["site"]["format"], 3);
     assert_eq!(
         file["site"]["changes"],
@@ -218,22 +218,24 @@ fn a_file_of_the_first_format_gives_a_configuration() {
 }
 
 #[test]
-fn only_the_files_that_an_older_version_would_misread_get_a_new_format() {
+fn update_of_format_1_site_writes_format_3() {
     let folder = tempfile::tempdir().unwrap();
     let file = |name| read_json(&folder.path().join(name));
     run(folder.path(), THREE).unwrap();
+    let created = file("ca/site.json");
+    assert_eq!(created["format"], 3);
+    let mut old = created.clone();
+    old["format"] = json!(1);
+    std::fs::write(folder.path().join("ca/site.json"), old.to_string()).unwrap();
     run(
         folder.path(),
         "init --update ca --output more --add-host lb3=192.0.2.14",
     )
     .unwrap();
-    assert_eq!(file("more/lb3.join")["site"]["format"], 2);
-    assert_eq!(file("more/ca/site.json")["format"], 2);
+    assert_eq!(file("more/lb3.join")["site"]["format"], 3);
+    assert_eq!(file("more/ca/site.json")["format"], 3);
     for key in ["format", "machines"] {
-        assert_eq!(
-            file("more/lb1.join")["site"][key],
-            file("ca/site.json")[key]
-        );
+        assert_eq!(file("more/lb1.join")["site"][key], created[key]);
     }
     run(
         folder.path(),
@@ -249,7 +251,7 @@ fn only_the_files_that_an_older_version_would_misread_get_a_new_format() {
         "init --update more/ca --output less --remove-host lb3",
     )
     .unwrap();
-    assert_eq!(file("less/ca/site.json"), file("ca/site.json"));
+    assert_eq!(file("less/ca/site.json"), created);
 }
 
 #[test]
