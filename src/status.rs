@@ -191,6 +191,10 @@ pub struct GroupReport {
     /// What [`Report::refused_reload`] says. Readers of the report add it here.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refused_reload: Option<RefusedReload>,
+    /// A copy of [`Report::version`], which a command adds when it reads the report. `None` inside
+    /// the daemon.
+    #[serde(skip)]
+    pub version: Option<String>,
 }
 
 impl GroupReport {

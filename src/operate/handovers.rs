@@ -264,6 +264,7 @@ mod tests {
             index: 9,
             candidates: Vec::new(),
             witnesses: Vec::new(),
+            versions: Vec::new(),
             reports: Vec::new(),
             known: Vec::new(),
             members: Vec::new(),

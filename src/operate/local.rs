@@ -94,6 +94,7 @@ fn all_in(answer: &[u8]) -> Option<impl Iterator<Item = GroupReport> + use<>> {
     let refused = report.refused_reload;
     let groups = report.groups.into_iter().map(move |group| GroupReport {
         refused_reload: refused.clone(),
+        version: Some(report.version.clone()),
         ..group
     });
     Some(groups.filter(|one| is_trigger_value(&one.value)))

@@ -22,6 +22,7 @@ pub(crate) mod store;
 #[cfg(test)]
 mod tests;
 mod value;
+mod version;
 
 use vip_core::election::lock::LockState;
 
@@ -120,6 +121,7 @@ fn judge_at_once(facts: &Facts<'_>) -> Verdict {
         {
             return verdict.conclude(None);
         }
+        verdict.reasons.extend(version::unsupported_hosts(facts));
         let outlives_leader = store::judge(facts, &reports, &mut verdict);
         takeover = takeover.filter(|_| outlives_leader);
         if facts.patroni.is_none() && store::shows_only_lock(facts, &reports) {

@@ -118,6 +118,7 @@ mod tests {
             old_holder: None,
             verdict: None,
             host_report: None,
+            version: None,
             cut_off: false,
             mismatch: None,
             voters: None,

@@ -45,7 +45,8 @@ pub const MAX_KNOWN: usize = 2 * MAX_CANDIDATES;
 /// The longest candidate entry that is read, in bytes. Without its virtual IPs, an entry has less than 400.
 const MAX_ENTRY: usize = 1024;
 
-/// How much of that the virtual IPs may take. Earlier versions would ignore a candidate with a longer entry.
+/// How many bytes of an entry the VIPs may take. Every reader, including 0.8, ignores a candidate
+/// whose entry is longer than [`MAX_ENTRY`].
 const MAX_VIPS: usize = 600;
 
 /// The longest list of voters that is read, in bytes. It has room for [`MAX_CANDIDATES`] hosts with
@@ -218,6 +219,7 @@ pub fn read(
         index,
         candidates: Vec::new(),
         witnesses: Vec::new(),
+        versions: Vec::new(),
         reports: Vec::new(),
         known: Vec::new(),
         members: Vec::new(),
@@ -245,7 +247,13 @@ pub fn read(
                 Some(_) if group.candidates.len() == MAX_CANDIDATES => {
                     Err(format!("there are {MAX_CANDIDATES} others"))
                 }
-                Some(session) => candidate(value, session, &entry).map(|(candidate, vips)| {
+                Some(session) => candidate(value, session, &entry).map(|read| {
+                    let CandidateRead {
+                        candidate,
+                        vips,
+                        version,
+                    } = read;
+                    group.versions.extend(version);
                     if !vips.is_empty() {
                         group
                             .vips
@@ -258,8 +266,10 @@ pub fn read(
         } else if let Some(value) = name.strip_prefix(WITNESSES) {
             match entry.session.clone() {
                 Some(session) if group.witnesses.len() < MAX_CANDIDATES => {
-                    candidate(value, session, &entry)
-                        .map(|(witness, _)| group.witnesses.push(witness))
+                    candidate(value, session, &entry).map(|read| {
+                        group.versions.extend(read.version);
+                        group.witnesses.push(read.candidate);
+                    })
                 }
                 Some(_) => Err(format!("there are {MAX_CANDIDATES} others")),
                 None => Ok(()),
@@ -344,11 +354,15 @@ fn member(value: &str, entry: &Entry) -> Result<Member, String> {
     })
 }
 
-fn candidate(
-    value: &str,
-    session: SessionId,
-    entry: &Entry,
-) -> Result<(Candidate, Vec<IpAddr>), String> {
+/// The content of a candidate's or a witness's entry.
+struct CandidateRead {
+    candidate: Candidate,
+    vips: Vec<IpAddr>,
+    /// The item for [`GroupRead::versions`], if the entry has a version.
+    version: Option<(SessionId, String)>,
+}
+
+fn candidate(value: &str, session: SessionId, entry: &Entry) -> Result<CandidateRead, String> {
     let value = trigger_value(value)?;
     let wire: WireCandidateRead = parse(entry, MAX_ENTRY)?;
     let contact = match (wire.peer, wire.secret) {
@@ -358,6 +372,8 @@ fn candidate(
             return Err("peer and secret go together".to_owned());
         }
     };
+    let version = wire.version.as_str();
+    let version = version.map(|version| (session.clone(), version.to_owned()));
     let candidate = Candidate {
         value: value.to_owned(),
         session,
@@ -367,7 +383,11 @@ fn candidate(
         machine: wire.machine.as_deref().and_then(machine),
         addresses: wire.addresses.as_deref().and_then(addresses),
     };
-    Ok((candidate, wire.vips))
+    Ok(CandidateRead {
+        candidate,
+        vips: wire.vips,
+        version,
+    })
 }
 
 /// Reads the list of voters. If it cannot be read, it names nobody, so that every host waits until
@@ -499,12 +519,14 @@ struct WireVoters {
 }
 
 /// The fields of a candidate entry that are read. The session is not one of them, because the store
-/// itself says more reliably which session holds the entry. The version and the time are only for
-/// people.
+/// itself says more reliably which session holds the entry. The time is only for people.
 #[derive(Deserialize)]
 struct WireCandidateRead {
     priority: i32,
     lock_delay_ms: u64,
+    /// Accepts any JSON value, so that a malformed version cannot exclude a host from the election.
+    #[serde(default)]
+    version: serde_json::Value,
     peer: Option<SocketAddr>,
     secret: Option<String>,
     machine: Option<String>,

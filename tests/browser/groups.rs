@@ -142,6 +142,7 @@ impl Told {
             index: 1,
             candidates: ready.iter().map(candidate).collect(),
             witnesses: Vec::new(),
+            versions: Vec::new(),
             reports: ready.iter().map(report).collect(),
             known: Vec::new(),
             members: Vec::new(),

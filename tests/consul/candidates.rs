@@ -202,6 +202,7 @@ async fn a_handover_is_one_commit() {
             drained: Vec::new(),
             voters: None,
             witnesses: Vec::new(),
+            versions: vec![(s2.clone(), env!("CARGO_PKG_VERSION").to_owned())],
             reports: Vec::new(),
             known: Vec::new(),
             members: Vec::new(),

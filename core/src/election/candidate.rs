@@ -106,6 +106,9 @@ pub struct GroupRead {
     pub voters: Option<VotersRead>,
     /// The virtual IPs that these keys name.
     pub vips: NamedVips,
+    /// The version of vip-elector in each candidate's and witness's entry that has one, by session.
+    /// The text is not validated, and the election does not use it.
+    pub versions: Vec<(SessionId, String)>,
     /// The content of the keys `<trigger key>/reports/<trigger value>`, by trigger value. The election never looks at it.
     /// A name with a slash is no host's, but marks a removed address.
     pub reports: Vec<(String, Arc<[u8]>)>,

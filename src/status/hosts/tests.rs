@@ -23,6 +23,7 @@ fn entries(ready: &[&str], drained: &[&str]) -> GroupRead {
         index: 1,
         candidates: ready.iter().map(candidate).collect(),
         witnesses: Vec::new(),
+        versions: Vec::new(),
         reports: Vec::new(),
         known: Vec::new(),
         members: Vec::new(),

@@ -113,6 +113,7 @@ impl Snapshot {
                 .collect(),
             verdict: None,
             host_report: None,
+            version: None,
             refused_reload: None,
         }
     }

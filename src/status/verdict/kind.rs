@@ -71,6 +71,7 @@ kinds! {
     StoreTrouble => code("store-trouble"),
     TwoHolders => code("two-holders"),
     UnreadFile => code("unread-file"),
+    UnsupportedVersion => code("unsupported-version"),
 
     // The finer kinds. JSON has only the code, so another process reads each as the kind above that it is a case of.
 

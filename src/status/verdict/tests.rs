@@ -3,6 +3,7 @@
 mod drift;
 mod first;
 mod servers;
+mod version;
 
 use std::collections::BTreeMap;
 use std::num::NonZero;

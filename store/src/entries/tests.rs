@@ -73,7 +73,7 @@ fn what_is_written_is_read_back() {
                 index: 9,
                 candidates: vec![Candidate {
                     value: "my host".to_owned(),
-                    session: own,
+                    session: own.clone(),
                     priority: -7,
                     lock_delay: Duration::from_secs(3),
                     contact,
@@ -84,6 +84,7 @@ fn what_is_written_is_read_back() {
                 drained: Vec::new(),
                 voters: None,
                 witnesses: Vec::new(),
+                versions: vec![(own, env!("CARGO_PKG_VERSION").to_owned())],
                 reports: Vec::new(),
                 known: Vec::new(),
                 members: Vec::new(),

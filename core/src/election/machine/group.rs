@@ -81,6 +81,7 @@ impl Group {
     pub(super) fn update(&mut self, now: Timestamp, read: GroupRead) {
         let GroupRead {
             reports: _,
+            versions: _,
             candidates,
             witnesses,
             request,

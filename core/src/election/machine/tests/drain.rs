@@ -188,6 +188,7 @@ fn a_switchover_to_a_drained_host_is_refused_with_the_reason() {
         request: Some(request),
         drained: vec!["web3".to_owned()],
         witnesses: Vec::new(),
+        versions: Vec::new(),
         reports: Vec::new(),
         known: Vec::new(),
         members: Vec::new(),

@@ -97,6 +97,7 @@ fn answer(call: &Call, index: u64, choice: u8) -> Result<Answer, Failure> {
             drained: Vec::new(),
             voters: None,
             witnesses: Vec::new(),
+            versions: Vec::new(),
             reports: Vec::new(),
             known: Vec::new(),
             members: Vec::new(),

@@ -411,6 +411,7 @@ pub(super) fn listing(
             since: None,
         }),
         witnesses: Vec::new(),
+        versions: Vec::new(),
         reports: Vec::new(),
         known: Vec::new(),
         members: Vec::new(),

@@ -1,0 +1,136 @@
+//! Tests of the reason `unsupported-version`.
+
+use super::*;
+use crate::status::{GroupReport, Role};
+
+impl Site {
+    fn set_version(&mut self, host: &str, version: Value) {
+        self.keys.get_mut(&format!("candidates/{host}")).unwrap()["version"] = version;
+    }
+}
+
+/// Returns the report of host `b`'s daemon. Only a command that has read it knows a `version`.
+fn daemon(session: &str, version: Option<&str>) -> GroupReport {
+    let report = json!({
+        "group": "k", "value": "b", "role": Role::Standby, "since": "", "candidate": true,
+        "priority": 0, "health": "healthy", "addresses": [], "transitions": [], "lost": {},
+        "session": session,
+    });
+    GroupReport {
+        version: version.map(str::to_owned),
+        ..serde_json::from_value(report).unwrap()
+    }
+}
+
+/// Returns the messages of this reason in the verdict of a group that `a` leads.
+fn messages(entries: &GroupRead, daemon: Option<&GroupReport>) -> Vec<String> {
+    let lock = &LockState::Held {
+        by: SessionId::new("a"),
+        value: "a".to_owned(),
+        index: 1,
+        is_marked: true,
+        list: None,
+    };
+    let verdict = judge(&Facts {
+        leader: Some("a"),
+        election: Some(Election {
+            lock,
+            entries,
+            unfit: &BTreeMap::new(),
+            ttl: Duration::from_secs(10),
+            at: 1000,
+        }),
+        ..Facts::of(daemon)
+    });
+    let reasons = verdict.reasons.iter();
+    let reasons = reasons.filter(|reason| reason.code == "unsupported-version");
+    reasons.map(ToString::to_string).collect()
+}
+
+const B_IS_OLD: &str = "b runs vip-elector 0.7.0, which is too old to run alongside this version; \
+                        upgrade b to 0.8 first";
+
+#[test]
+fn old_leader_standby_or_witness_puts_group_at_risk() {
+    for (host, folder) in [("a", "candidates"), ("b", "candidates"), ("c", "witnesses")] {
+        for version in ["0.1.0", "0.7.12", "0.7.0-rc.1"] {
+            let verdict = after(|site| {
+                site.set_version(host, json!(version));
+                let entry = site.stop(host);
+                site.keys.insert(format!("{folder}/{host}"), entry);
+            });
+            assert_only(&verdict, AtRisk, Kind::UnsupportedVersion, None);
+            assert!(verdict.summary().starts_with(&format!("{host} runs")));
+            assert!(verdict.replaces_leader);
+        }
+    }
+}
+
+#[test]
+fn supported_or_malformed_version_changes_nothing() {
+    let versions = json!([
+        "0.8.0",
+        "0.10.0",
+        "1.0.0",
+        "",
+        "0.7",
+        "0.7.x",
+        0.7,
+        null,
+        [0, 7, 0]
+    ]);
+    let mut site = Site::sound();
+    let (verdict, candidates) = (site.verdict(), site.entries().candidates);
+    for version in versions.as_array().unwrap() {
+        site.set_version("b", version.clone());
+        assert_eq!(site.verdict(), verdict, "{version}");
+        assert_eq!(site.entries().candidates, candidates, "{version}");
+    }
+}
+
+#[test]
+fn entry_without_session_is_not_reported() {
+    for (session, expected) in [(Some("b"), &[B_IS_OLD][..]), (None, &[])] {
+        let entry = Entry {
+            value: br#"{"priority":0,"lock_delay_ms":3000,"version":"0.7.0"}"#.into(),
+            session: session.map(SessionId::new),
+            index: 1,
+        };
+        let (entries, _) = entries::read("k", 1, [("k/candidates/b".to_owned(), entry)]);
+        assert_eq!(messages(&entries, None), expected);
+    }
+}
+
+#[test]
+fn upgraded_daemon_ignores_old_entry_of_adopted_session() {
+    let mut site = Site::sound();
+    site.set_version("b", json!("0.7.0"));
+    let with = |daemon| messages(&site.entries(), Some(&daemon));
+    assert_eq!(with(daemon("b", None)), [""; 0]);
+    assert_eq!(with(daemon("b", Some("0.8.0"))), [""; 0]);
+    assert_eq!(with(daemon("b", Some("0.7.0"))), [B_IS_OLD]);
+    assert_eq!(with(daemon("twin", None)), [B_IS_OLD]);
+}
+
+#[test]
+fn old_local_daemon_is_reported_without_entry() {
+    let (mut site, old) = (Site::sound(), daemon("b", Some("0.7.0")));
+    site.stop("b");
+    assert_eq!(messages(&site.entries(), Some(&old)), [B_IS_OLD]);
+
+    let follower = judge(&Facts {
+        leader: Some("a"),
+        patroni: Some(&Patroni {
+            name: "b".to_owned(),
+            has_leader: Some(true),
+            members: ["a", "b"].map(|name| (name.to_owned(), Ok(true))).into(),
+            ..Patroni::default()
+        }),
+        ..Facts::of(Some(&old))
+    });
+    let mut reasons = follower.reasons.iter();
+    assert!(
+        reasons.any(|reason| reason.to_string() == B_IS_OLD),
+        "{follower:?}"
+    );
+}

@@ -1,0 +1,59 @@
+//! Pure: finds running hosts whose version is too old to share a group with this one.
+//!
+//! Such a host is only reported. If the newer hosts refused to lead alongside it, the VIP would go
+//! to the host with the known faults.
+
+use super::facts::Facts;
+use super::kind::Kind;
+use super::value::{Reason, State};
+
+/// The major and minor number of the oldest release that may run in a group with this one.
+const OLDEST_SUPPORTED: [u32; 2] = [0, 8];
+
+/// Returns a reason for each running host that is known to be older than [`OLDEST_SUPPORTED`].
+///
+/// The store has a host's version only while a session holds its candidate or witness entry. Of a
+/// drained or unfit host, and of a follower, only a command on that host learns the version.
+pub(super) fn unsupported_hosts(facts: &Facts<'_>) -> Vec<Reason> {
+    // A daemon that has just adopted its session has not yet rewritten its predecessor's entry.
+    let own_session = facts.daemon.and_then(|daemon| daemon.session.as_deref());
+    let stored = facts.election.into_iter().flat_map(|election| {
+        let others = election
+            .live()
+            .filter(|entry| Some(entry.session.as_str()) != own_session);
+        others.filter_map(|entry| {
+            let mut versions = election.entries.versions.iter();
+            let (_, version) = versions.find(|(session, _)| *session == entry.session)?;
+            Some((&entry.value, version))
+        })
+    });
+    let local = facts
+        .daemon
+        .and_then(|daemon| Some((&daemon.value, daemon.version.as_ref()?)));
+    stored
+        .chain(local)
+        .filter_map(|(host, version)| reason(host, version))
+        .collect()
+}
+
+fn reason(host: &str, version: &str) -> Option<Reason> {
+    let [major, minor, patch] = parse(version)?;
+    ([major, minor] < OLDEST_SUPPORTED).then(|| {
+        let oldest = OLDEST_SUPPORTED.map(|number| number.to_string()).join(".");
+        State::AtRisk.because(
+            Kind::UnsupportedVersion,
+            format!(
+                "{host} runs vip-elector {major}.{minor}.{patch}, which is too old to run \
+                 alongside this version"
+            ),
+            format!("upgrade {host} to {oldest} first"),
+        )
+    })
+}
+
+/// Parses `MAJOR.MINOR.PATCH`, and ignores a pre-release or build suffix.
+fn parse(version: &str) -> Option<[u32; 3]> {
+    let numbers = version.split(['-', '+']).next()?.split('.');
+    let numbers: Option<Vec<u32>> = numbers.map(|number| number.parse().ok()).collect();
+    numbers?.try_into().ok()
+}
