@@ -34,10 +34,8 @@ pub mod words;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
-use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use vip_core::election::lease::MAX_LOCK_DELAY;
 use vip_store::history::Move;
 
 /// How many transitions of a group are reported; older ones are forgotten.
@@ -182,7 +180,7 @@ pub struct GroupReport {
     pub trouble: Option<String>,
     /// Optional features that do not work at present, by name, each with the reason.
     pub lost: BTreeMap<String, String>,
-    /// Whether a failover would work. Earlier versions do not say.
+    /// Whether a failover would work. A daemon always fills this in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verdict: Option<verdict::Verdict>,
     /// What a command needs beside the other fields to make its own verdict.
@@ -201,15 +199,6 @@ impl GroupReport {
     /// Returns whether a leader with this host's trigger value would be another host.
     pub(crate) fn is_idle_twin(&self) -> bool {
         self.twin.is_some() && self.role != Role::Leader
-    }
-
-    /// Returns what is left of a wait that an operator can end, in milliseconds.
-    pub(crate) fn long_wait_ms(&self) -> Option<u64> {
-        // An earlier version does not say which wait it is. No other one is that long.
-        let is_long =
-            |left: &u64| Duration::from_millis(*left).as_secs() > MAX_LOCK_DELAY.as_secs();
-        self.unlisted_wait_left_ms
-            .or(self.lock_delay_left_ms.filter(is_long))
     }
 }
 

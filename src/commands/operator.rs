@@ -135,7 +135,8 @@ fn carry_out(settings: &Settings, host_name: &str) -> anyhow::Result<ExitCode> {
                 &place,
             )?
         }
-        // A daemon of an earlier version does not say which files it has in force.
+        // The daemon could not be asked for its active files: it has no control socket, or this user
+        // may not connect to it.
         (Err(problems), OperatorCommand::Status(wanted))
             if settings.has_daemon() && !is_history =>
         {

@@ -79,7 +79,8 @@ impl Ask for UnitProbe<'_> {
                 self.has_answered = true;
                 judge(&state)
             }
-            // The units of earlier versions start no socket, and their hosts have to stay able to lead.
+            // The socket to systemd may not be running, for example under a unit file that an
+            // earlier release installed. Such a host must still be able to lead.
             Some(Err(error)) if !self.has_answered => {
                 if !std::mem::replace(&mut self.has_warned, true) {
                     warn!(

@@ -9,11 +9,9 @@ use vip_store::admin::Admin;
 use vip_store::entries::removed_key;
 
 use super::group::inspect::PATIENCE;
-use super::text::named;
 use super::{Error, runtime, write};
 use crate::config::Group;
 use crate::daemon::store::AdminClient;
-use crate::status::verdict::HostReport;
 
 /// Does that in those of the groups that know the address, and returns whether one does. With `is_named`, the only group
 /// is meant in any case.
@@ -70,8 +68,7 @@ async fn change(
         } else {
             "not removed"
         };
-        let doubts = if removes { doubts(read) } else { String::new() };
-        return Ok(format!("{group}: {address} is {state}\n{doubts}"));
+        return Ok(format!("{group}: {address} is {state}\n"));
     }
     let mark = removed_key(group, address);
     if !removes {
@@ -81,43 +78,12 @@ async fn change(
         return Ok(format!("{group}: {address} may be added again\n"));
     }
     store.set_mark(group, &mark, Some(&[]), PATIENCE).await?;
-    let doubts = doubts(read);
-    let mut said = format!("{group}: {address} is removed");
-    if doubts.is_empty() {
-        said += ", and no host adds it any more";
-    }
+    let mut said = format!("{group}: {address} is removed, and no host adds it any more");
     if let hosts @ [_, ..] = &hosts_with(read, address)[..] {
         let hosts = hosts.join(" and ");
         said += &format!(
             ". A leader keeps it until it is out of its file, which is still to do on {hosts}"
         );
     }
-    Ok(format!("{said}\n{doubts}"))
-}
-
-/// Returns a warning about the hosts that may not heed a mark.
-fn doubts(read: &GroupRead) -> String {
-    // Reports have had their settings since the version that knows marks.
-    let may_be_older =
-        |host: &String| HostReport::stored(read, host).is_none_or(|it| it.settings.is_none());
-    let running = Vec::from_iter(read.candidates.iter().map(|it| it.value.clone()));
-    let is_away = |host: &String| {
-        !running.contains(host) && !read.witnesses.iter().any(|it| it.value == *host)
-    };
-    let away = Vec::from_iter(read.known.iter().map(|it| it.value.clone()).filter(is_away));
-    let older = Vec::from_iter(running.iter().filter(|it| may_be_older(it)).cloned());
-    let all = [
-        (older, "may run an earlier version"),
-        (
-            away,
-            "is off or unfit, and may come back with an earlier version",
-        ),
-    ];
-    let lines = all.iter().filter(|(hosts, _)| !hosts.is_empty());
-    String::from_iter(lines.map(|(hosts, why)| {
-        format!(
-            "warning: only version 0.7 and later heed the mark, and {} {why}; take the address out of the file there before you give it away\n",
-            named(hosts)
-        )
-    }))
+    Ok(format!("{said}\n"))
 }

@@ -19,7 +19,7 @@ use super::text::sentence;
 use super::{Error, PACE};
 use crate::cli::Cli;
 use crate::config::process_environment;
-use crate::runtime::control::{DONE, RELOAD, RELOAD_AND_WARN, RELOAD_BY_FORCE};
+use crate::runtime::control::{DONE, RELOAD_AND_WARN, RELOAD_BY_FORCE};
 
 /// How long a daemon may take to read its files and try its checks. systemd waits for 90 s by default.
 const RELOAD_TIMEOUT: Duration = Duration::from_secs(60);
@@ -76,7 +76,8 @@ impl Reload {
 
 fn find(cli: &Cli) -> Result<Option<u32>, SettingsError> {
     let daemons = running(&directories());
-    // A daemon without a group has no status socket, and one of an earlier version no control socket.
+    // A daemon without a group has no status socket, and one without a runtime directory has no
+    // control socket.
     let mut pids: BTreeSet<u32> = Control::all().iter().map(|control| control.pid).collect();
     pids.extend(daemons.seen.iter().map(|daemon| daemon.pid));
     let found = match cli.process() {
@@ -103,28 +104,28 @@ fn by_request(control: &Control, is_forced: bool) -> Result<String, Error> {
     } else {
         RELOAD_AND_WARN
     };
-    let answer = match control.ask(request, RELOAD_TIMEOUT) {
-        // A daemon of an earlier version, which tries no check.
-        Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
-            control.ask(RELOAD, RELOAD_TIMEOUT)
-        }
-        answer => answer,
-    };
-    let answer = answer.map_err(|error| {
-        let what = match error.kind() == ErrorKind::WouldBlock {
-            true => format!("has not answered for {} s", RELOAD_TIMEOUT.as_secs()),
-            false => format!("has given no answer ({error})"),
+    let pid = control.pid;
+    let answer = control.ask(request, RELOAD_TIMEOUT).map_err(|error| {
+        let what = match error.kind() {
+            ErrorKind::WouldBlock => format!("has not answered for {} s", RELOAD_TIMEOUT.as_secs()),
+            _ => format!("has given no answer ({error})"),
+        };
+        // A daemon closes the connection when it does not know a request.
+        let hint = match error.kind() {
+            ErrorKind::UnexpectedEof => {
+                format!(". If the daemon is older than 0.8, reload it with: sudo kill -HUP {pid}")
+            }
+            _ => String::new(),
         };
         Error::Refused(format!(
-            "process {} was asked to reload, and {what}; its log says whether it has reloaded or ended",
-            control.pid
+            "process {pid} was asked to reload, and {what}; its log says whether it has reloaded or ended{hint}"
         ))
     })?;
     let answer = String::from_utf8_lossy(&answer);
-    if !answer.is_empty() && !answer.starts_with(DONE) {
-        return Err(refused(&answer));
-    }
-    let warnings = answer.trim_start_matches(DONE).lines();
+    let warnings = answer
+        .strip_prefix(DONE)
+        .ok_or_else(|| refused(&answer))?
+        .lines();
     let warnings =
         String::from_iter(warnings.map(|warning| format!("WARNING: {}\n", sentence(warning))));
     Ok(format!("the new configuration is in force\n{warnings}"))
@@ -153,8 +154,7 @@ fn by_signal(pid: u32) -> Result<String, Error> {
         }
     }
     Ok(format!(
-        "process {pid} was sent SIGHUP; it is of an earlier version or has no runtime directory, so only its log says \
-         for certain what came of it\n"
+        "process {pid} was sent SIGHUP; it has no control socket, so only its log shows whether it has reloaded\n"
     ))
 }
 

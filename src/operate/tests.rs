@@ -560,7 +560,9 @@ fn why_not_is_said_with_its_time() {
     insta::assert_snapshot!("lock_delay", shown("web2", waiting.clone()));
     let mut long = waiting.clone();
     long.lock = lock(None, "web1", LOCK_FLAG);
-    long.daemon.as_mut().unwrap().lock_delay_left_ms = Some(561_200);
+    let daemon = long.daemon.as_mut().unwrap();
+    daemon.lock_delay_left_ms = Some(561_200);
+    daemon.unlisted_wait_left_ms = Some(561_200);
     insta::assert_snapshot!("long_wait", shown("web2", long));
     let groups = vec![seen("web2", waiting)];
     assert_eq!(pace(&Survey { groups }), PACE, "it is seen to tick");

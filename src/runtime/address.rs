@@ -25,7 +25,8 @@ pub struct AddressRecord {
     boot_id: String,
     interface: String,
     address: IpAddr,
-    /// The kernel's stamp of the address, once it is added. Older versions write none.
+    /// The kernel's creation stamp of the address. `None` until the address is added, and in a file
+    /// that an early release has left behind.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) created: Option<u32>,
 }

@@ -12,11 +12,11 @@ use std::path::PathBuf;
 
 use super::RuntimeDirectory;
 
-/// Asks for a reload. The answer has a line for each reason why it was refused, and is empty if it is done.
+/// Asks for a reload. The answer has a line for each reason why it was refused, and is empty if it
+/// is done. The `reload` command of 0.8 retries with this request if its first one gets no answer.
 pub(crate) const RELOAD: &str = "reload\n";
 
-/// The same, but the answer to a reload that is done is [`DONE`] and a line for each warning. Earlier versions close the
-/// connection instead.
+/// The same, but the answer to a reload that is done is [`DONE`] and a line for each warning.
 pub(crate) const RELOAD_AND_WARN: &str = "reload warn\n";
 
 /// The same, and a health check that fails is no reason to refuse.

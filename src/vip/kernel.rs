@@ -160,8 +160,8 @@ impl LinkKernel {
 
     fn state(&self, tables: &Tables, index: u32, vip: &Address) -> VipState {
         let address = vip.address;
-        // An older release adds the address with the prefix length of its network. Other addresses
-        // may depend on it, and would be removed together with it.
+        // A killed daemon of an early release may have left the VIP with the prefix length of its
+        // network. Other addresses may depend on that copy, and would be removed together with it.
         let is_wide = vip.prefix < Vip::host(address).prefix();
         let stands_free = || !is_covered(address, tables.networks(index));
         let has_lost_fence = self.kept.is_some_and(|(_, given)| given.needs_fence)

@@ -44,7 +44,8 @@ impl Evidence {
     /// Returns the address that the process has added, if it is there.
     pub(crate) fn find<'a>(self, tables: &'a Tables, vip: &Vip) -> Option<&'a Address> {
         let index = tables.link(&vip.interface)?.index;
-        // An older version adds the address with its network, unless the interface has that already.
+        // A killed daemon of an early release may have left the VIP with the prefix length of its
+        // network, unless the interface already had that network.
         let may_be_wide = !is_covered(vip.address, tables.networks(index));
         let copies = tables.at(index, vip.address);
         copies

@@ -219,7 +219,8 @@ impl History {
         if sign == Sign::Adopted && last.is_none_or(|it| it.to == host) {
             return;
         }
-        // Earlier versions write no moves, and a host that was cut off has missed some. So the newer knowledge counts.
+        // The Go tool records no moves, and a host that was cut off has missed some. So the previous
+        // leader comes from the history or from what this host saw, whichever is newer.
         let seen = after.filter(|(_, since)| last.is_none_or(|it| it.at <= rfc3339(*since)));
         let from = seen
             .map(|(name, _)| name)

@@ -16,7 +16,7 @@ use crate::interference::ip;
 const ROOT: &str = "11111111-1111-1111-1111-111111111111";
 const TOKEN: &str = "22222222-2222-2222-2222-222222222222";
 
-/// What `acl-policy` of 0.6 prints.
+/// The policy that `acl-policy` of 0.6 printed. Sites keep it in Consul after an upgrade.
 const POLICY: &str = r#"
 key "service/demo/leader" { policy = "write" }
 key_prefix "service/demo/leader/" { policy = "write" }

@@ -174,7 +174,11 @@ fn old_files(hosts: &mut Hosts) -> Outcome {
     change(hosts, "227.202", "227.203")?;
     until_has(hosts, "lb1", "3")?;
     let retire = "vip-elector retire --ip 192.168.227.201/24";
-    hosts.shows("lb1", retire, "...is removed\nwarning: ...lb2 is off...")?;
+    hosts.shows(
+        "lb1",
+        retire,
+        "...is removed, and no host adds it any more...",
+    )?;
     other_server(hosts, "add", 1)?;
     hosts.machines[1].power_on()?;
     hosts.shows("lb2", VERDICT, "AT RISK: ...has removed 192.168.227.201...")?;

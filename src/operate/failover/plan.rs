@@ -135,7 +135,7 @@ pub(super) fn wait(
         return Err(Refusal::GoesOn(one_line(leader)));
     }
     // After Consul was restored, only a daemon knows that it waits.
-    let waiting = daemon.filter(|daemon| daemon.long_wait_ms().is_some());
+    let waiting = daemon.filter(|daemon| daemon.unlisted_wait_left_ms.is_some());
     let leads_soon = daemon.is_some_and(|daemon| daemon.lock_delay_left_ms.is_some());
     if waiting.is_none() && (leads_soon || !is_guarded) {
         return Ok(None);
@@ -209,8 +209,7 @@ impl fmt::Display for Promise {
                 let unasked = match can_ask {
                     true => "",
                     false => {
-                        "; its process cannot be asked, because no list of voters has its address (earlier versions write \
-                         none), so only the virtual IP is"
+                        "; that leader's daemon cannot be asked, because no voter list has its address, so only the VIP is probed"
                     }
                 };
                 write!(

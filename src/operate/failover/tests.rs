@@ -66,8 +66,6 @@ fn only_a_long_wait_is_ended() {
     for (lock, daemon, expected) in [
         (&guarded, None, Ok(true)),
         (&guarded, Some(daemon(5_000, true)), Ok(true)),
-        // The daemon of an earlier version only says how long it waits.
-        (&guarded, Some(daemon(500_000, false)), Ok(true)),
         (&guarded, Some(daemon(30_000, false)), Ok(false)),
         (
             &guarded,

@@ -4,7 +4,8 @@ use vip_store::history::Move;
 
 use crate::operate::text::{one_line, sentence};
 
-/// Returns the newest move on record, unless it cannot be the last: a leader of an earlier version writes none.
+/// Returns the newest recorded move, unless another host leads now. The history lacks a move until
+/// the new leader has written it, and the Go tool writes none.
 pub(crate) fn of(newest: Option<Move>, leader: Option<&str>) -> Option<Move> {
     newest.filter(|newest| leader.is_none_or(|leader| leader == newest.to))
 }

@@ -52,7 +52,7 @@ pub(crate) fn why_not_here(view: &GroupView, own: &str) -> Option<String> {
             let why = sentence(daemon.why.as_ref()?);
             match daemon.lock_delay_left_ms {
                 // Where nobody leads, another remark says how to end this wait.
-                Some(left) if daemon.long_wait_ms().is_some() => format!(
+                Some(left) if daemon.unlisted_wait_left_ms.is_some() => format!(
                     "it is no voter of the last leader, and waits, about {} left",
                     seconds(left)
                 ),

@@ -21,7 +21,7 @@ pub(crate) struct Control {
 }
 
 impl Control {
-    /// Returns those that this user may use. Daemons of earlier versions have none.
+    /// Returns the control sockets that this user may connect to.
     pub(crate) fn all() -> Vec<Self> {
         let directories = directories();
         let paths = directories.iter().flat_map(control::sockets);

@@ -92,7 +92,7 @@ impl<'a> Unverified<'a> {
         let voter = match take(&mut rest)? {
             [1] => VoterKind::BesideStoreLeader,
             [2] => VoterKind::Prompt,
-            // Earlier versions say no more than that the store's own leader runs elsewhere.
+            // This is 0, or a kind that a later version has added.
             [_] => VoterKind::Seldom,
         };
         let question = u64::from_be_bytes(take(&mut rest)?);

@@ -240,7 +240,8 @@ impl<'a> Facts<'a> {
     }
 }
 
-/// Returns the server that runs on `host`. The host's report may not name it, if the daemon is older or the server is in a container.
+/// Returns the server that runs on `host`. The host may have no report, or one that does not name
+/// the server because the server runs in a container.
 pub(super) fn server_on<'a>(
     servers: &'a Servers,
     host: &str,

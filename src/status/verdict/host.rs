@@ -136,11 +136,8 @@ pub(crate) fn reasons(store: &Wording, daemon: &GroupReport) -> Vec<Reason> {
         );
         add(AtRisk, Kind::ClosedPort, &what, OPEN_THE_PORT);
     }
-    match (&daemon.host_report, &daemon.trouble) {
-        (Some(report), _) => reasons.extend_from_slice(&report.reasons),
-        // The daemon is of an earlier version.
-        (None, Some(trouble)) => add(AtRisk, Kind::StoreTrouble, trouble, "see its log"),
-        (None, None) => {}
+    if let Some(report) = &daemon.host_report {
+        reasons.extend_from_slice(&report.reasons);
     }
     reasons
 }

@@ -66,7 +66,7 @@ pub(super) fn nobody(facts: &Facts<'_>, election: Election<'_>) -> Reason {
             "read vip-elector status there before you switch on another host",
         );
     }
-    let wait = daemon.and_then(GroupReport::long_wait_ms);
+    let wait = daemon.and_then(|daemon| daemon.unlisted_wait_left_ms);
     if let Some(left) = wait.filter(|_| state.holder().is_none()) {
         let what = format!(
             "nobody has the lock: unless a voter of the last leader frees it, this host waits until that leader cannot have \

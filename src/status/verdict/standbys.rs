@@ -57,7 +57,7 @@ pub(super) fn judge(
             Some(report) => {
                 network::judge((standby, report), (leader, network_of(leader)), verdict)
             }
-            // The standby runs version 0.4.
+            // The standby does not manage the VIP itself, so it runs no network checks.
             None if !vips.is_empty() && reports.contains_key(standby.as_str()) => {
                 verdict
                     .unchecked
