@@ -6,7 +6,7 @@ mod command;
 mod follow;
 mod help;
 pub(crate) mod keepalived;
-pub mod output;
+pub(crate) mod output;
 pub(crate) mod setup;
 pub(crate) mod similar;
 pub mod style;
@@ -21,7 +21,7 @@ use clap::{ArgAction, Args, CommandFactory, FromArgMatches, Parser, ValueEnum};
 use secrecy::SecretString;
 
 pub use self::command::Command;
-pub use self::follow::FollowFlags;
+pub(crate) use self::follow::FollowFlags;
 pub(crate) use self::follow::{FOLLOW, FOLLOWER_FILES};
 pub use self::setup::commands as setup_commands;
 
@@ -30,7 +30,7 @@ pub use self::setup::commands as setup_commands;
 pub const EXIT_USAGE: u8 = 64;
 
 /// The exit status if a capability is missing: `EX_NOPERM` of sysexits.h.
-pub const EXIT_NO_PERMISSION: u8 = 77;
+pub(crate) const EXIT_NO_PERMISSION: u8 = 77;
 
 /// What was typed after `vip-elector`.
 #[derive(Clone, Debug, Parser)]
@@ -101,7 +101,7 @@ impl Cli {
     }
 
     /// Returns the groups that were named behind the command.
-    pub fn groups(&self) -> &[String] {
+    pub(crate) fn groups(&self) -> &[String] {
         match self.command {
             Some(Command::Status | Command::History | Command::Failover) => &self.names,
             Some(Command::Switchover) => self.names.get(1..).unwrap_or_default(),

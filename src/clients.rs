@@ -41,14 +41,14 @@ const PARTS: usize = 2048;
 
 /// A handle to the thread, which ends with the process.
 #[derive(Clone)]
-pub struct Clients {
+pub(crate) struct Clients {
     commands: Sender<Command>,
     parts: Arc<AtomicUsize>,
 }
 
 /// A group whose addresses may be held here.
 #[derive(Clone, Debug)]
-pub struct Group {
+pub(crate) struct Group {
     /// The id by which other hosts know the group.
     pub id: GroupId,
     /// The other hosts that receive this host's heartbeats, if heartbeats are sent at all.
@@ -71,7 +71,7 @@ impl Clients {
     /// Starts the thread. The calling thread needs the capabilities that [`Connections`] needs, and
     /// those of [`Resets`](vip_netlink::Resets). Returns `None` if the thread cannot be started;
     /// the rest of the daemon works without it.
-    pub fn start(netlink: Arc<Netlink>) -> Option<Self> {
+    pub(crate) fn start(netlink: Arc<Netlink>) -> Option<Self> {
         let connections = Connections::open().inspect_err(|error| {
             warn!(
                 error = %Chain(error),
@@ -97,23 +97,23 @@ impl Clients {
     }
 
     /// Sets which addresses a group has. What is already known of them is kept.
-    pub fn set_addresses(&self, group: Group, addresses: Vec<IpAddr>) {
+    pub(crate) fn set_addresses(&self, group: Group, addresses: Vec<IpAddr>) {
         self.say(Command::Group(group, addresses));
     }
 
     /// Reports that this host has an address, and has announced it to its neighbours.
-    pub fn announced(&self, address: IpAddr) {
+    pub(crate) fn announced(&self, address: IpAddr) {
         self.say(Command::Announced(address));
     }
 
     /// Reports that this host no longer has an address.
-    pub fn left(&self, address: IpAddr) {
+    pub(crate) fn left(&self, address: IpAddr) {
         self.say(Command::Left(address));
     }
 
     /// Passes on a part of a list that a group's last leader has sent. Drops it if too many parts
     /// wait.
-    pub fn heard(&self, part: Part) {
+    pub(crate) fn heard(&self, part: Part) {
         if self.parts.fetch_add(1, Ordering::Relaxed) < PARTS {
             self.say(Command::Heard(part));
         } else {
@@ -122,7 +122,7 @@ impl Clients {
     }
 
     /// Makes the thread do the work that is left, and waits for it, before the process ends.
-    pub async fn finish(&self) {
+    pub(crate) async fn finish(&self) {
         let (done, finished) = oneshot::channel();
         self.say(Command::Finish(done));
         // An error means that the thread is gone.

@@ -68,15 +68,15 @@ pub use self::hooks::{HookKind, Hooks};
 use self::layers::ConfigLayers;
 pub(crate) use self::machine_file::local_file;
 pub use self::options::CHOICES;
-pub use self::origin::Origin;
+pub(crate) use self::origin::Origin;
 pub use self::peers::Peers;
 pub use self::probe::{Probe, ProbeTarget};
 use self::process::Process;
 use self::report::Findings;
-pub use self::report::{Fault, Problem, Problems, Report, Warning, WarningKind};
-pub use self::scale::{
-    LongTimes, MANY_GROUPS, MOST_GROUPS, MOST_PROMPT_GROUPS, MOST_VOUCHING_GROUPS,
-};
+pub use self::report::Problems;
+pub(crate) use self::report::{Fault, Problem, Warning, WarningKind};
+pub(crate) use self::scale::{LongTimes, MANY_GROUPS, MOST_GROUPS};
+
 pub(crate) use self::short_lease::{FenceNeed, ShortLeaseObstacle};
 pub(crate) use self::texts::Texts;
 pub use self::usable::load_usable;
@@ -515,13 +515,13 @@ impl Config {
     }
 
     /// Returns whether there are several groups, or may be later.
-    pub fn has_many_groups(&self) -> bool {
+    pub(crate) fn has_many_groups(&self) -> bool {
         self.groups.len() > 1 || self.directory.is_some()
     }
 
     /// Returns whether this host vouches for leaders that the store does not answer, and relies on that
     /// itself. It also needs a machine id.
-    pub const fn vouches(&self) -> bool {
+    pub(crate) const fn vouches(&self) -> bool {
         self.manage_vip
             && self.follow.is_none()
             && self.address_options.vouches
@@ -546,7 +546,7 @@ impl Config {
 
     /// Drops the values that [`Config::describe`] prints; the warnings stay. With many groups,
     /// these texts are most of the configuration's memory.
-    pub fn without_description(self) -> Self {
+    pub(crate) fn without_description(self) -> Self {
         Self {
             lines: Lines::default(),
             ..self
@@ -599,7 +599,7 @@ impl Group {
     }
 
     /// Returns the group's virtual IPs.
-    pub fn addresses(&self) -> Vec<IpAddr> {
+    pub(crate) fn addresses(&self) -> Vec<IpAddr> {
         self.vips.iter().map(|vip| vip.address).collect()
     }
 }
@@ -624,7 +624,7 @@ impl fmt::Display for Vip {
 
 impl CheckMode {
     /// Returns the name as written in the configuration.
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Session => "session",
             Self::Watch => "watch",
@@ -634,33 +634,10 @@ impl CheckMode {
 
 impl KernelLease {
     /// Returns the name as written in the configuration.
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Auto => "auto",
             Self::Off => "off",
-        }
-    }
-}
-
-impl MetricsDetail {
-    /// Returns the name as written in the configuration.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Groups => "groups",
-            Self::Summary => "summary",
-        }
-    }
-}
-
-impl LogFormat {
-    /// Returns the name as written in the configuration.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Auto => "auto",
-            Self::Text => "text",
-            Self::Json => "json",
-            Self::Go => "go",
-            Self::Journald => "journald",
         }
     }
 }
@@ -669,7 +646,7 @@ impl LogFormat {
 ///
 /// In a value that is not UTF-8, the invalid bytes are replaced by replacement characters, so that
 /// the value is rejected where it is used and not silently ignored.
-pub fn process_environment(name: &str) -> Option<String> {
+pub(crate) fn process_environment(name: &str) -> Option<String> {
     std::env::var_os(name).map(|value| value.to_string_lossy().into_owned())
 }
 
@@ -677,7 +654,7 @@ pub fn process_environment(name: &str) -> Option<String> {
 ///
 /// Call it once for all groups: each call lists all addresses of the host, and meanwhile the kernel
 /// cannot renew the lifetime of any address.
-pub fn networks() -> Vec<(String, Ipv4Addr, u8)> {
+pub(crate) fn networks() -> Vec<(String, Ipv4Addr, u8)> {
     let addresses = getifaddrs().into_iter().flatten();
     let networks = addresses.filter_map(|found| {
         let address = found.address?.as_sockaddr_in()?.ip();

@@ -51,11 +51,11 @@ use vip_store::connection::Connection;
 
 use self::certificates::Reach;
 use self::common::ProcessContext;
-pub use self::descriptors::{OpenFiles, TooFewFiles};
+pub(crate) use self::descriptors::{OpenFiles, TooFewFiles};
 use self::groups::Groups;
 use self::host::HostLocks;
 pub(crate) use self::host::claimed_by;
-pub use self::own_files::Reread;
+pub(crate) use self::own_files::Reread;
 use self::peer_network::PeerNetwork;
 use self::plan::Scale;
 pub(crate) use self::plan::{direct_terms, terms};
@@ -65,7 +65,7 @@ use self::shutdown::Order;
 use self::store::AccessError;
 use self::supervisor::FailurePolicy;
 use self::threads::WorkerThreads;
-pub use self::threads::set_up_heap;
+pub(crate) use self::threads::set_up_heap;
 use crate::config::{Config, FenceNeed, KernelLease, WarningKind};
 use crate::health;
 use crate::hooks;
@@ -84,7 +84,7 @@ use crate::wording;
 
 /// Why the daemon could not start, or ended by itself.
 #[derive(Debug, Error)]
-pub enum Error {
+pub(crate) enum Error {
     /// The connection to the store could not be prepared from the configuration.
     #[error("preparing the connection to {}", wording::store().name)]
     Client(#[from] AccessError),
@@ -159,7 +159,7 @@ pub enum Error {
 /// # Errors
 ///
 /// When the daemon cannot start, or ends without being asked to.
-pub fn run(mut config: Config, reread: Reread, logging: Logging) -> Result<(), Error> {
+pub(crate) fn run(mut config: Config, reread: Reread, logging: Logging) -> Result<(), Error> {
     wording::choose(config.wording());
     wording::aim_at(&config.access.endpoints);
     let runtime = threads::runtime().map_err(Error::Threads)?;
@@ -418,7 +418,7 @@ pub fn block_hangup() -> nix::Result<()> {
 /// # Errors
 ///
 /// As for [`block_hangup`].
-pub fn unblock_hangup() -> nix::Result<()> {
+pub(crate) fn unblock_hangup() -> nix::Result<()> {
     SigSet::from(Number::SIGHUP).thread_unblock()
 }
 

@@ -47,14 +47,14 @@ use crate::private_etcd;
 
 /// The process id of the daemon that runs for a group, `None` if none runs, or the reason why that
 /// cannot be determined.
-pub type DaemonProcess = Result<Option<u32>, String>;
+pub(crate) type DaemonProcess = Result<Option<u32>, String>;
 
 /// The remedy where this user lacks the permission to look.
-pub const AS_ROOT: &str = "look as root: sudo vip-elector doctor, with the same flags";
+pub(crate) const AS_ROOT: &str = "look as root: sudo vip-elector doctor, with the same flags";
 
 /// Why the doctor could not start its checks.
 #[derive(Debug, Error)]
-pub enum Error {
+pub(crate) enum Error {
     /// The store's client could not be created from the configuration.
     #[error("preparing the connection to {}", crate::wording::store().name)]
     Client(#[from] AccessError),

@@ -30,7 +30,7 @@ use vip_core::election::target::{VipOrder, VipReport, VipTarget};
 use vip_core::election::time::Timestamp;
 use vip_store::Store;
 
-pub use self::actions::Probes;
+pub(crate) use self::actions::Probes;
 pub use self::actions::SessionRecorder;
 use self::actions::{ActionRunner, next_answer, next_known};
 use crate::peers::{Heard, News, Peers, UNKNOWN_LEADER};

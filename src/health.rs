@@ -35,13 +35,13 @@ use vip_core::election::check::GRACE;
 use vip_core::election::health::Health;
 use vip_store::connection::Connection;
 
-pub use self::checks::look_for_maintenance;
+pub(crate) use self::checks::look_for_maintenance;
 use self::judge::Wanted;
 pub(crate) use self::judge::{Warning, is_of_check};
 use self::parts::Parts;
 pub(crate) use self::poll::GroupCheck;
 pub use self::poll::GroupChecks;
-pub use self::probe::ProbeResult;
+pub(crate) use self::probe::ProbeResult;
 use self::probe::report_change;
 use self::store_checks::{Report, StoreChecks};
 pub(crate) use self::unit::{NotRunning, UNIT_ADVICE};
@@ -64,7 +64,7 @@ pub struct Sources {
 
 impl Sources {
     /// Returns the sources of a configuration.
-    pub fn of(config: &Config) -> Self {
+    pub(crate) fn of(config: &Config) -> Self {
         Self {
             probe: config.probe.clone(),
             check_id: config.common_check().map(str::to_owned),

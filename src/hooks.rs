@@ -51,7 +51,7 @@ pub struct About {
 
 /// Which state is reported first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FirstReport {
+pub(crate) enum FirstReport {
     /// The current state, as soon as it is known.
     TheBeginning,
     /// The first state that differs from the current one.
@@ -60,7 +60,7 @@ pub enum FirstReport {
 
 /// Reports each change of this host's role in a group to the hooks, until the group's driver is
 /// gone.
-pub async fn tell(
+pub(crate) async fn tell(
     hooks: watch::Receiver<Hooks>,
     mut group: watch::Receiver<Snapshot>,
     from: FirstReport,

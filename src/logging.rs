@@ -23,7 +23,7 @@ use self::go::Go;
 pub use self::go::cannot_start as cannot_start_in_go;
 use self::journald::Journald;
 pub use self::journald::print_failure;
-pub use self::repeats::Repeats;
+pub(crate) use self::repeats::Repeats;
 use self::standard::{Standard, Writer};
 use crate::config::{Log, LogFormat};
 
@@ -36,14 +36,14 @@ pub(crate) const TRANSITION: &str = "vip_elector::transition";
 pub(crate) const REPEATED: &str = "vip_elector::repeated";
 
 /// The target of the error that ends the process.
-pub const FATAL: &str = "vip_elector::fatal";
+pub(crate) const FATAL: &str = "vip_elector::fatal";
 
 const LOST: &str = "lines of this log were lost, because nobody took them; see whether what reads it stands still, or its disk \
                     is full";
 
 /// The running log, and what can still be changed about it.
 #[derive(Clone, Debug)]
-pub struct Logging {
+pub(crate) struct Logging {
     /// The format that `auto` stands for. It is determined once, because looking at the stream
     /// again may take for as long as its disk hangs.
     auto: LogFormat,
@@ -54,7 +54,7 @@ pub struct Logging {
 
 impl Logging {
     /// Changes the format and the level of later lines.
-    pub fn change(&self, log: &Log) {
+    pub(crate) fn change(&self, log: &Log) {
         let log = resolved(log, self.auto);
         for (format, filter) in &self.shapes {
             // Fails only when the log is gone.
@@ -63,12 +63,12 @@ impl Logging {
     }
 
     /// Returns the filter for repeated warnings.
-    pub fn repeats(&self) -> &Repeats {
+    pub(crate) fn repeats(&self) -> &Repeats {
         &self.repeats
     }
 
     /// Waits a moment until the last lines are written. Meant for the end of the process.
-    pub fn settle(&self) {
+    pub(crate) fn settle(&self) {
         self.writer.settle();
     }
 }
@@ -79,7 +79,7 @@ impl Logging {
 /// # Errors
 ///
 /// When the thread that writes the lines cannot be started.
-pub fn init(log: &Log) -> io::Result<Logging> {
+pub(crate) fn init(log: &Log) -> io::Result<Logging> {
     let auto = if journald::is_behind(io::stdout()) {
         LogFormat::Journald
     } else {

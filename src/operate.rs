@@ -35,35 +35,35 @@ use thiserror::Error;
 use vip_core::election::call::{Failure, FailureKind};
 use vip_store::admin::Admin;
 
-pub use self::consent::Consent;
+pub(crate) use self::consent::Consent;
 use self::group::alone;
 pub use self::group::data::GroupData;
 pub(crate) use self::group::inspect::Examined;
 pub use self::group::inspect::Inspector;
 pub use self::group::survey::survey;
-pub use self::group::view::{GroupView, HostRole, HostView, Lock, Survey};
+pub(crate) use self::group::view::HostRole;
+pub use self::group::view::{GroupView, HostView, Survey};
 pub(crate) use self::history::show_history;
-pub use self::local::daemon_files::configuration_in_force;
+pub(crate) use self::local::daemon_files::configuration_in_force;
 use self::local::in_force::{self, GroupsInForce};
 pub use self::local::names::known_names;
 pub(crate) use self::local::report as ask_daemon;
 pub use self::local::report_in;
+pub(crate) use self::local::service::how_to_check;
 pub(crate) use self::local::service::{failed_starts, installed_files, look_at_machine};
-pub use self::local::service::{how_to_check, why_none_runs};
 pub(crate) use self::local::settings::names_a_group;
 pub(crate) use self::local::settings::stopped_services;
-pub use self::local::settings::{Settings, SettingsError};
+pub(crate) use self::local::settings::{Settings, SettingsError};
 pub(crate) use self::marks::mark;
 pub(crate) use self::pick::listed;
-pub use self::reload::Reload;
-pub use self::render::layout::Layout;
+pub(crate) use self::reload::Reload;
 pub(crate) use self::render::reasons::without_numbers;
 pub(crate) use self::render::summary::FEW;
 pub use self::render::table::show;
 use self::status::follower;
 pub(crate) use self::status::follower::show_follower;
-pub use self::status::page::open_page;
-pub use self::status::{StatusOptions, status_without_configuration};
+pub(crate) use self::status::page::open_page;
+pub(crate) use self::status::{StatusOptions, status_without_configuration};
 use crate::cli::{output, style};
 use crate::config::{Config, Group, Problems};
 use crate::daemon::store::{self, AccessError};
@@ -84,7 +84,7 @@ const NAME_ITS_KEY: &str = "if its file is one of those with mistakes, name its 
 
 /// A command of an operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum OperatorCommand {
+pub(crate) enum OperatorCommand {
     /// Show the state of the groups.
     Status(StatusOptions),
     /// Make leaders hand the lock over.

@@ -4,7 +4,7 @@
 //! the address that this host publishes so that others can reach it, and [`own`] asks the kernel
 //! for what this needs.
 
-pub mod contact;
+pub(crate) mod contact;
 pub mod own;
 pub mod socket;
 pub mod wire;

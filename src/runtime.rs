@@ -65,7 +65,7 @@ impl RuntimeDirectory {
 
     /// Returns the directories that daemons on this host may use: the first of
     /// `$RUNTIME_DIRECTORY`, or else the default and those of the template's instances.
-    pub fn all(variable: Option<&str>) -> Vec<Self> {
+    pub(crate) fn all(variable: Option<&str>) -> Vec<Self> {
         match named(variable) {
             Some(path) => vec![path.into()],
             None => Self::below(Path::new(RUN)),
@@ -90,7 +90,7 @@ impl RuntimeDirectory {
     }
 
     /// Returns the path of the directory.
-    pub fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
@@ -129,7 +129,7 @@ impl RuntimeDirectory {
     }
 
     /// Returns the paths of all status sockets in the directory; none if it cannot be read.
-    pub fn sockets(&self) -> Vec<PathBuf> {
+    pub(crate) fn sockets(&self) -> Vec<PathBuf> {
         self.sockets_of_kind("sock")
     }
 

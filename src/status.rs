@@ -12,23 +12,23 @@ pub mod http;
 pub(crate) mod leader;
 mod metrics;
 pub(crate) mod mistakes;
-pub mod overview;
+pub(crate) mod overview;
 mod page;
 mod pauses;
-pub mod problems;
+pub(crate) mod problems;
 mod readiness;
 pub(crate) mod reported;
 mod roster;
 pub mod routes;
 pub mod serve;
-pub mod sight;
+pub(crate) mod sight;
 pub(crate) mod since;
 pub mod snapshot;
 pub mod socket;
 pub mod takeover;
 pub mod totals;
 pub mod verdict;
-pub mod why;
+pub(crate) mod why;
 pub mod words;
 
 use std::collections::BTreeMap;
@@ -224,7 +224,7 @@ pub struct AddressConflict {
 
 impl AddressConflict {
     /// Returns the conflict as a sentence, and what to do about it.
-    pub fn words(&self, group: &str) -> (String, String) {
+    pub(crate) fn words(&self, group: &str) -> (String, String) {
         let Self {
             address,
             mac,
@@ -258,7 +258,7 @@ pub struct UnansweredAddress {
 
 impl UnansweredAddress {
     /// Returns what is wrong as a sentence, and what to do about it.
-    pub fn words(&self) -> (String, &'static str) {
+    pub(crate) fn words(&self) -> (String, &'static str) {
         let who = match (self.silent, self.asking) {
             (Some(1), Some(1)) => "the standby gets".to_owned(),
             (Some(1), Some(asking)) => format!("1 of {asking} standbys gets"),
@@ -322,7 +322,7 @@ pub enum Role {
 
 impl Role {
     /// All roles.
-    pub const ALL: [Self; 5] = [
+    pub(crate) const ALL: [Self; 5] = [
         Self::Joining,
         Self::Standby,
         Self::Leader,
@@ -331,7 +331,7 @@ impl Role {
     ];
 
     /// Returns the name of the role in reports and metrics.
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Joining => "joining",
             Self::Standby => "standby",

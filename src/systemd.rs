@@ -125,7 +125,7 @@ impl Systemd {
     }
 
     /// Reports why the service ends by itself. `systemctl status` shows that until the next start.
-    pub fn tell_failure(&self, why: &str) {
+    pub(crate) fn tell_failure(&self, why: &str) {
         let line: String = why.chars().take(MAX_REASON).collect();
         self.tell(&Notification::Status(&line));
     }

@@ -3,7 +3,7 @@
 //!
 //! The *store* is the service that keeps the group's lock: Consul or etcd.
 
-pub mod backoff;
+pub(crate) mod backoff;
 pub mod balance;
 pub mod call;
 pub mod candidate;

@@ -34,5 +34,5 @@ mod tests;
 pub use self::machine::{Action, Asker, Event, Machine, Position};
 pub use self::patroni::Seen;
 pub use self::rules::Rule;
-pub use self::terms::{Abilities, SHORT_LOCK_DELAY};
+pub use self::terms::Abilities;
 pub use self::terms::{LEAST_LOCK_DELAY, LOCK_DELAY, Source, Terms};

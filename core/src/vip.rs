@@ -1,6 +1,6 @@
 //! Pure: what to do with the virtual IPs of a group, and when to announce them or ask for them.
 
-pub mod aggregate;
+pub(crate) mod aggregate;
 pub mod announce;
 pub mod answer;
 pub mod carrier;

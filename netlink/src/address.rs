@@ -38,7 +38,7 @@ impl Label {
     }
 
     /// Returns the text.
-    pub fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         let length = self.0.iter().position(|byte| *byte == 0);
         let bytes = &self.0[..length.unwrap_or(self.0.len())];
         String::from_utf8_lossy(bytes).into_owned()
@@ -91,7 +91,7 @@ impl Vip {
     }
 
     /// Returns the label that the address is added with; always `None` for IPv6.
-    pub const fn label(&self) -> Option<Label> {
+    pub(crate) const fn label(&self) -> Option<Label> {
         match self.address {
             IpAddr::V4(_) => self.label,
             IpAddr::V6(_) => None,
@@ -105,7 +105,7 @@ impl Vip {
     }
 
     /// Returns the settings that the address is added with.
-    pub const fn ipv6_options(&self) -> Ipv6Options {
+    pub(crate) const fn ipv6_options(&self) -> Ipv6Options {
         self.manner
     }
 

@@ -60,20 +60,14 @@ impl Resets {
     /// The kernel itself refuses to send if this host does not have the server's address. So a host
     /// that was stopped, and was replaced meanwhile without knowing it, disturbs nobody.
     ///
+    /// `interface` is the index of the outgoing interface. The routes of a VRF apply only if one of
+    /// its interfaces is named.
+    ///
     /// # Errors
     ///
     /// Returns [`Error::Refused`] if this host does not have the address, or has no route to the
     /// client.
-    pub fn send(&self, server: SocketAddr, client: SocketAddr) -> Result<(), Error> {
-        self.send_through(None, server, client)
-    }
-
-    /// Does the same through the interface with this index. The routes of a VRF apply only if one of its interfaces is named.
-    ///
-    /// # Errors
-    ///
-    /// Those of [`Self::send`].
-    pub fn send_through(
+    pub fn send(
         &self,
         interface: Option<u32>,
         server: SocketAddr,

@@ -31,14 +31,14 @@ const IPV6: usize = 40;
 /// 4.4).
 const ADVERTISEMENT: usize = 32;
 /// The length of a frame with a Neighbor Advertisement.
-pub const NA_FRAME: usize = ETHERNET + IPV6 + ADVERTISEMENT;
+pub(crate) const NA_FRAME: usize = ETHERNET + IPV6 + ADVERTISEMENT;
 
 /// The length of a Neighbor Solicitation without options (RFC 4861 section 4.3).
 const SOLICITATION: usize = 24;
 /// The length of a frame with a Neighbor Solicitation.
-pub const NS_FRAME: usize = ETHERNET + IPV6 + SOLICITATION;
+pub(crate) const NS_FRAME: usize = ETHERNET + IPV6 + SOLICITATION;
 /// The length of the same with one link-layer address option.
-pub const NS_FRAME_WITH_SOURCE: usize = NS_FRAME + 8;
+pub(crate) const NS_FRAME_WITH_SOURCE: usize = NS_FRAME + 8;
 
 const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
 const ALL_ROUTERS: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 2);
@@ -82,7 +82,7 @@ pub fn gratuitous_arp(mac: Mac, vip: Ipv4Addr) -> Option<[[u8; ARP_FRAME]; 2]> {
 
 /// Encodes an ARP probe, which asks whether any machine has an address. It does not change where
 /// other machines think the address is (RFC 5227 section 2.1.1).
-pub fn arp_probe(mac: Mac, vip: Ipv4Addr) -> Option<[u8; ARP_FRAME]> {
+pub(crate) fn arp_probe(mac: Mac, vip: Ipv4Addr) -> Option<[u8; ARP_FRAME]> {
     arp_request(mac, Ipv4Addr::UNSPECIFIED, vip)
 }
 
@@ -90,7 +90,7 @@ pub fn arp_probe(mac: Mac, vip: Ipv4Addr) -> Option<[u8; ARP_FRAME]> {
 ///
 /// A machine whose kernel is still checking the address would take this for another machine that wants
 /// it, and give the address up (section 5.4.3).
-pub fn solicitation(mac: Mac, vip: Ipv6Addr) -> Option<[u8; NS_FRAME]> {
+pub(crate) fn solicitation(mac: Mac, vip: Ipv6Addr) -> Option<[u8; NS_FRAME]> {
     let mut frame = [0; NS_FRAME];
     solicit(&mut frame, mac, Ipv6Addr::UNSPECIFIED, vip, Vec::new())?;
     Some(frame)
@@ -98,12 +98,12 @@ pub fn solicitation(mac: Mac, vip: Ipv6Addr) -> Option<[u8; NS_FRAME]> {
 
 /// Encodes the question of a neighbour at `source` that has something to send to an address: an ordinary ARP
 /// request.
-pub fn arp_request(mac: Mac, source: Ipv4Addr, vip: Ipv4Addr) -> Option<[u8; ARP_FRAME]> {
+pub(crate) fn arp_request(mac: Mac, source: Ipv4Addr, vip: Ipv4Addr) -> Option<[u8; ARP_FRAME]> {
     arp(ArpOperations::Request, mac, source, MacAddr::zero(), vip)
 }
 
 /// Encodes the same question for IPv6. Nobody takes it for a claim to the address.
-pub fn solicitation_from(
+pub(crate) fn solicitation_from(
     mac: Mac,
     source: Ipv6Addr,
     vip: Ipv6Addr,

@@ -24,7 +24,7 @@ pub(crate) enum Colour {
 }
 
 /// Returns how many characters a line of standard output may have; `None` if it is not a terminal.
-pub fn width_of_output() -> Option<usize> {
+pub(crate) fn width_of_output() -> Option<usize> {
     let (terminal_size::Width(width), _) = terminal_size::terminal_size_of(io::stdout())?;
     Some(width.into()).filter(|width| *width > 0)
 }
@@ -32,7 +32,7 @@ pub fn width_of_output() -> Option<usize> {
 impl Style {
     /// Returns the style of standard output: coloured only on a terminal, and unless `NO_COLOR` is
     /// set (<https://no-color.org>).
-    pub fn of_output() -> Self {
+    pub(crate) fn of_output() -> Self {
         let refused = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
         match io::stdout().is_terminal() && !refused {
             true => Self::Coloured,

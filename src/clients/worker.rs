@@ -570,7 +570,7 @@ fn send(
         Some(resets) => resets,
         None => resets.insert(Resets::open(ip)?),
     };
-    resets.send_through(
+    resets.send(
         interface,
         SocketAddr::new(ip, connection.port),
         connection.client,

@@ -34,7 +34,7 @@ impl HookKind {
     }
 
     /// Returns the option that sets the hook.
-    pub const fn hook(self) -> &'static str {
+    pub(crate) const fn hook(self) -> &'static str {
         match self {
             Self::Leader => ON_LEADER.name,
             Self::Standby => ON_STANDBY.name,
@@ -63,7 +63,7 @@ impl Hooks {
     pub(crate) const ON_ADDRESS: &str = ON_ADDRESS.name;
 
     /// Returns the command of a kind.
-    pub fn of(&self, kind: HookKind) -> Option<&str> {
+    pub(crate) fn of(&self, kind: HookKind) -> Option<&str> {
         match kind {
             HookKind::Leader => self.on_leader.as_deref(),
             HookKind::Standby => self.on_standby.as_deref(),
@@ -72,7 +72,7 @@ impl Hooks {
     }
 
     /// Returns whether any hook is set.
-    pub fn are_there(&self) -> bool {
+    pub(crate) fn are_there(&self) -> bool {
         self.on_address.is_some() || HookKind::ALL.iter().any(|kind| self.of(*kind).is_some())
     }
 }

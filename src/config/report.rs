@@ -9,8 +9,8 @@ use std::error::Error;
 use std::path::PathBuf;
 use std::{fmt, io};
 
-pub use self::caution::WarningKind;
-pub use self::fault::Fault;
+pub(crate) use self::caution::WarningKind;
+pub(crate) use self::fault::Fault;
 use super::origin::{Origin, Sourced, Written};
 use super::text::is_template;
 use super::text::plain;
@@ -29,10 +29,10 @@ pub struct Report<K> {
 }
 
 /// A reason why the configuration cannot be used.
-pub type Problem = Report<Fault>;
+pub(crate) type Problem = Report<Fault>;
 
 /// A setting that can be used, but is probably not what the operator meant.
-pub type Warning = Report<WarningKind>;
+pub(crate) type Warning = Report<WarningKind>;
 
 /// All problems of a configuration; never empty.
 #[derive(Debug)]
@@ -177,7 +177,7 @@ impl Error for Problems {}
 
 impl Problems {
     /// Returns the files that have problems.
-    pub fn files(&self) -> BTreeSet<PathBuf> {
+    pub(crate) fn files(&self) -> BTreeSet<PathBuf> {
         let file = |problem: &Problem| match (&problem.origin, &problem.kind) {
             (Origin::Key { file, .. } | Origin::File(file), _) => Some(file.clone()),
             (_, Fault::Unreadable(_)) => problem.value.as_ref().map(PathBuf::from),
@@ -195,7 +195,7 @@ impl Problems {
     }
 
     /// Returns whether no file, directory or group is named.
-    pub fn lack_a_file(&self) -> bool {
+    pub(crate) fn lack_a_file(&self) -> bool {
         self.0
             .iter()
             .any(|problem| matches!(problem.kind, Fault::NoFile))

@@ -15,18 +15,18 @@ use super::{Config, Group, Session};
 
 /// How many groups of a process hear and answer every heartbeat of another host. For more, that would
 /// cost too much.
-pub const MOST_PROMPT_GROUPS: usize = 100;
+pub(crate) const MOST_PROMPT_GROUPS: usize = 100;
 
 /// How many groups of a process vouch for leaders and rely on that. With more, the lists of voters would
 /// be more work for Consul than the elections.
-pub const MOST_VOUCHING_GROUPS: usize = 2000;
+pub(crate) const MOST_VOUCHING_GROUPS: usize = 2000;
 
 /// The highest number of groups in a process. Every host lists the keys of all of them, and more would keep Consul
 /// from its other clients.
-pub const MOST_GROUPS: usize = 10_000;
+pub(crate) const MOST_GROUPS: usize = 10_000;
 
 /// The highest number of groups without a warning.
-pub const MANY_GROUPS: usize = 2_000;
+pub(crate) const MANY_GROUPS: usize = 2_000;
 
 /// The highest number of IPv6 addresses without a warning.
 pub(super) const MANY_IPV6_ADDRESSES: usize = 500;
@@ -69,7 +69,7 @@ fn pacing(groups: usize, may_be_several: bool) -> Pacing {
 
 /// The times of groups for which nobody has chosen a lock-delay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LongTimes {
+pub(crate) struct LongTimes {
     /// The lock-delay. The session's TTL is at least as long, because no lease outlasts it.
     pub lock_delay: Duration,
     /// The shortest TTL of the liveness check. Each group wakes up three times in it, and the other hosts miss
@@ -79,14 +79,14 @@ pub struct LongTimes {
 
 impl LongTimes {
     /// Returns the times for a process with these groups; `None` if the usual ones do.
-    pub fn of(groups: &[Arc<Group>]) -> Option<Self> {
+    pub(crate) fn of(groups: &[Arc<Group>]) -> Option<Self> {
         let addresses = groups.iter().flat_map(|group| &group.vips);
         let ipv6 = addresses.filter(|vip| vip.address.is_ipv6());
         Self::of_counts(groups.len(), ipv6.count())
     }
 
     /// Returns the times for every number of groups.
-    pub fn all() -> impl Iterator<Item = Self> {
+    pub(crate) fn all() -> impl Iterator<Item = Self> {
         STEPS.into_iter().map(|(.., times)| times)
     }
 
@@ -97,7 +97,7 @@ impl LongTimes {
     }
 
     /// Returns the group with these times, as far as nobody has chosen others.
-    pub fn apply(self, group: &Arc<Group>) -> Arc<Group> {
+    pub(crate) fn apply(self, group: &Arc<Group>) -> Arc<Group> {
         let mut group = Group::clone(group);
         self.lengthen(&mut group.session, &mut group.liveness_ttl);
         Arc::new(group)

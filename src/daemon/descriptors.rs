@@ -26,7 +26,7 @@ const OF_A_GUARD: usize = 2;
 
 /// The open files that a configuration needs, and their limit.
 #[derive(Clone, Copy, Debug)]
-pub struct OpenFiles {
+pub(crate) struct OpenFiles {
     groups: usize,
     /// How many may be open at the same time.
     pub needed: usize,
@@ -43,7 +43,7 @@ pub struct OpenFiles {
     needed = .0.needed,
     limit = .0.limit
 )]
-pub struct TooFewFiles(OpenFiles);
+pub(crate) struct TooFewFiles(OpenFiles);
 
 /// Raises the soft limit to the hard limit, which is meant for programs that can handle so many
 /// files (systemd.exec(5)).
@@ -62,7 +62,7 @@ pub(super) fn raise() {
 
 impl OpenFiles {
     /// Returns what a process with the limit of this one needs for a configuration.
-    pub fn of(config: &Config) -> Self {
+    pub(crate) fn of(config: &Config) -> Self {
         let limit = getrlimit(Resource::RLIMIT_NOFILE).map_or(RLIM_INFINITY, |(_, hard)| hard);
         let mut files = Self::new(config.groups.len(), config.hooks.are_there(), limit);
         if config.hooks.are_there() && config.keeps_privileges {
@@ -85,7 +85,7 @@ impl OpenFiles {
     /// # Errors
     ///
     /// When the hard limit is too low.
-    pub fn check(self) -> Result<(), TooFewFiles> {
+    pub(crate) fn check(self) -> Result<(), TooFewFiles> {
         match self.needed as u64 <= self.limit {
             true => Ok(()),
             false => Err(TooFewFiles(self)),

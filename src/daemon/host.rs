@@ -76,7 +76,7 @@ pub(super) struct HostLockGuard {
      the two configurations",
     process.map(|id| format!(" (process {id}; `systemctl status {id}` names its unit)")).unwrap_or_default()
 )]
-pub struct Taken {
+pub(crate) struct Taken {
     address: IpAddr,
     /// `None` for a process in another container.
     process: Option<i32>,
@@ -88,7 +88,7 @@ pub struct Taken {
     "another vip-elector{} already runs for the groups in {directory} on this host; reload that one, or stop it first",
     process.map(|id| format!(" (process {id})")).unwrap_or_default()
 )]
-pub struct DirectoryTaken {
+pub(crate) struct DirectoryTaken {
     directory: PathBuf,
     /// `None` for a process in another container.
     process: Option<i32>,

@@ -17,7 +17,8 @@ use crate::status::verdict::drift::{self, Settings};
 use crate::status::verdict::patience::PATIENCE;
 
 /// Reads the configuration again, from where it was read at the start. May block.
-pub type Reread = Arc<dyn Fn() -> Result<Config, Box<dyn Error + Send + Sync>> + Send + Sync>;
+pub(crate) type Reread =
+    Arc<dyn Fn() -> Result<Config, Box<dyn Error + Send + Sync>> + Send + Sync>;
 
 pub(super) struct OwnFiles {
     board: Board,

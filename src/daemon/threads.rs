@@ -64,7 +64,7 @@ impl WorkerThreads {
 }
 
 /// Keeps the heap from growing by its holes. Call it before the first thread starts.
-pub fn set_up_heap(config: &Config) {
+pub(crate) fn set_up_heap(config: &Config) {
     heap::return_large_blocks();
     // Fewer groups need little memory, and their leases may be too short to wait for another thread.
     if config.pacing().has_worker_threads {

@@ -10,7 +10,7 @@ use crate::config::Vip;
 
 /// What is known about one virtual IP, mostly from the kernel.
 #[derive(Clone, Debug)]
-pub struct Facts {
+pub(crate) struct Facts {
     /// The configured virtual IP, with the real name of its interface.
     pub vip: Vip,
     /// What would keep the daemon from adding the address.
@@ -51,7 +51,7 @@ pub struct Facts {
 
 /// An address of this host.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OwnAddress {
+pub(crate) struct OwnAddress {
     /// The address.
     pub address: IpAddr,
     /// The prefix length.
@@ -62,7 +62,7 @@ pub struct OwnAddress {
 
 /// The virtual IP on one interface of this host.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct VipCopy {
+pub(crate) struct VipCopy {
     /// The interface that has the address.
     pub interface: String,
     /// The prefix length with which it was added.
@@ -77,7 +77,7 @@ pub struct VipCopy {
 }
 
 /// Adds the findings that follow from the facts.
-pub fn judge(facts: &Facts, findings: &mut Findings) {
+pub(crate) fn judge(facts: &Facts, findings: &mut Findings) {
     judge_link(facts, findings);
     if facts.blocker != Some(Blocker::InterfaceMissing) {
         judge_network(facts, findings);

@@ -11,7 +11,7 @@ use super::report::Findings;
 
 /// How the agent was started.
 #[derive(Clone, Debug, Default)]
-pub struct Facts {
+pub(crate) struct Facts {
     /// Its command line.
     pub arguments: Vec<String>,
     /// The agent's configuration files with their contents; `None` for a file that cannot be read.
@@ -19,7 +19,7 @@ pub struct Facts {
 }
 
 /// Adds the findings that follow for a host that may get these virtual IPs.
-pub fn judge(facts: &Facts, vips: &[IpAddr], findings: &mut Findings) {
+pub(crate) fn judge(facts: &Facts, vips: &[IpAddr], findings: &mut Findings) {
     let unread = facts.files.iter().find(|(_, text)| text.is_none());
     let remedy = "set bind_addr to this host's own address in its configuration";
     if is_told(facts) {
@@ -58,7 +58,7 @@ fn is_told(facts: &Facts) -> bool {
 
 /// Returns the values of a flag, parsed as Go does: with one hyphen or two, and the value after `=`
 /// or in the next argument.
-pub fn flag(arguments: &[String], name: &str) -> impl Iterator<Item = String> {
+pub(crate) fn flag(arguments: &[String], name: &str) -> impl Iterator<Item = String> {
     let next = arguments.iter().skip(1).map(String::as_str).chain([""]);
     arguments.iter().zip(next).filter_map(move |(word, next)| {
         let word = word.strip_prefix('-')?;

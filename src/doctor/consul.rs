@@ -17,7 +17,7 @@ use crate::status::GroupReport;
 
 /// What Consul answered.
 #[derive(Clone, Debug)]
-pub struct Facts {
+pub(crate) struct Facts {
     /// The endpoints in the order of the configuration.
     pub endpoints: Vec<Endpoint>,
     /// How many servers are voters.
@@ -74,7 +74,7 @@ impl Facts {
 
 /// One Consul endpoint, with its answer to the question for the raft leader.
 #[derive(Clone, Debug)]
-pub struct Endpoint {
+pub(crate) struct Endpoint {
     /// The endpoint as it is configured.
     pub label: String,
     /// Whether it is on this host; `None` where its name does not show that.
@@ -87,7 +87,7 @@ pub struct Endpoint {
 
 /// An ACL rule that the token needs.
 #[derive(Clone, Debug)]
-pub struct Right {
+pub(crate) struct Right {
     /// The rule as it is written in a policy.
     pub rule: String,
     /// What happens without the rule.
@@ -100,7 +100,7 @@ pub struct Right {
 
 /// What the configuration requires of Consul.
 #[derive(Clone, Debug)]
-pub struct Wanted {
+pub(crate) struct Wanted {
     /// The TTLs of the sessions.
     pub ttls: Vec<Duration>,
     /// How long an answer may take before a leader loses its lease.

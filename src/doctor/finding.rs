@@ -41,7 +41,7 @@ pub enum Level {
 
 impl Level {
     /// Returns the name that is used in reports.
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Ok => "ok",
             Self::Unknown => "unknown",

@@ -12,7 +12,7 @@ use crate::wording;
 
 /// What is known about this host's health.
 #[derive(Clone, Debug)]
-pub struct Facts {
+pub(crate) struct Facts {
     /// The configured health probe, and the result of running it once.
     pub probe: Option<(Probe, ProbeResult)>,
     /// Whether a probe command was run as the daemon's user.
@@ -27,7 +27,7 @@ pub struct Facts {
 }
 
 /// Adds the findings that follow from the facts.
-pub fn judge(facts: &Facts, findings: &mut Findings) {
+pub(crate) fn judge(facts: &Facts, findings: &mut Findings) {
     if facts.is_silent {
         findings.problem(
             "daemon",

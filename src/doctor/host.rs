@@ -10,7 +10,7 @@ use crate::process::privileges::DROP_IN;
 
 /// What is known about this host.
 #[derive(Clone, Debug)]
-pub struct Facts {
+pub(crate) struct Facts {
     /// Whether the daemon manages the virtual IPs on this host (`--manage-vip`).
     pub manage_vip: bool,
     /// Whether this process has the daemon's rights: it runs as root or as the daemon's user.
@@ -51,7 +51,7 @@ pub struct Facts {
 
 /// What keeps a dead leader from being replaced at once, as far as this host can tell.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Takeover {
+pub(crate) enum Takeover {
     /// Nothing: the kernel can mute an address.
     Quick,
     /// A setting.
@@ -66,7 +66,7 @@ pub enum Takeover {
 
 /// A running program.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Process {
+pub(crate) struct Process {
     /// Its name.
     pub name: String,
     /// Its process id.
@@ -79,12 +79,12 @@ pub struct Process {
 const MOVERS: [&str; 5] = ["vip-manager", "keepalived", "ucarp", "pacemakerd", "vrrpd"];
 
 /// Returns whether a program can move the virtual IP, and so should be reported.
-pub fn is_rival(name: &str) -> bool {
+pub(crate) fn is_rival(name: &str) -> bool {
     MOVERS.contains(&name)
 }
 
 /// Adds the findings that follow from the facts.
-pub fn judge(facts: &Facts, findings: &mut Findings) {
+pub(crate) fn judge(facts: &Facts, findings: &mut Findings) {
     judge_daemons(facts, findings);
     judge_files(facts, findings);
     judge_capabilities(facts, findings);

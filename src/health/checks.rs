@@ -43,7 +43,7 @@ const LONG_PAUSE: Duration = Duration::from_secs(5);
 ///
 /// # Errors
 /// As [`Failure`] says.
-pub async fn look_for_maintenance(
+pub(crate) async fn look_for_maintenance(
     check_id: Option<&str>,
     client: &Client,
 ) -> Result<Health, Failure> {

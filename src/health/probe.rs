@@ -18,7 +18,7 @@ const BLIND: Duration = Duration::from_secs(60);
 
 /// The result of one try.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ProbeResult {
+pub(crate) enum ProbeResult {
     /// The probe has answered, or has run into its timeout. An error is the reason, worded so that
     /// it continues `health-url http://h/`.
     Answered(Result<(), String>),

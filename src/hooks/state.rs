@@ -27,7 +27,7 @@ pub struct HookState {
 ///
 /// After it was reported that this host leads, the next report is always that it no longer does,
 /// even if it leads again by now. So what one hook has started, exactly one other hook ends.
-pub fn next(reported: Option<&HookState>, newest: HookState) -> Option<HookState> {
+pub(crate) fn next(reported: Option<&HookState>, newest: HookState) -> Option<HookState> {
     let Some(reported) = reported else {
         return Some(newest);
     };
@@ -67,7 +67,7 @@ pub(super) fn after_leading(led: &HookState) -> HookState {
 
 /// Derives the state of one group from its snapshots.
 #[derive(Debug, Default)]
-pub struct Follower {
+pub(crate) struct Follower {
     state: Option<HookState>,
     /// The last term, which outlasts a time without a state.
     term: Option<u64>,
@@ -80,7 +80,7 @@ impl Follower {
     ///
     /// It has none while another program, such as keepalived, has the address on this host: the service is in use then, and
     /// `on-standby` or `on-fault` may stop it.
-    pub fn follow(&mut self, group: &Snapshot) -> Option<HookState> {
+    pub(crate) fn follow(&mut self, group: &Snapshot) -> Option<HookState> {
         let held = (!group.about.vips.is_empty()).then_some(group.held);
         if held.is_some() && group.has_foreign_address && !self.is(HookKind::Leader) {
             (self.state, self.may_inherit) = (None, true);

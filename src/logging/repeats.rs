@@ -31,7 +31,7 @@ const KINDS: usize = 64;
 
 /// Counts the warnings that were written and those that were suppressed. Clones share the counts.
 #[derive(Clone, Debug, Default)]
-pub struct Repeats {
+pub(crate) struct Repeats {
     account: Arc<Mutex<Account>>,
     /// Wakes [`Repeats::run`] when a warning was suppressed.
     held: Arc<Notify>,
@@ -44,7 +44,7 @@ impl Repeats {
     }
 
     /// Logs once per window how many warnings were suppressed. Never returns. Cancel safe.
-    pub async fn run(self) {
+    pub(crate) async fn run(self) {
         loop {
             self.held.notified().await;
             tokio::time::sleep(WINDOW).await;
@@ -55,7 +55,7 @@ impl Repeats {
     }
 
     /// Logs how many warnings were suppressed until now. Returns whether there were any.
-    pub fn tell_all(&self) -> bool {
+    pub(crate) fn tell_all(&self) -> bool {
         let sums = self.lock().close(Instant::now());
         for sum in &sums {
             let Sum {

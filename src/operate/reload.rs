@@ -26,7 +26,7 @@ const RELOAD_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The process that is to reload, if there is one.
 #[derive(Debug)]
-pub struct Reload {
+pub(crate) struct Reload {
     named: Option<u32>,
     found: Option<u32>,
     is_forced: bool,
@@ -37,7 +37,7 @@ impl Reload {
     ///
     /// # Errors
     /// When it is not clear which daemon is meant, or this user may not ask it.
-    pub fn find(cli: &Cli) -> Result<Self, SettingsError> {
+    pub(crate) fn find(cli: &Cli) -> Result<Self, SettingsError> {
         let (named, began) = (cli.process(), Instant::now());
         loop {
             let found = find(cli)?;
@@ -56,7 +56,7 @@ impl Reload {
     ///
     /// # Errors
     /// When no daemon runs, or it refuses the configuration, or does not answer.
-    pub fn run(&self) -> Result<String, Error> {
+    pub(crate) fn run(&self) -> Result<String, Error> {
         // SIGHUP ends most programs. A process without our sockets gets it only if systemd names it.
         let is_main = |pid: &u32| process_environment("MAINPID") == Some(pid.to_string());
         let Some(pid) = self.found.or(self.named.filter(is_main)) else {

@@ -36,7 +36,7 @@ const NO_HEALTH_CHECK: &str =
 
 /// What `status` shows, and how.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct StatusOptions {
+pub(crate) struct StatusOptions {
     /// Which groups: their trigger keys, the last parts of these, virtual IPs, or the leaders. Empty for all
     /// groups.
     pub groups: Vec<String>,
@@ -55,7 +55,7 @@ pub struct StatusOptions {
 ///
 /// # Errors
 /// When no group has one of the names, or the output cannot be written.
-pub fn status_without_configuration(
+pub(crate) fn status_without_configuration(
     mut reports: Vec<GroupReport>,
     why: &str,
     wanted: &StatusOptions,

@@ -8,7 +8,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::num::NonZero;
 
-use vip_core::election::candidate::{Candidate, GroupRead, Request};
+use vip_core::election::candidate::{Candidate, Contact, GroupRead, Request, Secret};
 use vip_core::election::lock::{LockState, VACANT};
 use vip_core::election::session::SessionId;
 use vip_core::election::voters::{Host, ListNumber, MachineId, Voters, VotersRead};
@@ -23,6 +23,8 @@ use super::render::table;
 use super::status::{WATCH_PACE, leads, pace};
 use super::*;
 use crate::cli::style::Style;
+use crate::operate::group::view::Lock;
+use crate::operate::render::layout::Layout;
 use crate::status::{
     AddressConflict, GroupReport, RefusedReload, Role as Own, Transition, UnansweredAddress,
 };
@@ -332,10 +334,14 @@ fn a_witness_is_well_although_it_never_leads() {
 #[test]
 fn a_leader_that_goes_on_without_a_session_leads() {
     let number = ListNumber(NonZero::<u32>::MIN);
+    let contact = Contact {
+        address: ([10, 0, 0, 1], 8547).into(),
+        secret: Secret([1; 32]),
+    };
     let host = |value: &str| Host {
         value: value.to_owned(),
         machine: MachineId(1),
-        address: None,
+        address: Some(contact.address),
     };
     let voters = Voters {
         number,
@@ -347,6 +353,7 @@ fn a_leader_that_goes_on_without_a_session_leads() {
     let mut group = usual();
     for candidate in &mut group.below.candidates {
         candidate.machine = Some(MachineId(1));
+        candidate.contact = Some(contact);
     }
     group.below.voters = Some(VotersRead {
         index: 41,

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 
 /// An address of this host, and the network it is in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OwnAddress {
+pub(crate) struct OwnAddress {
     /// The address.
     pub address: IpAddr,
     /// The prefix length of its network.
@@ -24,7 +24,7 @@ pub struct OwnAddress {
 ///
 /// Virtual IPs are never chosen, because they move, nor are addresses that mean nothing on other
 /// hosts. Returns `None` if no address is left.
-pub fn on_interface(
+pub(crate) fn on_interface(
     listen: SocketAddr,
     vip: IpAddr,
     other_vips: &BTreeSet<IpAddr>,
@@ -52,7 +52,7 @@ pub fn on_interface(
 /// If `listen` names an address, that one is published. Otherwise it is the first of `sources` that
 /// means something on other hosts. `sources` are the addresses that the kernel would send from, to
 /// Consul and then to anywhere.
-pub fn on_route(listen: SocketAddr, sources: &[IpAddr]) -> Option<SocketAddr> {
+pub(crate) fn on_route(listen: SocketAddr, sources: &[IpAddr]) -> Option<SocketAddr> {
     if !listen.ip().is_unspecified() {
         return Some(listen);
     }
@@ -92,7 +92,7 @@ const fn same_family(one: IpAddr, other: IpAddr) -> bool {
 }
 
 /// Returns whether an address is in the network of this one.
-pub fn same_network(own: &OwnAddress, address: IpAddr) -> bool {
+pub(crate) fn same_network(own: &OwnAddress, address: IpAddr) -> bool {
     let bits = |address: IpAddr| match address {
         IpAddr::V4(v4) => u128::from(v4.to_bits()) << (u128::BITS - u32::BITS),
         IpAddr::V6(v6) => v6.to_bits(),

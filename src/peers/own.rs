@@ -31,7 +31,7 @@ pub fn fresh_secret() -> Result<Secret, NoRandomness> {
 
 /// Returns what tells this machine from every other one, however they are called: a hash of its
 /// machine id (machine-id(5)), which itself should not leave the host. `None` if it has none.
-pub fn machine() -> Option<MachineId> {
+pub(crate) fn machine() -> Option<MachineId> {
     let id = std::fs::read_to_string("/etc/machine-id").ok()?;
     let id = id.trim();
     if id.len() != 32 || !id.bytes().all(|digit| digit.is_ascii_hexdigit()) {
@@ -44,14 +44,14 @@ pub fn machine() -> Option<MachineId> {
 
 /// Returns the addresses that the kernel would send from, to each of these addresses and then to
 /// anywhere.
-pub fn sources(towards: &[IpAddr]) -> Vec<IpAddr> {
+pub(crate) fn sources(towards: &[IpAddr]) -> Vec<IpAddr> {
     let destinations = towards.iter().copied().chain(ANYWHERE);
     destinations.filter_map(source_towards).collect()
 }
 
 /// Returns whether packets from this host to another machine at `address` leave through this
 /// interface.
-pub fn goes_through(interface: &str, address: IpAddr) -> bool {
+pub(crate) fn goes_through(interface: &str, address: IpAddr) -> bool {
     let Some(source) = source_towards(address).filter(|source| *source != address) else {
         return false;
     };
@@ -65,7 +65,7 @@ pub fn goes_through(interface: &str, address: IpAddr) -> bool {
 }
 
 /// Returns whether this host has an address.
-pub fn has_address(address: IpAddr) -> bool {
+pub(crate) fn has_address(address: IpAddr) -> bool {
     finds(address) == Some(true)
 }
 

@@ -62,7 +62,7 @@ pub use self::counts::Counts;
 use self::counts::count;
 pub use self::inbox::Inbox;
 use self::inboxes::{InboxState, SharedInboxes};
-pub use self::listeners::Listeners;
+pub(crate) use self::listeners::Listeners;
 use self::repeats::Repeat;
 use self::vouching::Vouching;
 use crate::peers::Heard;
@@ -239,7 +239,10 @@ impl PeerSocket {
     /// second after the carrier is back. Until then, the other host would hear nothing from this
     /// one, which is long enough to consider it dead.
     #[must_use]
-    pub fn with_carriers(self, there: impl Fn(IpAddr) -> bool + Send + Sync + 'static) -> Self {
+    pub(crate) fn with_carriers(
+        self,
+        there: impl Fn(IpAddr) -> bool + Send + Sync + 'static,
+    ) -> Self {
         let carriers = Some(Carriers(Arc::new(there)));
         Self { carriers, ..self }
     }
@@ -247,7 +250,7 @@ impl PeerSocket {
     /// Passes each part of a list that another host sends to one of the groups to `take`, which
     /// must return quickly.
     #[must_use]
-    pub fn with_lists(self, take: impl Fn(Part) + Send + Sync + 'static) -> Self {
+    pub(crate) fn with_lists(self, take: impl Fn(Part) + Send + Sync + 'static) -> Self {
         let lists = Some(Lists(Arc::new(take)));
         Self { lists, ..self }
     }

@@ -24,7 +24,7 @@ static ARE_KEPT: AtomicBool = AtomicBool::new(false);
 
 /// Why the process lacks privileges that it needs, or could not give up others.
 #[derive(Debug, Error)]
-pub enum Error {
+pub(crate) enum Error {
     /// Capabilities that `--manage-vip` needs and the process does not have.
     #[error(
         "holding the address with --manage-vip needs {0}: run as root, or {how}",
@@ -57,7 +57,7 @@ pub enum Error {
 /// # Errors
 ///
 /// When the kernel refuses.
-pub fn conceal_memory() -> Result<(), Error> {
+pub(crate) fn conceal_memory() -> Result<(), Error> {
     prctl::set_dumpable(false).map_err(refused("keeping the memory from others"))?;
     // Only the soft limit is changed. A health command inherits it, and may raise it for itself.
     let what = "turning core dumps off";
@@ -74,7 +74,7 @@ pub fn conceal_memory() -> Result<(), Error> {
 /// # Errors
 ///
 /// When a needed capability is missing; in that case nothing has been changed.
-pub fn restrict(manage_vip: bool) -> Result<(), Error> {
+pub(crate) fn restrict(manage_vip: bool) -> Result<(), Error> {
     let needed = needed(manage_vip);
     require(manage_vip)?;
     let permitted = caps::read(None, CapSet::Permitted)?;
@@ -164,7 +164,7 @@ pub(crate) fn enter_mounts_of(pid: u32) -> io::Result<()> {
 /// # Errors
 ///
 /// When the kernel refuses.
-pub fn forbid_new() -> Result<(), Error> {
+pub(crate) fn forbid_new() -> Result<(), Error> {
     prctl::set_no_new_privs().map_err(refused("giving up new privileges"))
 }
 
@@ -173,7 +173,7 @@ pub fn forbid_new() -> Result<(), Error> {
 /// # Errors
 ///
 /// When the kernel does not allow reading the capabilities.
-pub fn missing(manage_vip: bool) -> Result<Vec<String>, Error> {
+pub(crate) fn missing(manage_vip: bool) -> Result<Vec<String>, Error> {
     let permitted = caps::read(None, CapSet::Permitted)?;
     let needed = needed(manage_vip);
     let mut missing: Vec<_> = needed
@@ -192,7 +192,7 @@ pub fn missing(manage_vip: bool) -> Result<Vec<String>, Error> {
 /// # Errors
 ///
 /// When the kernel refuses.
-pub fn drop_capabilities() -> Result<(), Error> {
+pub(crate) fn drop_capabilities() -> Result<(), Error> {
     caps::clear(None, CapSet::Effective)?;
     caps::clear(None, CapSet::Permitted)?;
     Ok(())
@@ -240,7 +240,7 @@ fn log_failure(restricted: Result<(), Error>) {
 
 /// What a user may do with files.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct FileRights {
+pub(crate) struct FileRights {
     pub(crate) user: u32,
     pub(crate) group: u32,
     pub(crate) groups: Vec<u32>,
@@ -253,7 +253,7 @@ impl FileRights {
     /// # Errors
     ///
     /// When the process has ended, or is hidden.
-    pub fn of(pid: u32) -> io::Result<Self> {
+    pub(crate) fn of(pid: u32) -> io::Result<Self> {
         let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
         let numbers = |name: &str| -> Option<Vec<u32>> {
             let line = status.lines().find_map(|line| line.strip_prefix(name))?;
@@ -273,7 +273,7 @@ impl FileRights {
     }
 
     /// Returns the user and the group.
-    pub const fn user(&self) -> (u32, u32) {
+    pub(crate) const fn user(&self) -> (u32, u32) {
         (self.user, self.group)
     }
 
@@ -283,7 +283,7 @@ impl FileRights {
     /// # Errors
     ///
     /// When the kernel refuses. Then nothing was done.
-    pub fn during<T>(&self, work: impl FnOnce() -> T) -> Result<T, Error> {
+    pub(crate) fn during<T>(&self, work: impl FnOnce() -> T) -> Result<T, Error> {
         let root = Uid::effective();
         if self.user == root.as_raw() {
             return Ok(work());

@@ -17,7 +17,7 @@ type Work = Box<dyn FnOnce() + Send>;
 
 /// The thread. It ends when its last clone is dropped.
 #[derive(Clone)]
-pub struct Disk(Sender<Work>);
+pub(crate) struct Disk(Sender<Work>);
 
 impl Disk {
     /// Starts the thread.
@@ -25,7 +25,7 @@ impl Disk {
     /// # Errors
     ///
     /// When the kernel refuses a thread.
-    pub fn start() -> io::Result<Self> {
+    pub(crate) fn start() -> io::Result<Self> {
         let (sender, todo) = channel::<Work>();
         let thread = thread::Builder::new().name("runtime-dir".to_owned());
         thread.spawn(move || {
@@ -39,7 +39,7 @@ impl Disk {
 
     /// Does some work after all that was requested before. The future returns `None` only if the
     /// thread is gone.
-    pub fn run<T: Send + 'static, W: FnOnce() -> T + Send + 'static>(
+    pub(crate) fn run<T: Send + 'static, W: FnOnce() -> T + Send + 'static>(
         &self,
         work: W,
     ) -> impl Future<Output = Option<T>> + Send + use<T, W> {

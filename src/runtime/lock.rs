@@ -16,13 +16,13 @@ use super::RuntimeDirectory;
 
 /// The lock of a group. It is released when this is dropped.
 #[derive(Debug)]
-pub struct GroupLock {
+pub(crate) struct GroupLock {
     _file: Flock<File>,
 }
 
 /// Why the lock could not be taken.
 #[derive(Debug, Error)]
-pub enum Error {
+pub(crate) enum Error {
     /// Another process has the lock.
     #[error(
         "another vip-elector{} already runs for trigger key '{group}' on this host; stop that one first",
@@ -51,7 +51,7 @@ impl GroupLock {
     /// # Errors
     ///
     /// [`Error::Taken`] if another process has it; [`Error::Unusable`] if there is no lock file.
-    pub fn take(directory: &RuntimeDirectory, group: &str) -> Result<Self, Error> {
+    pub(crate) fn take(directory: &RuntimeDirectory, group: &str) -> Result<Self, Error> {
         let path = directory.lock_file(group);
         let opened = directory.create(|| {
             fs::OpenOptions::new()

@@ -45,11 +45,11 @@ struct Record {
 
 /// What a group's file said when it was read. A file that is missing, unreadable or invalid says nothing.
 #[derive(Debug, Default)]
-pub struct LastRecord(Option<Record>);
+pub(crate) struct LastRecord(Option<Record>);
 
 impl LastRecord {
     /// Reads the file of a group.
-    pub fn read(directory: &RuntimeDirectory, group: &str) -> Self {
+    pub(crate) fn read(directory: &RuntimeDirectory, group: &str) -> Self {
         Self(super::read(&directory.file(group, KIND)))
     }
 }
@@ -89,7 +89,7 @@ impl SessionFile {
     }
 
     /// Returns what the previous process left, if this is its record.
-    pub fn judge(&self, last: &LastRecord) -> PreviousSession {
+    pub(crate) fn judge(&self, last: &LastRecord) -> PreviousSession {
         let Some(record) = last.0.clone() else {
             return PreviousSession::Nothing;
         };
@@ -154,7 +154,7 @@ impl SessionFile {
 
 /// The session file, and the thread that writes it while elections run.
 #[derive(Clone, Debug)]
-pub struct SessionWriter {
+pub(crate) struct SessionWriter {
     /// The session file.
     pub file: SessionFile,
     /// The thread that writes.

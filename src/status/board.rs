@@ -77,7 +77,7 @@ impl Board {
     }
 
     /// Adds whether the last reload was refused.
-    pub fn with_reloads(self, refused: watch::Receiver<Option<RefusedReload>>) -> Self {
+    pub(crate) fn with_reloads(self, refused: watch::Receiver<Option<RefusedReload>>) -> Self {
         Self {
             refused_reload: Some(refused),
             ..self
@@ -108,7 +108,12 @@ impl Board {
 
     /// Returns what the page shows: all groups in short, unless the client has that `list` already, and
     /// the `open` group in full.
-    pub fn overview(&self, at: SystemTime, list: Option<&str>, open: Option<&str>) -> Overview {
+    pub(crate) fn overview(
+        &self,
+        at: SystemTime,
+        list: Option<&str>,
+        open: Option<&str>,
+    ) -> Overview {
         let groups = &self.groups.borrow().present;
         let words = self.words.ask();
         let times = (self.started_at, at, clock::now());
@@ -141,12 +146,12 @@ impl Board {
     }
 
     /// Returns a receiver for the current set of groups and its changes.
-    pub fn groups(&self) -> watch::Receiver<GroupSnapshots> {
+    pub(crate) fn groups(&self) -> watch::Receiver<GroupSnapshots> {
         self.groups.clone()
     }
 
     /// Copies the current status of all groups, or of `only` one of them.
-    pub fn look(&self, only: Option<&str>) -> View {
+    pub(crate) fn look(&self, only: Option<&str>) -> View {
         let groups = self.groups.borrow();
         let present = groups.present.iter().filter_map(|seen| {
             let seen = seen.borrow();

@@ -63,7 +63,7 @@ impl Change {
 
 impl Cause {
     /// Returns the name that is used in metrics.
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Acquired => "acquired",
             Self::Joined => "joined",

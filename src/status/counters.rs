@@ -189,7 +189,7 @@ impl HookRuns {
 
 /// The upper bounds of a histogram's buckets, in seconds. They range from the answer of a server on
 /// the same host to the longest wait.
-pub const BUCKETS: [f64; 11] = [
+pub(crate) const BUCKETS: [f64; 11] = [
     0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5,
 ];
 
@@ -203,7 +203,7 @@ pub struct Histogram {
 
 impl Histogram {
     /// Records a duration.
-    pub fn observe(&mut self, took: Duration) {
+    pub(crate) fn observe(&mut self, took: Duration) {
         let seconds = took.as_secs_f64();
         let bucket = BUCKETS.iter().take_while(|bound| seconds > **bound).count();
         if let Some(count) = self.counts.get_mut(bucket) {
@@ -244,7 +244,7 @@ pub enum Timed {
 
 impl Timed {
     /// Returns which kind of timed request this is; `None` for most requests, which are not timed.
-    pub const fn of(call: &Call) -> Option<Self> {
+    pub(crate) const fn of(call: &Call) -> Option<Self> {
         match call {
             Call::Read => Some(Self::Proof),
             Call::RenewSession(_) => Some(Self::Renewal),
@@ -291,7 +291,7 @@ const NAMES: [&str; 6] = [
 
 impl Errors {
     /// Counts a failure, unless it is a normal answer that means that another host was faster.
-    pub const fn count(&mut self, kind: FailureKind) {
+    pub(crate) const fn count(&mut self, kind: FailureKind) {
         let [critical, missing, denied, refused, gone, unavailable] = &mut self.0;
         let count = match kind {
             FailureKind::CheckCritical | FailureKind::CheckPending => critical,

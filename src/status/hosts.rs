@@ -10,7 +10,7 @@ use serde::Serialize;
 use vip_core::election::candidate::GroupRead;
 
 /// How many changes of a group are kept; older ones are forgotten.
-pub const CHANGES: usize = 20;
+pub(crate) const CHANGES: usize = 20;
 
 /// How long a host that has left is still listed.
 const GONE: Duration = Duration::from_secs(24 * 60 * 60);
@@ -29,7 +29,7 @@ const MAX_REASON: usize = 200;
 /// What a host does in a group, as the others see it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Part {
+pub(crate) enum Part {
     /// It leads.
     Leads,
     /// It could lead next.
@@ -44,7 +44,7 @@ pub enum Part {
 
 /// A host of the group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Host {
+pub(crate) struct Host {
     /// Its trigger value.
     pub name: Arc<str>,
     /// What it does now.
@@ -69,7 +69,7 @@ impl Host {
 
 /// A change that this daemon has seen.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HostChange {
+pub(crate) struct HostChange {
     /// When it was seen.
     pub at: SystemTime,
     /// The host.
@@ -84,7 +84,7 @@ pub struct HostChange {
 
 /// The hosts of a group, and their latest changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Hosts {
+pub(crate) struct Hosts {
     /// Sorted by name.
     hosts: Vec<Host>,
     /// Newest last.
@@ -97,24 +97,19 @@ pub struct Hosts {
 
 impl Hosts {
     /// Returns the hosts, sorted by name.
-    pub fn all(&self) -> &[Host] {
+    pub(crate) fn all(&self) -> &[Host] {
         &self.hosts
     }
 
     /// Returns the latest changes, newest last.
-    pub fn changes(&self) -> impl Iterator<Item = &HostChange> {
+    pub(crate) fn changes(&self) -> impl Iterator<Item = &HostChange> {
         self.changes.iter()
     }
 
     /// Finds a host.
-    pub fn host(&self, name: &str) -> Option<&Host> {
+    pub(crate) fn host(&self, name: &str) -> Option<&Host> {
         let at = self.position(name).ok()?;
         self.hosts.get(at)
-    }
-
-    /// Returns whether it is known that nobody leads.
-    pub fn is_leaderless(&self) -> bool {
-        self.leader == Some(None)
     }
 
     /// Returns whether these entries say something new.

@@ -57,7 +57,7 @@ pub enum Status {
 pub const TEXT: &str = "text/plain; charset=utf-8";
 
 /// The content type of JSON.
-pub const JSON: &str = "application/json";
+pub(crate) const JSON: &str = "application/json";
 
 /// Parses the head of a request. Returns `None` if the head is not complete yet.
 pub fn parse(bytes: &[u8]) -> Option<Result<Request, Response>> {
@@ -122,7 +122,7 @@ fn too_large() -> Response {
 
 impl Response {
     /// Creates a response in plain text.
-    pub fn text(status: Status, body: impl Into<String>) -> Self {
+    pub(crate) fn text(status: Status, body: impl Into<String>) -> Self {
         Self {
             status,
             content_type: TEXT,

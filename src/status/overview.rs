@@ -22,7 +22,7 @@ use crate::status::{Address, RefusedReload};
 /// What the page shows. Times are in RFC 3339.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub struct Overview {
+pub(crate) struct Overview {
     /// The daemon's version.
     pub version: &'static str,
     /// When the daemon was started, and with it everything that it has seen.
@@ -43,7 +43,7 @@ pub struct Overview {
 
 /// All groups in short.
 #[derive(Clone, Debug, Default, Hash, Serialize)]
-pub struct Summary {
+pub(crate) struct Summary {
     /// The groups in the order of the configuration.
     pub groups: Vec<GroupLine>,
     /// The hosts by name. Empty if there is only one group.
@@ -52,7 +52,7 @@ pub struct Summary {
 
 /// A group in short.
 #[derive(Clone, Debug, Hash, Serialize)]
-pub struct GroupLine {
+pub(crate) struct GroupLine {
     /// The trigger key.
     pub group: String,
     /// Who leads, and since when.
@@ -66,7 +66,7 @@ pub struct GroupLine {
 
 /// Who leads a group.
 #[derive(Clone, Debug, Hash, Serialize)]
-pub struct Lead {
+pub(crate) struct Lead {
     /// The leader, as far as this host knows.
     pub leader: Option<String>,
     /// Since when it leads.
@@ -81,18 +81,14 @@ pub struct Lead {
 
 /// What a host does in all groups.
 #[derive(Clone, Debug, Default, Hash, Serialize)]
-pub struct HostLine {
+pub(crate) struct HostLine {
     /// Its trigger value.
     pub host: String,
     /// In how many groups it leads, could lead next, vouches, is drained, and could not lead.
     pub leads: usize,
-    #[expect(missing_docs, reason = "see above")]
     pub ready: usize,
-    #[expect(missing_docs, reason = "see above")]
     pub vouches: usize,
-    #[expect(missing_docs, reason = "see above")]
     pub drained: usize,
-    #[expect(missing_docs, reason = "see above")]
     pub out: usize,
     /// Why it could not lead in the first of these groups.
     pub why: Option<String>,
@@ -100,7 +96,7 @@ pub struct HostLine {
 
 /// A group in full.
 #[derive(Clone, Debug, Serialize)]
-pub struct Details {
+pub(crate) struct Details {
     /// The trigger key.
     pub group: String,
     /// Who leads, and since when.
@@ -124,7 +120,7 @@ pub struct Details {
 
 /// A host in a group.
 #[derive(Clone, Debug, Serialize)]
-pub struct HostDetails {
+pub(crate) struct HostDetails {
     /// Its trigger value.
     pub host: String,
     /// What it does.
@@ -139,7 +135,7 @@ pub struct HostDetails {
 
 /// A change that this daemon has seen.
 #[derive(Clone, Debug, Serialize)]
-pub struct ChangeLine {
+pub(crate) struct ChangeLine {
     /// When it was seen.
     pub at: String,
     /// The host.

@@ -14,7 +14,7 @@ use crate::wording;
 
 /// Something that is wrong.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
-pub struct Problem {
+pub(crate) struct Problem {
     /// How bad it is.
     pub level: Level,
     /// What it is, as a sentence.
@@ -24,7 +24,7 @@ pub struct Problem {
 /// How bad something is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Level {
+pub(crate) enum Level {
     /// Clients get no answer at the address.
     Down,
     /// Clients do get an answer.

@@ -27,7 +27,7 @@ With several groups, ?group=TRIGGER-KEY names one.
 
 /// Returns the group that the answer to a request is about; `None` if it is about all groups.
 /// Metrics always are: Prometheus scrapes them all at once.
-pub fn group_of(request: &Request) -> Option<&str> {
+pub(crate) fn group_of(request: &Request) -> Option<&str> {
     let group = request.group.as_deref();
     group.filter(|_| request.path != "/metrics")
 }

@@ -25,7 +25,7 @@ pub struct ObservedHosts {
 
 impl ObservedHosts {
     /// Returns what was seen of each host.
-    pub fn hosts(&self) -> &Hosts {
+    pub(crate) fn hosts(&self) -> &Hosts {
         &self.hosts
     }
 

@@ -434,12 +434,12 @@ impl Snapshot {
     }
 
     /// Returns whether this host leads on the word of others, because Consul is silent.
-    pub fn stands_on_voters(&self) -> bool {
+    pub(crate) fn stands_on_voters(&self) -> bool {
         stands_on_voters(&self.status)
     }
 
     /// Returns the hosts that vouch for this leader.
-    pub fn voters(&self) -> Option<&[String]> {
+    pub(crate) fn voters(&self) -> Option<&[String]> {
         match &self.status.backing {
             Some(VoterSupport::Voters { hosts, .. }) => Some(hosts),
             Some(VoterSupport::Nobody(_)) | None => None,
@@ -455,7 +455,7 @@ impl Snapshot {
     }
 
     /// Returns the lease while this host leads.
-    pub const fn lease(&self) -> Option<&Lease> {
+    pub(crate) const fn lease(&self) -> Option<&Lease> {
         match &self.status.phase {
             Phase::Leading(lease) => Some(lease),
             Phase::Adopting

@@ -48,7 +48,11 @@ impl Default for Obstacles {
 
 /// Returns the setting that keeps the leaders of a group from writing direct lists, whatever the kernel can do
 /// and the other hosts say. `has_too_many_groups` says whether the pacing rules that out.
-pub fn setting(config: &Config, group: &Group, has_too_many_groups: bool) -> Option<&'static str> {
+pub(crate) fn setting(
+    config: &Config,
+    group: &Group,
+    has_too_many_groups: bool,
+) -> Option<&'static str> {
     ShortLeaseObstacle::of(config, group, !has_too_many_groups).map(name_setting)
 }
 

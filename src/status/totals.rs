@@ -40,7 +40,7 @@ impl Totals {
     }
 
     /// Returns the sums, for another sum or for a report.
-    pub const fn counted(&self) -> Counted<'_> {
+    pub(crate) const fn counted(&self) -> Counted<'_> {
         Counted {
             counters: &self.counters,
             addresses: &self.addresses,

@@ -32,7 +32,8 @@ pub(crate) use self::facts::{Election, Facts, Patroni};
 pub(crate) use self::host::reasons as of_host;
 pub(crate) use self::host::reasons_to_share;
 pub(crate) use self::kind::Kind;
-pub use self::value::{Reason, State, Verdict};
+pub(crate) use self::value::Reason;
+pub use self::value::{State, Verdict};
 pub(crate) use self::value::{check_line, line};
 
 /// Returns the verdict of a group.

@@ -64,7 +64,7 @@ struct Shared {
 
 impl HostReasons {
     /// Waits until somebody wants to know what the hosts say.
-    pub async fn wanted(&self) {
+    pub(crate) async fn wanted(&self) {
         self.0.wanted.notified().await;
     }
 
@@ -74,7 +74,7 @@ impl HostReasons {
     }
 
     /// Returns what the hosts said last, and has it read again. `None` if that is not known, or too old.
-    pub fn ask(&self) -> Option<Arc<ReasonsByHost>> {
+    pub(crate) fn ask(&self) -> Option<Arc<ReasonsByHost>> {
         self.0.wanted.notify_one();
         let newest = self.newest();
         let (at, words) = newest.as_ref()?;

@@ -32,7 +32,7 @@ use crate::vip::fence::AddressFence;
 const ANNOUNCEMENT_RATE: RateLimit = RateLimit::new(32, Duration::from_millis(1));
 
 /// Announces addresses, and queues announcements that would exceed the rate limit.
-pub struct AnnouncementQueue {
+pub(crate) struct AnnouncementQueue {
     shared: Arc<Shared>,
     /// Sends questions through the same socket.
     pub(crate) asker: Arc<Asker>,
@@ -42,7 +42,7 @@ pub struct AnnouncementQueue {
 
 /// The priority of an announcement in the queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Urgency {
+pub(crate) enum Urgency {
     /// The neighbours look for the address elsewhere.
     News,
     /// The address has been announced before, so this only repeats it.
@@ -122,7 +122,7 @@ impl AnnouncementQueue {
     ///
     /// Those of [`Announcer::announce`], if the address was announced at once. Later failures are
     /// logged.
-    pub async fn announce(
+    pub(crate) async fn announce(
         &self,
         interface: u32,
         address: IpAddr,
@@ -149,7 +149,7 @@ impl AnnouncementQueue {
     ///
     /// Those of [`vip_netlink::Listener::open`] and of [`Announcer::probe`], in which case nobody was asked, and
     /// those of reading the answer.
-    pub async fn ask(
+    pub(crate) async fn ask(
         &self,
         link: &Link,
         address: IpAddr,
@@ -163,7 +163,12 @@ impl AnnouncementQueue {
     /// # Errors
     ///
     /// Those of [`Announcer::solicit`].
-    pub fn ask_others(&self, link: &Link, source: IpAddr, address: IpAddr) -> Result<(), Error> {
+    pub(crate) fn ask_others(
+        &self,
+        link: &Link,
+        source: IpAddr,
+        address: IpAddr,
+    ) -> Result<(), Error> {
         if self.shared.is_mute(source) {
             return Ok(());
         }

@@ -39,7 +39,7 @@ const ANSWER_GRACE: Duration = Duration::from_secs(5);
 const WITHIN: Duration = Duration::from_millis(300);
 
 /// Asks whether the addresses of other leaders answer.
-pub struct AnswerMonitor {
+pub(crate) struct AnswerMonitor {
     shared: Arc<Shared>,
     // Dropping this ends the tasks.
     _tasks: JoinSet<()>,
@@ -47,7 +47,7 @@ pub struct AnswerMonitor {
 
 /// Whether the address of a leader answers this host, if that is known.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Finding {
+pub(crate) struct Finding {
     /// The session of that leader.
     pub leader: SessionId,
     /// `None` if this host cannot ask, or is cut off from that network itself.
@@ -55,7 +55,7 @@ pub struct Finding {
 }
 
 /// The addresses of one group, and which leader should have them.
-pub struct WatchedGroup {
+pub(crate) struct WatchedGroup {
     state: Arc<GroupState>,
     bell: watch::Sender<()>,
     findings: watch::Receiver<Option<Finding>>,
@@ -94,7 +94,7 @@ struct Shared {
 
 impl AnswerMonitor {
     /// Spawns the tasks on the current tokio runtime.
-    pub fn start(
+    pub(crate) fn start(
         netlink: Arc<Netlink>,
         announcements: Arc<AnnouncementQueue>,
         reach: Arc<Reach>,
@@ -121,7 +121,7 @@ impl AnswerMonitor {
     }
 
     /// Updates at which port the service of each group answers. It may change while the group runs.
-    pub fn set_ports(&self, groups: &[Arc<Group>]) {
+    pub(crate) fn set_ports(&self, groups: &[Arc<Group>]) {
         let ports = groups
             .iter()
             .filter_map(|group| Some((group.name().to_owned(), group.service_port?)));
@@ -140,7 +140,7 @@ impl AnswerMonitor {
     }
 
     /// Returns a group's access to what is found out. Nothing is asked before it follows a leader.
-    pub fn watch_group(&self, group: &Group) -> WatchedGroup {
+    pub(crate) fn watch_group(&self, group: &Group) -> WatchedGroup {
         let (sender, findings) = watch::channel(None);
         let state = Arc::new(GroupState {
             name: group.name().to_owned(),
@@ -163,7 +163,7 @@ impl AnswerMonitor {
 impl WatchedGroup {
     /// Asks for the address of this leader from now on, or for none. A standby that has to look again who
     /// leads pauses for a moment, and then goes on counting.
-    pub fn follow(&self, leader: Option<&SessionId>) {
+    pub(crate) fn follow(&self, leader: Option<&SessionId>) {
         let mut watch = lock(&self.state.watch);
         if watch.leader().is_some() != leader.is_some() {
             self.bell.send_replace(());
@@ -201,7 +201,7 @@ impl WatchedGroup {
     }
 
     /// Waits until something else is found than before. Cancel safe.
-    pub async fn news(&mut self) -> Finding {
+    pub(crate) async fn news(&mut self) -> Finding {
         loop {
             if self.findings.changed().await.is_err() {
                 return std::future::pending().await;

@@ -32,7 +32,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 const FOLLOW_UP: Duration = Duration::from_millis(600);
 
 /// Watches for other machines that claim the addresses that are up.
-pub struct ConflictMonitor {
+pub(crate) struct ConflictMonitor {
     shared: Arc<Shared>,
     // Dropping this ends the tasks.
     _tasks: JoinSet<()>,
@@ -40,7 +40,7 @@ pub struct ConflictMonitor {
 
 /// The group that an address belongs to, for reporting conflicts.
 #[derive(Clone, Debug)]
-pub struct MonitoredGroup {
+pub(crate) struct MonitoredGroup {
     /// The group's name.
     pub group: Arc<str>,
     /// The group's counters, in which conflicts are counted.
@@ -66,7 +66,7 @@ struct Shared {
 
 impl ConflictMonitor {
     /// Spawns the tasks on the current tokio runtime.
-    pub fn start(netlink: Arc<Netlink>, announcements: Arc<AnnouncementQueue>) -> Self {
+    pub(crate) fn start(netlink: Arc<Netlink>, announcements: Arc<AnnouncementQueue>) -> Self {
         let questions = ConflictQuestions::new(Arc::clone(&netlink), Arc::clone(&announcements));
         let shared = Arc::new(Shared {
             netlink,
@@ -96,7 +96,7 @@ impl ConflictMonitor {
     }
 
     /// Starts watching an address that has come up on an interface.
-    pub fn watch_address(&self, interface: u32, address: IpAddr, group: MonitoredGroup) {
+    pub(crate) fn watch_address(&self, interface: u32, address: IpAddr, group: MonitoredGroup) {
         let guard = AddressDefence::new(clock::now());
         let monitored = &mut self.shared.monitored();
         monitored.insert((interface, address), (group, guard));
@@ -105,7 +105,7 @@ impl ConflictMonitor {
     }
 
     /// Stops watching an address on an interface.
-    pub fn forget_address(&self, interface: u32, address: IpAddr) {
+    pub(crate) fn forget_address(&self, interface: u32, address: IpAddr) {
         self.shared.monitored().remove(&(interface, address));
         lock(&self.shared.told).remove(&(interface, address));
         self.shared.bell(address.is_ipv4()).notify_one();

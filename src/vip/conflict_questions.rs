@@ -32,10 +32,10 @@ const ROUND: Duration = Duration::from_secs(60);
 const HEAD_START: Duration = Duration::from_secs(5);
 
 /// The kernel's number of an interface, and an address on it.
-pub type Place = (u32, IpAddr);
+pub(crate) type Place = (u32, IpAddr);
 
 /// Asks for addresses, and knows which machines answer for every address.
-pub struct ConflictQuestions {
+pub(crate) struct ConflictQuestions {
     netlink: Arc<Netlink>,
     announcements: Arc<AnnouncementQueue>,
     /// Addresses that only this host has, and who answers for them all the same.
@@ -51,7 +51,7 @@ struct Control {
 
 impl ConflictQuestions {
     /// Creates it on top of these connections.
-    pub fn new(netlink: Arc<Netlink>, announcements: Arc<AnnouncementQueue>) -> Self {
+    pub(crate) fn new(netlink: Arc<Netlink>, announcements: Arc<AnnouncementQueue>) -> Self {
         Self {
             netlink,
             announcements,
@@ -60,7 +60,7 @@ impl ConflictQuestions {
     }
 
     /// Asks for each of these addresses once, evenly spread over the time of a round.
-    pub async fn ask_for_all(&self, places: &[Place]) {
+    pub(crate) async fn ask_for_all(&self, places: &[Place]) {
         self.ask_for_own(places).await;
         sleep(HEAD_START).await;
         let gap = ROUND / u32::try_from(places.len()).unwrap_or(u32::MAX).max(1);
@@ -71,12 +71,12 @@ impl ConflictQuestions {
     }
 
     /// Returns whether this is an address of this host itself that was asked for.
-    pub fn is_control(&self, place: Place) -> bool {
+    pub(crate) fn is_control(&self, place: Place) -> bool {
         self.controls().contains_key(&place)
     }
 
     /// Records that another machine answers for an address of this host itself.
-    pub fn control_answered(&self, place: Place, by: Mac) {
+    pub(crate) fn control_answered(&self, place: Place, by: Mac) {
         if let Some(control) = self.controls().get_mut(&place) {
             control.answered_by = Some(by);
             if control.told.replace(by) != Some(by) {
@@ -92,7 +92,7 @@ impl ConflictQuestions {
     }
 
     /// Returns whether a machine answers for every address on an interface.
-    pub fn answers_for_all(&self, interface: u32, mac: Mac) -> bool {
+    pub(crate) fn answers_for_all(&self, interface: u32, mac: Mac) -> bool {
         let controls = self.controls();
         let mut here = controls.iter().filter(|((at, _), _)| *at == interface);
         here.any(|(_, control)| control.answered_by == Some(mac))

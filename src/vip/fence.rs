@@ -31,7 +31,7 @@ use crate::process::privileges;
 const SHORTEST_RENEWAL: Duration = Duration::from_millis(20);
 
 /// The kernel's fence.
-pub trait KernelFence: Send + Sync + 'static {
+pub(crate) trait KernelFence: Send + Sync + 'static {
     /// As [`Fence::hold`].
     ///
     /// # Errors
@@ -109,7 +109,7 @@ impl KernelFence for Fence {
 }
 
 /// The fence, and the addresses of this process that are in it.
-pub struct AddressFence<K = Fence> {
+pub(crate) struct AddressFence<K = Fence> {
     kernel: Arc<K>,
     leases: Arc<Mutex<Leases>>,
     changes: mpsc::UnboundedSender<Change>,
@@ -122,7 +122,7 @@ impl AddressFence {
     /// # Errors
     ///
     /// Why this host has none, in a few words.
-    pub fn open() -> Result<Self, String> {
+    pub(crate) fn open() -> Result<Self, String> {
         Self::start(Fence::open)
     }
 
@@ -185,7 +185,7 @@ impl<K: KernelFence> AddressFence<K> {
     }
 
     /// Returns why the fence is not there at present, if somebody has removed it.
-    pub fn trouble(&self) -> watch::Receiver<Option<String>> {
+    pub(crate) fn trouble(&self) -> watch::Receiver<Option<String>> {
         self.trouble.subscribe()
     }
 
@@ -215,7 +215,7 @@ impl<K: KernelFence> AddressFence<K> {
     /// Records an address that an earlier process has put on this interface. If that process had it
     /// muted at the end of its lease, that stays so. But if somebody removes the fence now, nobody knows
     /// that end, and the address is mute until it has a lease again.
-    pub fn inherit(&self, link: &Link, address: IpAddr) {
+    pub(crate) fn inherit(&self, link: &Link, address: IpAddr) {
         let is_there = self.kernel.has(address).unwrap_or(true);
         let stage = if is_there {
             Stage::Inherited
@@ -260,7 +260,12 @@ impl<K: KernelFence> AddressFence<K> {
     /// # Errors
     ///
     /// Those of [`Fence::hold`], or [`Error::NoAnswer`] if the kernel has not done it before `end`.
-    pub async fn mute_at(&self, link: &Link, address: IpAddr, end: Timestamp) -> Result<(), Error> {
+    pub(crate) async fn mute_at(
+        &self,
+        link: &Link,
+        address: IpAddr,
+        end: Timestamp,
+    ) -> Result<(), Error> {
         let is_confirmed = {
             let mut leases = self.leases();
             let lease = leases.entry(link, address);
@@ -294,7 +299,12 @@ impl<K: KernelFence> AddressFence<K> {
     /// # Errors
     ///
     /// [`Error::NoAnswer`] if too little is left of the lease.
-    pub fn prolong(&self, link: &Link, address: IpAddr, end: Timestamp) -> Result<(), Error> {
+    pub(crate) fn prolong(
+        &self,
+        link: &Link,
+        address: IpAddr,
+        end: Timestamp,
+    ) -> Result<(), Error> {
         let is_given = {
             let mut leases = self.leases();
             let lease = leases.entry(link, address);
@@ -361,15 +371,6 @@ impl<K: KernelFence> AddressFence<K> {
         if !is_exempt {
             self.until_made().await;
         }
-    }
-
-    /// Forgets an address that is off.
-    pub async fn release(&self, address: IpAddr) {
-        let lease = self.leases().fenced.remove(&address);
-        if lease.is_some_and(|lease| lease.stage > Stage::Outside) {
-            let _ = self.changes.send(Change::Release(address));
-        }
-        self.hand_back(&[address]).await;
     }
 
     /// Leaves addresses to whichever process manages them next, once all changes are made. One that may be up stays mute.

@@ -34,7 +34,7 @@ use crate::vip::task::Kernel;
 use crate::vip::unmarked::UnmarkedAddress;
 
 /// A virtual IP, the interface that it belongs on, and what is known of both.
-pub struct LinkKernel {
+pub(crate) struct LinkKernel {
     vip: config::Vip,
     shared: Arc<SharedKernel>,
     changes: Changes,
@@ -74,7 +74,7 @@ pub struct LinkKernel {
 
 impl LinkKernel {
     /// Starts watching the interface and the address, and changes neither.
-    pub fn new(
+    pub(crate) fn new(
         vip: config::Vip,
         hands: Arc<SharedKernel>,
         record: AddressFile,
@@ -616,7 +616,7 @@ impl Drop for LinkKernel {
 
 /// Returns whether the kernel stores `IFA_PROTO` with an address (Linux 5.18). If it does, records
 /// in files are ignored.
-pub fn marks_addresses() -> bool {
+pub(crate) fn marks_addresses() -> bool {
     is_at_least((5, 18))
 }
 

@@ -38,7 +38,7 @@ const ASKED: usize = 8;
 const SHARED: Duration = Duration::from_millis(50);
 
 /// Finds out who answers on a network, for all groups of a process.
-pub struct Reach {
+pub(crate) struct Reach {
     netlink: Arc<Netlink>,
     asker: Arc<Asker>,
     answers: Mutex<BTreeMap<Question, Arc<Answer>>>,
@@ -74,7 +74,7 @@ impl Reply {
 
 impl Reach {
     /// Creates it on top of these connections.
-    pub fn new(netlink: Arc<Netlink>, announcements: Arc<AnnouncementQueue>) -> Self {
+    pub(crate) fn new(netlink: Arc<Netlink>, announcements: Arc<AnnouncementQueue>) -> Self {
         Self {
             netlink,
             asker: Arc::clone(&announcements.asker),
@@ -87,7 +87,7 @@ impl Reach {
     ///
     /// Returns `None` if nobody can be asked there. Waits `within` for answers, and less than that again to
     /// tell a proxy.
-    pub async fn ask(
+    pub(crate) async fn ask(
         &self,
         interface: &str,
         leader: Option<IpAddr>,

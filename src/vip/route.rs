@@ -6,7 +6,7 @@ use crate::config;
 
 /// Returns whether this host reaches the network of an address only by a route of ours while it
 /// holds the address.
-pub fn needs_route(
+pub(crate) fn needs_route(
     tables: &Tables,
     link: &Link,
     vip: &config::Vip,
@@ -21,7 +21,7 @@ pub fn needs_route(
 /// Returns whether this host reaches the network of an address through a gateway, and would not
 /// reach it by a direct route. That is so if it has an address there as a single host, as is common
 /// in clouds.
-pub fn goes_by_gateway(
+pub(crate) fn goes_by_gateway(
     tables: &Tables,
     link: &Link,
     vip: &config::Vip,

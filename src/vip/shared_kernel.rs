@@ -16,7 +16,7 @@ use crate::vip::conflict_monitor::ConflictMonitor;
 use crate::vip::fence::AddressFence;
 
 /// One connection to the kernel and a few packet sockets, however many addresses there are.
-pub struct SharedKernel {
+pub(crate) struct SharedKernel {
     /// Runs the tasks of all addresses. They share one thread with the announcements, so that no address is
     /// removed between the look that finds it and the frame that announces it.
     pub runtime: Handle,
@@ -46,7 +46,7 @@ impl SharedKernel {
     /// # Errors
     ///
     /// [`Error::Permission`] without `CAP_NET_RAW`, [`Error::Refused`].
-    pub fn open(
+    pub(crate) fn open(
         options: AddressOptions,
         kernel_lease: KernelLease,
         clock: BootClock,

@@ -6,10 +6,10 @@
 use std::fmt;
 
 /// What a message says of an endpoint that is not used because of its cluster.
-pub const OTHER_CLUSTER: &str = "an endpoint belongs to another cluster";
+pub(crate) const OTHER_CLUSTER: &str = "an endpoint belongs to another cluster";
 
 /// What etcd says of a user that it does not know by this password.
-pub const WRONG_PASSWORD: &str = "authentication failed";
+pub(crate) const WRONG_PASSWORD: &str = "authentication failed";
 
 /// Why a request has failed. A message about several endpoints may have several causes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

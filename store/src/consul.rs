@@ -41,7 +41,7 @@ mod servers;
 pub mod service;
 pub mod session;
 mod tenancy;
-pub mod token;
+pub(crate) mod token;
 mod transport;
 pub mod txn;
 

@@ -37,7 +37,7 @@ use crate::text::{is_name, shorten};
 
 /// How many candidates of a group are read at most. If there are more, those that come later by name
 /// are left out.
-pub const MAX_CANDIDATES: usize = GroupRead::MAX_CANDIDATES;
+pub(crate) const MAX_CANDIDATES: usize = GroupRead::MAX_CANDIDATES;
 
 /// How many known hosts of a group are read at most.
 pub const MAX_KNOWN: usize = 2 * MAX_CANDIDATES;
@@ -76,7 +76,7 @@ pub fn candidate_key(trigger_key: &str, value: &str) -> String {
 }
 
 /// Returns the key of a witness's entry.
-pub fn witness_key(trigger_key: &str, value: &str) -> String {
+pub(crate) fn witness_key(trigger_key: &str, value: &str) -> String {
     format!("{trigger_key}/{WITNESSES}{value}")
 }
 
@@ -146,7 +146,7 @@ pub struct Entry {
 }
 
 /// Returns the content of a candidate's entry. `since` is when the host became a candidate.
-pub fn describe(
+pub(crate) fn describe(
     candidate: &Candidate,
     vips: &[IpAddr],
     since: SystemTime,

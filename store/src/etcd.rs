@@ -36,5 +36,5 @@ mod wire;
 pub use self::client::Client;
 pub use self::connection::EtcdConnection;
 pub use self::liveness::DAEMONS;
-pub use self::member::BuildError;
+pub(crate) use self::member::BuildError;
 pub use self::transport::Transport;

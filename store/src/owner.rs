@@ -9,7 +9,7 @@ pub(crate) use self::guard::{Guarded, OwnerLooks};
 
 /// The program that a key seems to belong to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Owner {
+pub(crate) enum Owner {
     /// The key is `leader`, with `initialize` and `config` beside it.
     Patroni,
     /// A session that is none of ours holds the key without the lock flag. Contains its name, or its id.
@@ -18,7 +18,7 @@ pub enum Owner {
 
 impl Owner {
     /// Returns whose the key seems to be, and what to use instead.
-    pub fn words(&self, key: &str) -> (String, &'static str) {
+    pub(crate) fn words(&self, key: &str) -> (String, &'static str) {
         match self {
             Self::Patroni => (
                 format!(

@@ -10,13 +10,13 @@ const MAX_SESSION: usize = 64;
 const MAX_NODE: usize = 256;
 
 /// How many characters of a text from outside are shown at most.
-pub const SHOWN: usize = 200;
+pub(crate) const SHOWN: usize = 200;
 
 /// Checks a session id.
 ///
 /// # Errors
 /// What is wrong with the id, for an operator.
-pub fn session(text: &str) -> Result<SessionId, String> {
+pub(crate) fn session(text: &str) -> Result<SessionId, String> {
     let fits = (1..=MAX_SESSION).contains(&text.len());
     if fits && text.bytes().all(|byte| byte.is_ascii_graphic()) {
         Ok(SessionId::new(text))
@@ -32,7 +32,7 @@ pub fn session(text: &str) -> Result<SessionId, String> {
 ///
 /// # Errors
 /// What is wrong with the name, for an operator.
-pub fn node(text: String) -> Result<String, String> {
+pub(crate) fn node(text: String) -> Result<String, String> {
     if is_name(&text, MAX_NODE) {
         Ok(text)
     } else {
@@ -45,7 +45,7 @@ pub fn node(text: String) -> Result<String, String> {
 
 /// Returns whether a text is a valid name: not blank, at most `most` bytes long, and without
 /// control characters.
-pub fn is_name(text: &str, most: usize) -> bool {
+pub(crate) fn is_name(text: &str, most: usize) -> bool {
     !text.trim().is_empty() && text.len() <= most && !text.chars().any(char::is_control)
 }
 

@@ -4,7 +4,7 @@ use core::time::Duration;
 
 /// Pauses that double from 100 ms to 5 s. Jitter shortens each by up to half.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Backoff {
+pub(crate) struct Backoff {
     failures: u32,
 }
 
@@ -13,7 +13,7 @@ impl Backoff {
     const LONGEST: Duration = Duration::from_secs(5);
 
     /// Counts one more failure and returns how long to wait before the next try.
-    pub fn next(&mut self, rng: &mut fastrand::Rng) -> Duration {
+    pub(crate) fn next(&mut self, rng: &mut fastrand::Rng) -> Duration {
         let pause = Self::FIRST
             .saturating_mul(1 << self.failures.min(8))
             .min(Self::LONGEST);
@@ -24,18 +24,18 @@ impl Backoff {
     /// Returns the timeout of the next request, where `first` is the timeout of the first one. It
     /// doubles with each failure, up to eight times `first`, so that a request which always takes
     /// longer is answered in the end.
-    pub fn patience(&self, first: Duration) -> Duration {
+    pub(crate) fn patience(&self, first: Duration) -> Duration {
         first * (1 << self.failures.min(3))
     }
 
     /// Starts again with the shortest pause, after a success.
-    pub fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         self.failures = 0;
     }
 }
 
 /// Returns a random pause between half of `pause` and `pause`.
-pub fn jitter(pause: Duration, rng: &mut fastrand::Rng) -> Duration {
+pub(crate) fn jitter(pause: Duration, rng: &mut fastrand::Rng) -> Duration {
     pause / 2 + pause.mul_f64(rng.f64() / 2.0)
 }
 

@@ -367,7 +367,7 @@ pub enum FailureKind {
 
 /// A request that is under way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Pending {
+pub(crate) struct Pending {
     /// The id of the request.
     pub op: OpId,
     /// When the machine issued the request. That is never after it was sent.

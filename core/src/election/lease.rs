@@ -249,7 +249,7 @@ impl LeaseTerms {
     }
 
     /// Returns how long a host that is no voter waits after a leader was lost.
-    pub const fn unlisted_wait(&self) -> Duration {
+    pub(crate) const fn unlisted_wait(&self) -> Duration {
         self.unlisted_wait
     }
 
@@ -353,7 +353,7 @@ impl LeaseTerms {
     }
 
     /// Returns the interval between two confirms of a leader whose voters all answer.
-    pub fn relaxed_interval(&self) -> Duration {
+    pub(crate) fn relaxed_interval(&self) -> Duration {
         let often = self.confirm_interval();
         let rarely = (self.lock_delay / 2).max(Duration::from_secs(1));
         rarely.min(self.ttl / 4).max(often)
@@ -492,7 +492,7 @@ impl Lease {
 
     /// Returns the lifetime with which the kernel may be given the address at `now`. Returns `None`
     /// if the kernel must not be given the address any more.
-    pub fn kernel_lifetime(&self, now: Timestamp) -> Option<KernelLifetime> {
+    pub(crate) fn kernel_lifetime(&self, now: Timestamp) -> Option<KernelLifetime> {
         if !self.is_live(now) {
             return None;
         }
@@ -518,7 +518,7 @@ impl Lease {
 
     /// Returns when to prolong the address for the last time: just before the lifetime would be
     /// less than one whole second.
-    pub fn last_refresh(&self) -> Timestamp {
+    pub(crate) fn last_refresh(&self) -> Timestamp {
         let reserve = KERNEL_LATENESS + Duration::from_secs(1) + TIMER_LATENESS;
         if self.terms.lock_delay < STRICT_LOCK_DELAY {
             self.end()

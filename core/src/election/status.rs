@@ -405,7 +405,7 @@ pub enum Feature {
 
 impl Feature {
     /// Returns what the machine is doing when it sends requests for this feature.
-    pub const fn doing(self) -> StoreOperation {
+    pub(crate) const fn doing(self) -> StoreOperation {
         match self {
             Self::Candidates => StoreOperation::Standing,
             Self::Liveness => StoreOperation::Living,

@@ -52,7 +52,7 @@ pub const UNLISTED_WAIT: Duration = Duration::from_secs(600);
 /// How long a host goes on vouching for a leader that has lost the lock and takes itself for well, although
 /// another host could lead. A Consul agent that was restarted may take two minutes to tell its servers that
 /// the leader's check passes, and there is no session until then.
-pub const LOYALTY: Duration = Duration::from_secs(150);
+pub(crate) const LOYALTY: Duration = Duration::from_secs(150);
 
 /// Tells a host from its replacement, which has the same trigger value. A clone may have the same one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

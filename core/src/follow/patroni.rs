@@ -33,7 +33,7 @@ impl Answer {
         self.status == 200
     }
 
-    pub const fn says_no(&self) -> bool {
+    pub(crate) const fn says_no(&self) -> bool {
         self.status == 503
     }
 

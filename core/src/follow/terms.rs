@@ -13,7 +13,7 @@ pub const LOCK_DELAY: Duration = Duration::from_secs(4);
 pub const LEAST_LOCK_DELAY: Duration = Duration::from_secs(3);
 
 /// The lock-delay of a follower with a fence. Only the followers to which it has announced this may rely on it.
-pub const SHORT_LOCK_DELAY: Duration = Duration::from_secs(1);
+pub(crate) const SHORT_LOCK_DELAY: Duration = Duration::from_secs(1);
 
 /// What a process can do besides reading, and what it inherits from the previous process.
 #[derive(Clone, Copy, Debug, Default)]

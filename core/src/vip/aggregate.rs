@@ -27,7 +27,7 @@ use crate::election::target::{VipOrder, VipReport, VipTarget};
 
 /// Combines the last report of each address into one report for the group. Returns `None` until
 /// each address has made one.
-pub fn report(last: &[Option<VipReport>]) -> Option<VipReport> {
+pub(crate) fn report(last: &[Option<VipReport>]) -> Option<VipReport> {
     let known = last.iter().flatten();
     if last.is_empty() || known.clone().count() < last.len() {
         return None;
@@ -44,7 +44,7 @@ pub fn report(last: &[Option<VipReport>]) -> Option<VipReport> {
 /// Returns the order for one address, given the last reports of the `others`. It is the machine's
 /// order, unless one of the others is blocked and this address should be held: then it is to be
 /// off.
-pub fn order_for<'a>(
+pub(crate) fn order_for<'a>(
     order: &VipOrder,
     mut others: impl Iterator<Item = &'a Option<VipReport>>,
 ) -> VipOrder {

@@ -51,7 +51,7 @@ impl Announcing {
 
 /// When to announce one address: a burst at first, then a refresh at long intervals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Schedule {
+pub(crate) struct Schedule {
     announcing: Announcing,
     burst_left: u32,
     next: Option<Timestamp>,
@@ -59,7 +59,7 @@ pub struct Schedule {
 
 impl Schedule {
     /// Creates a schedule whose first announcement is due at `now`.
-    pub fn start(announcing: Announcing, now: Timestamp) -> Self {
+    pub(crate) fn start(announcing: Announcing, now: Timestamp) -> Self {
         Self {
             announcing,
             burst_left: announcing.count,
@@ -68,12 +68,12 @@ impl Schedule {
     }
 
     /// Returns when the next announcement is due, if there is one.
-    pub fn next(&self) -> Option<Timestamp> {
+    pub(crate) fn next(&self) -> Option<Timestamp> {
         self.next
     }
 
     /// Records an announcement sent at `now`.
-    pub fn sent(&mut self, now: Timestamp) {
+    pub(crate) fn sent(&mut self, now: Timestamp) {
         self.burst_left = self.burst_left.saturating_sub(1);
         let pause = match self.burst_left {
             0 => self.announcing.refresh,

@@ -30,7 +30,7 @@ pub enum Outcome {
 
 /// Counts the answers of one leader's address.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct AnswerCount {
+pub(crate) struct AnswerCount {
     answers: u32,
     misses: u32,
     /// When the first of these misses was asked.
@@ -42,7 +42,7 @@ pub struct AnswerCount {
 
 impl AnswerCount {
     /// Counts a question that was asked at `asked_at`.
-    pub fn count(&mut self, asked_at: Timestamp, outcome: Outcome) {
+    pub(crate) fn count(&mut self, asked_at: Timestamp, outcome: Outcome) {
         match outcome {
             Outcome::Answered => {
                 (self.misses, self.missed_since) = (0, None);
@@ -74,12 +74,12 @@ impl AnswerCount {
 
     /// Returns whether one more question without an answer would make the address count as silent. Only then
     /// does it matter whether this host is cut off.
-    pub const fn is_in_doubt(&self) -> bool {
+    pub(crate) const fn is_in_doubt(&self) -> bool {
         self.misses + 1 >= MISSES
     }
 
     /// Returns whether the last question contradicts the verdict, so that the next one should follow soon.
-    pub const fn is_changing(&self) -> bool {
+    pub(crate) const fn is_changing(&self) -> bool {
         match self.verdict {
             Some(Reachability::SilentSince(_)) => self.answers > 0,
             Some(Reachability::Answers) | None => self.misses > 0,
@@ -87,7 +87,7 @@ impl AnswerCount {
     }
 
     /// Returns the verdict on a group with these addresses: it is silent if one of them is.
-    pub fn verdict_of(all: &[Self]) -> Option<Reachability> {
+    pub(crate) fn verdict_of(all: &[Self]) -> Option<Reachability> {
         let silences = all.iter().filter_map(|one| match one.verdict? {
             Reachability::SilentSince(since) => Some(since),
             Reachability::Answers => None,
@@ -100,7 +100,7 @@ impl AnswerCount {
     }
 
     /// Returns whether the address answers, if that is known.
-    pub const fn verdict(&self) -> Option<Reachability> {
+    pub(crate) const fn verdict(&self) -> Option<Reachability> {
         self.verdict
     }
 }

@@ -40,7 +40,7 @@ pub fn holders(
 }
 
 /// Returns whether somebody has each address that was asked.
-pub fn are_all_held(replies: &[(IpAddr, Reply)]) -> bool {
+pub(crate) fn are_all_held(replies: &[(IpAddr, Reply)]) -> bool {
     !replies.is_empty() && holders(replies, true).count() == replies.len()
 }
 
@@ -55,7 +55,7 @@ pub struct Duplicates {
 
 impl Duplicates {
     /// Records the question before a takeover. Returns the machine that holds back the lock and the whole group.
-    pub fn before_lock(
+    pub(crate) fn before_lock(
         &mut self,
         replies: &[(IpAddr, Reply)],
         counts_strangers: bool,
@@ -75,7 +75,7 @@ impl Duplicates {
     }
 
     /// Records a leader's question. `lacking` are the addresses that are not up on this host.
-    pub fn while_leading(&mut self, replies: &[(IpAddr, Reply)], lacking: &[IpAddr]) {
+    pub(crate) fn while_leading(&mut self, replies: &[(IpAddr, Reply)], lacking: &[IpAddr]) {
         for (address, _) in replies {
             if let Some((_, silences)) = self.taken.get_mut(address) {
                 *silences += 1;
@@ -97,7 +97,7 @@ impl Duplicates {
     }
 
     /// Replaces what this standby knows by what its leader reports.
-    pub fn follow_leader(&mut self, reported: &[(IpAddr, [u8; 6])]) {
+    pub(crate) fn follow_leader(&mut self, reported: &[(IpAddr, [u8; 6])]) {
         if !self.has_asked() {
             let taken = reported
                 .iter()
@@ -114,7 +114,7 @@ impl Duplicates {
     }
 
     /// Makes the next tenure ask anew.
-    pub fn end_tenure(&mut self) {
+    pub(crate) fn end_tenure(&mut self) {
         self.withheld = None;
         for (_, silences) in self.taken.values_mut() {
             *silences = 0;
@@ -122,12 +122,12 @@ impl Duplicates {
     }
 
     /// Returns whether the first question of this tenure has ended.
-    pub const fn has_asked(&self) -> bool {
+    pub(crate) const fn has_asked(&self) -> bool {
         self.withheld.is_some()
     }
 
     /// Returns the machine because of which this leader does not add an address. It has another one if this was not asked.
-    pub fn withholds(&self, address: IpAddr) -> Option<Occupant> {
+    pub(crate) fn withholds(&self, address: IpAddr) -> Option<Occupant> {
         self.withheld.as_ref()?.get(&address)?;
         let taken = self.taken.get(&address).or(self.taken.values().next());
         taken.map(|(occupant, _)| *occupant)

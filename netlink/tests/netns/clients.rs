@@ -78,7 +78,7 @@ pub(crate) async fn given_up(world: World) -> Outcome {
         // The address is removed first, so that the client does not notice the end.
         netlink.remove(&eth0, vip)?;
         let resets = Resets::open(vip.address())?;
-        let refused = resets.send(at, client.local_addr()?);
+        let refused = resets.send(None, at, client.local_addr()?);
         assert!(refused.is_err(), "{address} is not here");
         connections.end(&found[0])?;
         connections.end(&found[0])?;
@@ -93,7 +93,7 @@ pub(crate) async fn given_up(world: World) -> Outcome {
         }
         client.set_read_timeout(Some(PATIENCE))?;
         for one in [&client, &healthy] {
-            resets.send(at, one.local_addr()?)?;
+            resets.send(None, at, one.local_addr()?)?;
         }
         let end = client.read(&mut [0]).map_err(|error| error.kind());
         assert_eq!(end, Err(ErrorKind::ConnectionReset), "{address}");

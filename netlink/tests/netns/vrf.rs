@@ -49,7 +49,7 @@ pub(crate) async fn muted_and_reset(world: World) -> Outcome {
 
         fence.hold(&eth0, vip.address(), || PATIENCE)?;
         let resets = Resets::open(vip.address())?;
-        resets.send_through(Some(eth0.index), service, client.local_addr()?)?;
+        resets.send(Some(eth0.index), service, client.local_addr()?)?;
         client.set_read_timeout(Some(PATIENCE))?;
         let end = client.read(&mut [0]).map_err(|error| error.kind());
         assert_eq!(end, Err(ErrorKind::ConnectionReset), "{address}");

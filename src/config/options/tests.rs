@@ -81,6 +81,4 @@ fn a_value_is_named_by_the_word_of_its_row() {
     }
     same(&CHECK_MODE, CheckMode::name);
     same(&KERNEL_LEASE, KernelLease::name);
-    same(&LOG_FORMAT, LogFormat::name);
-    same(&METRICS, MetricsDetail::name);
 }

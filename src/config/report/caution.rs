@@ -9,10 +9,6 @@ use super::super::origin::Origin;
 
 /// What is suspicious about a value, and what to do about it.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[expect(
-    missing_docs,
-    reason = "the messages say it, and fields are the words in them"
-)]
 pub enum WarningKind {
     #[error("is an older name, which only vip-manager up to 4.2 reads; write {new}")]
     OlderName { new: String },

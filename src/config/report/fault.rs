@@ -12,10 +12,6 @@ use crate::cli::similar::similar;
 
 /// What is wrong with a value, and how to correct it.
 #[derive(Debug, Error)]
-#[expect(
-    missing_docs,
-    reason = "the messages say it, and fields are the words in them"
-)]
 pub enum Fault {
     // Files.
     #[error(

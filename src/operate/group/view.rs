@@ -137,7 +137,7 @@ pub enum HostRole {
 
 impl HostRole {
     /// Returns the role as it is printed for people. JSON has the names of the variants.
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Leader => "leader",
             Self::Candidate => "standby",
@@ -165,19 +165,19 @@ impl HostView {
 
 impl GroupView {
     /// Finds a host by its trigger value.
-    pub fn host(&self, value: &str) -> Option<&HostView> {
+    pub(crate) fn host(&self, value: &str) -> Option<&HostView> {
         self.hosts.iter().find(|host| host.host == value)
     }
 
     /// Returns the candidates, without the leader.
-    pub fn candidates(&self) -> impl Iterator<Item = &HostView> {
+    pub(crate) fn candidates(&self) -> impl Iterator<Item = &HostView> {
         self.hosts
             .iter()
             .filter(|host| host.role == HostRole::Candidate)
     }
 
     /// Returns the host that the command runs on, if it takes part.
-    pub fn here(&self) -> Option<&HostView> {
+    pub(crate) fn here(&self) -> Option<&HostView> {
         self.hosts.iter().find(|host| host.here)
     }
 }

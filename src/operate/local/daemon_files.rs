@@ -20,7 +20,7 @@ use crate::runtime::control::FILES;
 
 /// Returns the configuration that the daemon of these files has in force, and says so. `None` if the files count
 /// as they are. `cli` and `sources` are what they were read with, and `mistakes` what is wrong with them.
-pub fn configuration_in_force(
+pub(crate) fn configuration_in_force(
     settings: &Settings,
     typed: &[OsString],
     cli: &Cli,

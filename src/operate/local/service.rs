@@ -63,7 +63,7 @@ pub(crate) fn look_at_machine(config: &Config) -> Option<Look> {
 }
 
 /// Returns why no daemon runs on this host, and what to do, as far as systemd knows it.
-pub fn why_none_runs() -> String {
+pub(crate) fn why_none_runs() -> String {
     let reasons: Vec<String> = units().iter().filter_map(why).collect();
     match reasons.as_slice() {
         [] => "no vip-elector runs on this host".to_owned(),
@@ -110,7 +110,7 @@ fn stopped(about: &Unit) -> Option<Reason> {
 }
 
 /// Returns which commands check the files of this host's services; `None` if systemd knows none.
-pub fn how_to_check() -> Option<String> {
+pub(crate) fn how_to_check() -> Option<String> {
     let units = units();
     let commands = units.iter().filter_map(|about| {
         let (unit, check) = (loaded(about)?, check(about)?);

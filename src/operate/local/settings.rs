@@ -37,7 +37,7 @@ const LISTED: usize = 20;
 
 /// The settings of a command.
 #[derive(Debug)]
-pub struct Settings {
+pub(crate) struct Settings {
     /// The flags: those that were typed, after those of the daemon.
     pub cli: Cli,
     /// The daemon whose settings are used, and how it was started.
@@ -46,7 +46,7 @@ pub struct Settings {
 
 /// Why there are no settings.
 #[derive(Debug, Error)]
-pub enum SettingsError {
+pub(crate) enum SettingsError {
     /// Only root can see how the daemon was started.
     #[error("only root may ask the vip-elector of this host: sudo vip-elector {command}")]
     NotRoot {
@@ -106,7 +106,7 @@ impl Settings {
     ///
     /// # Errors
     /// When a daemon runs whose settings this user may not use, or several do.
-    pub fn of(typed: &[OsString], cli: Cli) -> Result<Self, SettingsError> {
+    pub(crate) fn of(typed: &[OsString], cli: Cli) -> Result<Self, SettingsError> {
         match names_a_group(&cli) {
             true if cli.flags.daemon.is_some() => return Err(SettingsError::NotNeeded),
             true => return Ok(Self { cli, daemon: None }),
@@ -142,7 +142,7 @@ impl Settings {
     ///
     /// # Errors
     /// See [`of`](Self::of).
-    pub fn of_each(typed: &[OsString], cli: &Cli) -> Result<Vec<Self>, SettingsError> {
+    pub(crate) fn of_each(typed: &[OsString], cli: &Cli) -> Result<Vec<Self>, SettingsError> {
         if !is_about_host(cli) {
             return Ok(Vec::new());
         }
@@ -187,25 +187,25 @@ impl Settings {
     }
 
     /// Returns whether they are those of a daemon.
-    pub const fn has_daemon(&self) -> bool {
+    pub(crate) const fn has_daemon(&self) -> bool {
         self.daemon.is_some()
     }
 
     /// Returns what the daemon says whose settings these are; nothing if they are not those of a daemon.
-    pub fn reports(&self) -> Vec<GroupReport> {
+    pub(crate) fn reports(&self) -> Vec<GroupReport> {
         let daemon = self.daemon.as_ref();
         daemon.map_or_else(Vec::new, |(daemon, _)| daemon.reports(PATIENCE))
     }
 
     /// Returns the user and the group of the daemon whose settings these are.
-    pub fn user(&self) -> Option<(u32, u32)> {
+    pub(crate) fn user(&self) -> Option<(u32, u32)> {
         self.daemon
             .as_ref()
             .map(|(_, startup)| startup.rights.user())
     }
 
     /// Returns a variable of the environment that counts.
-    pub fn environment(&self, name: &str) -> Option<String> {
+    pub(crate) fn environment(&self, name: &str) -> Option<String> {
         match &self.daemon {
             Some((_, startup)) => {
                 let value = startup.environment.get(OsStr::new(name))?;
@@ -219,7 +219,7 @@ impl Settings {
     ///
     /// # Errors
     /// When the kernel does not allow to change the rights of this process.
-    pub fn reading<T>(&self, read: impl FnOnce() -> T) -> Result<T, privileges::Error> {
+    pub(crate) fn reading<T>(&self, read: impl FnOnce() -> T) -> Result<T, privileges::Error> {
         match &self.daemon {
             Some((_, startup)) => startup.rights.during(read),
             None => Ok(read()),

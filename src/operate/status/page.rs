@@ -9,7 +9,7 @@ use crate::operate::{Error, write};
 ///
 /// # Errors
 /// When the daemon does not listen, or nothing can be printed.
-pub fn open_page(listen: Option<SocketAddr>) -> Result<(), Error> {
+pub(crate) fn open_page(listen: Option<SocketAddr>) -> Result<(), Error> {
     let Some(listen) = listen else {
         let why = "the daemon has no page: set --listen=127.0.0.1:8548, or listen in its file";
         return Err(Error::Refused(why.to_owned()));

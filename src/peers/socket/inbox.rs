@@ -148,7 +148,7 @@ impl Inbox {
     }
 
     /// Returns the hosts that receive this group's heartbeats. The result stays up to date.
-    pub fn listeners(&self) -> Listeners {
+    pub(crate) fn listeners(&self) -> Listeners {
         self.listeners.clone()
     }
 

@@ -19,7 +19,7 @@ const LATELY: Duration = Duration::from_secs(45);
 
 /// The hosts that receive the heartbeats of a group's leader on this host.
 #[derive(Clone, Debug)]
-pub struct Listeners {
+pub(crate) struct Listeners {
     socket: PeerSocket,
     inside: Arc<Mutex<ListenerState>>,
 }
@@ -65,7 +65,7 @@ impl Listeners {
 
     /// Returns the last session that led here, and the hosts that have recently received its
     /// heartbeats.
-    pub fn now(&self, now: Timestamp) -> Option<(SessionId, Vec<Contact>)> {
+    pub(crate) fn now(&self, now: Timestamp) -> Option<(SessionId, Vec<Contact>)> {
         let mut inside = lock(&self.inside);
         inside.hosts.retain(|_, at| now.since(*at) < LATELY);
         let hosts = inside.hosts.keys().map(|(address, secret)| Contact {
@@ -79,7 +79,7 @@ impl Listeners {
 
     /// Sends a part of a list to one of these hosts. It is lost if it cannot be sent at once. Any
     /// thread may call this.
-    pub fn tell(&self, host: &Contact, part: &UnsignedPart) {
+    pub(crate) fn tell(&self, host: &Contact, part: &UnsignedPart) {
         let bytes = part.sign(&Key::new(&host.secret));
         self.socket.send(host.address, &bytes);
     }

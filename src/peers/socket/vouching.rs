@@ -129,7 +129,7 @@ impl PeerSocket {
     }
 
     /// Returns whether the store's own leader runs on this host, which is kept up to date.
-    pub fn beside_store_leader(&self) -> Arc<AtomicBool> {
+    pub(crate) fn beside_store_leader(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.vouching.beside_store_leader)
     }
 
@@ -185,7 +185,7 @@ impl Inbox {
     }
 
     /// Makes [`vouch`](Self::vouch) say from now on that the leader cannot count on every answer.
-    pub const fn give_notice(&mut self) {
+    pub(crate) const fn give_notice(&mut self) {
         self.is_leaving = true;
     }
 

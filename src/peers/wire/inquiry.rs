@@ -14,7 +14,7 @@ use vip_core::election::peer::GroupId;
 use super::{MAGIC, VERSION, put, take};
 
 /// The length of a question and of an answer, in bytes.
-pub const LENGTH: usize = 22;
+pub(crate) const LENGTH: usize = 22;
 
 const QUESTION: u8 = 9;
 const ANSWER: u8 = 10;

@@ -26,7 +26,7 @@ use super::{ID, Key, MAGIC, SIGNATURE, SecretId, VERSION, hmac, take, uuid};
 pub const LONGEST: usize = 1200;
 
 /// How many connections of one address are listed at most.
-pub const MAX_CONNECTIONS: usize = 50_000;
+pub(crate) const MAX_CONNECTIONS: usize = 50_000;
 
 const KIND: u8 = 5;
 const HEAD: usize = 74;
@@ -163,7 +163,7 @@ impl<'a> Unverified<'a> {
     }
 
     /// Returns the id of the receiver's secret, as stated in the part.
-    pub const fn to(&self) -> SecretId {
+    pub(crate) const fn to(&self) -> SecretId {
         self.to
     }
 

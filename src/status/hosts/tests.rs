@@ -115,7 +115,7 @@ fn what_is_known_already_is_no_news() {
     );
     hosts.lead(at(1), None, false, unknown);
     assert!(!hosts.is_new_leader(None));
-    assert!(hosts.is_leaderless());
+    assert_eq!(hosts.leader, Some(None));
 }
 
 #[test]

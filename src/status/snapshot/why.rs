@@ -38,7 +38,7 @@ impl Snapshot {
 
     /// Returns how long this host will still wait for the last leader's lock-delay before it asks
     /// for the lock; `None` where it is not waiting for that.
-    pub fn lock_delay_left(&self, now: Timestamp) -> Option<Duration> {
+    pub(crate) fn lock_delay_left(&self, now: Timestamp) -> Option<Duration> {
         match self.reason()? {
             NotLeading::LockDelay(LockDelay::Until(until) | LockDelay::Unlisted(until)) => {
                 Some(until.since(now))

@@ -114,6 +114,12 @@ fn address() -> IpAddr {
     "192.0.2.9".parse().unwrap()
 }
 
+/// Takes a VIP that is off out of the fence, as a group does when it ends.
+async fn release(fence: &AddressFence<Kernel>, address: IpAddr) {
+    fence.exempt(address);
+    fence.hand_back(&[address]).await;
+}
+
 /// All tasks of these tests, like those of all groups, share one thread.
 #[tokio::test]
 async fn other_groups_go_on_while_a_change_waits_and_its_address_does_not() {
@@ -137,7 +143,7 @@ async fn other_groups_go_on_while_a_change_waits_and_its_address_does_not() {
     // A renewal does not wait.
     fence.mute_at(&eth0(), address(), end).await.unwrap();
     let releasing = Arc::clone(&fence);
-    let releasing = tokio::spawn(async move { releasing.release(address()).await });
+    let releasing = tokio::spawn(async move { release(&releasing, address()).await });
     sleep(Duration::from_millis(20)).await;
     assert!(!releasing.is_finished());
     // The address comes back before it is released. Then a renewal is not enough.
@@ -226,7 +232,7 @@ async fn an_address_of_an_earlier_process_is_mute_once_its_fence_was_removed() {
     };
     timeout(WAIT_TIMEOUT, removed).await.unwrap();
     assert_eq!(kernel.made(), ["restore", "mute 192.0.2.9"]);
-    fence.release(address()).await;
+    release(&fence, address()).await;
     assert_eq!(kernel.made()[2..], ["release 192.0.2.9"]);
 }
 
@@ -237,7 +243,7 @@ async fn an_address_that_needs_no_fence_is_taken_out_of_a_saved_ruleset() {
     for address in [address(), gone, fenced_again] {
         fence.exempt(address);
     }
-    fence.release(gone).await;
+    release(&fence, gone).await;
     let end = clock::now() + WAIT_TIMEOUT;
     fence.mute_at(&eth0(), fenced_again, end).await.unwrap();
     kernel.0.made.lock().unwrap().clear();
@@ -259,7 +265,7 @@ async fn an_address_that_was_never_fenced_is_not_taken_out() {
         let (kernel, fence) = open();
         kernel.0.has_more.store(has_more, Ordering::Relaxed);
         fence.inherit(&eth0(), address());
-        fence.release(address()).await;
+        release(&fence, address()).await;
         assert_eq!(!kernel.made().is_empty(), has_more);
     }
 }

@@ -152,14 +152,14 @@ impl Client {
     /// Returns the address that answered the newest consistent read. At that time, a raft leader
     /// with a majority was behind this address. `None` before the first such read, and if the
     /// answer came through a Unix socket.
-    pub fn answered_from(&self) -> Option<SocketAddr> {
+    pub(crate) fn answered_from(&self) -> Option<SocketAddr> {
         let from = &self.shared.answered_from;
         *lock(from)
     }
 
     /// Returns when a connection to an endpoint that this client may ask was last refused or broke, for
     /// any request of any clone. The agent may have restarted then.
-    pub fn interrupted_at(&self) -> Option<Instant> {
+    pub(crate) fn interrupted_at(&self) -> Option<Instant> {
         let interruptions = lock(&self.shared.interruptions);
         match &self.only {
             Some(only) => interruptions.get(only).copied(),
@@ -178,7 +178,7 @@ impl Client {
     }
 
     /// Starts a task that makes many requests, on the thread that sends them.
-    pub fn spawn<F>(&self, work: F) -> JoinHandle<F::Output>
+    pub(crate) fn spawn<F>(&self, work: F) -> JoinHandle<F::Output>
     where
         F: Future<Output: Send> + Send + 'static,
     {

@@ -109,7 +109,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`Failure`].
-    pub async fn watch_prefix(
+    pub(crate) async fn watch_prefix(
         &self,
         prefix: &str,
         index: u64,

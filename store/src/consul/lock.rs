@@ -40,12 +40,12 @@ fn guarding_list(flags: u64) -> Option<ListNumber> {
 }
 
 /// Returns whether a key with these flags is a lock of this program.
-pub fn is_lock(flags: u64) -> bool {
+pub(crate) fn is_lock(flags: u64) -> bool {
     flags == LOCK_FLAG || guarding_list(flags).is_some()
 }
 
 /// Returns the state of the lock at a key; `entry` is what the key holds.
-pub fn state(key: &str, entry: Option<&Entry>) -> LockState {
+pub(crate) fn state(key: &str, entry: Option<&Entry>) -> LockState {
     let Some(entry) = entry else {
         return LockState::Missing;
     };
@@ -78,7 +78,7 @@ pub fn state(key: &str, entry: Option<&Entry>) -> LockState {
 }
 
 /// Returns the command that deletes a key.
-pub fn delete_command(key: &str) -> String {
+pub(crate) fn delete_command(key: &str) -> String {
     format!("consul kv delete {}", shell_word(key))
 }
 

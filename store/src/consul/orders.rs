@@ -84,7 +84,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`Failure`]; `Changed` if one of the `stand_ins` is drained in the same way.
-    pub async fn drain_everywhere(
+    pub(crate) async fn drain_everywhere(
         &self,
         value: &str,
         note: &[u8],
@@ -103,7 +103,11 @@ impl Client {
     ///
     /// # Errors
     /// See [`Failure`].
-    pub async fn resume_everywhere(&self, value: &str, timeout: Duration) -> Result<(), Failure> {
+    pub(crate) async fn resume_everywhere(
+        &self,
+        value: &str,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
         let drain = host_drain_key(value);
         let doing = format!("resume {value} in all its groups");
         self.order_everywhere(&[Op::Delete(&drain)], &doing, timeout)
@@ -114,7 +118,7 @@ impl Client {
     ///
     /// # Errors
     /// The first [`Failure`]. The other groups may have been drained.
-    pub async fn drain_each(
+    pub(crate) async fn drain_each(
         &self,
         keys: &[&str],
         value: &str,
@@ -132,7 +136,7 @@ impl Client {
     ///
     /// # Errors
     /// The first [`Failure`]. The other groups may have been resumed.
-    pub async fn resume_each(
+    pub(crate) async fn resume_each(
         &self,
         keys: &[&str],
         value: &str,
@@ -214,7 +218,7 @@ impl Client {
 
     /// Does the same as [`ask_for_switchover`](Self::ask_for_switchover) in several groups, with few
     /// requests. Each of `orders` is a trigger key and the next leader. Returns a result for each.
-    pub async fn ask_for_switchovers(
+    pub(crate) async fn ask_for_switchovers(
         &self,
         orders: &[(&str, Option<&str>)],
         timeout: Duration,
@@ -239,7 +243,7 @@ impl Client {
     /// Takes the guard and the list of voters from free locks, so that hosts wait only for the lock-delay. Each of `locks`
     /// is a trigger key and the index at which it was seen, or `None` if it was missing. Returns a result for each:
     /// `Changed` if the key is no longer as it was seen.
-    pub async fn force_failovers(
+    pub(crate) async fn force_failovers(
         &self,
         locks: &[(&str, Option<u64>)],
         timeout: Duration,

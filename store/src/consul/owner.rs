@@ -9,7 +9,7 @@ use vip_core::election::lock::LockState;
 use vip_core::election::session::SessionId;
 use vip_core::sharing::OPERATIONS;
 
-pub use self::looks::SharedLooks;
+pub(crate) use self::looks::SharedLooks;
 use crate::consul::client::Client;
 use crate::consul::kv::Consistency;
 use crate::consul::lock::{delete_command, is_lock};
@@ -25,7 +25,7 @@ const OUR_SESSIONS: [&str; 2] = ["vip-elector", "Consul API Lock"];
 
 impl Client {
     /// Returns the other program that each key belongs to, if any.
-    pub async fn owners(
+    pub(crate) async fn owners(
         &self,
         locks: &[(&str, &LockState)],
         timeout: Duration,
@@ -44,7 +44,7 @@ impl Client {
     }
 
     /// Replaces the state of each key that belongs to another program by one that says so.
-    pub async fn mark_foreign(
+    pub(crate) async fn mark_foreign(
         &self,
         locks: Vec<(&str, &mut LockState)>,
         timeout: Duration,

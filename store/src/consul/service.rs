@@ -26,7 +26,7 @@ const MAX_META: usize = 512;
 /// A service to register. It has no address and no port, but one check, which its owner passes
 /// regularly (<https://developer.hashicorp.com/consul/api-docs/agent/service>).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct NewService<'a> {
+pub(crate) struct NewService<'a> {
     /// The id of the service, unique on its agent.
     pub id: &'a str,
     /// The name, by which others find the service.
@@ -52,7 +52,11 @@ impl Client {
     ///
     /// # Errors
     /// See [`Failure`].
-    pub async fn instances(&self, name: &str, timeout: Duration) -> Result<Vec<Instance>, Failure> {
+    pub(crate) async fn instances(
+        &self,
+        name: &str,
+        timeout: Duration,
+    ) -> Result<Vec<Instance>, Failure> {
         let request = Request::get(
             Operation::ReadChecks,
             "health/service",
@@ -74,7 +78,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`Failure`].
-    pub async fn register_service(
+    pub(crate) async fn register_service(
         &self,
         new: NewService<'_>,
         timeout: Duration,
@@ -118,7 +122,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`Failure`]; `CheckMissing` if the agent has no such check.
-    pub async fn pass_check(&self, id: &str, timeout: Duration) -> Result<(), Failure> {
+    pub(crate) async fn pass_check(&self, id: &str, timeout: Duration) -> Result<(), Failure> {
         let request = Request::put(
             Operation::PassCheck,
             "agent/check/pass",
@@ -135,7 +139,11 @@ impl Client {
     ///
     /// # Errors
     /// See [`Failure`].
-    pub async fn deregister_service(&self, id: &str, timeout: Duration) -> Result<(), Failure> {
+    pub(crate) async fn deregister_service(
+        &self,
+        id: &str,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
         let request = Request::put(
             Operation::RemoveService,
             "agent/service/deregister",

@@ -117,7 +117,11 @@ impl Client {
     ///
     /// # Errors
     /// See [`Failure`].
-    pub async fn depose_session(&self, id: &SessionId, timeout: Duration) -> Result<(), Failure> {
+    pub(crate) async fn depose_session(
+        &self,
+        id: &SessionId,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
         let doing = format!("end the silent leader's session {id}");
         self.end_session(Operation::DeposeSession, id, doing, timeout)
             .await

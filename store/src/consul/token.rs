@@ -31,7 +31,7 @@ const MAX_FILE_BYTES: u64 = 16 * 1024;
 
 /// Follows the token file for ever. It also runs while the token does not come from a file, because
 /// that may change. It can be aborted at any point without losing anything.
-pub async fn follow(client: Client) {
+pub(crate) async fn follow(client: Client) {
     let mut seen = TokenFileState::default();
     let mut denied = false;
     loop {

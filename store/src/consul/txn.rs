@@ -79,7 +79,7 @@ impl<'a> Op<'a> {
 }
 
 /// Keys with their names, as they are after a transaction.
-pub type Keys = Vec<(String, Entry)>;
+pub(crate) type Keys = Vec<(String, Entry)>;
 
 /// The part of one group in a transaction that several groups may share.
 #[derive(Clone, Debug)]

@@ -61,7 +61,7 @@ impl Kind {
 }
 
 /// Returns the index of an entry that was written at this revision.
-pub const fn index_at(revision: u64) -> u64 {
+pub(crate) const fn index_at(revision: u64) -> u64 {
     revision.saturating_mul(KINDS)
 }
 

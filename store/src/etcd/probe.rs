@@ -87,18 +87,6 @@ impl Client {
         listed.await.map(|wire::Members { members }| members)
     }
 
-    /// Returns the alarms, in the words of a status.
-    ///
-    /// # Errors
-    /// See [`Failure`].
-    pub async fn alarms(&self, timeout: Duration) -> Result<Vec<String>, Failure> {
-        self.alarms_with(
-            |member, kind| format!("memberID:{member} alarm:{kind}"),
-            timeout,
-        )
-        .await
-    }
-
     /// Returns the alarms in the words that `say` makes of a member's id and a kind.
     pub(super) async fn alarms_with(
         &self,

@@ -26,7 +26,7 @@ use crate::{Outcome, Store};
 const LOOK_PACE: Duration = Duration::from_secs(10);
 
 /// How a store finds out whose a trigger key is.
-pub trait OwnerLooks: Send + Sync + 'static {
+pub(crate) trait OwnerLooks: Send + Sync + 'static {
     /// Returns whether the key is Patroni's, by a request that is sent after this call began.
     fn is_patronis(
         self: Arc<Self>,
@@ -66,7 +66,7 @@ struct Key {
 }
 
 impl<S: Store> Guarded<S> {
-    pub fn new(store: S, key: &str, looks: &Arc<impl OwnerLooks>) -> Self {
+    pub(crate) fn new(store: S, key: &str, looks: &Arc<impl OwnerLooks>) -> Self {
         let key = Arc::new(Key {
             name: key.to_owned(),
             looks: Arc::clone(looks) as _,
@@ -81,7 +81,7 @@ impl<S: Store> Guarded<S> {
 
     /// Waits until the key turns out to be another program's, and returns the message for the operator. The
     /// group has to be stopped then.
-    pub fn until_foreign(&self) -> impl Future<Output = String> + Send + use<S> {
+    pub(crate) fn until_foreign(&self) -> impl Future<Output = String> + Send + use<S> {
         let key = Arc::clone(&self.key);
         async move {
             loop {

@@ -76,7 +76,7 @@ impl Written {
 impl Status {
     /// Parses the response to a health check. Returns the status, and whether failsafe mode is
     /// active; `None` if the response is not from Patroni.
-    pub fn parse(status: u16, body: &[u8]) -> Option<(Self, bool)> {
+    pub(crate) fn parse(status: u16, body: &[u8]) -> Option<(Self, bool)> {
         #[derive(Deserialize)]
         struct Patroni {
             scope: String,
@@ -112,7 +112,7 @@ impl Status {
 }
 
 impl Cluster {
-    pub fn parse(body: &[u8]) -> Option<Self> {
+    pub(crate) fn parse(body: &[u8]) -> Option<Self> {
         #[derive(Deserialize)]
         struct Body {
             members: Vec<Written>,

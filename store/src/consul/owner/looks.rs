@@ -21,13 +21,13 @@ const GATHER: Duration = Duration::from_millis(1);
 type Question = (String, oneshot::Sender<Result<bool, Failure>>);
 
 /// The looks of all groups of a process.
-pub struct SharedLooks {
+pub(crate) struct SharedLooks {
     client: Client,
     waiting: Mutex<Vec<Question>>,
 }
 
 impl SharedLooks {
-    pub fn new(client: Client) -> Arc<Self> {
+    pub(crate) fn new(client: Client) -> Arc<Self> {
         let waiting = Mutex::default();
         Arc::new(Self { client, waiting })
     }

@@ -73,7 +73,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`Failure`]. Keys below a trigger key that the token may not read are missing.
-    pub async fn read_groups(
+    pub(crate) async fn read_groups(
         &self,
         keys: &[&str],
         timeout: Duration,

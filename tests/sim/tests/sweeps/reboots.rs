@@ -5,7 +5,6 @@
 use vip_core::election::rules::Rule;
 use vip_sim::StoreKind;
 use vip_sim::invariants::Violation;
-use vip_sim::rules::ModelRule;
 use vip_sim::schedule::{has_reboot, has_stray_warnings};
 use vip_sim::simulation::Simulation;
 use vip_sim::tally::Tally;
