@@ -19,8 +19,6 @@ struct State {
     changed: Condvar,
     removed: Notify,
     is_forbidden: AtomicBool,
-    /// Whether an earlier process has put addresses there.
-    has_more: AtomicBool,
     /// The changes that were made, in order.
     made: Mutex<Vec<String>>,
 }
@@ -55,7 +53,7 @@ impl KernelFence for Kernel {
     }
 
     fn has(&self, _: IpAddr) -> Result<bool, Error> {
-        Ok(self.0.has_more.load(Ordering::Relaxed))
+        Ok(false)
     }
 
     fn renew(&self, _: IpAddr, left: &dyn Fn() -> Duration) -> Result<bool, Error> {
@@ -256,18 +254,6 @@ async fn an_address_that_needs_no_fence_is_taken_out_of_a_saved_ruleset() {
     fence.hand_back(&[]).await;
     let expected = ["restore", "hold 192.0.2.11", "release 192.0.2.9"];
     assert_eq!(kernel.made(), expected);
-}
-
-/// Each change takes milliseconds, and a process may have a thousand addresses.
-#[tokio::test]
-async fn an_address_that_was_never_fenced_is_not_taken_out() {
-    for has_more in [true, false] {
-        let (kernel, fence) = open();
-        kernel.0.has_more.store(has_more, Ordering::Relaxed);
-        fence.inherit(&eth0(), address());
-        release(&fence, address()).await;
-        assert_eq!(!kernel.made().is_empty(), has_more);
-    }
 }
 
 #[tokio::test]

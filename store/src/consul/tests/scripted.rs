@@ -73,8 +73,11 @@ impl Server {
             if request.is_tls {
                 return Answer::Text(String::new());
             }
-            lock(&serving.head).clone_from(&request.head);
-            serving.requests.fetch_add(1, Ordering::SeqCst);
+            // A client with several endpoints asks each for its cluster in the background.
+            if !request.head.starts_with("GET /v1/status/peers?stale") {
+                lock(&serving.head).clone_from(&request.head);
+                serving.requests.fetch_add(1, Ordering::SeqCst);
+            }
             match behavior.clone() {
                 Behavior::Silence => Answer::Text(String::new()),
                 Behavior::Hold(text) | Behavior::KeepAlive(text) => Answer::Text(text),
