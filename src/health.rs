@@ -37,7 +37,7 @@ use vip_store::connection::Connection;
 
 pub(crate) use self::checks::look_for_maintenance;
 use self::judge::Wanted;
-pub(crate) use self::judge::{Warning, is_of_check};
+pub(crate) use self::judge::{Warning, is_of_check, without_output};
 use self::parts::Parts;
 pub(crate) use self::poll::GroupCheck;
 pub use self::poll::GroupChecks;

@@ -183,7 +183,6 @@ async fn run_and_log(
     warn!(
         group,
         hook,
-        command,
         error,
         failures = *failures,
         "hook failed, going on without; it is not tried again: correct it, and run it by hand if it matters now{}",

@@ -127,3 +127,27 @@ impl fmt::Display for Lines {
         Ok(())
     }
 }
+
+/// Returns a shell command on one line, with each URL in it masked by [`mask_url`].
+pub(super) fn display_command(command: &str) -> String {
+    Vec::from_iter(command.split_whitespace().map(mask_url)).join(" ")
+}
+
+/// Masks the user information and the query of the URL in `word`. The URL may be in shell quotes.
+/// A word without a URL is returned unchanged.
+pub(super) fn mask_url(word: &str) -> String {
+    let Some((scheme, rest)) = word.split_once("://") else {
+        return word.to_owned();
+    };
+    let (rest, query) = match rest.split_once('?') {
+        Some((rest, query)) => {
+            let closing = &query[query.trim_end_matches(['\'', '"', ')', ';']).len()..];
+            (rest, format!("?{MASK}{closing}"))
+        }
+        None => (rest, String::new()),
+    };
+    match rest.rsplit_once('@') {
+        Some((_, host)) => format!("{scheme}://{MASK}@{host}{query}"),
+        None => format!("{scheme}://{rest}{query}"),
+    }
+}

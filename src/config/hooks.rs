@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::describe::Lines;
+use super::describe::{Lines, display_command};
 use super::layers::ConfigLayers;
 use super::options::{HOOK_TIMEOUT, KEEP_PRIVILEGES, ON_ADDRESS, ON_FAULT, ON_LEADER, ON_STANDBY};
 use super::origin::Written;
@@ -97,10 +97,11 @@ pub(super) fn resolve(
         Time::default(TIMEOUT),
         time_within(LEAST_TIMEOUT..=MAX_TIMEOUT),
     );
-    lines.add(ON_LEADER.name, on_leader.as_ref(), |text| one_line(text));
-    lines.add(ON_STANDBY.name, on_standby.as_ref(), |text| one_line(text));
-    lines.add(ON_FAULT.name, on_fault.as_ref(), |text| one_line(text));
-    lines.add(ON_ADDRESS.name, on_address.as_ref(), |text| one_line(text));
+    let show = |command: &String| display_command(command);
+    lines.add(ON_LEADER.name, on_leader.as_ref(), show);
+    lines.add(ON_STANDBY.name, on_standby.as_ref(), show);
+    lines.add(ON_FAULT.name, on_fault.as_ref(), show);
+    lines.add(ON_ADDRESS.name, on_address.as_ref(), show);
     if [&on_leader, &on_standby, &on_fault, &on_address]
         .iter()
         .any(|it| it.is_some())
@@ -131,8 +132,4 @@ pub(super) fn keeps_privileges(
         written.and_then(|it| findings.accept(KEEP_PRIVILEGES.name, &it, boolean(&it.value)));
     lines.add(KEEP_PRIVILEGES.name, keeps.as_ref(), bool::to_string);
     keeps.is_some_and(|it| it.value)
-}
-
-fn one_line(command: &str) -> String {
-    command.split_whitespace().collect::<Vec<_>>().join(" ")
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use url::Url;
 
-use super::describe::Lines;
+use super::describe::{Lines, display_command, mask_url};
 use super::layers::ConfigLayers;
 use super::options::{
     HEALTH_COMMAND, HEALTH_FALL, HEALTH_INTERFACE, HEALTH_INTERVAL, HEALTH_MODE, HEALTH_PORT,
@@ -15,6 +15,7 @@ use super::options::{
 use super::origin::{Sourced, Written};
 use super::report::{Fault, Findings, WarningKind};
 use super::resolver::{Resolver, Time, localhost_port, number_within, socket_address, time_within};
+use super::text::is_template;
 
 /// What the probe checks, how often, and how many equal results in a row change this host's health.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -145,34 +146,48 @@ impl ProbeTarget {
         }
     }
 
-    /// Returns the value of that option, on one line.
+    /// Returns the value of that option on one line, with the credentials and query of URLs masked.
     fn text(&self) -> String {
         match self {
-            Self::Url(url) => url.to_string(),
-            Self::Command(command) => command.split_whitespace().collect::<Vec<_>>().join(" "),
+            Self::Url(url) => mask_url(url.as_str()),
+            Self::Command(command) => display_command(command),
             Self::Unit(name) | Self::Interface(name) => name.clone(),
             Self::Port(address) => address.to_string(),
             Self::LocalPort(port) => format!("localhost:{port}"),
-            Self::All(parts) => Vec::from_iter(parts.iter().map(Self::to_string)).join(", "),
+            Self::All(parts) => Vec::from_iter(parts.iter().map(Self::with_value)).join(", "),
         }
     }
-}
 
-/// Formats the probe as the beginning of a sentence for the operator:
-/// `health-url http://127.0.0.1/health`.
-impl fmt::Display for ProbeTarget {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    /// Returns the option with its value, such as `health-url http://127.0.0.1/health`.
+    ///
+    /// A command or URL may contain a password, so only `doctor` may print this. Everything else
+    /// uses `Display`.
+    pub(crate) fn with_value(&self) -> String {
         let (option, text) = (self.option(), self.text());
         match self {
             Self::Url(_)
             | Self::Unit(_)
             | Self::Port(_)
             | Self::LocalPort(_)
-            | Self::Interface(_) => {
-                write!(f, "{option} {text}")
+            | Self::Interface(_) => format!("{option} {text}"),
+            Self::Command(_) => format!("{option} '{text}'"),
+            Self::All(_) => text,
+        }
+    }
+}
+
+/// Names the check at the start of a message, such as `health-port 127.0.0.1:80`. Messages are
+/// logged and published, so a command or URL is named only by its option.
+impl fmt::Display for ProbeTarget {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Url(_) | Self::Command(_) => f.write_str(self.option()),
+            Self::Unit(_) | Self::Port(_) | Self::LocalPort(_) | Self::Interface(_) => {
+                f.write_str(&self.with_value())
             }
-            Self::Command(_) => write!(f, "{option} '{text}'"),
-            Self::All(_) => f.write_str(&text),
+            Self::All(parts) => {
+                f.write_str(&Vec::from_iter(parts.iter().map(Self::to_string)).join(", "))
+            }
         }
     }
 }
@@ -240,14 +255,14 @@ fn without_weights<'a>(
 }
 
 fn url_target(url: &Written, findings: &mut Findings) -> Option<Sourced<ProbeTarget>> {
-    match health_url(&url.value) {
-        // The text may hold a secret, so it is not quoted.
-        Err(fault) if url.value.contains('@') => {
-            findings.problem_at(HEALTH_URL.name, &url.origin, fault);
-            None
-        }
-        meaning => findings.accept(HEALTH_URL.name, url, meaning),
-    }
+    let fault = match health_url(&url.value) {
+        Ok(target) => return Some(url.with_value(target)),
+        Err(_) if is_template(&url.value) => Fault::Template,
+        Err(fault) => fault,
+    };
+    // Problems are logged, and the URL may contain a secret, so it is not quoted.
+    findings.problem_at(HEALTH_URL.name, &url.origin, fault);
+    None
 }
 
 /// Reads a name as systemctl(1) does. Only of a service can it be seen that it has ended while systemd cannot be asked.

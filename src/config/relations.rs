@@ -248,23 +248,24 @@ fn check_addresses<'a>(group: &'a Draft, earlier: &mut Earlier<'a>, findings: &m
 
 fn check_probe(probe: &Sourced<Probe>, groups: &Earlier<'_>, findings: &mut Findings) {
     for part in probe.value.what.parts() {
-        let (host, text) = match part {
-            ProbeTarget::Url(url) => match url.host() {
-                Some(Host::Ipv4(host)) => (host.into(), url.to_string()),
-                Some(Host::Ipv6(host)) => (host.into(), url.to_string()),
-                Some(Host::Domain(_)) | None => continue,
+        // The warning is logged and published, so it quotes only the IP and port of a URL.
+        let address = match part {
+            ProbeTarget::Url(url) => match (url.host(), url.port_or_known_default()) {
+                (Some(Host::Ipv4(host)), Some(port)) => (host, port).into(),
+                (Some(Host::Ipv6(host)), Some(port)) => (host, port).into(),
+                (Some(Host::Domain(_)) | None, _) | (_, None) => continue,
             },
-            ProbeTarget::Port(address) => (address.ip(), address.to_string()),
+            ProbeTarget::Port(address) => *address,
             ProbeTarget::Command(_)
             | ProbeTarget::Unit(_)
             | ProbeTarget::LocalPort(_)
             | ProbeTarget::Interface(_)
             | ProbeTarget::All(_) => continue,
         };
-        if groups.addresses.contains_key(&host) {
+        if groups.addresses.contains_key(&address.ip()) {
             findings.warning(
                 part.option(),
-                &probe.with_value(text),
+                &probe.with_value(address.to_string()),
                 WarningKind::ProbesVirtualIp,
             );
         }

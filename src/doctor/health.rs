@@ -51,13 +51,13 @@ pub(crate) fn judge(facts: &Facts, findings: &mut Findings) {
 }
 
 fn judge_probe(probe: &Probe, tried: &ProbeResult, facts: &Facts, findings: &mut Findings) {
-    let what = &probe.what;
-    let is_command = what.has_command();
+    let (target, what) = (&probe.what, probe.what.with_value());
+    let is_command = target.has_command();
     match (tried, &facts.daemon) {
         (ProbeResult::NotAsked(why), _) => findings.unknown(
             "health",
             format!("{what} {why}"),
-            match matches!(what, ProbeTarget::Unit(_)) {
+            match matches!(target, ProbeTarget::Unit(_)) {
                 true => UNIT_ADVICE,
                 false => "see that processes can be started (ulimit -u), and look again",
             },
@@ -68,7 +68,7 @@ fn judge_probe(probe: &Probe, tried: &ProbeResult, facts: &Facts, findings: &mut
             format!(
                 "look again: the daemon believes {} good answers in a row; {}",
                 probe.rise,
-                differs(what)
+                differs(target)
             ),
         ),
         (ProbeResult::Answered(Ok(())), Some((true, _)) | None) => {
@@ -90,7 +90,7 @@ fn judge_probe(probe: &Probe, tried: &ProbeResult, facts: &Facts, findings: &mut
             format!(
                 "look again: the daemon believes {} failures in a row; {}",
                 probe.fall,
-                differs(what)
+                differs(target)
             ),
         ),
         (ProbeResult::Answered(Err(why)), Some((false, _)) | None) => findings.problem(
@@ -104,7 +104,7 @@ fn judge_probe(probe: &Probe, tried: &ProbeResult, facts: &Facts, findings: &mut
             },
             Cause::Tls
                 .remedy_in(why)
-                .map_or_else(|| remedy(what, why), str::to_owned),
+                .map_or_else(|| remedy(target, why), str::to_owned),
         ),
     }
 }

@@ -9,6 +9,7 @@ use vip_store::consul::agent::AgentChecks;
 use vip_store::consul::rule::Rule;
 
 use crate::config::CheckMode;
+use crate::process::output;
 
 /// Which checks matter.
 #[derive(Debug, PartialEq, Eq)]
@@ -178,6 +179,15 @@ pub(super) fn critical(id: &str, output: &str) -> Health {
 /// Returns whether the reason for a host's health is the state of its check in Consul.
 pub(crate) fn is_of_check(reason: &str) -> bool {
     reason.starts_with("check '")
+}
+
+/// Returns the reason why a host is unhealthy, without the output of `health-command` or of a
+/// Consul check.
+pub(crate) fn without_output(reason: &str) -> String {
+    match reason.split_once("' is critical: ") {
+        Some((check, _)) if is_of_check(reason) => format!("{check}' is critical"),
+        Some(_) | None => output::without_output(reason),
+    }
 }
 
 /// Returns the health of a host that lacks its check.

@@ -20,7 +20,7 @@ const BLIND: Duration = Duration::from_secs(60);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ProbeResult {
     /// The probe has answered, or has run into its timeout. An error is the reason, worded so that
-    /// it continues `health-url http://h/`.
+    /// it continues the name of the check, such as `health-url`.
     Answered(Result<(), String>),
     /// The probe could not be started, or systemd did not answer it, so nothing new is known; with the reason.
     NotAsked(String),
@@ -193,7 +193,7 @@ mod tests {
     async fn a_failure_is_noticed_after_interval_times_fall() {
         let answers = [good(), bad(), bad(), bad(), bad(), good(), good()];
         let (_, changes) = play(answers.map(|answer| (0, answer))).await;
-        let reason = "health-command 'x' broke, 3 times in a row".to_owned();
+        let reason = "health-command broke, 3 times in a row".to_owned();
         let expected = [
             (0, Health::Good),
             (300, Health::Bad(reason)),
@@ -212,7 +212,7 @@ mod tests {
 
         let long = [good()].into_iter().chain((0..700).map(|_| not_asked()));
         let (_, changes) = play(long.map(|tried| (0, tried))).await;
-        let reason = "health-command 'x' cannot be started, 3 times in a row".to_owned();
+        let reason = "health-command cannot be started, 3 times in a row".to_owned();
         // The first try that could not start was at 100 ms.
         assert_eq!(changes, [(0, Health::Good), (60_300, Health::Bad(reason))]);
     }

@@ -116,7 +116,7 @@ impl Client {
             let of_tls = self.certificates.as_ref().and_then(|it| it.failed(&error));
             format!(
                 "gave no answer: {}",
-                of_tls.unwrap_or_else(|| innermost(&error))
+                of_tls.unwrap_or_else(|| innermost(&error.without_url()))
             )
         })?;
         let mut read = 0;

@@ -35,7 +35,9 @@ pub(crate) async fn check(board: Board, hooks: watch::Receiver<Hooks>) {
     }
 }
 
-/// Returns why a command cannot start, if it is one program with a plain, whole path. Of others, only the shell knows.
+/// Returns why a command cannot start, if it is a single program with a plain, absolute path. For
+/// other commands, only the shell knows. The reason is published, so it quotes no part of the
+/// command.
 fn obstacle(command: &str) -> Option<String> {
     let program = command.split_whitespace().next()?;
     let is_plain = |letter: char| letter.is_alphanumeric() || "/._-+@".contains(letter);
@@ -46,7 +48,7 @@ fn obstacle(command: &str) -> Option<String> {
         return None;
     }
     let error = access(program, AccessFlags::X_OK).err()?;
-    Some(format!("{program}: {}", error.desc()))
+    Some(error.desc().to_owned())
 }
 
 #[cfg(test)]
@@ -66,11 +68,8 @@ mod tests {
         }
         assert_eq!(
             obstacle("/no/start secret").unwrap(),
-            "/no/start: No such file or directory"
+            "No such file or directory"
         );
-        assert_eq!(
-            obstacle("/etc/passwd").unwrap(),
-            "/etc/passwd: Permission denied"
-        );
+        assert_eq!(obstacle("/etc/passwd").unwrap(), "Permission denied");
     }
 }

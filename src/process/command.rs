@@ -146,7 +146,7 @@ impl Drop for Running {
     }
 }
 
-/// Returns how a command failed, as the continuation of `health-command 'x'`.
+/// Returns how a command failed, as the continuation of `health-command`.
 pub(crate) fn check_exit_status(status: ExitStatus) -> Result<(), String> {
     match (status.code(), status.signal()) {
         (Some(0), _) => Ok(()),

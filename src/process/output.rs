@@ -8,9 +8,13 @@ use tokio::net::unix::pipe::Receiver;
 use tracing::warn;
 
 use super::command::{Running, check_exit_status};
+use super::shell;
 
 /// How many characters of the last line a message quotes.
 const QUOTED: usize = 160;
+
+/// Precedes the last line of output in the message of a failure.
+const OUTPUT_PREFIX: &str = ", and said \"";
 
 /// The length at which a line is cut, in bytes.
 const LONGEST_LINE: usize = 1000;
@@ -43,9 +47,19 @@ impl From<Failed> for String {
     fn from(Failed { why, said, .. }: Failed) -> Self {
         match said.as_str() {
             "" => why,
-            said => format!("{why}, and said \"{said}\""),
+            said => format!("{why}{OUTPUT_PREFIX}{said}\""),
         }
     }
+}
+
+/// Removes the quoted output from a message that contains a formatted [`Failed`]. The text after
+/// the quote is kept, and must not contain a `"` of its own.
+pub(crate) fn without_output(message: &str) -> String {
+    let Some((before, quoted)) = message.split_once(OUTPUT_PREFIX) else {
+        return message.to_owned();
+    };
+    let after = quoted.rsplit_once('"').map_or("", |(_, after)| after);
+    format!("{before}{after}")
 }
 
 /// The output of one run of a command. `show` gets each line.
@@ -135,6 +149,7 @@ impl<F: FnMut(&str)> Output<F> {
     }
 
     fn end_line(&mut self) {
+        shell::mask_command(&mut self.line);
         (self.show)(String::from_utf8_lossy(&self.line).trim_end());
         if !self.line.trim_ascii().is_empty() {
             std::mem::swap(&mut self.last, &mut self.line);

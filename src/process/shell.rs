@@ -30,6 +30,28 @@ pub(super) fn pass(shell: &mut Command, command: &str) {
     }
 }
 
+/// Masks the command in a line of output, if the line is one of the two diagnostics in which bash
+/// repeats its command: for a syntax error, and for a child that was killed by a signal.
+pub(super) fn mask_command(line: &mut Vec<u8>) {
+    let text = String::from_utf8_lossy(line);
+    let diagnostic = text.strip_prefix(PATH).and_then(|it| it.strip_prefix(": "));
+    let Some((_, message)) = diagnostic
+        .and_then(|it| it.split_once("line "))
+        .and_then(|(_, numbered)| numbered.split_once(": "))
+    else {
+        return;
+    };
+    // A killed child is reported as its pid, the signal's description padded with spaces, and the
+    // command.
+    let killed = message.trim_start().split_once(' ');
+    let kept = match killed.filter(|(pid, _)| pid.parse::<u32>().is_ok()) {
+        Some((_, rest)) => rest.split_once("  ").map_or("killed", |(signal, _)| signal),
+        None if message.starts_with('`') => "syntax error in",
+        None => return,
+    };
+    *line = format!("{PATH}: {kept} ***").into_bytes();
+}
+
 /// Returns whether a shell is known to become its only command. Debian's dash stays beside it.
 fn replaces_itself(shell: &Path) -> bool {
     let target = shell.canonicalize();
@@ -79,6 +101,28 @@ mod tests {
         );
         let said = shell.output().unwrap().stdout;
         assert_eq!(String::from_utf8_lossy(&said), "0\n/bin/sh 0 a  b\n");
+    }
+
+    #[test]
+    fn diagnostics_of_bash_do_not_repeat_command() {
+        for (command, expected) in [
+            ("true -pSECRET (", "/bin/sh: syntax error in ***"),
+            ("sh -c 'kill -9 $$' -pSECRET; :", "/bin/sh: Killed ***"),
+            ("missing -pSECRET; :", "missing: command not found"),
+        ] {
+            let mut shell = Command::new("/bin/bash");
+            pass(shell.env("LC_ALL", "C"), command);
+            // Sets only `$0`, because bash 5.2 in POSIX mode does not report killed children.
+            shell.arg(PATH);
+            let printed = String::from_utf8(shell.output().unwrap().stderr).unwrap();
+            let masked = Vec::from_iter(printed.lines().map(|line| {
+                let mut line = Vec::from(line);
+                mask_command(&mut line);
+                String::from_utf8(line).unwrap()
+            }));
+            assert!(masked.last().unwrap().ends_with(expected), "{masked:?}");
+            assert!(!masked.concat().contains("SECRET"), "{masked:?}");
+        }
     }
 
     #[test]

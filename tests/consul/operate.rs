@@ -204,7 +204,7 @@ async fn a_host_says_why_it_would_not_lead() {
     let place = Place::with(checked);
     let one = place.host("host1").flag("--health-interval=100ms");
     let sick = one.file("sick", "");
-    let one = one.flag(&format!("--health-command=! test -e {sick}"));
+    let one = one.flag(&format!("--health-command=echo OUTPUT; ! test -e {sick}"));
     let two = checked(place.host("host2"));
     let guard = r#"{"Name":"vip-guard","Check":{"CheckID":"vip-http","TTL":"1h"}}"#;
     for (path, body) in [
@@ -244,7 +244,7 @@ async fn a_host_says_why_it_would_not_lead() {
         services.retain(|one| one["ServiceID"].as_str().unwrap().ends_with("/host1"));
         services[0]["ServiceMeta"]["why"].clone()
     };
-    assert!(why().as_str().unwrap().contains("status 1"), "{}", why());
+    assert_eq!(why(), "health-command exited with status 1");
     std::fs::remove_file(sick).unwrap();
     first.says("LOCK ACQUIRED", 1);
     eventually("the reason to go", || {

@@ -96,7 +96,7 @@ fn probe(what: ProbeTarget) -> Probe {
 }
 
 fn url(server: &Server) -> Probe {
-    let url = format!("http://{}/health", server.address);
+    let url = format!("http://{}/health?token=SECRET", server.address);
     probe(ProbeTarget::Url(url.parse().unwrap()))
 }
 
@@ -112,7 +112,7 @@ async fn a_url_that_answers_well_and_badly() {
     let mut host = Host::start(Some(url(&web)), None, &consul);
     host.is_good().await;
     web.show(503, "not now");
-    let name = format!("health-url http://{}/health", web.address);
+    let name = "health-url";
     let unwell = format!("{name} answered 503, 2 times in a row");
     host.is_bad(&unwell).await;
     web.show(204, "");
@@ -175,16 +175,15 @@ async fn a_command_that_succeeds_and_fails() {
     let file = directory.path().join("well");
     let text = format!("test -e {}", file.display());
     let mut host = Host::start(Some(command(&text)), None, &consul);
-    let reason = format!("health-command '{text}' exited with status 1");
-    host.is_bad(&reason).await;
+    let reason = "health-command exited with status 1";
+    host.is_bad(reason).await;
     std::fs::write(&file, "").unwrap();
     host.is_good().await;
     std::fs::remove_file(&file).unwrap();
     host.is_bad(&format!("{reason}, 2 times in a row")).await;
 
     let mut host = Host::start(Some(command("kill -9 $$")), None, &consul);
-    host.is_bad("health-command 'kill -9 $$' was killed by signal 9")
-        .await;
+    host.is_bad("health-command was killed by signal 9").await;
 }
 
 /// Returns a probe whose command keeps a pipe open in all its processes, so that the pipe closes
@@ -293,8 +292,7 @@ async fn maintenance_and_a_watched_check() {
 async fn the_reason_of_the_probe_comes_first() {
     let consul = Server::consul();
     let mut host = Host::start(Some(command("exit 7")), Some("web"), &consul);
-    host.is_bad("health-command 'exit 7' exited with status 7")
-        .await;
+    host.is_bad("health-command exited with status 7").await;
 }
 
 #[tokio::test]
@@ -382,14 +380,13 @@ async fn every_part_of_a_probe_must_pass() {
     let parts = vec![
         ProbeTarget::Interface("lo".to_owned()),
         ProbeTarget::Port(port),
-        ProbeTarget::Command(script.clone()),
+        ProbeTarget::Command(script),
     ];
     let mut host = Host::start(Some(probe(ProbeTarget::All(parts))), None, &consul);
     host.is_good().await;
     std::fs::write(&broken, "first\nthe disk\x1b is full\n\n").unwrap();
     let said = "exited with status 1, and said \"the disk  is full\", 2 times in a row";
-    host.is_bad(&format!("health-command '{script}' {said}"))
-        .await;
+    host.is_bad(&format!("health-command {said}")).await;
     std::fs::remove_file(&broken).unwrap();
     host.is_good().await;
     drop(listener);

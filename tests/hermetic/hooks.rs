@@ -157,6 +157,7 @@ async fn a_hook_is_told_everything_and_its_output_is_logged() {
     }
     let all = log.join("\n");
     assert!(all.contains(r"no\u{1b}[end"), "{all}");
+    assert!(!all.contains("exit 3"), "the command is logged: {all}");
     assert!(
         all.contains("WARN hook failed, going on without") && all.contains("status 3"),
         "{all}"

@@ -18,8 +18,12 @@ type Outcome = Result<(), Box<dyn Error>>;
 
 const FAILS: &str = "the new health check fails";
 
-/// It prints something new at each run.
-const CHATTY: &str = "--health-command=! grep . {directory}/ill || { echo $(cat {directory}/ill) $(date +%s%N); false; }";
+/// Fails while the file `ill` holds a number. It then prints `@` and that number, and exits with
+/// the number plus 0 to 9, so that the reason differs from run to run.
+const CHATTY: &str = "--health-command=n=$(cat {directory}/ill) || exit 0; echo @$n; exit $((n + $(date +%s%N) / 1000000 % 10))";
+
+/// Part of every command and URL in [`secrets_stay_in_configuration`].
+const SECRET: &str = "hunter2";
 
 pub(crate) fn trials() -> Vec<Trial> {
     let pair = |store| {
@@ -54,6 +58,16 @@ pub(crate) fn trials() -> Vec<Trial> {
         );
         Trial::test(name, move || {
             pair(store).run(present_reason).map_err(Failed::from)
+        })
+    }));
+    trials.extend([Store::Consul, Store::Etcd].map(|store| {
+        let name = format!("commands_and_urls_are_not_published_on_{}", store.name());
+        Trial::test(name, move || {
+            let program = Program::manager(DAEMON).args(["--lock-delay=6s", "--log-level=trace"]);
+            let setup = Setup::new().store(store).hosts(2).daemon(program);
+            setup
+                .run(secrets_stay_in_configuration)
+                .map_err(Failed::from)
         })
     }));
     trials
@@ -229,25 +243,28 @@ fn present_reason(cluster: &mut Cluster, leader: &str) -> Outcome {
     let ill = cluster.others(leader).next().ok_or("no standby")?;
     let (leader, mut wordings) = (cluster.host(leader)?, BTreeSet::new());
     let since = Instant::now();
-    for reason in ["first", "second"] {
+    for tens in [11, 12] {
         // The check must never find the file empty.
-        fs::write(ill.directory().join("new"), format!("@{reason}"))?;
+        fs::write(ill.directory().join("new"), format!("{tens}0"))?;
         fs::rename(ill.directory().join("new"), ill.directory().join("ill"))?;
-        for host in [ill, leader] {
-            until("the present reason", 2 * LIMIT, || {
-                std::thread::sleep(Duration::from_millis(300));
-                let (_, said) = ask(host, &["status", "--json"])?;
-                if let Some((_, words)) = said
-                    .split_once("\"@")
-                    .filter(|_| host.name() == leader.name())
-                {
-                    wordings.extend(words.lines().next().map(str::to_owned));
-                }
-                said.contains(&format!("@{reason}"))
-                    .then_some(())
-                    .ok_or(said)
-            })?;
-        }
+        until("the output on the failing host", LIMIT, || {
+            let (_, said) = ask(ill, &["status", "--json"])?;
+            said.contains(&format!("@{tens}0"))
+                .then_some(())
+                .ok_or(said)
+        })?;
+        until("the present reason on the leader", 2 * LIMIT, || {
+            std::thread::sleep(Duration::from_millis(300));
+            let (_, said) = ask(leader, &["status", "--json"])?;
+            // The leader reads the reason from the service metadata or `vip-elector/daemons/`.
+            assert!(!said.contains(&format!("@{tens}0")), "{said}");
+            if let Some((_, words)) = said.split_once("exited with status ") {
+                wordings.extend(words.lines().next().map(str::to_owned));
+            }
+            said.contains(&format!("exited with status {tens}"))
+                .then_some(())
+                .ok_or(said)
+        })?;
     }
     // The store gets new words only every 10 s.
     assert!(
@@ -255,6 +272,50 @@ fn present_reason(cluster: &mut Cluster, leader: &str) -> Outcome {
         "{wordings:?}"
     );
     assert!(since.elapsed() >= Duration::from_secs(10));
-    assert!(!ill.log().tail(100).contains("@second"));
+    assert!(!ill.log().tail(100).contains("@120"));
+    Ok(())
+}
+
+/// Makes each check and hook fail, and searches everything that the hosts log and publish.
+fn secrets_stay_in_configuration(cluster: &mut Cluster, first: &str) -> Outcome {
+    let second = cluster.others(first).next().ok_or("no standby")?;
+    let first = cluster.host(first)?;
+    let variables = first.directory().join("hook-variables");
+    let hook = format!(
+        "env | grep ^VIP_ELECTOR_ >>{}; false {SECRET}",
+        variables.display()
+    );
+    let hooks = ["on-leader", "on-standby", "on-fault", "on-address"];
+    let hooks = hooks.map(|it| format!("{it}: '{hook}'")).join(", ");
+    let mut outputs = Vec::new();
+    until_all_know_each_other(cluster)?;
+    for (host, other, option, value) in [
+        (first, second, "health-command", "false "),
+        (second, first, "health-url", "http://127.0.0.1:1/?token="),
+    ] {
+        configure(host, &format!("{option}: '{value}{SECRET}', {hooks}"))?;
+        outputs.push(ask(host, &["reload", "--force"])?.1);
+        host.log().wait_for("hook failed", 0, LIMIT)?;
+        for command in ["status", "history"] {
+            outputs.push(until(&format!("{option} in {command}"), LIMIT, || {
+                let (_, said) = ask(other, &[command, "--json"])?;
+                said.contains(option).then_some(said.clone()).ok_or(said)
+            })?);
+        }
+        outputs.push(ask(host, &["status", "--json"])?.1);
+        configure(host, &hooks)?;
+        outputs.push(ask(host, &["reload"])?.1);
+        host.log().wait_for("this host is healthy", 0, LIMIT)?;
+    }
+    let variables = fs::read_to_string(variables)?;
+    assert!(variables.contains("health-command exited"), "{variables}");
+    outputs.extend([
+        variables,
+        first.log().tail(usize::MAX),
+        second.log().tail(usize::MAX),
+    ]);
+    for line in outputs.iter().flat_map(|it| it.lines()) {
+        assert!(!line.contains(SECRET), "{line}");
+    }
     Ok(())
 }

@@ -194,7 +194,7 @@ END"#;
 fn sandbox_is_lifted(hosts: &Hosts) -> Outcome {
     hosts.everywhere(SCRIPTS)?;
     hosts.run("web2", "systemctl reload vip-elector@vip")?;
-    let fails = "...is-active haproxy' exited with status 1...scripts.conf...";
+    let fails = "...health-command exited with status 1...scripts.conf...";
     hosts.shows("web2", "vip-elector status", fails)?;
     let drop_in = &blocks("security.md", "Commands")?[0];
     for host in ["web2", "web1"] {

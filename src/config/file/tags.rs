@@ -3,7 +3,7 @@
 use super::super::origin::Origin;
 use super::super::report::{Fault, Findings, WarningKind};
 use super::super::text::{is_about_health, is_command};
-use super::yaml::{BARE_TAG, Content, Node};
+use super::yaml::{BARE_TAG, Node};
 
 /// Reports the tag of a key's value, if it has one. The tag is not quoted: it may be a password.
 pub(super) fn report(node: &Node, origin: &Origin, findings: &mut Findings) {
@@ -15,12 +15,8 @@ pub(super) fn report(node: &Node, origin: &Origin, findings: &mut Findings) {
     if tag != BARE_TAG || !(is_command || is_about_health(key)) {
         return findings.warning_at(key, origin, WarningKind::Tag);
     }
-    let spelling = match (&node.content, is_command) {
-        (Content::One(text), true) if node.plain => {
-            format!("{key}: '! {}'", text.replace('\'', "''"))
-        }
-        (_, true) => format!("{key}: '! COMMAND'"),
-        (_, false) => "health-command: '! COMMAND'".to_owned(),
-    };
+    // Problems are logged, and the command may contain a password, so it is not quoted either.
+    let option = if is_command { key } else { "health-command" };
+    let spelling = format!("{option}: '! COMMAND'");
     findings.problem_at(key, origin, Fault::Negation { spelling });
 }

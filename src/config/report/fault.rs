@@ -227,8 +227,8 @@ pub enum Fault {
     #[error("has a scheme that is not spoken here; write http:// or https://")]
     HealthScheme,
     #[error(
-        "holds a user or a password, which anybody could read in the log; leave them out, or let \
-         --health-command do the asking"
+        "contains a user name or password, which is not supported; remove them, or send the \
+         request with --health-command"
     )]
     HealthCredentials,
     #[error("is out of range; write {least} to {most}")]

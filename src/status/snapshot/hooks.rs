@@ -35,7 +35,7 @@ impl Snapshot {
                 ),
                 (false, _, Some(why)) => (
                     AtRisk,
-                    format!("cannot run {why}"),
+                    format!("cannot run its program: {why}"),
                     "correct that on that host",
                 ),
                 (false, Some(Failed), None) => {

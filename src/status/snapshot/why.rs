@@ -8,6 +8,7 @@ use vip_core::election::time::Timestamp;
 use vip_store::reason::NotLeadingReason;
 
 use super::Snapshot;
+use crate::health::without_output;
 use crate::status::mistakes::CUT_OFF;
 use crate::status::reported::Reported;
 use crate::status::why::NotLeading;
@@ -72,13 +73,15 @@ impl Snapshot {
         }
     }
 
-    /// Returns what the other hosts should know about why this host would not lead.
+    /// Returns why this host would not lead, for Consul's service metadata or etcd's
+    /// `vip-elector/daemons/`. These have more readers than the keys below the trigger key, so the
+    /// output of a health check is left out.
     pub fn public_reason(&self) -> Option<NotLeadingReason> {
         Some(NotLeadingReason {
             why: self
                 .reason()?
                 .for_other_hosts()
-                .map(|why| self.with_keepalived(why))
+                .map(|why| self.with_keepalived(without_output(&why)))
                 .or_else(|| self.status.cut_off.then(|| CUT_OFF.to_owned()))?,
             since: rfc3339(self.why_since),
         })

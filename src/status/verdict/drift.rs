@@ -5,7 +5,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use url::Url;
 use vip_store::text::shell_word;
 
 use super::kind::Kind;
@@ -94,11 +93,7 @@ pub(crate) fn checks_of_address(config: &Config) -> Vec<Reason> {
     let warnings = config.warnings.iter().filter(|_| config.probe.is_some());
     let warnings = warnings.filter(|warning| warning.kind == WarningKind::ProbesVirtualIp);
     let reasons = warnings.filter_map(|warning| {
-        let (option, value) = (&warning.setting, warning.value.as_ref()?);
-        let asked = match Url::parse(value) {
-            Ok(url) => format!("{}:{}", url.host()?, url.port_or_known_default()?),
-            Err(_) => value.clone(),
-        };
+        let (option, asked) = (&warning.setting, warning.value.as_ref()?);
         Some(AtRisk.because(
             Kind::ChecksAddress,
             format!("its {option} asks the virtual IP at {asked}, so once that is down, no host gets healthy again"),

@@ -29,7 +29,8 @@ fn a_negation_is_refused_with_the_spelling_that_works() {
     for command in ["! test -e /m", "! grep -q 'a b' /m", "! false"] {
         let refusal = own(&format!("health-command: {command}")).refusal();
         let spelling = refusal.rsplit('`').nth(1).unwrap();
-        let config = own(spelling).good();
+        let program = command.trim_start_matches("! ").replace('\'', "''");
+        let config = own(&spelling.replace("COMMAND", &program)).good();
         assert_eq!(warnings(&config), "");
         assert_eq!(
             config.probe.unwrap().what,

@@ -147,3 +147,49 @@ fn a_masked_line_says_where_the_secret_comes_from() {
         "{line}"
     );
 }
+
+const COMMANDS: [&str; 5] = [
+    "health-command",
+    "on-address",
+    "on-fault",
+    "on-leader",
+    "on-standby",
+];
+
+fn with_option(line: &str) -> Host {
+    let file = format!("ip: 192.168.0.9\ninterface: bond0\nvip-elector:\n  {line}\n");
+    Host::minimal(&file).argument("--manage-vip")
+}
+
+/// The daemon logs both.
+#[test]
+fn problems_and_warnings_quote_no_command_or_url() {
+    let urls = ["http://192.168.0.9/@", "http://h:99999/@", "ftp://h/@", "@"];
+    let mut lines = Vec::from_iter(urls.map(|url| format!("health-url: {url}")));
+    for value in ["! check -p@", "!check -p@", "[ -f @ ]", "check -p@: x: y"] {
+        lines.extend(COMMANDS.map(|option| format!("{option}: {value}")));
+    }
+    for line in lines {
+        let messages = match with_option(&line.replace('@', MARK)).load() {
+            Ok(config) => super::warnings(&config),
+            Err(problems) => problems.to_string(),
+        };
+        assert!(!messages.is_empty(), "{line}");
+        assert!(!messages.contains(MARK), "{line}: {messages}");
+    }
+}
+
+#[test]
+fn description_masks_credentials_and_query_of_urls() {
+    let command = format!("curl 'https://u:{MARK}@h/up?token={MARK}' -f");
+    let commands = COMMANDS.map(|it| (it, command.clone(), "curl 'https://***@h/up?***' -f"));
+    let url = format!("http://h/up?token={MARK}");
+    for (option, value, masked) in [("health-url", url, "http://h/up?***")]
+        .into_iter()
+        .chain(commands)
+    {
+        let text = with_option(&format!("{option}: {value}")).good().describe();
+        assert!(text.contains(&format!("{option}: {masked} ")), "{text}");
+        assert!(!text.contains(MARK), "{text}");
+    }
+}
