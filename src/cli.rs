@@ -124,9 +124,10 @@ impl Cli {
 /// Every flag.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Flags {
-    /// The flags that were given again with another value.
+    /// Every value of each health flag and of `--check-id`, in order, by flag (`--health-url`).
+    /// The other fields hold only the last value.
     #[arg(skip)]
-    pub repeated: BTreeSet<String>,
+    pub(crate) check_values: BTreeMap<String, Vec<String>>,
 
     /// Configuration file; an elector takes one for each group
     #[arg(long, value_name = "FILE")]
@@ -596,7 +597,7 @@ fn parse_all(arguments: &[OsString]) -> Result<Cli, clap::Error> {
         let files = std::mem::take(&mut cli.flags.config);
         cli.add_files(files);
     }
-    cli.flags.repeated = repeated(arguments);
+    cli.flags.check_values = check_values(arguments);
     let mut named = BTreeSet::new();
     let files = &mut cli.flags.vip_manager_config;
     files.retain(|file| named.insert(file.clone()));
@@ -610,25 +611,23 @@ pub fn command() -> clap::Command {
     help::full(Cli::command())
 }
 
-/// Returns the flags that stand there with different values. The parser keeps only the last value, as Go's does.
-fn repeated(arguments: &[OsString]) -> BTreeSet<String> {
-    let mut words = arguments
-        .iter()
-        .filter_map(|argument| argument.to_str())
-        .peekable();
-    let mut values = BTreeMap::new();
-    let mut repeated = BTreeSet::new();
-    while let Some(word) = words.find(|word| word.starts_with("--")) {
-        let next = words.peek().copied().unwrap_or_default();
-        let (flag, value) = word.split_once('=').unwrap_or((word, next));
-        if values
-            .insert(flag, value)
-            .is_some_and(|earlier| earlier != value)
-        {
-            repeated.insert(flag.to_owned());
-        }
-    }
-    repeated
+/// Returns [`Flags::check_values`]. This takes a second pass, because the first keeps only the last
+/// value of a flag, as Go's parser does.
+fn check_values(arguments: &[OsString]) -> BTreeMap<String, Vec<String>> {
+    let is_check = |id: &str| id.starts_with("health_") || id == "check_id";
+    let command = Cli::command().mut_args(|flag| match is_check(flag.get_id().as_str()) {
+        true => flag.action(ArgAction::Append),
+        false => flag,
+    });
+    // The first pass has accepted the same arguments.
+    let matches = command.try_get_matches_from(arguments).unwrap_or_default();
+    let ids = matches.ids().map(|id| id.as_str());
+    let values = ids.filter(|id| is_check(id)).map(|id| {
+        let values = matches.get_many::<String>(id).into_iter().flatten();
+        let flag = format!("--{}", id.replace('_', "-"));
+        (flag, values.cloned().collect())
+    });
+    values.collect()
 }
 
 /// What was typed that this command does nothing with.

@@ -287,17 +287,32 @@ pub struct Sources<'a> {
 
 /// Reads and checks the whole configuration. All problems are reported together.
 pub fn load(cli: &Cli, sources: &Sources<'_>) -> Result<Config, Problems> {
-    load_up_to(MOST_GROUPS, true, cli, sources)
+    load_up_to(MOST_GROUPS, Mode::Strict, cli, sources)
 }
 
 /// Does the same without the token or the password, for who only wants to know which rights they need.
 pub(crate) fn load_without_secrets(cli: &Cli, sources: &Sources<'_>) -> Result<Config, Problems> {
-    load_up_to(MOST_GROUPS, false, cli, sources)
+    load_up_to(MOST_GROUPS, Mode::WithoutSecrets, cli, sources)
+}
+
+/// Like [`load`], but for the flags and files that a running daemon has accepted. Version 0.8
+/// accepts empty and repeated health options, and operators must still be able to inspect and drain
+/// such a daemon after its upgrade was refused.
+pub(crate) fn load_active(cli: &Cli, sources: &Sources<'_>) -> Result<Config, Problems> {
+    load_up_to(MOST_GROUPS, Mode::Active, cli, sources)
+}
+
+/// Selects between [`load`], [`load_without_secrets`] and [`load_active`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Strict,
+    WithoutSecrets,
+    Active,
 }
 
 fn load_up_to(
     most: usize,
-    reads_secrets: bool,
+    mode: Mode,
     cli: &Cli,
     sources: &Sources<'_>,
 ) -> Result<Config, Problems> {
@@ -330,7 +345,7 @@ fn load_up_to(
         files: &files,
         store: StoreKind::default(),
         follows: cli.follows().then_some(Source::Key),
-        reads_secrets,
+        reads_secrets: mode != Mode::WithoutSecrets,
     };
     if cli.follows() {
         let (store, source) = store::of_follower(&layers, &mut findings, &mut lines);
@@ -358,7 +373,7 @@ fn load_up_to(
         &mut findings,
         &mut lines,
     );
-    ignored_checks::warn(&layers, &mut findings);
+    ignored_checks::report(&layers, &mut findings);
     let hooks = hooks::resolve(&layers, &mut findings, &mut lines);
     let keeps_privileges = hooks::keeps_privileges(&layers, &mut findings, &mut lines);
     let access = access::resolve(&layers, &mut findings, &mut lines);
@@ -411,6 +426,14 @@ fn load_up_to(
     }
     let kernel_lease = process.kernel_lease.as_ref().map(|lease| lease.value);
     let check_mode = process.check_mode.as_ref().map(|mode| mode.value);
+    if mode == Mode::Active {
+        findings.problems.retain(|it| {
+            !matches!(
+                it.kind,
+                Fault::EmptyCheck { .. } | Fault::RepeatedCheck { .. }
+            )
+        });
+    }
     let Findings { problems, warnings } = findings.without_repetitions();
     let address_lifetime = address_options.lifetime();
     let whole = (

@@ -317,7 +317,11 @@ impl File {
             };
             if is_about_health(name) && lacks_a_value(&option.content, LISTS.contains(&name)) {
                 let spelling = format!("{name}: 'VALUE'");
-                findings.warning_at(name, &origin, WarningKind::EmptyCheck { spelling });
+                if name.starts_with("health-") {
+                    findings.problem_at(name, &origin, Fault::EmptyCheck { spelling });
+                } else {
+                    findings.warning_at(name, &origin, WarningKind::EmptyCheck { spelling });
+                }
             }
             // YAML takes `vip-elector:` and `VIP-Elector:` for two mappings.
             if let Some(entry) = self.entry(name, &option, origin.clone(), findings)

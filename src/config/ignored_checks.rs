@@ -1,20 +1,27 @@
-//! Pure: warns of health checks that were written and do not count. A host that lacks one leads although its service is down.
+//! Pure: reports health checks that were configured but would not run. A host that lacks a check
+//! leads although its service is down.
 
 use super::layers::ConfigLayers;
 use super::options::{
     CHECK_ID, HEALTH_COMMAND, HEALTH_FALL, HEALTH_INTERFACE, HEALTH_INTERVAL, HEALTH_PORT,
-    HEALTH_RISE, HEALTH_TIMEOUT, HEALTH_UNIT, HEALTH_URL, OwnOption,
+    HEALTH_RISE, HEALTH_TIMEOUT, HEALTH_UNIT, HEALTH_URL, OwnOption, ROWS,
 };
-use super::report::{Findings, WarningKind};
+use super::report::{Fault, Findings, WarningKind};
 use super::text::{has_gap, separates_words};
 
-/// Looks at flags and variables. What is wrong within a file is reported when it is read.
-pub(super) fn warn(layers: &ConfigLayers<'_>, findings: &mut Findings) {
+/// The options that take several values, separated by commas or spaces.
+const LISTS: [&OwnOption; 3] = [&HEALTH_INTERFACE, &HEALTH_PORT, &HEALTH_UNIT];
+
+/// Checks the flags and variables. Problems within a file are reported when it is parsed.
+pub(super) fn report(layers: &ConfigLayers<'_>, findings: &mut Findings) {
+    for option in ROWS {
+        report_repetition(option, layers, findings);
+    }
     for option in [&CHECK_ID, &HEALTH_COMMAND, &HEALTH_URL] {
         of_flag(option, false, layers, findings);
         of_variables(option, layers, findings);
     }
-    for option in [&HEALTH_INTERFACE, &HEALTH_PORT, &HEALTH_UNIT] {
+    for option in LISTS {
         of_flag(option, true, layers, findings);
         of_variables(option, layers, findings);
     }
@@ -28,6 +35,40 @@ pub(super) fn warn(layers: &ConfigLayers<'_>, findings: &mut Findings) {
     }
 }
 
+/// Reports a repeated flag whose last value drops an earlier one.
+fn report_repetition(option: &OwnOption, layers: &ConfigLayers<'_>, findings: &mut Findings) {
+    let (Some(last), Some(values)) = (
+        layers.flag(option),
+        layers.flags.check_values.get(option.flag),
+    ) else {
+        return;
+    };
+    let is_list = LISTS.iter().any(|list| list.name == option.name);
+    let is_separator = |letter| is_list && separates_words(letter);
+    let is_kept =
+        |word: &str| word.trim().is_empty() || last.value.split(is_separator).any(|it| it == word);
+    if values.iter().all(|it| it.split(is_separator).all(is_kept)) {
+        return;
+    }
+    let advice = if is_list {
+        "give it once, with commas between the values"
+    } else if [CHECK_ID.name, HEALTH_COMMAND.name, HEALTH_URL.name].contains(&option.name) {
+        "give it once; a health-command can join several checks with &&"
+    } else {
+        "give it once"
+    };
+    // The Go tool has `--check-id` too, and its units may rely on the last value winning.
+    if option.name == CHECK_ID.name {
+        findings.warning_at(
+            option.name,
+            &last.origin,
+            WarningKind::RepeatedCheck { advice },
+        );
+    } else {
+        findings.problem_at(option.name, &last.origin, Fault::RepeatedCheck { advice });
+    }
+}
+
 fn of_flag(option: &OwnOption, is_list: bool, layers: &ConfigLayers<'_>, findings: &mut Findings) {
     let Some(flag) = layers.flag(option) else {
         return;
@@ -38,17 +79,6 @@ fn of_flag(option: &OwnOption, is_list: bool, layers: &ConfigLayers<'_>, finding
             option.name,
             &flag.origin,
             WarningKind::EmptyCheck { spelling },
-        );
-    }
-    if layers.flags.repeated.contains(option.flag) {
-        let advice = match is_list {
-            true => "give it once, with commas between the values",
-            false => "give it once; a health-command can join several checks with &&",
-        };
-        findings.warning_at(
-            option.name,
-            &flag.origin,
-            WarningKind::RepeatedCheck { advice },
         );
     }
     if flag.value.is_empty() {

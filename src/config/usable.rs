@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::{Config, Problems, Sources, load, load_up_to};
+use super::{Config, Mode, Problems, Sources, load, load_up_to};
 use crate::cli::Cli;
 
 /// Does the same as [`load`] for a command of an operator: a mistake in the file of one group keeps nobody from
@@ -26,7 +26,7 @@ pub fn load_usable(
         list: &list,
         ..*sources
     };
-    match load_up_to(usize::MAX, true, cli, &usable) {
+    match load_up_to(usize::MAX, Mode::Strict, cli, &usable) {
         Ok(config) if !config.groups.is_empty() => Ok((config, Some(problems))),
         Ok(_) | Err(_) => Err(problems),
     }

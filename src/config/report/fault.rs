@@ -207,6 +207,10 @@ pub enum Fault {
     ChecksToWatch { other: Origin },
 
     // Health, liveness, peers.
+    #[error("has an empty value; write `{spelling}`, or remove the key")]
+    EmptyCheck { spelling: String },
+    #[error("is given more than once, so an earlier value would be lost; {advice}")]
+    RepeatedCheck { advice: &'static str },
     #[error("is no name of a service; write one like haproxy, or postgresql@16-main")]
     HealthUnit,
     #[error(

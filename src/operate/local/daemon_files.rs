@@ -115,7 +115,10 @@ impl DaemonFiles {
             list: &list,
             ..*sources
         };
-        settings.reading(|| config::load(cli, &sources)).ok()?.ok()
+        settings
+            .reading(|| config::load_active(cli, &sources))
+            .ok()?
+            .ok()
     }
 }
 

@@ -341,6 +341,9 @@ impl Startup {
             *all.iter_mut().skip(1).find(|word| *word == "follow")? = cli::FOLLOW.into();
         }
         let mut cli = cli::parse(all.into_iter().chain(typed.iter().skip(1).cloned())).ok()?;
+        // A typed flag overrides the daemon's on purpose, which does not count as a repetition.
+        let typed = cli::parse(typed.iter().cloned()).map(|it| it.flags.check_values);
+        cli.flags.check_values.extend(typed.unwrap_or_default());
         let files = cli
             .flags
             .vip_manager_config

@@ -60,13 +60,16 @@ fn a_negation_is_refused_however_it_gets_into_a_check_or_a_hook() {
 
 #[test]
 fn other_tags_warn_and_are_not_quoted() {
-    for value in ["!test -e /m", "!/bin/check", "!!str a", "!vault |\n    a"] {
+    for value in ["!test -e /m", "!/bin/check a", "!!str a", "!vault |\n    a"] {
         assert_warns(
             &own(&format!("health-command: {value}")),
             "health-command",
             "tag",
         );
     }
+    // YAML takes the only word for a tag, which leaves no command.
+    let refusal = own("health-command: !/bin/check").refusal();
+    assert!(refusal.contains("has an empty value"), "{refusal}");
     assert_warns(&own("health-unit: [a, !x b]"), "health-unit", "tag");
     // Some programs that write YAML put a `!` before quotes.
     assert_warns(
@@ -84,25 +87,75 @@ fn other_tags_warn_and_are_not_quoted() {
 }
 
 #[test]
-fn an_empty_check_warns() {
+fn empty_health_value_in_file_is_refused() {
+    let tuning = [
+        "ca-file",
+        "fall",
+        "interval",
+        "mode",
+        "rise",
+        "ssl-verify",
+        "timeout",
+    ];
+    let checks = ["command", "interface", "port", "unit", "url"];
+    let mut cases = Vec::from_iter(["[]", "','", "[a, '']", "a,,b"].map(|it| ("unit", it)));
+    for name in checks.into_iter().chain(tuning) {
+        cases.extend(["", "''", "' '", "~", "null", "# a"].map(|value| (name, value)));
+    }
+    for (name, value) in cases {
+        let refusal = own(&format!("health-{name}: {value}")).refusal();
+        let expected = format!("line 4, key `vip-elector.health-{name}`) has an empty value");
+        assert!(refusal.contains(&expected), "{name}: {value}: {refusal}");
+    }
+    assert_eq!(warnings(&own("health-command: cut -f2 /m -d,").good()), "");
+}
+
+#[test]
+fn empty_flag_or_check_id_only_warns() {
     for (name, ..) in CHECKS {
-        for value in ["", "''", "~", "null", "# a"] {
-            assert_warns(&own(&format!("{name}: {value}")), name, "empty");
-        }
         assert_warns(&own("").argument(format!("--{name}=")), name, "empty");
     }
-    for value in ["[]", "','", "[a, '']", "a,,b"] {
-        assert_warns(
-            &own(&format!("health-unit: {value}")),
-            "health-unit",
-            "empty",
-        );
+    for value in ["", "''", "~"] {
+        assert_warns(&own(&format!("check-id: {value}")), "check-id", "empty");
     }
-    assert_warns(&own("health-fall:"), "health-fall", "empty");
-    let blank = own("health-command: ' '");
-    assert_warns(&blank, "health-command", "empty");
-    assert_eq!(blank.good().probe, None);
-    assert_eq!(warnings(&own("health-command: cut -f2 /m -d,").good()), "");
+}
+
+#[test]
+fn repeated_health_flag_is_refused_if_value_is_lost() {
+    let others = [
+        ("health-ca-file", "/a", "/b"),
+        ("health-fall", "1", "2"),
+        ("health-interval", "1s", "2s"),
+        ("health-mode", "prefer", "require"),
+        ("health-rise", "1", "2"),
+        ("health-ssl-verify", "true", "false"),
+        ("health-timeout", "1s", "2s"),
+        ("health-unit", "a,b", "b"),
+        ("health-url", "http://a/", ""),
+    ];
+    for (name, first, last) in CHECKS[1..].iter().chain(&others) {
+        let host = own("").argument(format!("-{name}={first}"));
+        let refusal = host.argument(format!("--{name}={last}")).refusal();
+        let expected = format!("{name} (flag --{name}) is given more than once");
+        assert!(refusal.contains(&expected), "{refusal}");
+    }
+}
+
+#[test]
+fn repeated_flag_is_accepted_if_no_health_value_is_lost() {
+    for arguments in [
+        &["--health-port=1", "--health-port", "1"][..],
+        &["--health-port=", "--health-port=1"],
+        &["--health-port=1", "--health-port=2,1"],
+        &["--ttl=20s", "--ttl=30s"],
+    ] {
+        let host = arguments
+            .iter()
+            .fold(own(""), |host, it| host.argument(*it));
+        assert_eq!(warnings(&host.good()), "", "{arguments:?}");
+    }
+    let twice = own("").argument("-check-id").argument("a");
+    assert_warns(&twice.argument("--check-id=b"), "check-id", "only the last");
 }
 
 #[test]
@@ -111,8 +164,6 @@ fn a_check_that_another_one_replaces_warns() {
         let flag = |value| format!("--{name}={value}");
         let file = || own(&format!("{name}: {a}"));
         assert_warns(&file().argument(flag(b)), name, "is ignored");
-        let twice = own("").argument(format!("-{name}")).argument(a);
-        assert_warns(&twice.argument(flag(b)), name, "only the last");
         let mappings = own(&format!("{name}: {a}\nVIP-Elector:\n  {name}: {b}"));
         assert_warns(&mappings, name, "is ignored");
         let same = file().argument(flag(a)).argument(flag(a));
@@ -134,9 +185,11 @@ fn a_check_in_a_variable_warns_unless_a_flag_passes_it_on() {
 
 #[test]
 fn the_messages_say_what_to_write() {
-    let refusal = own("health-command: ! test -e /m\n  health-unit: ! a").refusal();
-    let host = own("health-command: !test -e /m\n  health-url:\n  health-unit: a")
-        .argument("--health-unit=b")
+    let refusal = own("health-command: ! test -e /m\n  health-unit: ! a\n  health-url:")
+        .argument("--health-port=1")
+        .argument("--health-port=2")
+        .refusal();
+    let host = own("health-command: !test -e /m\n  check-id:\n  health-unit: a")
         .argument("--health-unit=c")
         .variable("VIP_HEALTH_PORT", "80");
     insta::assert_snapshot!("messages", format!("{refusal}\n{}", warnings(&host.good())));
