@@ -13,8 +13,9 @@ use tokio::net::unix::pipe;
 use tokio::process::{Child, Command};
 use tokio::sync::{AcquireError, Semaphore, SemaphorePermit};
 use tokio::task::spawn_blocking;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
+use crate::process::descendants::{self, RunId};
 use crate::process::orphans::OwnCommand;
 use crate::process::{memory, privileges, shell};
 
@@ -44,8 +45,11 @@ static START_PERMIT: Semaphore = Semaphore::const_new(1);
 /// How long the result of a command waits for the start of its pipe's reader, which takes a millisecond unless the disk hangs.
 const READER_STARTS_WITHIN: Duration = Duration::from_secs(1);
 
-/// A running shell and all processes that it started, except those that left its process group.
-/// They are killed when this is dropped.
+/// How long the search for a command's descendants may take before its process group is killed
+/// regardless. Reading `/proc` can block on a process that hangs in the kernel.
+const SEARCH_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// A running shell and its descendants. They are killed if this is dropped before the shell ends.
 ///
 /// The shell runs as the user of this process, without any capability even for root (unless `--keep-privileges`), and with an
 /// empty standard input. It inherits the environment except for the variables in [`REMOVED_VARIABLES`].
@@ -55,6 +59,9 @@ pub(crate) struct Running {
     /// See [`start_guard`].
     guard: Option<Child>,
     starter: Starter,
+    run: RunId,
+    /// When [`Self::kill`] was first called; `None` before that.
+    killed_at: Option<Instant>,
     _ours: OwnCommand,
 }
 
@@ -96,6 +103,14 @@ impl Running {
 
     /// Waits until the shell itself has ended. Cancel safe.
     pub(crate) async fn end(&mut self) -> Result<ExitStatus, String> {
+        if let Some(killed_at) = self.killed_at
+            && timeout_at(killed_at + SEARCH_TIMEOUT, self.child.wait())
+                .await
+                .is_err()
+            && let Some(shell) = self.pid()
+        {
+            let _ = killpg(shell, Signal::SIGKILL);
+        }
         let ended = self.child.wait().await;
         if let Some(mut guard) = self.guard.take() {
             // Before its input is closed.
@@ -129,14 +144,23 @@ impl Running {
             .unwrap_or(Ok(Ok(())))?
     }
 
-    /// Kills the shell and all processes that it started.
-    pub(crate) fn kill(&self) {
-        // Once the end of the shell was seen, there is no ID: it may already belong to another
-        // process.
-        let id = self.child.id().and_then(|id| i32::try_from(id).ok());
-        if let Some(id) = id {
-            let _ = killpg(Pid::from_raw(id), Signal::SIGKILL);
+    /// Kills the shell and all of its descendants, unless the shell has ended. They may still exist
+    /// when this returns.
+    pub(crate) fn kill(&mut self) {
+        let (Some(shell), None) = (self.pid(), self.killed_at) else {
+            return;
+        };
+        self.killed_at = Some(Instant::now());
+        match self.starter {
+            Starter::Here(_) => descendants::kill_now(shell, self.run.clone()),
+            Starter::Blocking => descendants::kill_in_background(shell, self.run.clone()),
         }
+    }
+
+    /// Returns the pid of the shell, which is also its process group. Returns `None` once the shell
+    /// has been reaped, because the number may then belong to another process.
+    fn pid(&self) -> Option<Pid> {
+        Some(Pid::from_raw(self.child.id()?.try_into().ok()?))
     }
 }
 
@@ -204,6 +228,8 @@ async fn spawn(
 
 fn spawn_here(mut shell: Command, command: &str, starter: Starter) -> Result<Running, String> {
     shell::pass(shell.as_std_mut(), command);
+    let run = RunId::new();
+    shell.env(descendants::VARIABLE, run.as_str());
     let spawned = OwnCommand::start(|| {
         let child = shell.spawn()?;
         let id = child.id().and_then(|id| i32::try_from(id).ok());
@@ -217,6 +243,8 @@ fn spawn_here(mut shell: Command, command: &str, starter: Starter) -> Result<Run
         child,
         guard,
         starter,
+        run,
+        killed_at: None,
         _ours: ours,
     })
 }

@@ -238,6 +238,59 @@ async fn a_command_that_takes_too_long_is_killed_with_what_it_started() {
     soon(ended).await;
 }
 
+/// Ways to run `$C` outside the process group of the command.
+const ESCAPES: [&str; 5] = [
+    "timeout 100 sh -c \"$C\"",
+    "setsid sh -c \"$C\"",
+    "env -i timeout 100 setsid sh -c \"$C\"",
+    "(setsid sh -c \"$C\" &)",
+    "(env -i sh -c \"timeout 100 sh -c '$C'; :\" &)",
+];
+
+/// Like [`holding`], but the pipe is written and held open by a process that `escape` starts.
+fn holding_outside_group(pipe: &Path, escape: &str) -> Probe {
+    nix::unistd::mkfifo(pipe, nix::sys::stat::Mode::S_IRWXU).unwrap();
+    let holder = format!("exec >{}; echo; exec sleep 100", pipe.display());
+    command(&format!("C='{holder}'; {escape}; sleep 100"))
+}
+
+#[tokio::test]
+async fn timeout_kills_descendants_in_other_process_groups() {
+    let (consul, directory) = (Server::consul(), tempfile::tempdir().unwrap());
+    for (number, escape) in ESCAPES.into_iter().enumerate() {
+        let pipe = directory.path().join(number.to_string());
+        let probe = Probe {
+            timeout: Duration::from_millis(500),
+            interval: Duration::from_secs(2),
+            ..holding_outside_group(&pipe, escape)
+        };
+        let (_, ended) = ends_of(&pipe);
+        let host = Host::start(Some(probe), None, &consul);
+        let ended = tokio::time::timeout(GENEROUS, ended).await;
+        assert!(matches!(ended, Ok(Ok(()))), "{escape} has survived");
+        host.running.abort();
+    }
+}
+
+#[tokio::test]
+async fn abort_kills_own_descendants_and_spares_those_of_other_commands() {
+    let (consul, directory) = (Server::consul(), tempfile::tempdir().unwrap());
+    let mut running = Vec::new();
+    for (number, escape) in ESCAPES.into_iter().enumerate() {
+        let pipe = directory.path().join(number.to_string());
+        let probe = holding_outside_group(&pipe, escape);
+        let (heard, ended) = ends_of(&pipe);
+        running.push((Host::start(Some(probe), None, &consul), ended));
+        soon(heard).await;
+    }
+    for (host, mut ended) in running {
+        let early = tokio::time::timeout(Duration::from_millis(100), &mut ended).await;
+        assert!(early.is_err(), "killed along with another command");
+        host.running.abort();
+        soon(ended).await;
+    }
+}
+
 #[tokio::test]
 async fn an_abort_leaves_no_process_behind() {
     let consul = Server::consul();

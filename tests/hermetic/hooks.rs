@@ -225,7 +225,7 @@ async fn a_hook_that_hangs_is_killed_with_all_that_it_started() {
     let capturing = capture(&lines);
     // Reading the pipe ends only when every process that has it open for writing is gone.
     let group = Group::start(
-        "mkfifo $d/alive; (echo up; exec sleep 600) >$d/alive & echo hangs; exec sleep 600",
+        "mkfifo $d/alive; (echo up; sleep 600 & exec timeout 600 sleep 600) >$d/alive & echo hangs; exec sleep 600",
         Duration::from_secs(1),
     );
     group.stands(HookKind::Leader, 1);

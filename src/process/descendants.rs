@@ -1,0 +1,158 @@
+//! Applier: kills a command together with all of its descendants.
+//!
+//! Killing the command's process group is not enough, because `timeout`, `setsid` and shells with
+//! job control move their children to other groups. Descendants are found in `/proc`, by their
+//! parent or, if that has exited, by a variable that they have inherited. They are stopped before
+//! any is killed, so that none can fork or lose its parent during the search.
+
+use std::collections::BTreeSet;
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Mutex;
+use std::{fs, mem};
+
+use nix::sys::signal::{Signal, kill, killpg};
+use nix::unistd::Pid;
+use tokio::runtime::Handle;
+use vip_base::lock::lock;
+
+/// The environment variable that holds a [`RunId`].
+pub(super) const VARIABLE: &str = "_RUN_ID";
+
+/// Limits the scans of `/proc`, because a process that we may not stop can fork without end.
+const MAX_SCANS: usize = 16;
+
+/// The commands that are stopped and wait to be killed, by the pid of their shell. One search
+/// serves all of them, since the hooks of thousands of groups may time out together.
+static PENDING: Mutex<Vec<(Pid, RunId)>> = Mutex::new(Vec::new());
+
+/// Held during a search, so that searches occupy at most two threads.
+static SEARCH: Mutex<()> = Mutex::new(());
+
+/// A random text that identifies one run of a command.
+#[derive(Clone)]
+pub(super) struct RunId(String);
+
+impl RunId {
+    pub(super) fn new() -> Self {
+        Self(RandomState::new().hash_one(()).to_string())
+    }
+
+    pub(super) fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+/// Kills the process group of `shell` and its descendants. This may block on `/proc`.
+pub(super) fn kill_now(shell: Pid, run: RunId) {
+    let _ = killpg(shell, Signal::SIGSTOP);
+    kill_all(&[(shell, run)]);
+}
+
+/// Stops the process group of `shell` at once, and kills the group and its descendants from another
+/// thread. Reading `/proc` can take longer than the elections can wait.
+pub(super) fn kill_in_background(shell: Pid, run: RunId) {
+    let Ok(runtime) = Handle::try_current() else {
+        return kill_now(shell, run);
+    };
+    let _ = killpg(shell, Signal::SIGSTOP);
+    let is_first = {
+        let mut pending = lock(&PENDING);
+        pending.push((shell, run));
+        pending.len() == 1
+    };
+    if is_first {
+        let job = KillPending;
+        runtime.spawn_blocking(move || drop(job));
+    }
+}
+
+/// Kills the [`PENDING`] commands when dropped. A runtime that shuts down drops its queued tasks
+/// without running them, and must not leave the commands stopped.
+struct KillPending;
+
+impl Drop for KillPending {
+    fn drop(&mut self) {
+        let _search = lock(&SEARCH);
+        let commands = mem::take(&mut *lock(&PENDING));
+        kill_all(&commands);
+    }
+}
+
+fn kill_all(commands: &[(Pid, RunId)]) {
+    let shells = BTreeSet::from_iter(commands.iter().map(|(shell, _)| *shell));
+    let variables = commands
+        .iter()
+        .map(|(_, run)| format!("{VARIABLE}={}", run.0).into_bytes());
+    let variables = BTreeSet::from_iter(variables);
+    let has_variable = |pid: Pid| {
+        let environment = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
+        environment
+            .split(|byte| *byte == 0)
+            .any(|it| variables.contains(it))
+    };
+    let mut stopped = BTreeSet::new();
+    for _ in 0..MAX_SCANS {
+        let (processes, known) = (Process::all(), stopped.len());
+        // Older processes cannot be descendants, so their environment is never read.
+        let of_shells = processes.iter().filter(|it| shells.contains(&it.pid));
+        let earliest = of_shells.map(|it| it.started).min().unwrap_or(u64::MAX);
+        for process in processes {
+            if !stopped.contains(&process.pid)
+                && (shells.contains(&process.group)
+                    || stopped.contains(&process.parent)
+                    || process.started >= earliest && has_variable(process.pid))
+            {
+                let _ = kill(process.pid, Signal::SIGSTOP);
+                stopped.insert(process.pid);
+            }
+        }
+        if stopped.len() == known {
+            break;
+        }
+    }
+    // The shells come last, because the end of a shell allows the next run of its command.
+    for pid in stopped.difference(&shells) {
+        let _ = kill(*pid, Signal::SIGKILL);
+    }
+    for shell in shells {
+        let _ = killpg(shell, Signal::SIGKILL);
+    }
+}
+
+/// The fields of `/proc/PID/stat` that the search needs; see proc_pid_stat(5).
+struct Process {
+    pid: Pid,
+    parent: Pid,
+    group: Pid,
+    /// The start time, in clock ticks since boot.
+    started: u64,
+}
+
+impl Process {
+    /// Returns the visible processes, oldest first. Returns none if `/proc` is missing or belongs
+    /// to another PID namespace, where the same numbers mean other processes.
+    fn all() -> Vec<Self> {
+        let own = fs::read_link("/proc/self").unwrap_or_default();
+        if own.as_os_str() != Pid::this().to_string().as_str() {
+            return Vec::new();
+        }
+        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+        let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+        let mut all = Vec::from_iter(pids.map(Pid::from_raw).filter_map(Self::read));
+        all.sort_by_key(|it| it.started);
+        all
+    }
+
+    fn read(pid: Pid) -> Option<Self> {
+        let stat = fs::read(format!("/proc/{pid}/stat")).ok()?;
+        // The name before the last parenthesis may contain any byte.
+        let fields = str::from_utf8(stat.rsplit(|byte| *byte == b')').next()?).ok()?;
+        let field = |number: usize| fields.split_whitespace().nth(number - 3);
+        Some(Self {
+            pid,
+            parent: Pid::from_raw(field(4)?.parse().ok()?),
+            group: Pid::from_raw(field(5)?.parse().ok()?),
+            started: field(22)?.parse().ok()?,
+        })
+    }
+}
