@@ -11,15 +11,15 @@
 //! A process first locks the part, and then looks for locks of others. So no process is overlooked;
 //! two that do this at the same instant may both be refused, and try again. The length of the
 //! locked part is the number of a Unix socket of the process that holds the lock, and the kernel
-//! tells which user and process own that socket. So a user who has merely logged in cannot keep an
-//! address from this host.
+//! tells which user and process own that socket. [`holders`] uses that to ignore the locks of
+//! untrusted processes.
 
+mod holders;
 mod names;
 
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::net::IpAddr;
-use std::ops::RangeInclusive;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -29,23 +29,18 @@ use std::time::Duration;
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::libc::{self, c_int, c_short};
 use thiserror::Error;
-use tokio::net::{UnixListener, UnixStream};
-use tokio::time::{sleep, timeout};
+use tokio::net::UnixListener;
+use tokio::time::sleep;
 use tracing::warn;
 use vip_store::access::Access;
 
+use self::holders::Holder;
 use self::names::{RANGE_SIZE, range_start};
 use crate::config::{Config, Group, MANY_GROUPS, Vip};
 use crate::runtime::{RuntimeDirectory, lock};
 
-/// How long to wait for the kernel to tell who owns a socket. It answers for a frozen process too.
-const PATIENCE: Duration = Duration::from_millis(200);
-
 /// Pause after each connection of a process that asks who owns our socket.
 const PAUSE: Duration = Duration::from_millis(100);
-
-/// The user IDs of services: system users, and those that systemd allocates for `DynamicUser=`.
-const SERVICES: [RangeInclusive<u32>; 2] = [0..=999, 61_184..=65_519];
 
 /// How many parts a process locks at most: those of the most groups that a process should have, and one for
 /// their directory. The kernel keeps the locks in a list, which it reads for each of them.
@@ -133,7 +128,7 @@ impl HostLocks {
                 &address.to_string(),
             )
             .await;
-        held.map_err(|Other(process)| Taken { address, process })
+        held.map_err(|Holder(process)| Taken { address, process })
     }
 
     /// Returns whether no other process of any user has locked an address. For a link-local one, that depends on the interface.
@@ -160,7 +155,7 @@ impl HostLocks {
         let key = &group.trigger_key;
         let name = names::candidate(&group.trigger_value, key, &access.endpoints);
         let held = self.hold(&name, key).await;
-        held.map_err(|Other(process)| lock::Error::Taken {
+        held.map_err(|Holder(process)| lock::Error::Taken {
             group: key.clone(),
             process: process.and_then(|id| id.try_into().ok()),
         })
@@ -186,11 +181,11 @@ impl HostLocks {
         };
         let name = names::directory(&path, about.dev(), about.ino(), &host);
         let held = self.hold(&name, "--config-dir").await.map(Some);
-        held.map_err(|Other(process)| DirectoryTaken { directory, process })
+        held.map_err(|Holder(process)| DirectoryTaken { directory, process })
     }
 
     /// Locks the part of the file that belongs to `name`. `what` is for log messages.
-    async fn hold(self: &Arc<Self>, name: &str, what: &str) -> Result<HostLockGuard, Other> {
+    async fn hold(self: &Arc<Self>, name: &str, what: &str) -> Result<HostLockGuard, Holder> {
         let hold = HostLockGuard {
             presence: Arc::clone(self),
             start: range_start(name),
@@ -208,8 +203,11 @@ impl HostLocks {
                 %error,
                 "another process of this host that is configured with the same would not be noticed, going on without"
             );
-        } else if other.l_type != kind(libc::F_UNLCK) {
-            check_owner(what, other.l_len).await?;
+        } else if other.l_type != kind(libc::F_UNLCK)
+            && let Some(holder) =
+                holders::find(&self.namespace, hold.start, other.into(), what).await
+        {
+            return Err(holder);
         }
         Ok(hold)
     }
@@ -224,49 +222,24 @@ impl Drop for HostLockGuard {
     }
 }
 
-/// Returns which process of this host manages an address, if any does. This needs no lock.
+/// Returns which daemon of this host manages a VIP, if any does. This takes no lock.
 ///
 /// Never call it in a process that holds such locks: it closes the file, which releases them all.
-pub(crate) fn claimed_by(vip: &Vip) -> Option<String> {
-    let mut other = part(
-        libc::F_WRLCK,
-        range_start(&names::vip(vip.address, &vip.interface)),
-        RANGE_SIZE,
-    );
+pub(crate) async fn claimed_by(vip: &Vip) -> Option<String> {
+    let name = names::vip(vip.address, &vip.interface);
+    let start = range_start(&name);
+    let mut other = part(libc::F_WRLCK, start, RANGE_SIZE);
     let namespace = File::open("/proc/self/ns/net").ok()?;
     fcntl(&namespace, FcntlArg::F_GETLK(&mut other)).ok()?;
-    let is_free = other.l_type == kind(libc::F_UNLCK);
-    (!is_free).then(|| match other.l_pid {
-        pid @ 1.. => format!("process {pid}"),
-        _ => "in another container".to_owned(),
-    })
-}
-
-/// The process that holds the lock; `None` if it is in another container.
-struct Other(Option<i32>);
-
-/// Fails if the other process runs as a service, or as the same user as this process. The lock of
-/// any other user is ignored, with a warning.
-async fn check_owner(what: &str, number: i64) -> Result<(), Other> {
-    let connected = timeout(PATIENCE, UnixStream::connect(socket_of(number))).await;
-    let connected = connected.map_err(io::Error::from).flatten();
-    let user = connected.and_then(|stream| stream.peer_cred());
-    let is_service = |user: u32| {
-        let own = nix::unistd::geteuid().as_raw();
-        user == own || SERVICES.iter().any(|users| users.contains(&user))
-    };
-    match user {
-        Ok(user) if is_service(user.uid()) => Err(Other(user.pid().filter(|id| *id != 0))),
-        other => {
-            warn!(
-                what,
-                who = ?other,
-                "a process that is no service says that it has to do with this, going on without heeding it; see \
-                 what it is, and stop it"
-            );
-            Ok(())
-        }
+    if other.l_type == kind(libc::F_UNLCK) {
+        return None;
     }
+    Some(
+        match holders::find(&namespace, start, other.into(), &name).await? {
+            Holder(Some(pid)) => format!("process {pid}"),
+            Holder(None) => "in another container".to_owned(),
+        },
+    )
 }
 
 fn part(lock: c_int, start: i64, length: i64) -> libc::flock {

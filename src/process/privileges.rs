@@ -133,6 +133,18 @@ pub(crate) fn reads_all_files(pid: u32) -> bool {
     sets.any(|set| set & Capability::CAP_DAC_READ_SEARCH.bitmask() != 0) && shares("user", pid)
 }
 
+/// Returns whether a process has `CAP_NET_ADMIN`.
+///
+/// This uses capget(2), because `ProtectProc=invisible` hides other users' processes in `/proc`.
+/// Capabilities in a user namespace of the process's own do not apply, but that can be detected
+/// only if `/proc` shows the process.
+pub(crate) fn has_net_admin(pid: i32) -> bool {
+    let uid_map = |process: &str| fs::read(format!("/proc/{process}/uid_map")).ok();
+    let maps = uid_map("self").zip(uid_map(&pid.to_string()));
+    maps.is_none_or(|(ours, theirs)| ours == theirs)
+        && caps::has_cap(Some(pid), CapSet::Permitted, Capability::CAP_NET_ADMIN).unwrap_or(false)
+}
+
 /// Returns a hexadecimal number in the status of a process.
 fn field(process: &str, name: &str) -> Option<u64> {
     let status = fs::read_to_string(format!("/proc/{process}/status")).ok()?;

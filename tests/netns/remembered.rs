@@ -7,6 +7,8 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use libtest_mimic::Trial;
+use nix::fcntl::{FcntlArg, fcntl};
+use nix::libc;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use vip_lab::cluster::{Cluster, Host};
@@ -24,7 +26,7 @@ const LONG: [&str; 3] = ["--manage-vip", "--lock-delay=20s", "--ttl=20s"];
 const SHORT: [&str; 3] = ["--manage-vip", "--lock-delay=3s", "--ttl=20s"];
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let tests: [(&str, Test); 12] = [
+    let tests: [(&str, Test); 14] = [
         ("a_killed_leader_leads_on_with_its_session", adopted),
         (
             "a_killed_standby_stands_by_with_its_session",
@@ -42,6 +44,11 @@ pub(crate) fn trials() -> Vec<Trial> {
         ("a_garbled_record_is_no_record", garbage),
         ("a_second_daemon_for_the_group_is_refused", second),
         ("a_second_daemon_for_the_address_is_refused", elsewhere),
+        ("host_lock_without_own_socket_is_ignored", stray_lock),
+        (
+            "ignored_host_lock_does_not_hide_running_daemon",
+            covered_lock,
+        ),
         (
             "without_a_kernel_lease_the_address_has_no_lifetime_and_the_daemon_ends_it",
             no_kernel_lease,
@@ -366,4 +373,37 @@ fn elsewhere(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     let next = start(host, &SHORT)?;
     next.log.wait_for("LOCK ACQUIRED", 0, LIMIT)?;
     Ok(())
+}
+
+/// Read-locks a range of the host's network namespace file until the returned file is closed. A
+/// `length` of zero extends to the end of the file.
+fn lock_namespace(host: &Host, start: i64, length: i64) -> Result<fs::File, Box<dyn Error>> {
+    let file = host
+        .namespace()
+        .enter(|| fs::File::open("/proc/thread-self/ns/net"))??;
+    let lock = libc::flock {
+        l_type: libc::F_RDLCK.try_into()?,
+        l_whence: libc::SEEK_SET.try_into()?,
+        l_start: start,
+        l_len: length,
+        l_pid: 0,
+    };
+    fcntl(&file, FcntlArg::F_SETLK(&lock))?;
+    Ok(file)
+}
+
+/// A lock of length 1 names the first socket, which is the daemon's own.
+fn stray_lock(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
+    /// The start of the range for the VIP 10.77.0.200 (`src/daemon/host/names.rs`).
+    const VIP_RANGE: i64 = 3_748_625_672_757_116_928;
+    let _lock = lock_namespace(host, VIP_RANGE, 1)?;
+    let daemon = lead(host, &SHORT)?;
+    daemon.log.wait_for("ignoring a host lock", 0, LIMIT)?;
+    Ok(())
+}
+
+/// The kernel reports the oldest of several overlapping locks, which here covers the whole file.
+fn covered_lock(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
+    let _lock = lock_namespace(host, 0, 0)?;
+    elsewhere(cluster, host)
 }

@@ -96,7 +96,7 @@ pub(super) async fn look(
         None | Some(_) => None,
     };
     let (named_in, unread) = named_in(vip.address);
-    let claimed_by = claimed_by(vip);
+    let claimed_by = claimed_by(vip).await;
     let arp_ignore = |interface| setting("ipv4", interface, "arp_ignore");
     Ok(Facts {
         blocker,
