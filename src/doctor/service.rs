@@ -12,6 +12,8 @@ pub(super) struct Facts {
     pub(super) unit: Result<Option<(String, bool)>, String>,
     /// The files that it cannot read, each with its option; `None` if this user cannot try that.
     pub(super) closed_files: Option<Vec<(&'static str, String, Obstacle)>>,
+    /// Whether the unit has `Restart=no`, so that `vip-elector-renew` cannot replace its process.
+    pub(super) never_restarts: bool,
     pub(super) ties: Vec<Tie>,
 }
 
@@ -52,6 +54,21 @@ pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
             format!("whether its unit is enabled is not known: {why}"),
             AS_ROOT,
         ),
+    }
+    if let Ok(Some((unit, _))) = &facts.unit
+        && facts.never_restarts
+    {
+        findings.warning(
+            "service",
+            format!(
+                "{unit} has Restart=no, so an upgrade moves the VIP, and the daemon stays down \
+                 after a crash"
+            ),
+            format!(
+                "run `systemctl edit {}`, and set Restart=always under [Service]",
+                shell_word(unit)
+            ),
+        );
     }
     for Tie {
         unit,

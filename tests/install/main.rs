@@ -27,7 +27,7 @@ use crate::root::Root;
 /// A test that gets a root of its own.
 type Test = fn(&Root, &Builder) -> Result<(), String>;
 
-const TESTS: [(&str, Test); 6] = [
+const TESTS: [(&str, Test); 7] = [
     (
         "a_deb_is_the_same_twice_and_has_no_fault",
         deb::has_no_fault,
@@ -38,6 +38,7 @@ const TESTS: [(&str, Test); 6] = [
         "an_upgrade_replaces_no_process_that_could_not_start_again",
         upgrade::checks_first,
     ),
+    ("upgrade_keeps_vip_with_custom_unit", upgrade::custom_unit),
     (
         "upgrade_leaves_daemons_before_0_8_running",
         old_daemon::relabelled,

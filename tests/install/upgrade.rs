@@ -124,6 +124,50 @@ fn upgrade(site: &Site, rpm_script: &str) -> Outcome<()> {
     Ok(())
 }
 
+pub(crate) fn custom_unit(root: &Root, builder: &Builder) -> Outcome<()> {
+    let deb = fs::read(root.path(&builder.build(root, "deb", "/srv")?)).map_err(text)?;
+    let site = Site::boot(&deb)?;
+    let tested = upgrade_custom_unit(&site);
+    tested.map_err(|error| format!("{error}\n\nits journal:\n{}", site.journal()))
+}
+
+fn upgrade_custom_unit(site: &Site) -> Outcome<()> {
+    let dpkg = "dpkg --force-depends --install /srv/vip-elector.deb 2>&1";
+    site.run(dpkg)?;
+    site.write(FILE, &group("service/vip", VIP))?;
+    let session = "consul kv get -detailed service/vip | grep ^Session";
+    // The delay outlasts the session, so a process that waits for it cannot adopt the session.
+    for (settings, keeps_session) in [
+        ("Restart=always\nRestartSec=30", true),
+        ("Restart=on-failure\nRuntimeDirectory=vip-elector", true),
+        ("Restart=no", false),
+    ] {
+        let unit = format!(
+            "[Service]\nType=notify\n{settings}\n\
+             ExecStart=/usr/bin/vip-elector --config={FILE} --manage-vip --lock-delay=4s\n"
+        );
+        site.write(&format!("/etc/systemd/system/{OTHER}"), &unit)?;
+        site.run(&format!("systemctl daemon-reload; systemctl start {OTHER}"))?;
+        site.wait_for_leader(OTHER)?;
+        let unit_state = format!("systemctl show -p RestartUSec -p DropInPaths {OTHER}");
+        let (process, old_session) = (site.process(OTHER)?, site.run(session)?);
+        let old_state = site.run(&unit_state)?;
+
+        let output = site.run(dpkg)?;
+        site.wait_for_another(OTHER, &process)?;
+        site.wait_for_leader(OTHER)?;
+        let is_kept = site.run(session)? == old_session;
+        assert_eq!(is_kept, keeps_session, "{settings}\n{}", site.journal());
+        assert!(!keeps_session || site.has(VIP)?, "{settings}");
+        assert_eq!(site.run(&unit_state)?, old_state, "{settings}");
+        for text in [output, site.run("vip-elector doctor || true")?] {
+            assert_eq!(text.contains("has Restart=no"), !keeps_session, "{text}");
+        }
+        site.run(&format!("systemctl stop {OTHER}"))?;
+    }
+    Ok(())
+}
+
 pub(crate) fn group(key: &str, vip: &str) -> String {
     format!(
         "ip: {vip}\nnetmask: 24\ninterface: vip0\ntrigger-key: {key}\ndcs-type: consul\n\

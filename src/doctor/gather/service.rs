@@ -56,6 +56,7 @@ pub(in crate::doctor) fn look(config: &Config, host: &host::Facts) -> Facts {
         .and_then(|_| Unit::named("vip-manager.service"));
     let units = known.into_iter().chain(&companion);
     Facts {
+        never_restarts: known.is_some_and(|unit| unit.get("Restart") == "no"),
         ties: units.flat_map(Unit::ties).collect(),
         unit: unit.map(|unit| unit.map(|it| (it.get("Id").to_owned(), it.is_enabled()))),
         closed_files,
