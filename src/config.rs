@@ -77,7 +77,7 @@ pub use self::report::Problems;
 pub(crate) use self::report::{Fault, Problem, Warning, WarningKind};
 pub(crate) use self::scale::{LongTimes, MANY_GROUPS, MOST_GROUPS};
 
-pub(crate) use self::short_lease::{FenceNeed, ShortLeaseObstacle};
+pub(crate) use self::short_lease::ShortLeaseObstacle;
 pub(crate) use self::texts::Texts;
 pub use self::usable::load_usable;
 use crate::cli::Cli;

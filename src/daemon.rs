@@ -58,7 +58,7 @@ pub(crate) use self::host::claimed_by;
 pub(crate) use self::own_files::Reread;
 use self::peer_network::PeerNetwork;
 use self::plan::Scale;
-pub(crate) use self::plan::{direct_terms, terms};
+pub(crate) use self::plan::{direct_terms, terms, unfenced_terms};
 use self::reservations::AddressReservations;
 use self::services::Services;
 use self::shutdown::Order;
@@ -66,7 +66,7 @@ use self::store::AccessError;
 use self::supervisor::FailurePolicy;
 use self::threads::WorkerThreads;
 pub(crate) use self::threads::set_up_heap;
-use crate::config::{Config, FenceNeed, KernelLease, WarningKind};
+use crate::config::{Config, KernelLease};
 use crate::health;
 use crate::hooks;
 use crate::interfaces;
@@ -124,11 +124,6 @@ pub(crate) enum Error {
          it out, or write auto"
     )]
     Unmarked,
-    /// The lock-delay is below 1 s, and the kernel cannot mute an address, for this reason.
-    #[error(
-        "a --lock-delay below 1s needs a kernel that can mute an address, but {0}; write 1s or more, or leave it out"
-    )]
-    NoFence(String),
     /// A group's trigger key is not a lock: something else uses it. Everything else was released in
     /// order.
     #[error("{0}")]
@@ -222,16 +217,6 @@ async fn supervise(
     // Background tasks. They end with this function, or before.
     let mut beside = JoinSet::new();
     let kernel = open_kernel(&config, config.kernel_lease, addresses).await?;
-    if let Some(why) = kernel
-        .as_ref()
-        .and_then(|kernel| kernel.no_fence.borrow().clone())
-    {
-        match FenceNeed::of(&config) {
-            FenceNeed::Required => return Err(Error::NoFence(why)),
-            FenceNeed::Advised => warn!("lock-delay {}", WarningKind::KernelTooLate),
-            FenceNeed::Optional => {}
-        }
-    }
     let clients = kernel.as_ref().and_then(|kernel| kernel.clients.clone());
     let peer_network = PeerNetwork::open(&config, store.clone(), kernel.as_ref());
     if let Some(delivering) = peer_network.deliver() {
@@ -302,6 +287,7 @@ async fn supervise(
         presence: presence.clone(),
         socket: StatusSocket::new(board.clone()),
         scale: Mutex::new(Scale::of(&config, &config.groups)),
+        lock_delay_warning: std::sync::Once::new(),
         turns: Arc::new(Semaphore::new(common::HANDOVERS)),
     };
     services.open_control(&mut beside, &common.disk).await;

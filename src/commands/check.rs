@@ -11,7 +11,7 @@ use vip_store::validity::Validity;
 
 use super::typed;
 use crate::cli::Cli;
-use crate::config::{self, Config, FenceNeed, KernelLease, Problems};
+use crate::config::{self, Config, KernelLease, Problems};
 use crate::daemon;
 use crate::doctor::acl;
 use crate::operate::{self, Settings};
@@ -47,7 +47,7 @@ fn describe(cli: &Cli, config: &Config) -> anyhow::Result<String> {
     refuse_expired_ca(config)?;
     let mut text = config.describe();
     if cli.follows() {
-        return Ok(text + &of_kernel(config)?);
+        return Ok(text + &of_kernel(config));
     }
     let files = daemon::OpenFiles::of(config);
     text.push_str(&format!(
@@ -61,7 +61,7 @@ fn describe(cli: &Cli, config: &Config) -> anyhow::Result<String> {
     if let Some(outlook) = takeover::outlook(config) {
         text.push_str(&format!("{outlook}\n"));
     }
-    text += &of_kernel(config)?;
+    text += &of_kernel(config);
     if let Err(too_few) = files.check() {
         text.push_str(&format!(
             "warning: with the limits of this shell, the daemon would not start: {too_few}\n"
@@ -84,24 +84,24 @@ fn refuse_expired_ca(config: &Config) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Says whether this host's kernel can mute an address, and fails where the daemon would refuse to start for lack of that.
-fn of_kernel(config: &Config) -> Result<String, daemon::Error> {
+/// Returns the line that says whether this host has the fence, or nothing if it needs none.
+fn of_kernel(config: &Config) -> String {
     let is_for_replicas = config
         .follow
         .as_ref()
         .is_some_and(|follow| follow.is_for_replicas);
     if !config.manage_vip || config.kernel_lease == KernelLease::Off || is_for_replicas {
-        return Ok(String::new());
+        return String::new();
     }
-    Ok(match (fence::check(), FenceNeed::of(config)) {
-        (Some(Ok(())), _) => "kernel: it can mute the address of a leader that has died\n".to_owned(),
-        (Some(Err(why)), FenceNeed::Required) => return Err(daemon::Error::NoFence(why)),
-        (Some(Err(why)), FenceNeed::Advised | FenceNeed::Optional) => format!(
-            "warning: this host cannot mute an address, so the short default of the lock-delay does not apply, and its death costs 3.6 s or more: {why}. \
-             See whether `modprobe nf_tables` works, or use another kernel\n"
+    match fence::check() {
+        Some(Ok(())) => "kernel: it can mute the address of a leader that has died\n".to_owned(),
+        Some(Err(why)) => format!(
+            "warning: this host cannot mute an address ({why}), so its lock-delay is at least 3s, \
+             and a failover takes 3.6 s or more. See whether `modprobe nf_tables` works, or use \
+             another kernel\n"
         ),
-        (None, _) => "kernel: not checked without root; a takeover in under a second needs one that can mute an address\n".to_owned(),
-    })
+        None => "kernel: not checked without root; a takeover in under a second needs one that can mute an address\n".to_owned(),
+    }
 }
 
 /// Returns the policy for the daemon's token. A running daemon may have flags that need rules, too.

@@ -17,7 +17,7 @@ use super::options::{
 use super::origin::{Origin, Sourced};
 use super::report::{Findings, WarningKind};
 use super::resolver::{Resolver, Time, boolean, number_within, time_within};
-use super::{CheckMode, LongTimes, Session};
+use super::{CheckMode, Config, KernelLease, LongTimes, Session};
 
 /// The options as they were read. A field is `None` only if a problem was reported, except for
 /// `check_id`, which is optional.
@@ -54,7 +54,8 @@ const DEFAULT_PREEMPT_DELAY: Duration = Duration::from_secs(60);
 pub(super) const MAX_PREEMPT_DELAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 impl Session {
-    /// Returns the lock-delay without a direct list, on a host that can write one. The chosen delay is only that list's.
+    /// Returns the configured lock-delay, but at least 3 s. It applies on a host without the fence,
+    /// and between the direct lists of a host that can write them.
     pub(crate) fn long_lock_delay(&self) -> Duration {
         self.lock_delay.max(LOCK_DELAY_MANAGED)
     }
@@ -65,6 +66,23 @@ impl Session {
             true => self.direct_lock_delay,
             false => self.lock_delay,
         }
+    }
+}
+
+impl Config {
+    /// Returns whether this host relies on the kernel to end a dead daemon's VIP. Without the
+    /// fence, that needs the [long lock-delay](Session::long_lock_delay).
+    pub(crate) fn relies_on_kernel_lease(&self) -> bool {
+        self.manage_vip
+            && self.kernel_lease == KernelLease::Auto
+            && !self.address_options.is_witness
+    }
+
+    /// Returns whether a host without the fence overrides the lock-delay configured for `session`.
+    pub(crate) fn raises_lock_delay_without_fence(&self, session: &Session) -> bool {
+        self.relies_on_kernel_lease()
+            && session.chose_lock_delay
+            && session.direct_lock_delay < LOCK_DELAY_MANAGED
     }
 }
 

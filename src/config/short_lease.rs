@@ -1,6 +1,6 @@
-//! Pure: which setting keeps the leaders of a group from writing direct lists, and which needs a fence.
+//! Pure: which setting keeps the leaders of a group from writing direct lists.
 
-use vip_core::election::lease::{LEAST_BEATS, LONGEST_DIRECT_LOCK_DELAY, STRICT_LOCK_DELAY};
+use vip_core::election::lease::{LEAST_BEATS, LONGEST_DIRECT_LOCK_DELAY};
 
 use super::{Config, Group, KernelLease};
 
@@ -31,35 +31,5 @@ impl ShortLeaseObstacle {
         } else {
             None
         }
-    }
-}
-
-/// How much the lock-delays of a process depend on a kernel that can mute an address.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum FenceNeed {
-    /// Without it, a failover only takes longer.
-    Optional,
-    /// Without it, the kernel may remove the address too late.
-    Advised,
-    /// Without it, the lock-delay cannot be kept to.
-    Required,
-}
-
-impl FenceNeed {
-    pub(crate) fn of(config: &Config) -> Self {
-        let of_group = |group: &Group| {
-            let session = &group.session;
-            if config.address_options.is_witness {
-                Self::Optional
-            } else if session.chose_lock_delay && session.direct_lock_delay < session.lock_delay {
-                Self::Required
-            } else if session.lock_delay < STRICT_LOCK_DELAY {
-                Self::Advised
-            } else {
-                Self::Optional
-            }
-        };
-        let needs = config.groups.iter().map(|group| of_group(group));
-        needs.max().unwrap_or(Self::Optional)
     }
 }

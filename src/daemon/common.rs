@@ -1,9 +1,9 @@
 //! Wires what all groups of the process share into the runtime of each group.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Once};
 
 use tokio::sync::{Semaphore, watch};
-use tracing::info;
+use tracing::{info, warn};
 use vip_base::clock::BootClock;
 use vip_base::lock::lock;
 use vip_core::election::health::Health;
@@ -71,6 +71,8 @@ pub(super) struct ProcessContext {
     pub(super) scale: Mutex<Scale>,
     /// Permits to give up locks: [`HANDOVERS`].
     pub(super) turns: Arc<Semaphore>,
+    /// Limits the warning about a raised lock-delay to one per process.
+    pub(super) lock_delay_warning: Once,
 }
 
 impl ProcessContext {
@@ -122,6 +124,17 @@ impl ProcessContext {
         };
         let first_contact = *contact.borrow();
         let session = &group.session;
+        if !self.host().has_fence && self.config.raises_lock_delay_without_fence(session) {
+            self.lock_delay_warning.call_once(|| {
+                warn!(
+                    "this host has no nftables fence, so it uses a lock-delay of {:?} instead of \
+                     the configured {:?}, and a failover takes longer; run `vip-elector doctor` \
+                     to see what the kernel lacks",
+                    terms.lock_delay(),
+                    session.shown_lock_delay()
+                );
+            });
+        }
         let (seen, role) = (snapshot_tx.subscribe(), snapshot_tx.subscribe());
         info!(
             name: code::GROUP_STARTED,

@@ -120,7 +120,10 @@ impl GroupPlan {
         let config = host.config;
         let machine = host.machine.filter(|_| pacing.vouches);
         let obstacle = ShortLeaseObstacle::of(config, &group, pacing.allows_short_lease);
-        let usual = terms(config, &group);
+        let usual = match host.has_fence {
+            true => terms(config, &group),
+            false => unfenced_terms(config, &group),
+        };
         // Hundreds of addresses that move together would each wait for a change of nftables.
         let wants_fence = pacing.allows_short_lease || !usual.kernel_suffices();
         let terms = match (
@@ -221,6 +224,17 @@ pub(crate) fn terms(config: &Config, group: &Group) -> LeaseTerms {
     }
 }
 
+/// Returns the lease parameters of a group on a host without the fence.
+///
+/// Only the VIP's lifetime ends a dead daemon's VIP there, so the lock-delay must outlast that
+/// lifetime. [`session_terms`] keeps the configured value, so that the session stays adoptable.
+pub(crate) fn unfenced_terms(config: &Config, group: &Group) -> LeaseTerms {
+    match config.relies_on_kernel_lease() {
+        true => LeaseTerms::managed(group.session.long_lock_delay(), group.session.ttl),
+        false => terms(config, group),
+    }
+}
+
 /// Returns the terms of a group on a host that can write direct lists.
 pub(crate) fn direct_terms(group: &Group) -> LeaseTerms {
     let session = &group.session;
@@ -266,24 +280,41 @@ mod tests {
     }
 
     #[test]
-    fn a_kernel_without_a_fence_refuses_less_than_a_second_and_is_warned_of_below_two_and_a_half() {
-        use crate::config::FenceNeed::{self, Advised, Optional, Required};
-        let need = |option| {
-            FenceNeed::of(&config_with(&format!(
-                "ip: 10.77.0.100, netmask: 24, vip-elector: {{{option}}}"
-            )))
-        };
-        let options = [
-            "ttl: 10s",
-            "lock-delay: 999ms",
-            "lock-delay: 1s",
-            "lock-delay: 2499ms",
-            "lock-delay: 2.5s",
-        ];
-        assert_eq!(
-            options.map(need),
-            [Optional, Required, Advised, Advised, Optional]
-        );
+    fn host_without_fence_uses_lock_delay_of_at_least_three_seconds() {
+        for (options, millis, is_raised) in [
+            ("ttl: 10s", 3000, false),
+            ("lock-delay: 250ms", 3000, true),
+            ("lock-delay: 1s", 3000, true),
+            ("lock-delay: 2.5s", 3000, true),
+            ("lock-delay: 3s", 3000, false),
+            ("lock-delay: 5s", 5000, false),
+            ("lock-delay: 2s, kernel-lease: 'off'", 2000, false),
+            ("lock-delay: 2s, witness: true", 2000, false),
+        ] {
+            let config = &config_with(&format!(
+                "ip: 10.77.0.100, netmask: 24, vip-elector: {{{options}}}"
+            ));
+            let host = Host {
+                config,
+                machine: Some(MachineId(1)),
+                has_fence: false,
+            };
+            let group = &config.groups[0];
+            let plan = GroupPlan::new(host, &Scale::of(config, &config.groups), group);
+            let settings = plan.binding_settings(watch::channel(None).1);
+            let delays = [settings.lock_delay, settings.session_lock_delay];
+            assert_eq!(
+                delays.map(|delay| delay.as_millis()),
+                [millis; 2],
+                "{options}"
+            );
+            let raises = config.raises_lock_delay_without_fence(&group.session);
+            assert_eq!(raises, is_raised, "{options}");
+            assert_eq!(
+                session_terms(config, &plan.group),
+                session_terms(config, group)
+            );
+        }
     }
 
     #[test]
@@ -291,7 +322,7 @@ mod tests {
         for (options, has_fence, expected) in [
             ("lock-delay: 2s", true, (3000, 2000)),
             ("lock-delay: 1s", true, (3000, 1000)),
-            ("lock-delay: 2s", false, (2000, 2000)),
+            ("lock-delay: 2s", false, (3000, 3000)),
             ("lock-delay: 2s, peer-interval: 1s", true, (2000, 2000)),
             ("lock-delay: 2400ms", true, (2400, 2400)),
         ] {

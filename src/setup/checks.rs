@@ -9,7 +9,7 @@ use super::certificates::Holder;
 use super::group::Group;
 use super::site::JoinFile;
 use super::{files, fitness, keepalived, renumber, system};
-use crate::config::{FenceNeed, Vip};
+use crate::config::Vip;
 use crate::health::script;
 use crate::private_etcd::wrong_source;
 use crate::system::keepalived::{CONF, addresses_in, named_addresses};
@@ -197,15 +197,17 @@ pub(super) fn installation(join: &JoinFile, new: &[Group]) -> Vec<String> {
     problems
 }
 
-/// Warns of a lock-delay that is less safe than the default on this machine, because its kernel has no fence.
+/// Returns a warning if this machine has no fence, and will therefore raise the site's lock-delay.
 pub(super) fn kernel(join: &JoinFile, new: &[Group]) -> Option<String> {
-    let configs = new.iter().flat_map(|group| files::load(join, group));
-    let need = configs.map(|config| FenceNeed::of(&config)).max()?;
-    let why = (need > FenceNeed::Optional).then(fence::check)??.err()?;
+    let mut configs = new.iter().flat_map(|group| files::load(join, group));
+    let needs_fence = configs.any(|config| {
+        let mut groups = config.groups.iter();
+        groups.any(|group| config.raises_lock_delay_without_fence(&group.session))
+    });
+    let why = needs_fence.then(fence::check)??.err()?;
     Some(format!(
-        "warning: this host cannot mute an address ({why}), and needs that for a lock-delay below 2.5s: if its daemon is \
-         killed, two hosts may answer for a moment. See whether `modprobe nf_tables` works, use another kernel, or take \
-         lock-delay and the two lines below it out of the files in /etc/vip-elector on all machines"
+        "warning: this host has no nftables fence ({why}), so it uses a lock-delay of 3s, and a \
+         failover takes longer. See whether `modprobe nf_tables` works, or use another kernel"
     ))
 }
 

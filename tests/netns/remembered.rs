@@ -26,11 +26,15 @@ const LONG: [&str; 3] = ["--manage-vip", "--lock-delay=20s", "--ttl=20s"];
 const SHORT: [&str; 3] = ["--manage-vip", "--lock-delay=3s", "--ttl=20s"];
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let tests: [(&str, Test); 14] = [
+    let tests: [(&str, Test); 15] = [
         ("a_killed_leader_leads_on_with_its_session", adopted),
         (
             "a_killed_standby_stands_by_with_its_session",
             standby_adopted,
+        ),
+        (
+            "host_without_fence_raises_lock_delay_and_adopts_session",
+            unfenced,
         ),
         ("a_dead_session_is_not_adopted", dead),
         ("a_session_of_somebody_else_is_not_adopted", foreign),
@@ -307,6 +311,25 @@ fn second(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     first.process.signal(Signal::SIGTERM)?;
     ends_with(&mut first, 0)?;
     lead(host, &LONG)?;
+    Ok(())
+}
+
+/// The first process has the fence, and creates a session with the configured lock-delay. The
+/// second process cannot open the fence, because `lo` is down while it starts.
+fn unfenced(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
+    let flags = ["--manage-vip", "--lock-delay=2s", "--liveness-ttl=0s"];
+    let mut first = lead(host, &flags)?;
+    let session = holder(cluster, host)?;
+    kill(&mut first)?;
+    host.namespace().ip(&["link", "set", "lo", "down"])?;
+    let second = start(host, &flags)?;
+    let warning = "uses a lock-delay of 3s instead of the configured 2s";
+    second.log.wait_for(warning, 0, LIMIT)?;
+    host.namespace().ip(&["link", "set", "lo", "up"])?;
+    second.log.wait_for("LOCK ACQUIRED", 0, LIMIT)?;
+    until_up(host, true)?;
+    assert_eq!(holder(cluster, host)?, session);
+    assert_eq!(second.log.tail(1000).matches(warning).count(), 1);
     Ok(())
 }
 

@@ -34,12 +34,6 @@ pub enum WarningKind {
     )]
     LockDelayBelowInterval { interval: Go, least: Go },
     #[error(
-        "is below 2.5s, so the kernel alone cannot take the address away in time: if the daemon and \
-         what it serves are killed together, two hosts may hold it for a moment; 2.5s or more \
-         excludes that"
-    )]
-    KernelTooLate,
-    #[error(
         "leaves the address up when the daemon is killed or frozen, while another host takes it; write \
          auto unless another program of this host cannot bear the refresh events"
     )]

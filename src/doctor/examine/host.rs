@@ -7,8 +7,8 @@ use vip_core::election::lease::LeaseTerms;
 use vip_store::any::Any;
 
 use super::subject::Examination;
-use crate::config::{Config, FenceNeed, Group};
-use crate::daemon::{direct_terms, terms};
+use crate::config::{Config, Group};
+use crate::daemon::{direct_terms, terms, unfenced_terms};
 use crate::doctor::consul::{self, Wanted};
 use crate::doctor::report::{Finding, Findings};
 use crate::doctor::{
@@ -67,17 +67,6 @@ pub(super) fn judge(
         &mut findings,
     );
     fence::judge(&examination.fence, &mut findings);
-    if let (
-        FenceNeed::Required,
-        Some(host::Takeover::KernelLacks(_) | host::Takeover::Refused(_)),
-    ) = (FenceNeed::of(config), takeover)
-    {
-        findings.problem(
-            "takeover",
-            "so the daemon does not start with a lock-delay below 1s",
-            "write 1s or more, or leave it out",
-        );
-    }
     for reason in own
         .certificates
         .iter()
@@ -151,6 +140,9 @@ fn expected_terms(config: &Config, group: &Group, takeover: Option<&host::Takeov
         // Most kernels have a fence, also where this user may not look.
         Some(host::Takeover::Quick | host::Takeover::Forbidden) if config.vouches() => {
             direct_terms(group)
+        }
+        Some(host::Takeover::KernelLacks(_) | host::Takeover::Refused(_)) => {
+            unfenced_terms(config, group)
         }
         Some(_) | None => terms(config, group),
     }
