@@ -145,7 +145,8 @@ const fn page(command: super::Command) -> (&'static str, &'static str, &'static 
             "A leader hands over first. The host stays drained until: vip-elector resume [HOST]\n\
              If no other host can lead, the address is then on no host. On a terminal, the command asks\n\
              first; elsewhere it warns and goes on, unless you add --unless-last. That also refuses if the\n\
-             store could lose its quorum without this machine.",
+             store could lose its quorum without this machine. If every other host fails its health check,\n\
+             the command asks, warns or refuses in the same way.",
             &["config", "trigger_key", "daemon", "force", "unless_last"],
         ),
         Of::Resume => (

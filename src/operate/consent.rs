@@ -1,4 +1,5 @@
-//! Driver: asks the operator before a drain leaves a group without a leader, or a switchover moves all groups.
+//! Driver: asks the operator before a drain leaves a group without a healthy leader, or a
+//! switchover moves all groups.
 
 use std::collections::BTreeSet;
 use std::io::{self, BufRead, Write};
@@ -10,7 +11,7 @@ use super::pick::listed;
 use super::wait::UNTIL_READY;
 use super::{Error, NAMED, Operator, refuse, text, write};
 
-/// Whether a command may leave a group without a leader, or move all groups.
+/// Whether a command may leave a group without a healthy leader, or move all groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Consent {
     /// The operator has said so when the command was typed.
@@ -29,10 +30,13 @@ impl<S: Admin> Operator<'_, S> {
     pub(super) async fn before_drain(&self, host: &str) -> Result<Vec<GroupView>, Error> {
         let open = |views: &[GroupView]| {
             let waits = self.place.consent != Consent::Given && refuse::may_get_ready(views, host);
-            views
-                .iter()
-                .filter(|view| waits && refuse::leaves_nobody(view, host))
-                .count()
+            // Where the result changes no more than a warning, a failing host is not waited for.
+            let may_refuse = self.place.consent != Consent::Assumed;
+            let is_open = |view: &&GroupView| {
+                refuse::leaves_nobody(view, host)
+                    || may_refuse && refuse::leaves_only_failing(view, host)
+            };
+            views.iter().filter(|view| waits && is_open(view)).count()
         };
         Ok(self.views_when(self.groups, UNTIL_READY, open).await?)
     }
@@ -87,9 +91,45 @@ impl<S: Admin> Operator<'_, S> {
             }
             Consent::ToBeAsked => self.say(&loss),
         }
-        match agrees(&format!("drain {host} all the same?"))? {
-            true => Ok(()),
-            false => Err(Error::Refused(format!("{host} was not drained"))),
+        confirm_drain(host)
+    }
+
+    /// Names the groups that a drain leaves to hosts whose health check fails, and goes on only if
+    /// the operator agrees.
+    pub(super) fn agree_to_failing_leader(
+        &self,
+        host: &str,
+        views: &[GroupView],
+    ) -> Result<(), Error> {
+        let affected = views
+            .iter()
+            .filter(|view| refuse::leaves_only_failing(view, host));
+        let (groups, reasons) = match Vec::from_iter(affected).as_slice() {
+            [] => return Ok(()),
+            [view] => (view.group.clone(), refuse::others(view)),
+            views => {
+                let names = Vec::from_iter(views.iter().map(|view| view.group.as_str()));
+                (listed(&names, NAMED), String::new())
+            }
+        };
+        let risk = format!(
+            "{groups}: every other host that can lead fails its health check{reasons}, so clients may not be served after this drain"
+        );
+        match self.place.consent {
+            Consent::Given | Consent::Assumed => {
+                let _ = writeln!(
+                    io::stderr(),
+                    "vip-elector: WARNING: {risk}. To undo it: vip-elector resume {host}. With --unless-last, such a drain is refused"
+                );
+                Ok(())
+            }
+            Consent::Refused => Err(Error::Refused(format!(
+                "{risk}; {host} was not drained: fix the service on another host, or leave --unless-last out to drain {host} anyway"
+            ))),
+            Consent::ToBeAsked => {
+                self.say(&risk);
+                confirm_drain(host)
+            }
         }
     }
 
@@ -107,6 +147,13 @@ impl<S: Admin> Operator<'_, S> {
                     .to_owned(),
             )),
         }
+    }
+}
+
+fn confirm_drain(host: &str) -> Result<(), Error> {
+    match agrees(&format!("drain {host} all the same?"))? {
+        true => Ok(()),
+        false => Err(Error::Refused(format!("{host} was not drained"))),
     }
 }
 

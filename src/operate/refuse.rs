@@ -94,12 +94,8 @@ pub(super) fn switchover(view: &GroupView, to: Option<&str>) -> Result<(), NoSwi
         let reason = copy.to_string();
         return Err(NoSwitchover::ForeignCopy { reason });
     }
-    // A host whose check fails would hand the lock straight back.
-    let would_stay = |host: &HostView| {
-        host.fit && (!host.is_failing() || led_by.is_some_and(HostView::is_failing))
-    };
     let Some(to) = to.map(str::to_owned) else {
-        return match view.candidates().any(would_stay) {
+        return match view.candidates().any(|host| is_fit_successor(view, host)) {
             true => Ok(()),
             false => Err(NoSwitchover::NoCandidate {
                 unfit: others(view),
@@ -111,7 +107,7 @@ pub(super) fn switchover(view: &GroupView, to: Option<&str>) -> Result<(), NoSwi
     }
     match view.host(&to) {
         _ if is_drained(view, &to) => Err(NoSwitchover::Drained { to }),
-        Some(host) if host.role == HostRole::Candidate && would_stay(host) => Ok(()),
+        Some(host) if host.role == HostRole::Candidate && is_fit_successor(view, host) => Ok(()),
         Some(host) => Err(NoSwitchover::NotFit {
             to,
             health: host.health.clone(),
@@ -121,6 +117,13 @@ pub(super) fn switchover(view: &GroupView, to: Option<&str>) -> Result<(), NoSwi
             known: hosts(view),
         }),
     }
+}
+
+/// Returns whether a planned move may give the VIP to this candidate. A candidate that fails its
+/// health check qualifies only if the leader fails its check too.
+fn is_fit_successor(view: &GroupView, candidate: &HostView) -> bool {
+    let leader = view.leader.as_ref().and_then(|leader| view.host(leader));
+    candidate.fit && (!candidate.is_failing() || leader.is_some_and(HostView::is_failing))
 }
 
 /// Checks that the trigger key is ours to write below.
@@ -200,9 +203,26 @@ pub(super) fn leaves_nobody(view: &GroupView, host: &str) -> bool {
     is_needed && stand_in(view, host).is_none()
 }
 
-/// Returns a host that can lead the group if this one is drained.
+/// Returns whether a drain of this host leaves the group to hosts that fail their health check.
+pub(super) fn leaves_only_failing(view: &GroupView, host: &str) -> bool {
+    let is_needed = view.leader.as_deref() == Some(host) || sound(view).any(|sound| sound == host);
+    is_needed && sound(view).all(|sound| sound == host) && stand_in(view, host).is_some()
+}
+
+/// Returns a host that can lead the group if `host` is drained, if possible one that `switchover`
+/// would accept.
 pub(super) fn stand_in<'a>(view: &'a GroupView, host: &str) -> Option<&'a str> {
-    able(view).find(|able| *able != host)
+    sound(view).chain(able(view)).find(|other| *other != host)
+}
+
+/// Returns those of the [`able`] hosts that lead, or that `switchover` would accept.
+fn sound(view: &GroupView) -> impl Iterator<Item = &str> {
+    able(view).filter(|name| {
+        view.leader.as_deref() == Some(name)
+            || view
+                .host(name)
+                .is_some_and(|host| is_fit_successor(view, host))
+    })
 }
 
 /// Returns the hosts that lead or could. One that has just been drained may not have followed yet.

@@ -140,6 +140,23 @@ fn a_drain_that_leaves_nobody_is_refused_if_the_script_wants_that() {
 }
 
 #[test]
+fn drain_to_failing_host_is_refused_with_unless_last() {
+    for groups in [&["vip/a"][..], &["vip/a", "vip/b"]] {
+        let folder = folder(groups.iter().copied());
+        let pair = |content: Content, name: &&str| content.group(name, &["web1", "failing"]);
+        let consul = Consul::with(groups.iter().fold(Content::default(), pair));
+        let (status, text) = said(&consul.run(folder.path(), &["drain", "web1", "--unless-last"]));
+        assert_eq!(status, Some(1), "{text}");
+        assert!(text.contains("fails its health check"), "{text}");
+        assert_eq!(consul.changes(), [""; 0]);
+
+        let (_, text) = said(&consul.run(folder.path(), &["drain", "web1"]));
+        assert!(text.contains("fails its health check"), "{text}");
+        assert_ne!(consul.changes(), [""; 0], "{text}");
+    }
+}
+
+#[test]
 fn a_drain_that_endangers_the_quorum_is_refused_if_the_script_wants_that() {
     for groups in [&["vip/a"][..], &["vip/a", "vip/b"]] {
         // The hosts have the names of Consul's three servers.

@@ -85,3 +85,40 @@ fn health_is_no_reason_why_a_host_is_not_ready() {
     assert!(why("web3").unwrap().starts_with("drained by"));
     assert_eq!(why("web9").as_deref(), Some(group::remarks::TAKES_NO_PART));
 }
+
+#[test]
+fn drain_needs_consent_if_only_failing_hosts_remain() {
+    const FAILING: i32 = -vip_core::election::candidate::DEMOTION;
+    let group = |priorities: &[i32], drained: &[&str]| {
+        let hosts = ["web1", "web2", "web5"].into_iter().zip(priorities);
+        let mut group = usual();
+        group.below.candidates = hosts.map(|(name, rank)| candidate(name, *rank)).collect();
+        group.below.drained = drained.iter().map(|name| (*name).to_owned()).collect();
+        seen("desk", group)
+    };
+    for (priorities, drained, host, needs_consent) in [
+        (&[0, FAILING][..], &[][..], "web1", true),
+        (&[0, FAILING], &[], "web2", false),
+        (&[0, 0], &[], "web1", false),
+        (&[FAILING, FAILING], &[], "web1", false),
+        (&[0, FAILING, 0], &[], "web1", false),
+        (&[0, FAILING, 0], &[], "web5", false),
+        (&[0, FAILING, 0], &["web5"], "web1", true),
+        (&[0, FAILING, 0], &["web1"], "web5", true),
+        // With no other host at all, the question about a missing leader is asked instead.
+        (&[0], &[], "web1", false),
+    ] {
+        let view = group(priorities, drained);
+        let case = format!("{priorities:?}, {drained:?} drained, drain {host}");
+        assert_eq!(
+            refuse::leaves_only_failing(&view, host),
+            needs_consent,
+            "{case}"
+        );
+    }
+    // Of two drains at once, each must rely on the other healthy host, so that one is refused.
+    assert_eq!(
+        refuse::stand_in(&group(&[0, FAILING, 0], &[]), "web1"),
+        Some("web5")
+    );
+}

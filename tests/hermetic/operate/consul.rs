@@ -24,12 +24,14 @@ pub(super) struct Content {
 
 impl Content {
     /// Adds a group that the first of these hosts leads, and that the others can lead next. Each host has one
+    /// A host named `failing` is a candidate that fails its health check.
     /// session for all its groups, which is named after the first one.
     pub(super) fn group(mut self, group: &str, hosts: &[&str]) -> Self {
         self.keys.insert(group.to_owned(), free_lock(group));
         for (number, host) in hosts.iter().enumerate() {
             let session = self.session(group, host);
-            let entry = json!({"session": session, "priority": 0, "lock_delay_ms": 3000,
+            let priority = if *host == "failing" { -10_000 } else { 0 };
+            let entry = json!({"session": session, "priority": priority, "lock_delay_ms": 3000,
                 "version": "0", "since": "2026-11-22T12:00:00Z"});
             let key = format!("{group}/candidates/{host}");
             self.hold(&key, &entry.to_string(), &session);
