@@ -106,16 +106,16 @@ fn by_request(control: &Control, is_forced: bool) -> Result<String, Error> {
     };
     let pid = control.pid;
     let answer = control.ask(request, RELOAD_TIMEOUT).map_err(|error| {
-        let what = match error.kind() {
-            ErrorKind::WouldBlock => format!("has not answered for {} s", RELOAD_TIMEOUT.as_secs()),
-            _ => format!("has given no answer ({error})"),
+        let what = match error.kind() == ErrorKind::WouldBlock {
+ true => format!("has not answered for {} s", RELOAD_TIMEOUT.as_secs()),
+            false => format!("has given no answer ({error})"),
         };
         // A daemon closes the connection when it does not know a request.
-        let hint = match error.kind() {
-            ErrorKind::UnexpectedEof => {
+        let hint = match error.kind() == ErrorKind::UnexpectedEof {
+ true => {
                 format!(". If the daemon is older than 0.8, reload it with: sudo kill -HUP {pid}")
             }
-            _ => String::new(),
+            false => String::new(),
         };
         Error::Refused(format!(
             "process {pid} was asked to reload, and {what}; its log says whether it has reloaded or ended{hint}"

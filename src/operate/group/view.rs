@@ -87,6 +87,7 @@ pub enum Lock {
     /// There is no key: nobody has led yet, or the last leader was lost.
     Missing,
     /// The trigger key is not a lock: something else uses it.
+    #[expect(clippy::enum_variant_names, reason = "its JSON value is `not-a-lock`")]
     NotALock,
     /// Consul does not show the trigger key.
     Unknown,

@@ -16,6 +16,10 @@ use crate::election::time::Timestamp;
 
 /// An event for the machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "an event is handled at once, and never stored"
+)]
 pub enum Event {
     /// The instant of [`Machine::deadline`](super::Machine::deadline) has come.
     DeadlineReached,
