@@ -1,6 +1,6 @@
 //! Applier: lets a machine that has joined go on at another IP address.
 //!
-//! Its member of etcd is replaced as in a [repair](super::repair), under the same proof. If the member kept its id, a copy of the
+//! Its member of etcd is replaced as in a [repair], under the same proof. If the member kept its id, a copy of the
 //! machine at the old address could vote in its name.
 //!
 //! The installed certificate names the old address until all other files have the new one. So an interrupted `join` begins here again.
