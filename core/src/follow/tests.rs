@@ -106,6 +106,26 @@ fn a_new_leader_waits_for_the_lock_delay_and_a_handover_ends_that() {
     assert!(bench.holds());
 }
 
+/// The old holder's lease is known to have lasted only until the confirmation that preceded the
+/// request. A lease that counted from the late reply could outlast a third host's wait.
+#[test]
+fn handed_over_lease_counts_from_earlier_confirmation() {
+    for broken in [None, Some(Rule::HandoverCountsFromEarlierProof)] {
+        let mut bench = Bench::new(Source::Key);
+        let terms = Terms {
+            broken,
+            ..*bench.machine.terms()
+        };
+        bench.machine = Machine::new(terms, Abilities::default(), 0);
+        bench.run(250, Some(OWN), says(503, false));
+        let asked_by = bench.now;
+        bench.now = bench.now + Duration::from_millis(500);
+        bench.step(Event::Given(1));
+        let counts_from = bench.machine.lease().unwrap().confirmed_at();
+        assert_eq!(counts_from <= asked_by, broken.is_none());
+    }
+}
+
 /// Another host may have heard a 503 after this one has last asked.
 #[test]
 fn a_wait_ends_only_when_its_own_patroni_has_agreed_after_it() {

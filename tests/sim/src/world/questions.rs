@@ -266,10 +266,15 @@ impl World<'_> {
     }
 
     pub(super) const fn drops_questions(&self) -> bool {
-        // The question would hide that another rule is broken.
+        // A probe would hide that a rule is broken, unless the rule itself acts on probes.
         let is_tested = matches!(
             self.game.broken,
-            None | Some(Rule::NetworkIsAsked | Rule::SilenceFollowsAnswer)
+            None | Some(
+                Rule::NetworkIsAsked
+                    | Rule::SilenceFollowsAnswer
+                    | Rule::PreparedLeaderGivesWay
+                    | Rule::TenureIsRetracted
+            )
         );
         self.schedule.drops_questions() || !is_tested
     }

@@ -28,15 +28,14 @@ fn no_two_followers_ever_have_a_lease() {
 
 /// The rules whose break is noticed only after many schedules, and where the search for them begins.
 /// `cargo lab simulate --follow --rules` prints the first schedule for each.
-const NOTICED_LATE: [(Rule, u64); 8] = [
-    (Rule::LeaseCountsFromRequest, 2_900),
-    (Rule::WaitCountsFromAnswer, 1_400),
-    (Rule::HandoverCountsFromEarlierProof, 2_900),
-    (Rule::AnswerRepeatsQuestion, 1_400),
-    (Rule::InheritanceAfterProof, 2_100),
-    (Rule::IdleAfterAddressOff, 2_500),
-    (Rule::IdleCountsUntilEcho, 15_200),
-    (Rule::ResumeNeedsSameIndex, 1_000),
+const NOTICED_LATE: [(Rule, u64); 7] = [
+    (Rule::WaitEndsWithLaterProof, 2_100),
+    (Rule::WaitNeedsOwnPatroni, 10_000),
+    (Rule::WaitHasNoGap, 900),
+    (Rule::StartIsAnAnnouncement, 1_000),
+    (Rule::IdleAfterAddressOff, 1_900),
+    (Rule::IdleCountsUntilEcho, 6_900),
+    (Rule::NoKeyNeedsEveryFollower, 11_000),
 ];
 
 #[test]
@@ -58,10 +57,11 @@ fn every_rule_of_a_follower_is_caught_when_it_is_broken() {
         .failures
         .is_empty()
     };
-    // Other rules hide this one in the schedules. The core's `a_wait_does_not_end_with_a_proof_that_was_sent_too_early` breaks it.
+    // Other rules hide this one in the schedules, so the core's unit test
+    // `handed_over_lease_counts_from_earlier_confirmation` breaks it instead.
     let rules = Rule::ALL
         .into_iter()
-        .filter(|rule| *rule != Rule::WaitEndsWithLaterProof);
+        .filter(|rule| *rule != Rule::HandoverCountsFromEarlierProof);
     assert_eq!(Vec::from_iter(rules.filter(is_missed)), []);
 }
 
