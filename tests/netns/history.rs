@@ -107,7 +107,7 @@ fn causes(cluster: &mut Cluster, a: &str) -> Tried {
 
     let sick = cluster.host(a)?.directory().join("sick");
     std::fs::write(&sick, "")?;
-    moved(cluster, Some(a), b, "test ! -e")?;
+    moved(cluster, Some(a), b, "health-command exited with status 1")?;
     let unhealthy = format!("{a} was not healthy");
     cluster.host(b)?.log().wait_for(&unhealthy, 0, LIMIT)?;
     std::fs::remove_file(sick)?;

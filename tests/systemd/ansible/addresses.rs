@@ -225,7 +225,7 @@ fn life(hosts: &mut Hosts) -> Outcome {
     hosts.shows(
         "lb2",
         "touch /run/sick; vip-elector status --daemon=vip/vip --json",
-        r#"..."lock-delay-ms": 1500...test ! -e /run/sick..."#,
+        r#"..."lock-delay-ms": 1500...lb2 cannot lead: health-command exited with status 1..."#,
     )?;
     hosts.shows(
         "lb1",
