@@ -428,7 +428,7 @@ fn log_trouble(group: &str, before: &Status, after: &Status) {
                 error, "the liveness check is gone, registering it again"
             );
         }
-        FailureKind::CheckMissing => {
+        FailureKind::CheckMissing | FailureKind::CheckRemoved => {
             warn!(name: code::CHECK_MISSING, group, error, "Health check verification failed");
         }
         FailureKind::CheckCritical | FailureKind::CheckPending => {
@@ -474,6 +474,7 @@ fn is_outage(kind: FailureKind) -> bool {
         FailureKind::Denied | FailureKind::Unavailable | FailureKind::Refused => true,
         FailureKind::CheckMissing
         | FailureKind::CheckCritical
+        | FailureKind::CheckRemoved
         | FailureKind::CheckPending
         | FailureKind::SessionGone
         | FailureKind::Held

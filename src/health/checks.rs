@@ -163,6 +163,7 @@ async fn follow(group: &str, wanted: &Wanted, client: &Client, report: &Report) 
             FailureKind::SessionGone
             | FailureKind::CheckMissing
             | FailureKind::CheckCritical
+            | FailureKind::CheckRemoved
             | FailureKind::CheckPending
             | FailureKind::Held
             | FailureKind::LockDelayed

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use vip_core::election::check::Seen;
 use vip_core::election::health::Health;
 use vip_store::admin::{Check, CheckState};
-use vip_store::consul::agent::AgentChecks;
 use vip_store::consul::rule::Rule;
 
 use crate::config::CheckMode;
@@ -63,19 +62,16 @@ impl Listed {
 pub(super) struct Shown {
     /// Their states, by ID.
     pub(super) states: BTreeMap<String, Seen>,
-    /// Differs between two answers if other checks may be hidden in one of them.
-    pub(super) rights: u64,
     /// The warnings of those that count as passing, by ID.
     pub(super) warnings: BTreeMap<String, Warning>,
 }
 
 impl Shown {
-    pub(super) fn of(answer: &AgentChecks, is_script: impl Fn(&str) -> bool) -> Self {
-        let checks = answer.checks.iter();
+    pub(super) fn of(checks: &[Check], is_script: impl Fn(&str) -> bool) -> Self {
+        let checks = checks.iter();
         let warning = checks.clone().filter(|it| it.state == CheckState::Warning);
         Self {
             states: checks.map(|it| (it.id.clone(), state(it))).collect(),
-            rights: answer.rights,
             warnings: warning
                 .map(|it| (it.id.clone(), Warning::of(it, is_script(&it.id))))
                 .collect(),

@@ -105,7 +105,7 @@ pub(super) async fn follow(
                 if answer.was_interrupted {
                     check.interrupted(now);
                 }
-                check.take(now, answer.shown.as_ref(), &listed);
+                check.take(now, answer.shown.as_ref(), mode, &listed);
             }
         } else if !checks.is_empty() {
             agent.ask();

@@ -18,8 +18,6 @@ pub(super) struct PolledCheck {
     id: String,
     judge: CheckJudge,
     blip_since: Option<Timestamp>,
-    /// The [`Shown::rights`] with which the check was last visible.
-    rights: Option<u64>,
     /// What it warned of in the last answer that the judge has got.
     warning: Option<Warning>,
 }
@@ -30,7 +28,6 @@ impl PolledCheck {
             id: id.to_owned(),
             judge: CheckJudge::new(now),
             blip_since: None,
-            rights: None,
             warning: None,
         }
     }
@@ -41,27 +38,29 @@ impl PolledCheck {
     }
 
     /// Takes an answer of the agent; `None` if it has refused to show its checks.
-    pub(super) fn take(&mut self, now: Timestamp, shown: Option<&Shown>, listed: &Listed) {
-        let Some(shown) = shown else {
-            if !self.judge.was_seen() {
-                self.judge.saw(now, Seen::Missing);
-            }
+    pub(super) fn take(
+        &mut self,
+        now: Timestamp,
+        shown: Option<&Shown>,
+        mode: CheckMode,
+        listed: &Listed,
+    ) {
+        if shown.is_none() && mode == CheckMode::Watch && self.judge.was_seen() {
+            // A watched check that can no longer be read becomes stale.
             return;
-        };
-        let seen = shown.states.get(&self.id).cloned().unwrap_or(Seen::Missing);
-        if seen != Seen::Missing {
-            self.rights = Some(shown.rights);
-        } else if self.rights.take_if(|old| *old != shown.rights).is_some() {
-            // The check is more likely hidden than gone.
-            self.judge = CheckJudge::new(now);
         }
+        let state = shown.and_then(|shown| shown.states.get(&self.id));
+        let seen = state.cloned().unwrap_or(Seen::Missing);
         if self.may_be_blip(now, &seen, listed) && now - *self.blip_since.get_or_insert(now) < BLIP
         {
             return;
         }
         self.blip_since = None;
-        self.warning = shown.warnings.get(&self.id).cloned();
-        self.judge.saw(now, seen);
+        self.warning = shown.and_then(|shown| shown.warnings.get(&self.id).cloned());
+        match (seen, mode) {
+            (Seen::Missing, CheckMode::Session) => self.judge.leave_to_session(now),
+            (seen, CheckMode::Session | CheckMode::Watch) => self.judge.saw(now, seen),
+        }
     }
 
     /// Returns this host's health as far as it depends on the check.
@@ -114,7 +113,7 @@ mod tests {
     use super::*;
 
     /// Plays one answer for each poll, and returns the health after each. Answers: `p`assing,
-    /// `s`ilently critical, `m`issing, missing after a `r`estart, missing with another `t`oken,
+    /// `s`ilently critical, `m`issing, missing after a `r`estart, a `d`enied request,
     /// `w`arning, and a script's e`x`it with 1.
     fn healths(mode: CheckMode, in_catalog: Option<Seen>, answers: &str) -> String {
         let listed = Listed {
@@ -137,7 +136,6 @@ mod tests {
                 _ => None,
             };
             let states = state.into_iter().map(|it| ("db".to_owned(), it)).collect();
-            let rights = u64::from(answer == 't');
             let warning = Warning {
                 what: String::new(),
                 is_failure: answer == 'x',
@@ -145,10 +143,9 @@ mod tests {
             let warnings = "wx".contains(answer).then(|| ("db".to_owned(), warning));
             let shown = Shown {
                 states,
-                rights,
                 warnings: warnings.into_iter().collect(),
             };
-            polled.take(now, Some(&shown), &listed);
+            polled.take(now, (answer != 'd').then_some(&shown), mode, &listed);
             match polled.health(now, mode, &listed) {
                 Health::Good if polled.harmless_warning(now).is_some() => '!',
                 Health::Good => '+',
@@ -184,7 +181,11 @@ mod tests {
     }
 
     #[test]
-    fn a_hidden_check_is_left_to_the_session() {
-        assert_eq!(healths(CheckMode::Session, None, "mmmptttt"), "++++++++");
+    fn unlisted_check_is_left_to_session_unless_watched() {
+        for unlisted in ["m", "d"] {
+            let answers = format!("mp{}", unlisted.repeat(40));
+            assert_eq!(healths(CheckMode::Session, None, &answers), "+".repeat(42));
+        }
+        assert_eq!(healths(CheckMode::Watch, None, "pmmm"), "+++-");
     }
 }

@@ -178,7 +178,7 @@ fn failing_check(status: &Status) -> Option<String> {
     let trouble = status.trouble.as_ref()?;
     matches!(
         trouble.kind,
-        FailureKind::CheckCritical | FailureKind::CheckMissing
+        FailureKind::CheckCritical | FailureKind::CheckMissing | FailureKind::CheckRemoved
     )
     .then(|| plain_reason(&trouble.message))
 }

@@ -295,7 +295,7 @@ impl Errors {
         let [critical, missing, denied, refused, gone, unavailable] = &mut self.0;
         let count = match kind {
             FailureKind::CheckCritical | FailureKind::CheckPending => critical,
-            FailureKind::CheckMissing => missing,
+            FailureKind::CheckMissing | FailureKind::CheckRemoved => missing,
             FailureKind::Denied => denied,
             FailureKind::Refused => refused,
             FailureKind::SessionGone => gone,

@@ -113,6 +113,7 @@ impl<'a> NotLeading<'a> {
             | Self::StillHeld(_) => Some(self.to_string()),
             Self::Trouble(trouble) => match trouble.kind {
                 FailureKind::CheckCritical
+                | FailureKind::CheckRemoved
                 | FailureKind::CheckPending
                 | FailureKind::CheckMissing
                 | FailureKind::Denied

@@ -25,6 +25,22 @@ const KNOWN_ILL: Duration = Duration::from_secs(12);
 /// Far shorter than the time for which voters vouch.
 const LIMIT: Duration = Duration::from_secs(30);
 
+/// The token of the agents and of the test.
+const ROOT_TOKEN: &str = "11111111-1111-1111-1111-111111111111";
+
+/// The daemons' token in the tests with ACLs.
+const DAEMON_TOKEN: &str = "22222222-2222-2222-2222-222222222222";
+
+/// A policy with which the daemons cannot read the check.
+const NARROW_POLICY: &str = r#"
+key_prefix "" { policy = "write" }
+session_prefix "" { policy = "write" }
+node_prefix "" { policy = "read" }
+service "vip-elector" { policy = "write" }
+"#;
+
+const READ_SERVICES: &str = r#"service_prefix "" { policy = "read" }"#;
+
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, Setup, Test); 7] = [
         (
@@ -63,9 +79,18 @@ pub(crate) fn trials() -> Vec<Trial> {
             agent_back,
         ),
     ];
-    tests
-        .map(|(name, setup, test)| Trial::test(name, move || run(&setup, test)))
-        .into()
+    let with_acl: [(&str, &str, Test); 2] = [
+        ("removing_hidden_check_moves_vip", "", deregistered),
+        (
+            "hiding_check_from_token_moves_nothing",
+            READ_SERVICES,
+            check_becomes_hidden,
+        ),
+    ];
+    let plain = tests.map(|(name, setup, test)| Trial::test(name, move || run(&setup, test)));
+    let with_acl =
+        with_acl.map(|(name, rules, test)| Trial::test(name, move || run_with_acl(rules, test)));
+    plain.into_iter().chain(with_acl).collect()
 }
 
 fn setup(mode: &str) -> Setup {
@@ -86,21 +111,46 @@ fn silent_check(status: u8) -> Value {
 }
 
 fn run(setup: &Setup, test: Test) -> Result<(), Failed> {
-    let result = setup.run(|cluster, first| {
-        if first != LEADER {
-            until_all_stand(cluster, first)?;
-            let since = Instant::now();
-            cluster.switch_over(LEADER)?;
-            cluster.wait_for_successor(since, first, LIMIT)?;
-        }
-        until_all_stand(cluster, LEADER)?;
-        until_vouched_for(cluster)?;
+    Ok(setup.run(|cluster, first| run_with_leader(cluster, first, test))?)
+}
+
+/// Runs `test` with a token that has [`NARROW_POLICY`] and `more_rules`.
+fn run_with_acl(more_rules: &str, test: Test) -> Result<(), Failed> {
+    let acl = json!({ "acl": {
+        "enabled": true,
+        "default_policy": "deny",
+        "policy_ttl": "1s",
+        "token_ttl": "1s",
+        "tokens": { "master": ROOT_TOKEN, "agent": ROOT_TOKEN, "default": ROOT_TOKEN },
+    }});
+    let program = site_daemon().env("CONSUL_HTTP_TOKEN", DAEMON_TOKEN);
+    let setup = Setup::new().servers(1).consul(acl).daemon(program);
+    Ok(setup.run_unsettled(|cluster| {
+        let agent = cluster.hosts()[0].agent();
+        let policy = json!({ "Name": "daemons", "Rules": format!("{NARROW_POLICY}{more_rules}") });
+        agent.put("/v1/acl/policy", &policy.to_string())?;
+        let token = json!({ "SecretID": DAEMON_TOKEN, "Policies": [{ "Name": "daemons" }] });
+        agent.put("/v1/acl/token", &token.to_string())?;
+        cluster.skip_first_wait(LIMIT)?;
+        let first = cluster.settle(LIMIT)?;
+        run_with_leader(cluster, &first, test)
+    })?)
+}
+
+/// Moves the VIP from `first` to [`LEADER`], and runs `test` once voters vouch for that host.
+fn run_with_leader(cluster: &mut Cluster, first: &str, test: Test) -> Outcome {
+    if first != LEADER {
+        until_all_stand(cluster, first)?;
         let since = Instant::now();
-        test(cluster)?;
-        assert_eq!(cluster.breach(since..Instant::now())?, Duration::ZERO);
-        Ok(())
-    });
-    result.map_err(Failed::from)
+        cluster.switch_over(LEADER)?;
+        cluster.wait_for_successor(since, first, LIMIT)?;
+    }
+    until_all_stand(cluster, LEADER)?;
+    until_vouched_for(cluster)?;
+    let since = Instant::now();
+    test(cluster)?;
+    assert_eq!(cluster.breach(since..Instant::now())?, Duration::ZERO);
+    Ok(())
 }
 
 /// Waits until the leader has chosen the short lock-delay, which it does when its voters answer.
@@ -137,6 +187,18 @@ fn fails(cluster: &mut Cluster) -> Outcome {
 fn deregistered(cluster: &mut Cluster) -> Outcome {
     cluster.deregister_check(LEADER)?;
     moves_within(cluster, KNOWN_ILL)
+}
+
+fn check_becomes_hidden(cluster: &mut Cluster) -> Outcome {
+    let (since, agent) = (Instant::now(), cluster.hosts()[0].agent());
+    let policy: Value = agent.get("/v1/acl/policy/name/daemons")?;
+    let id = policy["ID"].as_str().ok_or("the policy has no ID")?;
+    let narrow = json!({ "Name": "daemons", "Rules": NARROW_POLICY });
+    agent.put(&format!("/v1/acl/policy/{id}"), &narrow.to_string())?;
+    // Covers the agent's cache of the policy and several polls of the check.
+    sleep(Duration::from_secs(6));
+    assert_eq!(cluster.removals(since..Instant::now())?, 0);
+    fails(cluster)
 }
 
 fn probe_fails(cluster: &mut Cluster) -> Outcome {

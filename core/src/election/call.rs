@@ -343,8 +343,12 @@ pub struct Failure {
 pub enum FailureKind {
     /// The session does not exist, or no longer does.
     SessionGone,
-    /// No session can be created, because the health check is not registered.
+    /// A check or node is not registered. It may be the daemon's own liveness check, or one that a
+    /// restarted agent has not registered again yet.
     CheckMissing,
+    /// No session can be created, because the check of `check-id` is not registered, and no restart
+    /// of the agent explains that.
+    CheckRemoved,
     /// No session can be created, because the health check fails.
     CheckCritical,
     /// No session can be created, because the health check has not run yet since the agent started,

@@ -33,7 +33,7 @@ pub enum Seen {
 /// What is known about the check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// The agent has never shown it.
+    /// The agent has never listed the check, or the check is left to the session.
     NeverSeen,
     /// It passes.
     Passing,
@@ -101,6 +101,15 @@ impl CheckJudge {
         };
     }
 
+    /// Takes an answer that does not list a check to which the session is bound.
+    ///
+    /// The check may be gone or only hidden from the token, so it is left to the session: Consul
+    /// ends the session of a check that is gone, and refuses a new one.
+    pub fn leave_to_session(&mut self, now: Timestamp) {
+        self.last = Verdict::NeverSeen;
+        self.saw(now, Seen::Missing);
+    }
+
     /// Notes that a connection to the agent was refused or broke. The time that the agent gets to
     /// run the check counts from its next answer.
     pub fn interrupted(&mut self, _now: Timestamp) {
@@ -129,7 +138,7 @@ mod tests {
 
     /// Plays one event every four seconds, and returns the first letter of each verdict; `?` is
     /// "not run yet". Events: `p`assing, `c`ritical, `s`ilently critical, `m`issing, `i`nterrupted,
-    /// and `.` for no answer.
+    /// `l`eft to the session, and `.` for no answer.
     fn verdicts(events: &str) -> String {
         let mut now = Timestamp::ZERO;
         let mut judge = CheckJudge::new(now);
@@ -143,6 +152,7 @@ mod tests {
                 'c' => judge.saw(now, critical("refused")),
                 's' => judge.saw(now, critical("")),
                 'm' => judge.saw(now, Seen::Missing),
+                'l' => judge.leave_to_session(now),
                 'i' => judge.interrupted(now),
                 _ => {}
             }
@@ -171,6 +181,13 @@ mod tests {
         assert_eq!(verdicts("pisssss"), "PP??SSC");
         assert_eq!(verdicts("pimmmmm"), "PP??SSD");
         assert_eq!(verdicts("pic"), "PPC");
+    }
+
+    #[test]
+    fn unlisted_session_check_is_neither_failed_nor_stale() {
+        assert_eq!(verdicts("plllllc"), "PNNNNNC");
+        assert_eq!(verdicts("cl"), "CN");
+        assert_eq!(verdicts("pilsp"), "PPN?P");
     }
 
     #[test]

@@ -356,7 +356,7 @@ impl StoreProblem {
         match self.kind {
             FailureKind::Denied => 5,
             FailureKind::Refused => 4,
-            FailureKind::CheckMissing => 3,
+            FailureKind::CheckMissing | FailureKind::CheckRemoved => 3,
             FailureKind::CheckCritical | FailureKind::CheckPending => 2,
             FailureKind::Unavailable => 1,
             FailureKind::SessionGone

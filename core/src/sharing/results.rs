@@ -115,6 +115,7 @@ impl Sharing {
             (Call::CreateSession { .. }, Err(failure)) => {
                 let checks = [
                     FailureKind::CheckMissing,
+                    FailureKind::CheckRemoved,
                     FailureKind::CheckCritical,
                     FailureKind::CheckPending,
                 ];
@@ -125,7 +126,7 @@ impl Sharing {
                 }
                 // The missing check may be our liveness check: the agent was restarted, or removed
                 // the service as dead while there was no session.
-                if failure.kind == FailureKind::CheckMissing
+                if let FailureKind::CheckMissing | FailureKind::CheckRemoved = failure.kind
                     && let Some(service) = service
                 {
                     service.forget();

@@ -1,7 +1,6 @@
 //! Asks an agent about itself and about the checks of its node.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
 use serde::Deserialize;
@@ -45,14 +44,6 @@ pub struct NodeChecks {
     pub checks: Vec<Check>,
 }
 
-/// The checks that an agent runs itself.
-pub struct AgentChecks {
-    /// Those that the token may read.
-    pub checks: Vec<Check>,
-    /// Differs between two answers if the token is another, or if Consul hides checks in only one.
-    pub rights: u64,
-}
-
 impl Client {
     /// Asks the agent about itself. Needs `agent:read`, which most tokens do not have.
     ///
@@ -92,28 +83,22 @@ impl Client {
             .transpose()
     }
 
-    /// Returns the checks that the agent runs, and which of them are scripts. The agent answers
+    /// Returns the agent's checks that the token may read, and which of them are scripts. The agent answers
     /// without the servers, though sometimes slowly.
     pub(super) async fn checks_and_scripts(
         &self,
         timeout: Duration,
-    ) -> Result<(AgentChecks, Scripts), Failure> {
+    ) -> Result<(Vec<Check>, Scripts), Failure> {
         let doing = "ask the agent for its checks".to_owned();
         let mut request = Request::get(Operation::ReadChecks, "agent/checks", doing);
         request.extra_bytes = ROOM_FOR_CHECKS;
         // A slow answer must not turn other requests away from this agent.
         request.waits = true;
-        let token = self.token();
         let reply = self.send(&request, Deadline::within(timeout)).await?;
         let checks: BTreeMap<String, WireCheck> = reply.json()?;
-        let hides = reply.unless_hidden(&request).is_err();
         let scripts = checks.values().filter(|it| SCRIPTS.contains(&&*it.kind));
         let scripts = scripts.map(|it| it.check_id.clone()).collect();
-        let shown = AgentChecks {
-            checks: checks.into_values().map(Check::from).collect(),
-            rights: BuildHasherDefault::<DefaultHasher>::default().hash_one((token, hides)),
-        };
-        Ok((shown, scripts))
+        Ok((checks.into_values().map(Check::from).collect(), scripts))
     }
 
     /// Waits until a check of `node` has changed since `index`, but no longer than `wait` and only

@@ -307,6 +307,7 @@ impl Client {
                         FailureKind::SessionGone
                         | FailureKind::CheckMissing
                         | FailureKind::CheckCritical
+                        | FailureKind::CheckRemoved
                         | FailureKind::CheckPending
                         | FailureKind::Held
                         | FailureKind::LockDelayed

@@ -140,6 +140,7 @@ fn hint(request: &Request, status: StatusCode, kind: FailureKind, words: &str) -
         }
         FailureKind::SessionGone
         | FailureKind::CheckCritical
+        | FailureKind::CheckRemoved
         | FailureKind::CheckPending
         | FailureKind::Held
         | FailureKind::LockDelayed

@@ -13,19 +13,20 @@ use tokio::time::Instant;
 use tracing::debug;
 use vip_core::election::call::{Failure, FailureKind};
 
-use crate::consul::agent::{AgentChecks, Scripts};
+use crate::admin::Check;
+use crate::consul::agent::Scripts;
 use crate::consul::client::Client;
 
 /// While the servers are silent, an agent with ACLs waits 7 s for them (`rpc_hold_timeout`) before it
 /// goes by what it remembers of the token.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-type Reply = Result<(AgentChecks, Scripts), Failure>;
+type Reply = Result<(Vec<Check>, Scripts), Failure>;
 
 /// An answer of the own agent.
 pub struct Answer {
     /// `None` if the agent refuses to show its checks.
-    pub shown: Option<AgentChecks>,
+    pub shown: Option<Vec<Check>>,
     /// Whether the agent may have restarted since its previous answer.
     pub was_interrupted: bool,
 }
@@ -111,7 +112,7 @@ impl OwnAgent {
         entry(&mut self.endpoints, client).has_answered = true;
         let mut clients = self.client.clients_per_endpoint().into_iter();
         let own = clients.find(|client| entry(&mut self.endpoints, client).has_answered)?;
-        let any_check = shown.as_ref().and_then(|shown| shown.checks.first());
+        let any_check = shown.as_ref().and_then(|shown| shown.first());
         let node = any_check.map(|check| check.node.clone());
         if own.label() == client.label() {
             self.node = node.or(self.node.take());

@@ -164,6 +164,7 @@ impl Client {
                     FailureKind::Refused
                     | FailureKind::SessionGone
                     | FailureKind::CheckCritical
+                    | FailureKind::CheckRemoved
                     | FailureKind::CheckPending
                     | FailureKind::Held
                     | FailureKind::LockDelayed

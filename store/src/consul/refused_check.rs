@@ -36,6 +36,11 @@ impl<'a> RefusedCheck<'a> {
     pub fn is_critical(message: &str, id: &str) -> bool {
         RefusedCheck::in_message(message).is_some_and(|it| it.is_critical && it.id == id)
     }
+
+    /// Returns whether a message refuses a session because this check is not registered.
+    pub(crate) fn is_missing(message: &str, id: &str) -> bool {
+        RefusedCheck::in_message(message).is_some_and(|check| !check.is_critical && check.id == id)
+    }
 }
 
 impl fmt::Display for RefusedCheck<'_> {

@@ -83,6 +83,7 @@ impl Adopting {
                 | FailureKind::Refused
                 | FailureKind::CheckMissing
                 | FailureKind::CheckCritical
+                | FailureKind::CheckRemoved
                 | FailureKind::CheckPending
                 | FailureKind::SessionGone
                 | FailureKind::Held

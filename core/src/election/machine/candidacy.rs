@@ -194,6 +194,7 @@ impl Candidacy {
                 FailureKind::SessionGone
                 | FailureKind::CheckMissing
                 | FailureKind::CheckCritical
+                | FailureKind::CheckRemoved
                 | FailureKind::CheckPending
                 | FailureKind::Unavailable => self.entry_backoff.next(&mut core.rng),
             },

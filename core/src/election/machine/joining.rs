@@ -168,14 +168,14 @@ impl Joining {
             Err(failure) => match failure.kind {
                 FailureKind::CheckMissing
                 | FailureKind::CheckCritical
+                | FailureKind::CheckRemoved
                 | FailureKind::CheckPending => {
-                    if failure.kind == FailureKind::CheckCritical {
-                        // The service behind the address is ill.
+                    if let FailureKind::CheckCritical | FailureKind::CheckRemoved = failure.kind {
+                        // The service behind the VIP has failed or was stopped.
                         core.drop_carried(now, Ending::Unhealthy(failure.message));
                     }
-                    if failure.kind == FailureKind::CheckMissing {
-                        // The missing check may be ours: an agent that was restarted does not know
-                        // it any more.
+                    if let FailureKind::CheckMissing | FailureKind::CheckRemoved = failure.kind {
+                        // The liveness check may be missing too: Consul names only the first one.
                         core.liveness.forget();
                     }
                     Attempt::Due(now + jitter(CHECK_PAUSE, &mut core.rng))

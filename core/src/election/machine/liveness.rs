@@ -143,6 +143,7 @@ impl MachineContext {
                 FailureKind::Denied
                 | FailureKind::Refused
                 | FailureKind::CheckCritical
+                | FailureKind::CheckRemoved
                 | FailureKind::CheckPending
                 | FailureKind::SessionGone
                 | FailureKind::Held

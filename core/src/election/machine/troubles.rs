@@ -52,6 +52,7 @@ impl MachineContext {
             FailureKind::Unavailable if doing == StoreOperation::Watching => {}
             FailureKind::CheckMissing
             | FailureKind::CheckCritical
+            | FailureKind::CheckRemoved
             | FailureKind::CheckPending
             | FailureKind::Denied
             | FailureKind::Unavailable

@@ -123,14 +123,45 @@ impl ConsulGroup {
                 failure.message += &format!(": {}", shorten(output.as_bytes()));
             }
         }
+        if let Err(failure) = &mut created
+            && failure.kind == FailureKind::CheckMissing
+            && self.is_check_removed(failure, deadline).await
+        {
+            failure.kind = FailureKind::CheckRemoved;
+        }
         created
     }
 
-    /// Returns whether the critical check that a session was refused for is that of `--check-id`, and no
-    /// restart of the agent explains it. A token that may not see the check learns of a failure only so.
+    /// Returns whether Consul has refused a session because the check of `check-id` was removed.
+    ///
+    /// Such a refusal needs no right to read the check. It does not count while the agent may be
+    /// restarting, or if the agent still lists the check: servers that have lost the node, as in a
+    /// restore, lack its checks until the agent's next sync.
+    async fn is_check_removed(&self, refusal: &Failure, deadline: Deadline) -> bool {
+        let id = self.settings.check_id.as_deref();
+        // The servers register `serfHealth` themselves, and no agent lists it.
+        let id =
+            id.filter(|id| *id != SERF_HEALTH && RefusedCheck::is_missing(&refusal.message, id));
+        let Some(id) = id else {
+            return false;
+        };
+        let is_unlisted = match self.client.check(id, None, deadline.left()).await {
+            Ok(check) => check.is_none(),
+            Err(failure) => failure.kind == FailureKind::Denied,
+        };
+        is_unlisted && !self.may_agent_be_restarting()
+    }
+
+    /// Returns whether Consul has refused a session because the check of `check-id` is critical,
+    /// and no restart of the agent explains that. A token that cannot read the check has no other
+    /// sign of a failure.
     fn is_refused_for_illness(&self, refusal: &Failure) -> bool {
+        self.is_refused_for_check(refusal) && !self.may_agent_be_restarting()
+    }
+
+    fn may_agent_be_restarting(&self) -> bool {
         let interrupted_at = self.client.interrupted_at();
-        self.is_refused_for_check(refusal) && interrupted_at.is_none_or(|at| at.elapsed() >= GRACE)
+        interrupted_at.is_some_and(|at| at.elapsed() < GRACE)
     }
 
     fn is_refused_for_check(&self, refusal: &Failure) -> bool {
@@ -174,6 +205,7 @@ impl ConsulGroup {
                 }
                 FailureKind::SessionGone
                 | FailureKind::Held
+                | FailureKind::CheckRemoved
                 | FailureKind::CheckPending
                 | FailureKind::LockDelayed
                 | FailureKind::Changed

@@ -45,7 +45,7 @@ impl Cluster {
 
     /// Releases a new lock once all hosts wait for it, which spares a test the wait of a key's first leader. The
     /// write checks the index, so it never frees a lock that somebody has had.
-    pub(super) fn skip_first_wait(&self, limit: Duration) -> Result<(), Timeout> {
+    pub fn skip_first_wait(&self, limit: Duration) -> Result<(), Timeout> {
         if !self.elects || self.groups.len() > 1 {
             return Ok(());
         }

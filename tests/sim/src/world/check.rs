@@ -21,6 +21,8 @@ pub(super) struct Check {
     symptoms: Vec<Symptom>,
     /// When it runs first after the agent's last start.
     first_run: Duration,
+    /// When the daemon's connection to the agent last broke.
+    interrupted: Option<Duration>,
     /// When the agent was restarted, unless the check was seen passing since.
     restarted: Option<Duration>,
 }
@@ -35,11 +37,19 @@ impl Check {
         }
     }
 
-    /// Returns whether it fails in a way that a restart of the agent does not explain.
+    /// Returns whether the agent lists the check as failing, and no restart explains that.
     pub(super) fn shows_illness(&self, now: Duration) -> bool {
-        let is_settled = self.restarted.is_none_or(|at| now > at + GRACE);
-        self.symptom(now)
-            .is_some_and(|symptom| symptom == Symptom::Loud || is_settled)
+        match self.symptom(now) {
+            Some(Symptom::Loud) => true,
+            Some(Symptom::Silent) => self.restarted.is_none_or(|at| now > at + GRACE),
+            Some(Symptom::Deregistered) | None => false,
+        }
+    }
+
+    /// Returns whether the check is deregistered, and no restart of the agent explains that.
+    pub(super) fn is_removed(&self, now: Duration) -> bool {
+        self.symptom(now) == Some(Symptom::Deregistered)
+            && self.interrupted.is_none_or(|at| now >= at + GRACE)
     }
 }
 
@@ -103,10 +113,14 @@ impl World<'_> {
         let judge = process.judge.get_or_insert_with(|| CheckJudge::new(now));
         if is_refused {
             judge.interrupted(now);
+            it.check.interrupted = Some(self.now);
         } else if answers {
             let symptom = it.check.symptom(self.now);
             it.check.restarted.take_if(|_| symptom.is_none());
-            judge.saw(now, seen(symptom));
+            match seen(symptom) {
+                Seen::Missing => judge.leave_to_session(now),
+                seen => judge.saw(now, seen),
+            }
         }
         let health = match judge.verdict(now) {
             Verdict::NeverSeen | Verdict::Passing => Health::Good,
@@ -132,6 +146,7 @@ impl World<'_> {
             .and_then(|process| process.judge.as_mut())
         {
             judge.interrupted(it.clock.read(self.now));
+            it.check.interrupted = Some(self.now);
         }
     }
 }

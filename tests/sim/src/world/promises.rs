@@ -82,6 +82,7 @@ impl World<'_> {
         let it = &self.hosts[leader];
         if self.hosts[Seat::first(leader)].unfit > 0
             || self.agent_answers(leader) && it.check.shows_illness(self.now)
+            || self.reaches_store(leader) && it.check.is_removed(self.now)
         {
             open.push((Promise::IllLetsGo, leader));
         }

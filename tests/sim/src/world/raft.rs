@@ -211,13 +211,18 @@ impl World<'_> {
     }
 
     /// Returns the kind of a failure as the client finds it out: only the check of the service says
-    /// that the service is ill, and only if it fails at the agent, with output.
+    /// that the service is ill, and only if it fails at the agent with output, or was removed.
     fn told_kind(&self, server: usize, host: usize, kind: FailureKind) -> FailureKind {
         let symptom = self.hosts[host].check.symptom(self.now);
         let is_ill = self.check_at(server, host, CHECK) == Some(Health::Critical)
             && symptom.is_some_and(|symptom| symptom != Symptom::Silent);
         if kind == FailureKind::CheckCritical && !is_ill {
             FailureKind::CheckPending
+        } else if kind == FailureKind::CheckMissing
+            && self.check_at(server, host, CHECK).is_none()
+            && self.hosts[host].check.is_removed(self.now)
+        {
+            FailureKind::CheckRemoved
         } else {
             kind
         }

@@ -196,6 +196,7 @@ impl Standby {
             }
             FailureKind::CheckMissing
             | FailureKind::CheckCritical
+            | FailureKind::CheckRemoved
             | FailureKind::CheckPending
             | FailureKind::Denied
             | FailureKind::Refused => {

@@ -252,7 +252,9 @@ fn a_leader_takes_its_lock_again_and_the_address_stays() {
 fn a_leader_whose_check_fails_gives_the_address_up() {
     for (kind, leads) in [
         (FailureKind::CheckPending, true),
+        (FailureKind::CheckMissing, true),
         (FailureKind::CheckCritical, false),
+        (FailureKind::CheckRemoved, false),
     ] {
         let (mut bench, list) = backed();
         end_session(&mut bench, list);
