@@ -241,7 +241,7 @@ async fn publish_sums(
             let health = with(check);
             // What holds for all groups has just been logged.
             if common.is_none()
-                && matches!(of_host, Health::Good | Health::Failing(_))
+                && matches!(of_host, Health::Good | Health::Failing { .. })
                 && (was_same || health != of_host)
             {
                 publish(group, Some(&check.id), health, sender);
@@ -278,16 +278,21 @@ fn publish(group: &str, check_id: Option<&str>, health: Health, sender: &watch::
             info!(target: TRANSITION, group, "an operator has drained this host for all of its groups");
         }
         (
-            Health::Unknown | Health::Good | Health::Stale | Health::Drained | Health::Failing(_),
+            Health::Unknown
+            | Health::Good
+            | Health::Stale
+            | Health::Drained
+            | Health::Failing { .. },
             Health::Bad(reason),
         ) => {
             let what = check_id.map_or("", |_| " the groups with this check");
             warn!(target: TRANSITION, group, check_id, reason, "this host is not healthy, and does not lead{what} until it is");
         }
-        (Health::Bad(_), Health::Bad(reason)) | (Health::Failing(_), Health::Failing(reason)) => {
+        (Health::Bad(_), Health::Bad(reason))
+        | (Health::Failing { .. }, Health::Failing { reason, .. }) => {
             debug!(group, reason, "still not healthy")
         }
-        (_, Health::Failing(reason)) => {
+        (_, Health::Failing { reason, .. }) => {
             warn!(target: TRANSITION, group, reason, "this host is not healthy, and leads only while no other is");
         }
         (_, Health::Stale) => warn!(

@@ -395,6 +395,7 @@ fn judge_check(
             Warning {
                 what,
                 is_failure: true,
+                ..
             } => findings.problem(
                 "check",
                 format!("{what}: this host leads only while no other passes"),
@@ -428,7 +429,7 @@ fn judge_maintenance(health: &Result<Health, Failure>, findings: &mut Findings) 
         Ok(Health::Good | Health::Unknown | Health::Stale | Health::Drained) => {
             findings.ok("maintenance", "none is on")
         }
-        Ok(Health::Bad(why) | Health::Failing(why)) => findings.warning(
+        Ok(Health::Bad(why) | Health::Failing { reason: why, .. }) => findings.warning(
             "maintenance",
             format!("{why}: this host does not lead"),
             "consul maint shows what is on, and consul maint -disable ends it",

@@ -121,9 +121,10 @@ impl Agent for OwnAgent {
 
     async fn answer(&mut self) -> Answer {
         let answer = Self::answer(self).await;
-        let is_script = |id: &str| self.is_script(id);
         Answer {
-            shown: answer.shown.map(|it| Shown::of(&it, is_script)),
+            shown: answer
+                .shown
+                .map(|checks| Shown::of(&checks, self.scripts())),
             was_interrupted: answer.was_interrupted,
         }
     }

@@ -1,13 +1,15 @@
 //! Pure: derives this host's health from its checks in Consul.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use vip_core::election::check::Seen;
 use vip_core::election::health::Health;
 use vip_store::admin::{Check, CheckState};
+use vip_store::consul::agent::Scripts;
 use vip_store::consul::rule::Rule;
 
-use crate::config::CheckMode;
+use crate::config::{CheckMode, duration};
 use crate::process::output;
 
 /// Which checks matter.
@@ -67,14 +69,22 @@ pub(super) struct Shown {
 }
 
 impl Shown {
-    pub(super) fn of(checks: &[Check], is_script: impl Fn(&str) -> bool) -> Self {
-        let checks = checks.iter();
-        let warning = checks.clone().filter(|it| it.state == CheckState::Warning);
+    pub(super) fn of(checks: &[Check], scripts: &Scripts) -> Self {
+        let states = checks.iter().map(|check| (check.id.clone(), state(check)));
+        let warning_checks = checks
+            .iter()
+            .filter(|check| check.state == CheckState::Warning);
+        let warnings = warning_checks.map(|check| {
+            let interval = scripts.get(&check.id);
+            let warning = Warning {
+                interval: interval.and_then(|text| duration::parse(text).ok()),
+                ..Warning::of(check, interval.is_some())
+            };
+            (check.id.clone(), warning)
+        });
         Self {
-            states: checks.map(|it| (it.id.clone(), state(it))).collect(),
-            warnings: warning
-                .map(|it| (it.id.clone(), Warning::of(it, is_script(&it.id))))
-                .collect(),
+            states: states.collect(),
+            warnings: warnings.collect(),
         }
     }
 }
@@ -86,6 +96,8 @@ pub(crate) struct Warning {
     /// A script warns by exiting with 1, which is how most programs fail, so it counts as a failing check that only prefers.
     /// Other checks warn of load, as with HTTP 429, and a move would only take that load elsewhere.
     pub(crate) is_failure: bool,
+    /// The time between two runs of a script, if the agent reports it.
+    pub(crate) interval: Option<Duration>,
 }
 
 impl Warning {
@@ -94,6 +106,7 @@ impl Warning {
         Self {
             what: quoting(&format!("check '{}' {how}", check.id), &check.output),
             is_failure: is_script,
+            interval: None,
         }
     }
 }
@@ -112,8 +125,8 @@ pub(super) fn sum(parts: impl IntoIterator<Item = Health>) -> Health {
     let mut sum = Health::Good;
     for part in parts {
         match part {
-            Health::Failing(_) if sum == Health::Good => sum = part,
-            Health::Good | Health::Failing(_) => {}
+            Health::Failing { .. } if sum == Health::Good => sum = part,
+            Health::Good | Health::Failing { .. } => {}
             Health::Unknown if sum == Health::Stale => {}
             Health::Unknown | Health::Stale => sum = part,
             Health::Bad(_) | Health::Drained => return part,
@@ -270,6 +283,25 @@ mod tests {
     }
 
     #[test]
+    fn warning_has_interval_of_script_if_agent_reports_one() {
+        let check = |id: &str| Check {
+            id: id.to_owned(),
+            node: "web1".to_owned(),
+            service: None,
+            state: CheckState::Warning,
+            output: String::new(),
+            notes: String::new(),
+        };
+        let scripts = [("new", "1m30s"), ("old", "")];
+        let scripts = scripts.map(|(id, interval)| (id.to_owned(), interval.to_owned()));
+        let shown = Shown::of(&["new", "old", "http"].map(check), &scripts.into());
+        let read = |id: &str| (shown.warnings[id].is_failure, shown.warnings[id].interval);
+        assert_eq!(read("new"), (true, Some(Duration::from_secs(90))));
+        assert_eq!(read("old"), (true, None));
+        assert_eq!(read("http"), (false, None));
+    }
+
+    #[test]
     fn all_must_be_good() {
         let (good, unknown) = (Health::Good, Health::Unknown);
         let bad = |why: &str| Health::Bad(why.to_owned());
@@ -341,7 +373,7 @@ mod tests {
             let found = match checks(&seen, &wanted(mode, id)) {
                 Health::Good => String::new(),
                 Health::Bad(reason) => reason,
-                Health::Unknown | Health::Stale | Health::Drained | Health::Failing(_) => {
+                Health::Unknown | Health::Stale | Health::Drained | Health::Failing { .. } => {
                     panic!("the checks were seen")
                 }
             };

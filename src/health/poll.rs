@@ -29,7 +29,7 @@ impl GroupCheck {
     /// Returns what the check's health means to these groups.
     pub(super) fn counted(&self, health: Option<&Health>) -> Health {
         match health {
-            Some(failing @ Health::Failing(_)) => failing.clone(),
+            Some(failing @ Health::Failing { .. }) => failing.clone(),
             _ if self.only_warns => Health::Good,
             health => health.cloned().unwrap_or_default(),
         }
@@ -134,7 +134,13 @@ mod tests {
     /// Otherwise the death of the first of several remote endpoints would keep every host from leading.
     #[test]
     fn where_the_session_suffices_only_a_warning_counts() {
-        let (bad, failing) = (Health::Bad(String::new()), Health::Failing(String::new()));
+        let (bad, failing) = (
+            Health::Bad(String::new()),
+            Health::Failing {
+                reason: String::new(),
+                interval: None,
+            },
+        );
         for health in [Health::Unknown, Health::Stale, bad, failing.clone()] {
             let counted = |only_warns| {
                 let id = "db".to_owned();

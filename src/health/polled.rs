@@ -68,7 +68,10 @@ impl PolledCheck {
         let id = &self.id;
         let by_agent = match self.judge.verdict(now) {
             Verdict::NeverSeen | Verdict::Passing => match &self.warning {
-                Some(warning) if warning.is_failure => Health::Failing(warning.what.clone()),
+                Some(warning) if warning.is_failure => Health::Failing {
+                    reason: warning.what.clone(),
+                    interval: warning.interval,
+                },
                 Some(_) | None => Health::Good,
             },
             Verdict::NotRunYet => Health::Unknown,
@@ -139,6 +142,7 @@ mod tests {
             let warning = Warning {
                 what: String::new(),
                 is_failure: answer == 'x',
+                interval: None,
             };
             let warnings = "wx".contains(answer).then(|| ("db".to_owned(), warning));
             let shown = Shown {
@@ -150,7 +154,7 @@ mod tests {
                 Health::Good if polled.harmless_warning(now).is_some() => '!',
                 Health::Good => '+',
                 Health::Unknown | Health::Stale => '?',
-                Health::Failing(_) => '<',
+                Health::Failing { .. } => '<',
                 Health::Bad(_) | Health::Drained => '-',
             }
         };

@@ -46,7 +46,7 @@ pub(super) trait Ask: Send {
 /// takes longer delays the next. The answers of `asking` must name what was tried.
 pub(super) async fn follow(probe: &Probe, mut asking: impl Ask, report: &watch::Sender<Health>) {
     let mut known = report.borrow().clone();
-    if let Health::Failing(why) = known {
+    if let Health::Failing { reason: why, .. } = known {
         // This host may lead, so after a reload that requires the check, the first answer decides.
         known = if probe.only_prefers {
             Health::Bad(why)
@@ -81,7 +81,11 @@ pub(super) async fn follow(probe: &Probe, mut asking: impl Ask, report: &watch::
             }
         };
         let health = match (rise.take(answer).clone(), probe.only_prefers) {
-            (Health::Bad(why), true) => Health::Failing(why),
+            (Health::Bad(reason), true) => Health::Failing {
+                reason,
+                // A try that runs into its timeout delays the next one.
+                interval: Some(probe.interval.max(probe.timeout)),
+            },
             (health, _) => health,
         };
         report_change(report, health);

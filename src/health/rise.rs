@@ -37,13 +37,13 @@ impl HealthCounter {
         }
         let needed = match (&self.health, &answer) {
             (Health::Good, Ok(()))
-            | (Health::Bad(_) | Health::Failing(_) | Health::Drained, Err(_)) => {
+            | (Health::Bad(_) | Health::Failing { .. } | Health::Drained, Err(_)) => {
                 self.against = 0;
                 return &self.health;
             }
             (Health::Unknown | Health::Stale, Ok(()) | Err(_)) => 1,
             (Health::Good, Err(_)) => self.fall,
-            (Health::Bad(_) | Health::Failing(_) | Health::Drained, Ok(())) => self.rise,
+            (Health::Bad(_) | Health::Failing { .. } | Health::Drained, Ok(())) => self.rise,
         };
         self.against += 1;
         if self.against >= needed {
@@ -79,7 +79,7 @@ mod tests {
             match counter.take(answer) {
                 Health::Unknown | Health::Stale => '?',
                 Health::Good => '+',
-                Health::Bad(_) | Health::Failing(_) | Health::Drained => '-',
+                Health::Bad(_) | Health::Failing { .. } | Health::Drained => '-',
             }
         });
         believed.collect()

@@ -15,7 +15,7 @@ pub(super) fn readiness(group: &Snapshot) -> Result<&'static str, String> {
         Role::Leader => Ok("leader"),
         Role::Standby if group.status.candidate => Ok("candidate"),
         Role::Standby
-            if without && matches!(group.status.health, Health::Good | Health::Failing(_)) =>
+            if without && matches!(group.status.health, Health::Good | Health::Failing { .. }) =>
         {
             Ok("standby")
         }

@@ -79,7 +79,7 @@ impl<'a> NotLeading<'a> {
                     (None, _, Some(blocker), _) => Self::Blocked(blocker),
                     (None, _, None, Some(leader)) => Self::Follows(leader),
                     (None, Health::Unknown | Health::Stale, None, None) => Self::HealthUnknown,
-                    (None, Health::Good | Health::Failing(_), None, None) => trouble
+                    (None, Health::Good | Health::Failing { .. }, None, None) => trouble
                         .or(status.occupant.map(Self::Occupied))
                         .or(status.lock_delay.map(Self::LockDelay))
                         .unwrap_or(Self::Free(ending)),

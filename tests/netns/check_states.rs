@@ -174,6 +174,13 @@ fn script_warns(cluster: &mut Cluster, leader: &str, standby: &str) -> Outcome {
     )?;
     sleep(A_WHILE);
     assert_eq!(cluster.removals(all_warn..Instant::now())?, 0);
+
+    // The first host may only have noticed a shared recovery sooner, so the successor waits for
+    // longer than 2 s. It does hand over if its own script keeps failing.
+    exit_with(cluster, leader, 0)?;
+    sleep(A_WHILE);
+    assert_eq!(cluster.removals(all_warn..Instant::now())?, 0);
+    cluster.wait_for_successor(Instant::now(), standby, LIMIT)?;
     assert_eq!(cluster.overlap(since..Instant::now())?, Duration::ZERO);
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! Pure: whether this host is fit to lead, as far as it can tell by itself.
 
 use alloc::string::String;
+use core::time::Duration;
 
 /// The combined result of everything that the daemon looks at.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -17,6 +18,11 @@ pub enum Health {
     Stale,
     /// An operator has drained this host for all of its groups.
     Drained,
-    /// A check fails that only prefers, with the reason. The host leads only while no candidate passes.
-    Failing(String),
+    /// A `prefer` check fails. The host leads only while no candidate passes.
+    Failing {
+        /// The reason for the operator.
+        reason: String,
+        /// The time between two runs of the check. `None` if Consul's agent does not report it.
+        interval: Option<Duration>,
+    },
 }

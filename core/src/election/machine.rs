@@ -20,6 +20,7 @@ mod agreement;
 mod attempt;
 mod backing;
 mod candidacy;
+mod check_skew;
 mod exchange;
 mod first_leader;
 mod group;

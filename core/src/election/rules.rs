@@ -122,6 +122,9 @@ pub enum Rule {
     CutOffLeaderGivesWay,
     /// A leader whose `prefer` check fails hands over to a host that passes. If broken, it stays.
     FailingLeaderHandsOver,
+    /// The successor of a failing leader waits for a check interval before it hands over for its
+    /// own failure. If broken, it waits no longer than its predecessor did.
+    SuccessorWaitsForInterval,
     /// The lock is not handed to a host that would hand it straight back. If broken, every candidate
     /// counts as passing.
     SuccessorPasses,
@@ -189,7 +192,7 @@ impl Rule {
     ];
 
     /// All rules about a single group.
-    pub const ALL: [Self; 56] = [
+    pub const ALL: [Self; 57] = [
         Self::LeaseWithinLockDelay,
         Self::ConfirmByConsistentRead,
         Self::LeaseCountsFromRequest,
@@ -230,6 +233,7 @@ impl Rule {
         Self::SilenceFollowsAnswer,
         Self::CutOffLeaderGivesWay,
         Self::FailingLeaderHandsOver,
+        Self::SuccessorWaitsForInterval,
         Self::SuccessorPasses,
         Self::FirstLeaderWaits,
         Self::AnswerLengthensWait,
@@ -291,6 +295,7 @@ impl Rule {
             Self::SilenceFollowsAnswer => "a lock-delay of silence follows an answer",
             Self::CutOffLeaderGivesWay => "a leader that nobody reaches gives way",
             Self::FailingLeaderHandsOver => "a failing leader hands over to a passing host",
+            Self::SuccessorWaitsForInterval => "a failing successor waits for a check interval",
             Self::SuccessorPasses => "a successor must pass its check",
             Self::FirstLeaderWaits => "a first leader waits for the VIP to be silent",
             Self::AnswerLengthensWait => "a reply lengthens the first leader's wait",

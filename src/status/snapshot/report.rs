@@ -40,7 +40,7 @@ impl Snapshot {
         let healthy = match &self.status.health {
             Health::Unknown | Health::Stale => None,
             Health::Good => Some(true),
-            Health::Bad(_) | Health::Failing(_) | Health::Drained => Some(false),
+            Health::Bad(_) | Health::Failing { .. } | Health::Drained => Some(false),
         };
         let lost = self.status.lost.iter();
         let takeover = self.takeover();
@@ -92,7 +92,7 @@ impl Snapshot {
             health: match &self.status.health {
                 Health::Unknown => "not known yet".to_owned(),
                 Health::Good => "healthy".to_owned(),
-                Health::Bad(reason) | Health::Failing(reason) => reason.clone(),
+                Health::Bad(reason) | Health::Failing { reason, .. } => reason.clone(),
                 Health::Stale => "not known any more".to_owned(),
                 Health::Drained => "drained".to_owned(),
             },

@@ -255,7 +255,7 @@ impl Snapshot {
                 .cloned()
                 .unwrap_or_else(NetworkReport::pending)
         });
-        let is_failing = matches!(self.status.health, Health::Failing(_));
+        let is_failing = matches!(self.status.health, Health::Failing { .. });
         report.host_report = Some(HostReport {
             session: report.session.clone().unwrap_or_default(),
             at: None,

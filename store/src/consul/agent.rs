@@ -20,8 +20,9 @@ const ROOM_FOR_CHECKS: usize = 3 * 1024 * 1024;
 /// programs fail.
 const SCRIPTS: [&str; 2] = ["script", "docker"];
 
-/// The IDs of an agent's checks that are scripts.
-pub(super) type Scripts = BTreeSet<String>;
+/// The intervals of an agent's script checks, by check ID, formatted as Go formats durations.
+/// Consul before 1.11 may report none; the text is empty then.
+pub type Scripts = BTreeMap<String, String>;
 
 /// What a Consul agent says about itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,7 +98,9 @@ impl Client {
         let reply = self.send(&request, Deadline::within(timeout)).await?;
         let checks: BTreeMap<String, WireCheck> = reply.json()?;
         let scripts = checks.values().filter(|it| SCRIPTS.contains(&&*it.kind));
-        let scripts = scripts.map(|it| it.check_id.clone()).collect();
+        let scripts = scripts
+            .map(|check| (check.check_id.clone(), check.interval.clone()))
+            .collect();
         Ok((checks.into_values().map(Check::from).collect(), scripts))
     }
 
@@ -174,7 +177,8 @@ impl Client {
     /// # Errors
     /// See [`Failure`].
     pub async fn script_checks(&self, timeout: Duration) -> Result<BTreeSet<String>, Failure> {
-        Ok(self.checks_and_scripts(timeout).await?.1)
+        let (_, scripts) = self.checks_and_scripts(timeout).await?;
+        Ok(scripts.into_keys().collect())
     }
 }
 
@@ -212,6 +216,8 @@ struct WireCheck {
     service_id: String,
     #[serde(default, rename = "Type")]
     kind: String,
+    #[serde(default)]
+    interval: String,
 }
 
 impl From<WireCheck> for Check {

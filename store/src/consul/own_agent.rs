@@ -128,9 +128,9 @@ impl OwnAgent {
         })
     }
 
-    /// Returns whether the agent's last response listed the check `id` as a script.
-    pub fn is_script(&self, id: &str) -> bool {
-        self.scripts.contains(id)
+    /// Returns the scripts among the checks of the agent's last response.
+    pub const fn scripts(&self) -> &Scripts {
+        &self.scripts
     }
 }
 

@@ -352,7 +352,7 @@ impl MachineContext {
     pub(super) fn is_fit(&self) -> bool {
         !self.params.options.witness
             && !self.has_withdrawn
-            && matches!(self.fitness(), Health::Good | Health::Failing(_))
+            && matches!(self.fitness(), Health::Good | Health::Failing { .. })
     }
 
     /// Returns how fit this host is, including whether it is drained. A drain counts as bad health.
@@ -365,7 +365,7 @@ impl MachineContext {
         };
         match (drain, &self.health) {
             (Drain::On, _) | (_, Health::Drained) => Health::Bad(DRAINED.to_owned()),
-            (Drain::Unknown, Health::Good | Health::Failing(_)) => Health::Unknown,
+            (Drain::Unknown, Health::Good | Health::Failing { .. }) => Health::Unknown,
             (Drain::Unknown | Drain::Off, health) => health.clone(),
         }
     }

@@ -113,6 +113,7 @@ impl GroupWatch {
         core.history.note_list(&read);
         core.record_marks(&read);
         core.record_new_addresses(&read);
+        core.check_skew.record_candidates(now, &read.candidates);
         core.group.update(now, read);
         core.record_group();
         core.meet_voters(now);

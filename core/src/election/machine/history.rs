@@ -257,6 +257,7 @@ impl MachineContext {
         }
         if let Some(holder) = history.lock.as_ref().and_then(|lock| lock.holder.clone()) {
             self.record_leader_vips(&holder);
+            self.record_leader_health(&holder);
         }
     }
 

@@ -134,7 +134,7 @@ impl Leading {
             to: Some(to.clone()),
             requested: false,
         };
-        if let Health::Failing(reason) = &core.health {
+        if let Health::Failing { reason, .. } = &core.health {
             return (!self.is_proof_old(now)).then(|| (Ending::Unhealthy(reason.clone()), plan));
         }
         Some((Ending::Preempted(to), plan))

@@ -1,9 +1,8 @@
 //! Pure: which candidates are better than the leader, by their priority or by a check that only prefers. A host on which
 //! such a check fails stays a candidate, below all others. Safety does not depend on it.
 
-use core::time::Duration;
-
 use super::MachineContext;
+use super::check_skew::SHORTEST_WAIT;
 use crate::election::call::Successor;
 use crate::election::candidate::{Candidate, DEMOTION, is_demoted};
 use crate::election::health::Health;
@@ -11,13 +10,9 @@ use crate::election::rules::Rule;
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
-/// For how long a candidate must pass while the leader fails. Hosts run a check at different instants, so when it fails or
-/// recovers everywhere, one of them seems better for up to an interval.
-const CHECK_SKEW: Duration = Duration::from_secs(2);
-
 impl MachineContext {
     pub(super) const fn is_failing(&self) -> bool {
-        matches!(self.health, Health::Failing(_))
+        matches!(self.health, Health::Failing { .. })
     }
 
     /// Returns the priority that this host's entry should say.
@@ -35,6 +30,14 @@ impl MachineContext {
         self.health = health;
     }
 
+    /// Records whether the host whose session holds the lock is failing, if it is another host.
+    pub(super) fn record_leader_health(&mut self, holder: &SessionId) {
+        let leader = self.group.by_session(holder);
+        if let Some(leader) = leader.filter(|leader| leader.value != self.params.value) {
+            self.check_skew.record_leader(leader);
+        }
+    }
+
     /// Returns from when on this candidate should lead instead of this host, if it should. An address that has answered
     /// nobody elsewhere does not go back.
     pub(super) fn preferred_from(&self, candidate: &Candidate) -> Option<Timestamp> {
@@ -42,12 +45,16 @@ impl MachineContext {
             &self.params.options,
             self.group.since_of(&candidate.session)?,
         );
-        let is_healthier = self.is_failing()
+        if let Health::Failing { interval, .. } = self.health
             && self.passes(candidate)
             && !(options.gives_up_unanswered && self.came_unanswered())
-            && self.keeps(Rule::FailingLeaderHandsOver);
-        if is_healthier {
-            return Some(since.max(self.failing_since) + CHECK_SKEW);
+            && self.keeps(Rule::FailingLeaderHandsOver)
+        {
+            let wait = match self.keeps(Rule::SuccessorWaitsForInterval) {
+                true => self.check_skew.wait(interval),
+                false => SHORTEST_WAIT,
+            };
+            return Some(since.max(self.failing_since) + wait);
         }
         let is_higher = candidate.priority > options.priority && !self.came_unanswered();
         Some(since + options.preempt_after.filter(|_| is_higher)?)

@@ -7,6 +7,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use super::backing::VoterSupport;
+use super::check_skew::CheckSkew;
 use super::first_leader::FirstLeader;
 use super::group::Group;
 use super::history::History;
@@ -76,6 +77,7 @@ pub(super) struct MachineContext {
     pub(super) health: Health,
     /// Since when a check has failed that only prefers; meaningless while none does.
     pub(super) failing_since: Timestamp,
+    pub(super) check_skew: CheckSkew,
     pub(super) group: Group,
     pub(super) liveness: Liveness,
     pub(super) peers: Peers,
@@ -126,6 +128,7 @@ impl MachineContext {
         });
         let mut core = Self {
             failing_since: Timestamp::ZERO,
+            check_skew: CheckSkew::default(),
             health: params.options.health.clone(),
             reachability: AddressReachability::after(&params.previous_session),
             contact: params.options.first_contact,

@@ -66,6 +66,8 @@ pub enum Violation {
     SlowMigration(usize),
     /// This host was handed the lock although its preferred check fails.
     FailingSuccessor(usize),
+    /// This host has handed over for a failure that all hosts share, and was not the first to do so.
+    SecondMoveForSharedFailure(usize),
     /// This leader lists only itself, although no warning counts.
     UnwarnedLoneList(usize),
     /// This leader lists only itself, in a direct list.
@@ -103,6 +105,7 @@ impl Violation {
             Self::LostToStranger(_) => "address lost to a stranger",
             Self::SlowMigration(_) => "an outage in a migration",
             Self::FailingSuccessor(_) => "a handover to a failing host",
+            Self::SecondMoveForSharedFailure(_) => "a second move for a shared failure",
             Self::UnwarnedLoneList(_) => "a lone list without a warning",
             Self::DirectLoneList(_) => "a direct lone list",
             Self::EarlyAnswer(_) => "a warning answered too early",
@@ -197,6 +200,7 @@ impl fmt::Display for Violation {
             | Self::UnwarnedLoneList(host)
             | Self::DirectLoneList(host)
             | Self::EarlyAnswer(host)
+            | Self::SecondMoveForSharedFailure(host)
             | Self::FailingSuccessor(host) => {
                 write!(f, "{} (host{host})", self.kind())
             }

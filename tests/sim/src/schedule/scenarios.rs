@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
-use super::{CALM, HostPlan, Schedule, Timed, millis, plan, shipped, spread};
+use super::{
+    CALM, HostPlan, Schedule, SlowCheck, Surroundings, Timed, millis, plan, shipped, spread,
+};
 use crate::fault::{Fault, Record, Target, Ways};
 
 /// Returns whether the schedule of this seed plays such a scenario, if each process has one group.
@@ -18,9 +20,18 @@ pub(super) fn draw(seed: u64) -> Schedule {
     let draw = &mut Rng::with_seed(seed);
     let count = [2, 2, 3, 3, 3, 4][draw.usize(..6)];
     let mut hosts = plan::shipped_hosts(draw, count);
+    let mut surroundings = Surroundings::default();
     let (mut faults, has_probes) = match draw.u8(..16) {
         0..2 => (vec![restart_without_note(draw)], false),
-        2..6 => (failing_checks(draw, &mut hosts), false),
+        2..5 => (failing_checks(draw, &mut hosts), false),
+        5 => {
+            let check = SlowCheck {
+                interval: millis(draw, 3_000, 10_000),
+                is_reported: draw.bool(),
+            };
+            surroundings.slow_check = Some(check);
+            (shared_failures(draw, count, check), false)
+        }
         6..9 => (other_group(draw), true),
         9..14 => (migration(draw, &mut hosts), true),
         _ => (by_hand(draw, &hosts), false),
@@ -32,6 +43,7 @@ pub(super) fn draw(seed: u64) -> Schedule {
     Schedule {
         is_shipped: true,
         has_probes,
+        surroundings,
         ..Schedule::new(seed, hosts, faults)
     }
 }
@@ -68,6 +80,32 @@ fn failing_checks(draw: &mut Rng, hosts: &mut [HostPlan]) -> Vec<Timed> {
             let to = draw.bool().then(|| draw.usize(..hosts.len()));
             let at = at + millis(draw, 0, 4_000);
             faults.push(lasting(at, Duration::ZERO, Fault::Switchover { to }));
+        }
+    }
+    faults
+}
+
+/// Draws three failures of something that all hosts depend on. Each host notices the start and the
+/// end of a failure at its next run of the check.
+fn shared_failures(draw: &mut Rng, hosts: usize, check: SlowCheck) -> Vec<Timed> {
+    let interval = check.interval;
+    let first_runs = Vec::from_iter((0..hosts).map(|_| interval.mul_f64(draw.f64())));
+    // An unknown interval is estimated from a failure that two hosts show at the same time.
+    let shortest = if check.is_reported { 0.3 } else { 2.0 };
+    let (mut end, mut faults) = (CALM + interval, Vec::new());
+    for _ in 0..3 {
+        let start = end + interval.mul_f64(1.0 + draw.f64());
+        end = start + interval.mul_f64(shortest + draw.f64());
+        for (host, first_run) in first_runs.iter().enumerate() {
+            let next_run = |at: Duration| {
+                let runs = (at - *first_run).as_nanos() / interval.as_nanos() + 1;
+                *first_run + interval * u32::try_from(runs).unwrap_or(u32::MAX)
+            };
+            let (at, until) = (next_run(start), next_run(end));
+            let whom = Target::Host(host);
+            if at < until {
+                faults.push(lasting(at, until - at, Fault::FailPreferredCheck { whom }));
+            }
         }
     }
     faults

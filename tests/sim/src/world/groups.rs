@@ -263,7 +263,10 @@ impl World<'_> {
         let process = self.hosts[seat.host].process.as_ref();
         let checked = process.map_or(Health::Good, |process| process.checked.clone());
         match checked == Health::Good && self.hosts[seat].preferred_check.fails() {
-            true => Health::Failing("preferred check".to_owned()),
+            true => Health::Failing {
+                reason: "preferred check".to_owned(),
+                interval: self.reported_check_interval(),
+            },
             false => checked,
         }
     }

@@ -11,12 +11,17 @@ use crate::invariants::{Promise, Violation};
 /// How long it takes until a leader knows of a standby's check, if nothing else goes wrong.
 const KNOWN: Duration = Duration::from_secs(1);
 
+/// The default of `health-interval`.
+const DEFAULT_INTERVAL: Duration = Duration::from_secs(1);
+
 #[derive(Debug, Default)]
 pub(super) struct PreferredCheck {
     /// How many active faults make it fail.
     faults: u32,
     /// When it last began to fail or to pass.
     changed_at: Duration,
+    /// Whether the host has handed the lock over because this check failed.
+    has_caused_handover: bool,
 }
 
 impl PreferredCheck {
@@ -67,6 +72,7 @@ impl World<'_> {
         if fails(giver.on(host)) != Some(true) {
             if self.is_failing(giver) {
                 self.tally.saw("handovers to a passing host");
+                self.count_handover(giver);
             }
         } else if is_requested && fails(giver) != Some(false) {
             self.tally.saw("switchovers between failing hosts");
@@ -94,11 +100,35 @@ impl World<'_> {
                 .is_some()
         };
         Some(
-            match self.is_undisturbed() && self.seats_of(0).all(is_steady) {
+            match self.is_undisturbed()
+                && self.schedule.surroundings.slow_check.is_none()
+                && self.seats_of(0).all(is_steady)
+            {
                 true => (Promise::FailingHandsOverAtOnce, leader),
                 false => (Promise::FailingHandsOver, leader),
             },
         )
+    }
+
+    /// Returns the interval of the check, as far as the daemons know it.
+    pub(super) fn reported_check_interval(&self) -> Option<Duration> {
+        match self.schedule.surroundings.slow_check {
+            Some(check) => check.is_reported.then_some(check.interval),
+            None => Some(DEFAULT_INTERVAL),
+        }
+    }
+
+    /// Checks that failures which all hosts share move the VIP only once, if nothing else goes wrong.
+    fn count_handover(&mut self, giver: Seat) {
+        if self.schedule.surroundings.slow_check.is_none() || !self.is_undisturbed() {
+            return;
+        }
+        self.tally.saw("handovers for a shared failure");
+        self.hosts[giver].preferred_check.has_caused_handover = true;
+        let has_handed_over = |seat: &Seat| self.hosts[*seat].preferred_check.has_caused_handover;
+        if self.seats_of(giver.group).filter(has_handed_over).count() > 1 {
+            self.violation = Some(Violation::SecondMoveForSharedFailure(giver.host));
+        }
     }
 
     fn is_failing(&self, seat: Seat) -> bool {

@@ -15,7 +15,8 @@ use crate::{assert_seen, reboots};
 
 const STORES: [StoreKind; 2] = [StoreKind::Consul, StoreKind::Etcd];
 
-const MUST_BE_SEEN: [(&str, u64); 13] = [
+const MUST_BE_SEEN: [(&str, u64); 14] = [
+    ("handovers for a shared failure", 2),
     ("handovers to a passing host", 20),
     ("checks that fail on all hosts", 5),
     ("switchovers between failing hosts", 1),
@@ -32,7 +33,11 @@ const MUST_BE_SEEN: [(&str, u64); 13] = [
 ];
 
 /// The violation by which each broken rule shows.
-const NOTICED_AS: [(Rule, &str); 9] = [
+const NOTICED_AS: [(Rule, &str); 10] = [
+    (
+        Rule::SuccessorWaitsForInterval,
+        "a second move for a shared failure",
+    ),
     (Rule::FailingLeaderHandsOver, "a failing leader stays"),
     (Rule::SuccessorPasses, "a handover to a failing host"),
     (Rule::FirstLeaderWaits, "a first wait cut short"),

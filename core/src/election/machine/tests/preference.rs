@@ -5,7 +5,10 @@ use super::*;
 use crate::election::candidate::{Candidate, DEMOTION, Request};
 
 fn fail(bench: &mut Bench) {
-    bench.step(Event::Health(Health::Failing("disk full".into())));
+    bench.step(Event::Health(Health::Failing {
+        reason: "disk full".into(),
+        interval: None,
+    }));
 }
 
 fn beside(priority: i32) -> Vec<Candidate> {

@@ -218,7 +218,10 @@ fn an_address_that_answers_counts_for_more_than_a_check_that_only_prefers() {
     assert_eq!(handed_to(&mut bench).as_deref(), Some("web2"));
 
     let mut bench = takes_over(Reachability::SilentSince(Timestamp::ZERO), giving_up());
-    bench.step(Event::Health(Health::Failing("disk full".into())));
+    bench.step(Event::Health(Health::Failing {
+        reason: "disk full".into(),
+        interval: None,
+    }));
     confirmed_for(&mut bench, 1_500);
     assert!(bench.leads());
 }
