@@ -92,6 +92,9 @@ impl World<'_> {
         {
             return None;
         }
+        if self.schedule.surroundings.slow_check.is_some() {
+            return Some((Promise::FailingHandsOver, leader));
+        }
         // The leader's wait begins anew after a change, even one that falls between two looks at this promise.
         let is_steady = |seat: Seat| {
             self.hosts[seat]
@@ -100,10 +103,7 @@ impl World<'_> {
                 .is_some()
         };
         Some(
-            match self.is_undisturbed()
-                && self.schedule.surroundings.slow_check.is_none()
-                && self.seats_of(0).all(is_steady)
-            {
+            match self.is_undisturbed() && self.seats_of(0).all(is_steady) {
                 true => (Promise::FailingHandsOverAtOnce, leader),
                 false => (Promise::FailingHandsOver, leader),
             },
