@@ -24,6 +24,7 @@ mod peer_network;
 mod plan;
 mod probes;
 mod reload;
+mod reload_addresses;
 mod reload_guard;
 mod reservations;
 mod services;
@@ -267,10 +268,11 @@ async fn supervise(
         false,
     ));
     let reservations = AddressReservations::new();
+    let prober = Arc::new(Prober::new(kernel.clone()));
     let common = ProcessContext {
         config: config.clone(),
         directory,
-        prober: Arc::new(Prober::new(kernel.clone())),
+        prober: Arc::clone(&prober),
         disk: Disk::start().map_err(Error::Threads)?,
         store: store.clone(),
         process: group_runtime::random(),
@@ -307,11 +309,14 @@ async fn supervise(
         // A large process would double the keys that every host reads.
         beside.spawn(enrol::run(board.clone(), store.clone()));
     }
-    beside.spawn(held::run(
-        board.clone(),
-        store.admin(),
-        settings.has_machine_file.subscribe(),
-    ));
+    if config.manage_vip {
+        beside.spawn(held::run(
+            board.clone(),
+            store.admin(),
+            network.is_some(),
+            settings.has_machine_file.subscribe(),
+        ));
+    }
     beside.spawn(store.clone().follow_credentials());
     beside.spawn(moves::run(
         board.clone(),
@@ -326,7 +331,7 @@ async fn supervise(
         reach_tx.send_replace(reach);
     };
     let prepare = |config: &Config| Ok((store::access(config)?, Reach::of(config)));
-    let mut shutdown = services.serve(&mut beside, config, prepare, replace);
+    let mut shutdown = services.serve(&mut beside, config, Some(prober), prepare, replace);
     if lacks_health_check {
         info!(
             "there is no health check: this host leads even if its service stops; set {}",

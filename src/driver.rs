@@ -20,6 +20,7 @@ use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, 
 use vip_base::clock::Clock;
 use vip_core::election::call::FailureKind;
 use vip_core::election::health::Health;
+use vip_core::election::machine::new_addresses::ProbeReply;
 use vip_core::election::machine::removed::removed_addresses;
 use vip_core::election::machine::{Action, DeadlineReason, Event, Machine, Params};
 use vip_core::election::pacing::Pacing;
@@ -101,11 +102,8 @@ pub fn run<S: Store, C: Clock, M: SessionRecorder, O: Peers>(
     let pacing = Arc::clone(&params.pacing);
     let (mut machine, actions) = Machine::start(params, clock.now(), seed);
     machine.note_lifetime(probes.as_ref().is_some_and(|it| it.has_chosen_lifetime()));
-    if probes
-        .as_ref()
-        .is_some_and(|it| it.waits_for_new_addresses())
-    {
-        machine.wait_for_new_addresses();
+    if let Some(probes) = &probes {
+        machine.wait_for_new_addresses(probes.new_address_check());
     }
     let mut runner = ActionRunner::new(group, store, memory, peers, probes);
     runner.carry_out(&machine, actions);
@@ -159,7 +157,7 @@ struct Driver<S, C, M, O> {
     /// The machines that claim an address, while this host would give way to them.
     claims: Option<mpsc::Receiver<Occupant>>,
     /// The question who has an address that is new to the group.
-    new_address_probe: Option<BoxFuture<'static, Option<Option<Occupant>>>>,
+    new_address_probe: Option<BoxFuture<'static, Option<Vec<ProbeReply>>>>,
 }
 
 /// What a step of the machine has led to.
@@ -309,7 +307,7 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             found = next_answer(&mut self.runner.neighbours) => Some(Event::Neighbours(found)),
             found = next_answer(&mut self.runner.probe) => Some(found),
             found = next_answer(&mut self.new_address_probe) => {
-                self.machine.end_new_address_probe(self.clock.now(), found);
+                self.machine.end_new_address_probe(self.clock.now(), &found);
                 Some(Event::DeadlineReached)
             }
             () = self.clock.sleep_until(wake_at) => None,
@@ -320,7 +318,8 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         if let Some(probes) = &self.runner.probes
             && self.machine.begin_new_address_probe(self.clock.now())
         {
-            let answer = probes.occupant_among(&self.machine.new_addresses().all);
+            let is_urgent = self.machine.is_new_address_probe_urgent();
+            let answer = probes.probe(&self.machine.new_addresses().all, is_urgent);
             self.new_address_probe = Some(answer.map(Some).boxed());
         }
     }

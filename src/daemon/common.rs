@@ -7,6 +7,7 @@ use tracing::{info, warn};
 use vip_base::clock::BootClock;
 use vip_base::lock::lock;
 use vip_core::election::health::Health;
+use vip_core::election::machine::new_addresses::NewAddressCheck;
 use vip_core::election::note::PreviousSession;
 use vip_core::election::pacing::Pacing;
 use vip_core::election::voters::MachineId;
@@ -187,7 +188,10 @@ impl ProcessContext {
             previous_session: before,
             process: self.process,
             prober: Arc::clone(&self.prober),
-            waits_for_new_addresses: *self.has_machine_file.borrow(),
+            new_address_check: match *self.has_machine_file.borrow() {
+                true => NewAddressCheck::FullWait,
+                false => NewAddressCheck::SingleProbe,
+            },
             clock: self.clock.clone(),
             snapshot_tx: snapshot_tx.clone(),
             turns: Arc::clone(&self.turns),

@@ -169,7 +169,7 @@ pub(super) async fn supervise(
         reach_tx.send_replace(reach);
     };
     let lifetime = config.address_lifetime;
-    let mut shutdown = services.serve(&mut beside, config, prepare, replace);
+    let mut shutdown = services.serve(&mut beside, config, None, prepare, replace);
     beside.spawn(async move {
         let _ = timeout(
             lock_delay,

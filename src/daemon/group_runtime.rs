@@ -10,6 +10,7 @@ use tracing::warn;
 use vip_base::clock::BootClock;
 use vip_core::election::candidate::Contact;
 use vip_core::election::health::Health;
+use vip_core::election::machine::new_addresses::NewAddressCheck;
 use vip_core::election::machine::{Options, Params};
 use vip_core::election::note::PreviousSession;
 use vip_core::election::status::Outcome;
@@ -51,7 +52,7 @@ pub(super) struct GroupRuntime {
     /// A random number of this process, which is part of its session names.
     pub(super) process: u64,
     pub(super) prober: Arc<Prober>,
-    pub(super) waits_for_new_addresses: bool,
+    pub(super) new_address_check: NewAddressCheck,
     pub(super) clock: BootClock,
     pub(super) snapshot_tx: watch::Sender<Snapshot>,
     /// Permits to give up locks, shared by all groups of the process.
@@ -77,7 +78,7 @@ impl GroupRuntime {
             previous_session: before,
             process,
             prober,
-            waits_for_new_addresses,
+            new_address_check,
             clock,
             snapshot_tx,
             turns,
@@ -107,7 +108,7 @@ impl GroupRuntime {
         let others = Arc::new(Mutex::new(OtherMachines::new(group.addresses(), asks)));
         snapshot_tx.send_if_modified(|snapshot| {
             snapshot.others = Arc::clone(&others);
-            snapshot.waits_for_new_addresses = waits_for_new_addresses;
+            snapshot.waits_for_new_addresses = !group.vips.is_empty();
             false
         });
         let probes = Box::new(GroupProbes {
@@ -115,7 +116,8 @@ impl GroupRuntime {
             group,
             others,
             marks_changed: Arc::default(),
-            waits_for_new_addresses,
+            new_address_check,
+            host_macs: Arc::default(),
             has_chosen_lifetime: addresses.lifetime.is_some(),
             answers: peers.as_ref().and_then(GroupPeers::leader_watch),
         });

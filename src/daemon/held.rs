@@ -1,4 +1,4 @@
-//! Applier: with a machine's file, records in the store which addresses a group serves. Hosts add those without a wait.
+//! Applier: records in the store which VIPs a group serves. Hosts add those without a probe.
 
 use std::mem::replace;
 use std::net::IpAddr;
@@ -15,10 +15,19 @@ use super::store::AdminClient;
 use crate::status::board::Board;
 
 /// Runs for as long as it is polled.
-pub(super) async fn run(board: Board, store: AdminClient, mut is_wanted: watch::Receiver<bool>) {
+///
+/// Records for all groups of a large process would add much to what every host reads. So without
+/// `machine-file`, such a process records only the groups whose VIPs have changed.
+pub(super) async fn run(
+    board: Board,
+    store: AdminClient,
+    is_large: bool,
+    has_machine_file: watch::Receiver<bool>,
+) {
     let mut has_warned = false;
-    while is_wanted.wait_for(|is_wanted| *is_wanted).await.is_ok() {
-        for (group, address, is_held) in changes(&board) {
+    loop {
+        let records_all = !is_large || *has_machine_file.borrow();
+        for (group, address, is_held) in changes(&board, records_all) {
             if let Err(error) = store.set_held(&group, address, is_held, CALL_TIMEOUT).await {
                 // The election says when the store does not answer.
                 if error.kind != FailureKind::Unavailable && !replace(&mut has_warned, true) {
@@ -37,10 +46,13 @@ pub(super) async fn run(board: Board, store: AdminClient, mut is_wanted: watch::
 }
 
 /// Returns each address whose record is wrong, and whether its group serves it.
-fn changes(board: &Board) -> Vec<(String, IpAddr, bool)> {
+fn changes(board: &Board, records_all: bool) -> Vec<(String, IpAddr, bool)> {
     let mut all = Vec::new();
     for group in &board.groups().borrow().present {
         let group = group.borrow();
+        if !records_all && !group.has_changed_addresses() {
+            continue;
+        }
         let name = || group.about.group.clone();
         let (served, unserved) = (group.unrecorded_addresses(), group.unserved_addresses());
         all.extend(served.into_iter().map(|address| (name(), address, true)));

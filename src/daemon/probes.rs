@@ -1,5 +1,6 @@
 //! Wires the election of one group to the questions who else has its addresses.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -12,7 +13,9 @@ use tracing::{info, warn};
 use vip_base::clock;
 use vip_base::lock::lock;
 use vip_core::election::machine::Event;
-use vip_core::election::machine::new_addresses::NewAddresses;
+use vip_core::election::machine::new_addresses::{
+    NewAddressCheck, NewAddresses, ProbeReply, ReplySource,
+};
 use vip_core::election::status::Occupant;
 use vip_core::vip::leader_watch::{Answerer, LeaderReport, LeaderWatch};
 use vip_core::vip::others::OtherMachines;
@@ -31,7 +34,9 @@ pub(super) struct GroupProbes {
     pub(super) others: Arc<Mutex<OtherMachines>>,
     /// Wakes the VIP task.
     pub(super) marks_changed: Arc<Notify>,
-    pub(super) waits_for_new_addresses: bool,
+    pub(super) new_address_check: NewAddressCheck,
+    /// The MAC addresses that the group's other hosts had reported when a leader was last known.
+    pub(super) host_macs: Arc<Mutex<BTreeMap<[u8; 6], ReplySource>>>,
     pub(super) has_chosen_lifetime: bool,
     /// `None` where this host does not ask for the addresses of its leader.
     pub(super) answers: Option<Arc<Mutex<LeaderWatch>>>,
@@ -48,6 +53,21 @@ impl GroupProbes {
             runtime: Handle::current(),
             question: JoinSet::new(),
         }))
+    }
+
+    fn record_host_macs(&self, snapshot: &Snapshot) {
+        let mut known = lock(&self.host_macs);
+        if snapshot.leader().is_none() && !known.is_empty() {
+            return;
+        }
+        known.clear();
+        for (host, report) in snapshot.network_reports().iter() {
+            let source = match snapshot.leader() == Some(host) {
+                true => ReplySource::Leader,
+                false => ReplySource::OtherHost,
+            };
+            known.extend(report.macs().map(|mac| (mac, source)));
+        }
     }
 
     fn asker(&self) -> Option<Arc<Asker>> {
@@ -67,22 +87,36 @@ impl Probes for GroupProbes {
                     .vips
                     .retain(|vip| vip.address != *removed);
             }
-            prober.occupant(&group, is_urgent).await
+            prober
+                .occupants(&group.vips, is_urgent)
+                .await
+                .first()
+                .copied()
         })
     }
 
-    fn waits_for_new_addresses(&self) -> bool {
-        self.waits_for_new_addresses
+    fn new_address_check(&self) -> NewAddressCheck {
+        self.new_address_check
     }
 
     fn has_chosen_lifetime(&self) -> bool {
         self.has_chosen_lifetime
     }
 
-    fn occupant_among(&self, addresses: &[IpAddr]) -> BoxFuture<'static, Option<Occupant>> {
-        let (prober, mut group) = (Arc::clone(&self.prober), Group::clone(&self.group));
-        group.vips.retain(|vip| addresses.contains(&vip.address));
-        Box::pin(async move { prober.occupant(&group, false).await })
+    fn probe(&self, addresses: &[IpAddr], is_urgent: bool) -> BoxFuture<'static, Vec<ProbeReply>> {
+        let (prober, host_macs) = (Arc::clone(&self.prober), Arc::clone(&self.host_macs));
+        let mut vips = self.group.vips.clone();
+        vips.retain(|vip| addresses.contains(&vip.address));
+        Box::pin(async move {
+            let occupants = prober.occupants(&vips, is_urgent).await;
+            let reply = |occupant: Occupant| ProbeReply {
+                occupant,
+                source: *lock(&host_macs)
+                    .get(&occupant.mac)
+                    .unwrap_or(&ReplySource::Unknown),
+            };
+            occupants.into_iter().map(reply).collect()
+        })
     }
 
     fn old_holder(
@@ -130,16 +164,16 @@ impl Probes for GroupProbes {
                 "the group has given this address up, so this host will not add it; `vip-elector status` says how to update its file"
             );
         }
-        let (group, all) = (self.group.name(), list(&new.all));
-        match (new.occupant, new.are_free) {
+        let (group, all, awaited) = (self.group.name(), list(&new.all), list(&new.awaited));
+        match (new.occupant, new.awaited.is_empty()) {
             _ if new.all.is_empty() || !has_new_changed => {}
             (Some(occupant), _) => warn!(
                 group,
-                "{all} is new to the group, and {occupant}, so this host does not add it; free the address, or correct the file"
+                "{awaited} is new to the group, and {occupant}, so this host does not add it; free the address, or correct the file"
             ),
             (None, false) => info!(
                 group,
-                "{all} is new to the group; asking whether another machine has it"
+                "{awaited} is new to the group; asking whether another machine has it"
             ),
             (None, true) => info!(group, "no other machine has answered for {all}"),
         }
@@ -150,6 +184,7 @@ impl Probes for GroupProbes {
         let leader = snapshot.leader().and_then(|host| reports.get(host));
         let hosts = reports.values().filter_map(|report| report.address);
         others.hear_reports(leader.map(|report| &report.duplicates[..]), hosts);
+        self.record_host_macs(snapshot);
         let Some(answers) = &self.answers else { return };
         let mut report = LeaderReport::default();
         if snapshot.status.holder.is_none() {

@@ -17,14 +17,15 @@ use vip_base::error_chain::Chain;
 
 use super::descriptors::OpenFiles;
 use super::own_files::{OwnFiles, Reread};
-use super::reload_guard;
 use super::store::AccessError;
+use super::{reload_addresses, reload_guard};
 use crate::config::{Config, Group, HealthTls, Hooks, MetricsDetail, Texts};
 use crate::health;
 use crate::logging::{Logging, TRANSITION};
 use crate::status::RefusedReload;
 use crate::status::board::Board;
 use crate::systemd::{Notification, Systemd};
+use crate::vip::probe::Prober;
 
 /// The warnings of a reload that is done, or the reasons why it was refused.
 type Outcome = Result<Vec<String>, Vec<String>>;
@@ -88,6 +89,8 @@ impl Settings {
 pub(super) struct Reloading<A> {
     pub(super) reread: Reread,
     pub(super) in_force: Config,
+    /// `None` in a follower, whose VIPs no reload can change.
+    pub(super) prober: Option<Arc<Prober>>,
     /// May block.
     pub(super) prepare: fn(&Config) -> Result<A, AccessError>,
     pub(super) replace: Box<dyn Fn(A) + Send + Sync>,
@@ -155,6 +158,9 @@ impl<A: Send + 'static> Reloading<A> {
         }
         if let Err(too_few) = OpenFiles::of(&config).check() {
             return Err(vec![too_few.to_string()]);
+        }
+        if let Some(prober) = &self.prober {
+            reload_addresses::check(&self.in_force, &config, &self.board, prober).await?;
         }
         let (failing, handover) =
             reload_guard::try_checks(&self.in_force, &config, &self.board, is_forced).await?;

@@ -1,6 +1,8 @@
 //! Wires what an elector and a follower both have around their work: signals, status, the control socket, reloads and
 //! systemd.
 
+use std::sync::Arc;
+
 use std::time::SystemTime;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -22,6 +24,7 @@ use crate::status::RefusedReload;
 use crate::status::board::{Board, GroupSnapshots};
 use crate::status::serve;
 use crate::systemd::Systemd;
+use crate::vip::probe::Prober;
 
 /// A process that is starting.
 pub(super) struct Services {
@@ -85,6 +88,7 @@ impl Services {
         self,
         tasks: &mut JoinSet<()>,
         in_force: Config,
+        prober: Option<Arc<Prober>>,
         prepare: fn(&Config) -> Result<A, AccessError>,
         replace: impl Fn(A) + Send + Sync + 'static,
     ) -> Shutdown {
@@ -98,6 +102,7 @@ impl Services {
         let reloading = Reloading {
             reread: self.reread,
             in_force,
+            prober,
             prepare,
             replace: Box::new(replace),
             settings: self.settings,

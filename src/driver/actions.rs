@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 use tracing::trace;
 use vip_core::election::call::{Answer, Call, Failure, FailureKind, OpId};
-use vip_core::election::machine::new_addresses::NewAddresses;
+use vip_core::election::machine::new_addresses::{NewAddressCheck, NewAddresses, ProbeReply};
 use vip_core::election::machine::{Action, Event, Machine};
 use vip_core::election::note::SessionRecord;
 use vip_core::election::peer::Neighbours;
@@ -57,14 +57,14 @@ pub trait Probes: Send {
     /// Carries out [`Action::Probe`].
     fn occupant(&self, is_urgent: bool) -> BoxFuture<'static, Option<Occupant>>;
 
-    /// Returns whether an address that is new to the group has to be found free first.
-    fn waits_for_new_addresses(&self) -> bool;
+    /// Returns how a VIP that is new to the group is found free.
+    fn new_address_check(&self) -> NewAddressCheck;
 
     /// Returns whether `address-lifetime` is set.
     fn has_chosen_lifetime(&self) -> bool;
 
-    /// Returns a machine that has one of these addresses.
-    fn occupant_among(&self, addresses: &[IpAddr]) -> BoxFuture<'static, Option<Occupant>>;
+    /// Probes these VIPs, and returns one reply for each VIP that another machine uses.
+    fn probe(&self, addresses: &[IpAddr], is_urgent: bool) -> BoxFuture<'static, Vec<ProbeReply>>;
 
     /// Carries out [`Action::AskForHolder`]. `met` is [`Machine::hosts_beside_duplicates`].
     fn old_holder(

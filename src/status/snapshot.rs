@@ -21,7 +21,7 @@ use vip_core::election::candidate::GroupRead;
 use vip_core::election::lease::{Lease, LeaseTerms};
 use vip_core::election::lock::LockState;
 use vip_core::election::machine::Event;
-use vip_core::election::machine::new_addresses::was_held;
+use vip_core::election::machine::new_addresses::{has_records, was_held};
 use vip_core::election::machine::removed::is_removed;
 use vip_core::election::pacing::Pacing;
 use vip_core::election::session::SessionId;
@@ -532,9 +532,35 @@ impl Snapshot {
         held
     }
 
-    /// Returns the addresses whose records this leader has yet to take back.
+    /// Returns the VIPs for which this host has yet to write an empty record.
     pub(crate) fn unserved_addresses(&self) -> Vec<IpAddr> {
-        lock(&self.others).new_addresses().unserved.clone()
+        let others = lock(&self.others);
+        let new = others.new_addresses();
+        [&new.unserved[..], &new.contested].concat()
+    }
+
+    /// Returns whether this host has a new VIP, or the group has any record of a VIP.
+    pub(crate) fn has_changed_addresses(&self) -> bool {
+        !lock(&self.others).new_addresses().all.is_empty()
+            || self.entries.as_deref().is_some_and(has_records)
+    }
+
+    /// Returns the VIPs that the leader serves; none if there is no leader, or if another host
+    /// leads and its entry does not name them.
+    pub(crate) fn served_addresses(&self) -> Vec<IpAddr> {
+        if self.role == Role::Leader {
+            let held = self.addresses().filter(|vip| vip.held);
+            return held.map(|vip| vip.address).collect();
+        }
+        let Some((read, holder)) = self.entries.as_deref().zip(self.status.holder.as_ref()) else {
+            return Vec::new();
+        };
+        let mut named = read.vips.of(&holder.session).to_vec();
+        // A leader names the new VIPs that it is still waiting for, too.
+        if named.len() > 1 {
+            named.retain(|address| was_held(read, *address) != Some(false));
+        }
+        named
     }
 
     /// Returns the machine because of which this leader does not add an address.

@@ -13,7 +13,7 @@ use vip_base::lock::lock;
 use vip_core::election::status::Occupant;
 use vip_netlink::{Error, Mac};
 
-use crate::config::Group;
+use crate::config::{Group, Vip};
 use crate::interfaces::lacks_address;
 use crate::vip::ask::Manner;
 use crate::vip::shared_kernel::SharedKernel;
@@ -67,15 +67,18 @@ impl Prober {
             .unwrap_or_default()
     }
 
-    /// Returns a machine that answers for an address of the group. Where nobody can be asked, as on loopback, there is none.
-    pub(crate) async fn occupant(&self, group: &Group, is_urgent: bool) -> Option<Occupant> {
-        let kernel = self.kernel.as_ref()?;
+    /// Returns one machine for each of these VIPs that is in use; proxies do not count. A VIP that
+    /// cannot be probed, as on loopback, has no occupant.
+    pub(crate) async fn occupants(&self, vips: &[Vip], is_urgent: bool) -> Vec<Occupant> {
+        let Some(kernel) = &self.kernel else {
+            return Vec::new();
+        };
         let manner = if is_urgent {
             Manner::Urgent
         } else {
             Manner::Routine
         };
-        let asking = group.vips.iter().map(|vip| async move {
+        let asking = vips.iter().map(|vip| async move {
             let address = vip.address;
             let is_vip = |other: &IpAddr| lock(&self.vips).contains(other);
             let found = match kernel.netlink.link(&vip.interface).await {
@@ -88,7 +91,7 @@ impl Prober {
             let Mac(mac) = found.ok()??;
             Some(Occupant { address, mac })
         });
-        join_all(asking).await.into_iter().flatten().next()
+        join_all(asking).await.into_iter().flatten().collect()
     }
 }
 

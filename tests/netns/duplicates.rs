@@ -7,6 +7,7 @@ use libtest_mimic::Trial;
 use vip_lab::cluster::{Cluster, Program, Setup};
 
 use crate::DAEMON;
+use crate::changed_vips::until_recorded;
 use crate::failover::{LIMIT, Outcome, run};
 use crate::interference::ip;
 
@@ -69,6 +70,8 @@ fn rolled_out(cluster: &mut Cluster, leader: &str) -> Outcome {
 fn beside_printer(cluster: &mut Cluster, first: &str) -> Outcome {
     let others = Vec::from_iter(cluster.others(first).map(|host| host.name().to_owned()));
     let (second, printer) = (&others[0], &others[1]);
+    // A VIP without a record would be new, and would wait for another reason.
+    until_recorded(cluster, "10.77.0.208")?;
     for host in [printer, second, first] {
         cluster.stop_daemon(host)?;
     }
@@ -129,6 +132,7 @@ fn beside_printer(cluster: &mut Cluster, first: &str) -> Outcome {
 fn among_many(cluster: &mut Cluster, first: &str) -> Outcome {
     let others = Vec::from_iter(cluster.others(first).map(|host| host.name().to_owned()));
     let (second, printer) = (&others[0], &others[1]);
+    until_recorded(cluster, "10.77.0.199")?;
     cluster.stop_daemon(printer)?;
     cluster.renumber(printer, [10, 77, 0, 77].into())?;
     cluster.stop_daemon(second)?;

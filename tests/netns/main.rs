@@ -12,6 +12,7 @@ mod balancer;
 mod busy_kernel;
 mod certificates;
 mod changed_checks;
+mod changed_vips;
 mod check_states;
 mod checks;
 mod claims;

@@ -37,6 +37,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     [Store::Consul, Store::Etcd]
         .into_iter()
         .flat_map(of)
+        .chain(crate::changed_vips::trials())
         .collect()
 }
 
@@ -91,7 +92,7 @@ fn reverted(cluster: &mut Cluster, leader: &str) -> Outcome {
     Ok(())
 }
 
-fn until_said(cluster: &Cluster, host: &str, words: &[&str]) -> Outcome {
+pub(crate) fn until_said(cluster: &Cluster, host: &str, words: &[&str]) -> Outcome {
     Ok(until(&format!("{words:?}"), LIMIT, || {
         let (_, said) = run(cluster, host, &["status"]).map_err(|it| it.to_string())?;
         words

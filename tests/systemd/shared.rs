@@ -167,7 +167,13 @@ fn old_files(hosts: &mut Hosts) -> Outcome {
 
     // lb2 is off while the address changes, at first to that one.
     hosts.machines[1].shut_down()?;
-    change(hosts, "227.201", "227.202")?;
+    hosts.run("arb", &edit("s/227.201/227.202/"))?;
+    // The leader refuses the reload, but a restart applies the file.
+    hosts.run("lb1", &(edit("s/227.201/227.202/") + " || true"))?;
+    let log = "journalctl -u vip-elector@api";
+    hosts.shows("lb1", log, "...would give up 192.168.227.201...")?;
+    until_has(hosts, "lb1", "1")?;
+    hosts.run("lb1", "systemctl restart vip-elector@api")?;
     let is_taken = "DOWN: ...192.168.227.202 is new to the group, and the machine with the MAC...";
     hosts.shows("lb1", VERDICT, is_taken)?;
     until_has(hosts, "lb1", "")?;

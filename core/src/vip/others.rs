@@ -76,7 +76,7 @@ impl OtherMachines {
     pub fn note_new(&mut self, new: &NewAddresses) -> bool {
         let old = &self.new_addresses;
         let is_news =
-            (&old.all, old.are_free, old.occupant) != (&new.all, new.are_free, new.occupant);
+            (&old.all, &old.awaited, old.occupant) != (&new.all, &new.awaited, new.occupant);
         if old != new {
             self.new_addresses = new.clone();
         }
@@ -248,7 +248,7 @@ impl OtherMachines {
     }
 
     fn is_wanted(&self, address: IpAddr) -> bool {
-        !self.removed.contains(&address) && !self.new_addresses.awaited().contains(&address)
+        !self.removed.contains(&address) && !self.new_addresses.awaited.contains(&address)
     }
 
     fn is_free(&self, address: IpAddr) -> bool {
@@ -314,6 +314,7 @@ mod tests {
         let mut others = OtherMachines::new(vec![address(0), address(1)], false);
         let mut new = NewAddresses {
             all: vec![address(1)],
+            awaited: vec![address(1)],
             ..NewAddresses::default()
         };
         others.note_new(&new);
@@ -321,7 +322,7 @@ mod tests {
         let question = others.holder_question(None, None);
         let replies = [(address(1), Reply::Stranger([2; 6]))];
         assert_eq!(others.old_holder(&question, &replies), None);
-        new.are_free = true;
+        new.awaited.clear();
         others.note_new(&new);
         assert_eq!(ordered(&others, 2), [0, 1]);
     }

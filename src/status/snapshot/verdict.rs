@@ -315,7 +315,7 @@ impl Snapshot {
     /// Returns why this host would not add an address that is new to the group.
     fn of_new_addresses(&self, now: Timestamp) -> Option<Reason> {
         let new = lock(&self.others).new_addresses().clone();
-        let mut awaited = new.awaited().to_vec();
+        let mut awaited = new.awaited;
         awaited.retain(|it| !self.holds(*it));
         let what = format!("{} is new to the group", list(&awaited));
         let silence = new.silent_since.map_or(Duration::ZERO, |it| now.since(it));

@@ -87,6 +87,8 @@ pub struct Surroundings {
     pub one_way_ports: Option<Ways>,
     /// Whether the group has two addresses.
     pub has_second_address: bool,
+    /// Whether the files that the owner edits lack `machine-file`.
+    pub has_plain_files: bool,
     /// The `reclaim-after` of all hosts.
     pub reclaim_after: Option<Duration>,
     /// The `prefer` check, if it runs seldom and all of its failures are shared by all hosts.

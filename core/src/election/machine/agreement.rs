@@ -23,6 +23,7 @@ impl MachineContext {
             self.group.leader_vips = Some(Arc::clone(&self.params.options.vips));
         } else if self.group.by_session(holder).is_some() {
             self.group.leader_vips = Some(self.group.vips.of(holder));
+            self.record_served_addresses(self.group.vips.of(holder));
         }
     }
 

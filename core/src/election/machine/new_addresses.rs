@@ -1,14 +1,16 @@
-//! Pure: a host adds an address that its group does not serve only after the wait of [a first leader](super::first_leader).
+//! Pure: holds back a newly configured VIP until probes show that no other machine uses it.
 //!
-//! A lock says nothing about an address that an edited file has brought, which may be another server's. So leaders record in
-//! the store what they hold, and every host asks for the rest, also while it stands by. A group without any such record
-//! has nothing new: either it has had no leader, or its leaders have kept none. The wait only ever keeps an address off.
+//! Holding the lock does not prove that a VIP just added to the config file is free; it may belong
+//! to another server. So leaders record in the store which VIPs they serve, and every host probes
+//! its other VIPs, also as a standby. The wait only ever keeps a VIP off.
 //!
-//! An address that the leader's file lacks may be given away, so each tenure takes its record back. It does so once, because
-//! an operator may write a record for a standby, to end its wait.
+//! A VIP that the leader's file lacks may be given away, so each tenure clears its record. It does
+//! so only once, because an operator may write a record to end the wait of a standby.
 
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::ToString;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::IpAddr;
 use core::time::Duration;
@@ -29,11 +31,14 @@ pub fn was_held(read: &GroupRead, address: IpAddr) -> Option<bool> {
     records(read).find_map(|(recorded, is_held)| (recorded == address).then_some(is_held))
 }
 
-/// Returns whether a host that waits for new addresses would wait for this one.
+/// Returns whether the records alone show a VIP as new. In a group without any record, none is.
 pub fn is_new(read: &GroupRead, address: IpAddr) -> bool {
+    has_records(read) && was_held(read, address) != Some(true) && !is_removed(read, address)
+}
+
+/// Returns whether the group has any key below [`HELD`].
+pub fn has_records(read: &GroupRead) -> bool {
     records(read).next().is_some()
-        && was_held(read, address) != Some(true)
-        && !is_removed(read, address)
 }
 
 fn records(read: &GroupRead) -> impl Iterator<Item = (IpAddr, bool)> {
@@ -42,52 +47,129 @@ fn records(read: &GroupRead) -> impl Iterator<Item = (IpAddr, bool)> {
     })
 }
 
-/// Those of a host's addresses that are new to its group.
+/// What a host needs before it adds a new VIP for which no machine has answered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NewAddressCheck {
+    /// One unanswered probe. A VIP without a record is not new if the leader's entry names it.
+    SingleProbe,
+    /// The wait of [a first leader](super::first_leader), for files with `machine-file`. Only the
+    /// records say which VIPs are new.
+    FullWait,
+}
+
+/// A reply to the probe of a new VIP.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ProbeReply {
+    pub occupant: Occupant,
+    pub source: ReplySource,
+}
+
+/// Who has replied, by the MAC addresses that the hosts of the group have reported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReplySource {
+    /// The current leader, or the last one if there is none.
+    Leader,
+    OtherHost,
+    Unknown,
+}
+
+/// This host's VIPs that are new to its group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewAddresses {
     pub all: Vec<IpAddr>,
-    /// Whether nobody has answered for any of them for long enough.
-    pub are_free: bool,
-    /// The last machine that has answered, until they are free.
+    /// The new VIPs that must not be added yet.
+    pub awaited: Vec<IpAddr>,
+    /// The last machine that has answered, until all new VIPs are free.
     pub occupant: Option<Occupant>,
-    /// For how long nobody must have answered.
+    /// For how long the probes must stay unanswered.
     pub needed_silence: Duration,
-    /// When the first probe ended since which nobody has answered.
+    /// When the first of the current run of unanswered probes ended.
     pub silent_since: Option<Timestamp>,
-    /// The addresses whose records this host has yet to take back, because it leads without them.
+    /// The VIPs whose records this host has yet to clear, because it leads without them.
     pub unserved: Vec<IpAddr>,
-}
-
-impl NewAddresses {
-    /// Returns those that must not be added yet.
-    pub fn awaited(&self) -> &[IpAddr] {
-        if self.are_free { &[] } else { &self.all }
-    }
+    /// The VIPs that another machine uses and that have no record yet. They need an empty one, or
+    /// a host that starts later would trust the entry of a leader that is still waiting for them.
+    pub contested: Vec<IpAddr>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct NewAddressWait {
-    is_wanted: bool,
+    /// `None` if no VIP counts as new.
+    check: Option<NewAddressCheck>,
     new: NewAddresses,
     /// When the next probe is due; `None` before the first one.
     due: Option<Timestamp>,
-    /// When the probe was asked for that is under way.
+    /// When the probe in flight was requested.
     asked_at: Option<Timestamp>,
-    /// When a machine has first answered, and when last.
+    /// The new VIPs for which a machine has answered, until the silence has lasted long enough.
+    taken: Vec<IpAddr>,
+    /// The first and the last reply that lengthen the wait.
     answered: Option<(Timestamp, Timestamp)>,
-    /// The addresses that have a record, and that this host's file lacks; `None` before the first read.
+    /// Whether each VIP with a record is held; `None` before the first read.
+    records: Option<BTreeMap<IpAddr, bool>>,
+    /// The VIPs in the entry of the last other host that was seen leading. An empty list vouches
+    /// for every VIP: that entry named none, or the group had no record at the first read.
+    leader_vips: Option<Arc<[IpAddr]>>,
+    /// The held VIPs that this host's file lacks; `None` before the first read.
     recorded_for_others: Option<Vec<IpAddr>>,
-    /// Whether this tenure has chosen the records that it takes back.
+    /// Whether this tenure has chosen the records that it clears.
     has_chosen: bool,
-    /// Set if this host has no address that it could add.
+    /// Set if this host has no VIP that it could add.
     pub(super) blocker: Option<Blocker>,
+}
+
+impl NewAddressWait {
+    fn is_single_probe(&self) -> bool {
+        self.check == Some(NewAddressCheck::SingleProbe)
+    }
+
+    fn is_new(&self, records: &BTreeMap<IpAddr, bool>, address: IpAddr) -> bool {
+        match (records.get(&address), &self.leader_vips) {
+            (Some(is_held), _) => !is_held,
+            (None, Some(named)) if self.is_single_probe() => {
+                self.taken.contains(&address) || !named.is_empty() && !named.contains(&address)
+            }
+            (None, _) => !records.is_empty(),
+        }
+    }
+
+    /// Returns whether a reply comes from a leader that has just added the VIP, and has not
+    /// written its record yet. A host cannot lead while it waits for its only VIP.
+    fn is_from_leader(&self, reply: &ProbeReply) -> bool {
+        let named = self.leader_vips.as_deref().unwrap_or_default();
+        named.contains(&reply.occupant.address)
+            && (reply.source == ReplySource::Leader || named.len() == 1)
+    }
+
+    /// Replaces the list of new VIPs.
+    fn set_new(&mut self, all: Vec<IpAddr>) {
+        // Replies are remembered, or a change of another VIP would shorten the wait for this one.
+        self.taken.retain(|address| all.contains(address));
+        self.answered = self.answered.filter(|_| !self.taken.is_empty());
+        let is_restarted =
+            !self.is_single_probe() || all.iter().any(|address| !self.new.all.contains(address));
+        let new = &mut self.new;
+        new.occupant.take_if(|found| !all.contains(&found.address));
+        new.awaited.retain(|address| all.contains(address));
+        if is_restarted {
+            (new.awaited, new.silent_since) = (all.clone(), None);
+            (self.due, self.asked_at) = (None, None);
+        }
+        (new.all, self.blocker) = (all, None);
+    }
+
+    fn update_contested(&mut self) {
+        let records = self.records.as_ref().filter(|_| self.is_single_probe());
+        let lacks_record = |address: &IpAddr| records.is_some_and(|all| !all.contains_key(address));
+        self.new.contested = self.taken.iter().copied().filter(lacks_record).collect();
+    }
 }
 
 impl Machine {
     /// Enables the wait for new VIPs. Call this before the first step; otherwise no VIP counts as
     /// new.
-    pub fn wait_for_new_addresses(&mut self) {
-        self.core.group.new_addresses.is_wanted = true;
+    pub fn wait_for_new_addresses(&mut self, check: NewAddressCheck) {
+        self.core.group.new_addresses.check = Some(check);
     }
 
     /// Returns the VIPs that are new to the group, and the state of their wait.
@@ -102,6 +184,12 @@ impl Machine {
             .then(|| wait.due.unwrap_or(Timestamp::ZERO))
     }
 
+    /// Returns whether the next probe alone can free a VIP, so that clients may be waiting for it.
+    pub fn is_new_address_probe_urgent(&self) -> bool {
+        let wait = &self.core.group.new_addresses;
+        wait.is_single_probe() && wait.new.awaited.len() > wait.taken.len()
+    }
+
     /// Starts a probe of the new VIPs if one is due, and returns whether the caller must send it.
     pub fn begin_new_address_probe(&mut self, now: Timestamp) -> bool {
         let is_due = self.next_new_address_probe().is_some_and(|due| due <= now);
@@ -112,53 +200,94 @@ impl Machine {
         is_due
     }
 
-    /// Records the result of the probe in flight. The next step acts on the result.
-    pub fn end_new_address_probe(&mut self, now: Timestamp, found: Option<Occupant>) {
+    /// Records the replies to the probe in flight. The next step acts on them.
+    pub fn end_new_address_probe(&mut self, now: Timestamp, replies: &[ProbeReply]) {
         let core = &mut self.core;
-        let Some(asked_at) = core.group.new_addresses.asked_at.take() else {
+        let wait = &mut core.group.new_addresses;
+        let Some(asked_at) = wait.asked_at.take() else {
             return;
         };
-        if found.is_some() {
-            let answered = &mut core.group.new_addresses.answered;
-            answered.get_or_insert((now, now)).1 = now;
+        let mut is_silent = true;
+        for reply in replies {
+            let address = reply.occupant.address;
+            if !wait.new.all.contains(&address) || wait.is_from_leader(reply) {
+                continue;
+            }
+            if core::mem::take(&mut is_silent) {
+                wait.new.occupant = Some(reply.occupant);
+            }
+            if !wait.taken.contains(&address) {
+                wait.taken.push(address);
+            }
+            // A host of the group usually answers because the VIP is moving from another group.
+            if reply.source == ReplySource::Unknown || !wait.is_single_probe() {
+                wait.answered.get_or_insert((now, now)).1 = now;
+            }
         }
-        let needed = core.silence_after(core.group.new_addresses.answered);
-        core.group.new_addresses.due = Some(now + core.probe_interval());
-        let new = &mut core.group.new_addresses.new;
+        let (answered, is_single_probe) = (wait.answered, wait.is_single_probe());
+        let (needed, interval) = (core.silence_after(answered), core.probe_interval());
+        let wait = &mut core.group.new_addresses;
+        wait.due = Some(now + interval);
+        let new = &mut wait.new;
         new.needed_silence = needed;
-        if found.is_some() {
-            (new.occupant, new.are_free, new.silent_since) = (found, false, None);
-        } else if asked_at >= *new.silent_since.get_or_insert(now) + needed {
-            (new.occupant, new.are_free) = (None, true);
+        new.silent_since = is_silent.then(|| new.silent_since.unwrap_or(now));
+        if new
+            .silent_since
+            .is_some_and(|since| asked_at >= since + needed)
+        {
+            (new.occupant, new.awaited) = (None, Vec::new());
+            wait.taken.clear();
+        } else if is_single_probe {
+            new.awaited.clone_from(&wait.taken);
+        } else if !is_silent {
+            new.awaited.clone_from(&new.all);
         }
+        wait.update_contested();
     }
 }
 
 impl MachineContext {
+    /// Takes the records from a read of the group. The tombstones must have been taken before.
     pub(super) fn record_new_addresses(&mut self, read: &GroupRead) {
         let own = self.addresses_to_hold();
-        if !self.group.new_addresses.is_wanted || own.is_empty() {
+        if self.group.new_addresses.check.is_none() || own.is_empty() {
             return;
         }
-        let all = Vec::from_iter(own.iter().copied().filter(|it| is_new(read, *it)));
-        let others = records(read).filter(|(it, is_held)| *is_held && !own.contains(it));
+        let others = records(read).filter(|(address, is_held)| *is_held && !own.contains(address));
         let others = Vec::from_iter(others.map(|(address, _)| address));
         let wait = &mut self.group.new_addresses;
-        wait.new.unserved.retain(|it| others.contains(it));
+        wait.new.unserved.retain(|address| others.contains(address));
         wait.recorded_for_others = Some(others);
-        if all != wait.new.all {
-            // What is known of a machine stays, or a change of another address would shorten the wait for it.
-            let occupant = wait.new.occupant.filter(|it| all.contains(&it.address));
-            wait.answered = wait.answered.filter(|_| occupant.is_some());
-            (wait.due, wait.asked_at, wait.blocker) = (None, None, None);
-            wait.new = NewAddresses {
-                all,
-                occupant,
-                are_free: false,
-                silent_since: None,
-                ..core::mem::take(&mut wait.new)
-            };
+        // The first records are written one by one, and must not make the other VIPs look new.
+        if wait.records.is_none() && !has_records(read) {
+            wait.leader_vips.get_or_insert_default();
         }
+        wait.records = Some(records(read).collect());
+        self.find_new_addresses();
+    }
+
+    /// Takes the VIPs that the entry of another host names, while that host has the lock.
+    pub(super) fn record_served_addresses(&mut self, vips: Arc<[IpAddr]>) {
+        let known = &mut self.group.new_addresses.leader_vips;
+        if known.as_ref() != Some(&vips) {
+            *known = Some(vips);
+            self.find_new_addresses();
+        }
+    }
+
+    fn find_new_addresses(&mut self) {
+        let (wait, removed) = (&self.group.new_addresses, &self.group.removed.addresses);
+        let Some(records) = &wait.records else {
+            return;
+        };
+        let is_new =
+            |address: &IpAddr| wait.is_new(records, *address) && !removed.contains(address);
+        let all = Vec::from_iter(self.addresses_to_hold().iter().copied().filter(is_new));
+        let wait = &mut self.group.new_addresses;
+        if all != wait.new.all {
+            wait.set_new(all);
+        }
+        wait.update_contested();
     }
 
     /// A leader that cannot add its own addresses takes nothing back, so that the next one need not wait.
@@ -187,9 +316,10 @@ impl MachineContext {
         let has_paused =
             wait.asked_at.is_none() && wait.due.is_some_and(|due| now > due + interval);
         if has_paused || !counts {
-            (wait.new.silent_since, wait.new.are_free) = (None, false);
+            wait.new.silent_since = None;
+            wait.new.awaited.clone_from(&wait.new.all);
         }
-        let awaited = wait.new.awaited();
+        let awaited = &wait.new.awaited;
         wait.blocker = (awaited.len() == others).then(|| {
             let all = Vec::from_iter(awaited.iter().map(ToString::to_string)).join(", ");
             Blocker::Refused(match wait.new.occupant {
@@ -197,7 +327,7 @@ impl MachineContext {
                     "{all} is new to the group, and {occupant}; free the address, or correct the file"
                 ),
                 None => format!(
-                    "{all} is new to the group, so this host first makes sure that no other machine has it, which takes some seconds"
+                    "{all} is new to the group, so this host first makes sure that no other machine has it"
                 ),
             })
         });

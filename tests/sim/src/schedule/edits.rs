@@ -1,12 +1,13 @@
 //! Pure: the one schedule in 32 in which the owner changes the address in a shared file, host by host, and another server has
 //! the old or the new one. The hosts have the shipped defaults, and half of these schedules have other faults too.
+//! In every second one, the files lack `machine-file`, so one unanswered probe frees a VIP.
 
 use std::time::Duration;
 
 use fastrand::Rng;
 
 use super::scenarios::{disturbance, lasting};
-use super::{CALM, Schedule, Timed, millis, plan};
+use super::{CALM, Schedule, Surroundings, Timed, millis, plan};
 use crate::fault::{Fault, Target};
 
 /// The last numbers of the address before and after the change.
@@ -65,6 +66,10 @@ pub(super) fn draw(seed: u64) -> Schedule {
     }
     Schedule {
         is_shipped: true,
+        surroundings: Surroundings {
+            has_plain_files: seed / 32 % 2 == 1,
+            ..Surroundings::default()
+        },
         ..Schedule::new(seed, hosts, faults)
     }
 }

@@ -115,7 +115,7 @@ impl World<'_> {
         machine.note_lifetime(plan.address_lifetime > 0);
         if plan.shared_address.is_some() {
             self.tally.gave(Given::WaitForNewAddresses);
-            machine.wait_for_new_addresses();
+            machine.wait_for_new_addresses(self.new_address_check());
         }
         let reconciler = Reconciler::new(Announcing::of(ADDRESS));
         let mut election = Election::new(

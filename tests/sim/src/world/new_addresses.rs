@@ -4,13 +4,16 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use vip_core::election::machine::new_addresses::{is_new, was_held};
+use vip_core::election::machine::new_addresses::{
+    NewAddressCheck, ProbeReply, ReplySource, is_new, was_held,
+};
 use vip_core::election::machine::removed::{is_removed, removed_addresses};
+use vip_core::election::status::Occupant;
 use vip_core::election::time::Timestamp;
 use vip_store::entries::{held_key, removed_key};
 
 use super::World;
-use super::strangers::occupant;
+use super::strangers::{STRANGER, occupant};
 use crate::election::Election;
 use crate::fault::Record;
 use crate::group::{self, Seat};
@@ -32,6 +35,13 @@ impl World<'_> {
         self.by_hand(Command::Put(key, String::new()));
     }
 
+    pub(super) const fn new_address_check(&self) -> NewAddressCheck {
+        match self.schedule.surroundings.has_plain_files {
+            true => NewAddressCheck::SingleProbe,
+            false => NewAddressCheck::FullWait,
+        }
+    }
+
     /// Ends a probe whose time is over, and sends one that is due. Returns whether the machine has to take a step.
     pub(super) fn probe_new_address(&mut self, seat: Seat, local: Timestamp) -> bool {
         let Some(election) = self.hosts[seat]
@@ -46,17 +56,29 @@ impl World<'_> {
             let found = probe.found.zip(address).map(|(machine, address)| {
                 election.new_wait.hear_machine(self.now);
                 self.tally.saw("new addresses that were taken");
-                vip_core::election::status::Occupant {
-                    address,
-                    ..occupant(machine)
+                ProbeReply {
+                    occupant: Occupant {
+                        address,
+                        ..occupant(machine)
+                    },
+                    // In the model, a host answers only for a VIP that it has added as leader.
+                    source: match machine {
+                        STRANGER => ReplySource::Unknown,
+                        _ => ReplySource::Leader,
+                    },
                 }
             });
             self.tally.gave(Given::EndNewAddressProbe);
-            election.machine.end_new_address_probe(local, found);
+            election
+                .machine
+                .end_new_address_probe(local, found.as_slice());
             return true;
         }
         if election.machine.begin_new_address_probe(local) {
             self.tally.gave(Given::BeginNewAddressProbe);
+            if election.machine.is_new_address_probe_urgent() {
+                self.tally.saw("single probes of new addresses");
+            }
             let probe = self.ask_by_arp(seat);
             if let Some(election) = &mut self.hosts[seat].election {
                 election.new_probe = Some(probe);
@@ -83,6 +105,11 @@ impl World<'_> {
         let served = own.filter(|it| self.has_address(seat) && !is_recorded(it));
         let mut unserved = election.machine.new_addresses().unserved.clone();
         unserved.retain(|_| self.game.broken_in_model != Some(ModelRule::RecordIsTakenBack));
+        let contested = election.machine.new_addresses().contested.clone();
+        for address in contested {
+            self.tally.saw("empty records of contested addresses");
+            self.by_hand(Command::Put(held_key(KEY, address), String::new()));
+        }
         if let Some(address) = served {
             self.by_hand(Command::Put(held_key(KEY, address), "held".to_owned()));
         }

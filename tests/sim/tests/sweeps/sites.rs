@@ -39,6 +39,8 @@ fn no_edit_takes_the_address_of_another_server() {
         let seen = [
             ("records taken back", 50),
             ("new addresses that were taken", 100),
+            ("single probes of new addresses", 50),
+            ("empty records of contested addresses", 5),
         ];
         let faults = ["address edited", "address retired", "address given away"];
         assert_seen(&play(store, has_edits), (&faults, 100), &seen);

@@ -10,11 +10,11 @@ use crate::election::candidate::{Candidate, GroupRead};
 /// A host, and the last bytes of its addresses.
 type Host<'a> = (&'a str, &'a [u8]);
 
-fn vips(bytes: &[u8]) -> Arc<[IpAddr]> {
+pub(super) fn vips(bytes: &[u8]) -> Arc<[IpAddr]> {
     bytes.iter().map(|last| [10, 0, 0, *last].into()).collect()
 }
 
-fn group(index: u64, hosts: &[Host]) -> GroupRead {
+pub(super) fn group(index: u64, hosts: &[Host]) -> GroupRead {
     let mut read = GroupRead {
         voters: None,
         candidates: Vec::new(),

@@ -1,7 +1,10 @@
 //! Tests of a host whose file has an address that is new to the group.
 
+use super::agreement::{group, vips};
 use super::removed::{beside_a_free_lock, show_keys};
+use super::vouching::vouching;
 use super::*;
+use crate::election::machine::new_addresses::{NewAddressCheck, ProbeReply, ReplySource};
 use crate::election::status::Occupant;
 
 const SERVER: Occupant = Occupant {
@@ -13,7 +16,9 @@ const SERVER: Occupant = Occupant {
 fn host(waits: bool, keys: &[(&str, &str)]) -> Bench {
     let mut bench = beside_a_free_lock();
     if waits {
-        bench.machine.wait_for_new_addresses();
+        bench
+            .machine
+            .wait_for_new_addresses(NewAddressCheck::FullWait);
     }
     let key = |(name, content): &(&str, &str)| ((*name).into(), content.as_bytes().into());
     show_keys(&mut bench, 6, keys.iter().map(key).collect());
@@ -21,16 +26,23 @@ fn host(waits: bool, keys: &[(&str, &str)]) -> Bench {
 }
 
 fn awaited(bench: &Bench) -> usize {
-    bench.machine.new_addresses().awaited().len()
+    bench.machine.new_addresses().awaited.len()
 }
 
 /// Answers the next probe when it is due.
 fn probe(bench: &mut Bench, found: Option<Occupant>) {
+    probe_from(bench, found, ReplySource::Unknown);
+}
+
+fn probe_from(bench: &mut Bench, found: Option<Occupant>, source: ReplySource) {
+    let reply = found.map(|occupant| ProbeReply { occupant, source });
     bench.now = bench
         .now
         .max(bench.machine.next_new_address_probe().unwrap());
     assert!(bench.machine.begin_new_address_probe(bench.now));
-    bench.machine.end_new_address_probe(bench.now, found);
+    bench
+        .machine
+        .end_new_address_probe(bench.now, reply.as_slice());
     bench.step(Event::DeadlineReached);
 }
 
@@ -139,4 +151,130 @@ fn the_wait_for_a_server_outlasts_a_change_of_another_record() {
         vec![("held/10.0.0.1".into(), Arc::default())],
     );
     assert!(time_until_free(&mut bench) >= needed);
+}
+
+/// The last byte of a VIP, and whether its record says that it is held.
+type Record = (u8, bool);
+
+/// Returns a standby without `machine-file` whose file has 10.0.0.1 and 10.0.0.2.
+fn plain_standby(leader: Option<&[u8]>, records: &[Record]) -> Bench {
+    let options = Options {
+        vips: vips(&[1, 2]),
+        ..vouching()
+    };
+    let mut bench = Bench::with(options, vec![]);
+    bench
+        .machine
+        .wait_for_new_addresses(NewAddressCheck::SingleProbe);
+    show_group(&mut bench, 7, leader, records);
+    bench
+}
+
+/// Answers the next read of the group. `leader` has the last bytes of the VIPs in the leader's
+/// entry, if there is one.
+fn show_group(bench: &mut Bench, index: u64, leader: Option<&[u8]>, records: &[Record]) {
+    let mut read = group(index, leader.map(|vips| ("theirs", vips)).as_slice());
+    let key = |&(last, is_held): &Record| {
+        let content: &[u8] = if is_held { b"held" } else { b"" };
+        (format!("held/10.0.0.{last}"), content.into())
+    };
+    read.reports = records.iter().map(key).collect();
+    bench.pass(ms(200));
+    bench.answer("WatchGroup", Ok(Answer::Group(read)));
+}
+
+#[test]
+fn plain_file_trusts_records_first_and_then_leaders_entry() {
+    let assert_new = |leader: Option<&[u8]>, records: &[Record], new: &[u8]| {
+        let bench = plain_standby(leader, records);
+        let found = &bench.machine.new_addresses().all;
+        assert_eq!(found[..], *vips(new), "{leader:?}, {records:?}");
+    };
+    assert_new(None, &[], &[]);
+    assert_new(None, &[(1, true)], &[2]);
+    assert_new(Some(&[]), &[(1, true)], &[]);
+    assert_new(Some(&[1]), &[], &[2]);
+    assert_new(Some(&[9]), &[], &[1, 2]);
+    assert_new(Some(&[1, 2]), &[(1, true)], &[]);
+    assert_new(Some(&[1, 2]), &[(1, true), (2, false)], &[2]);
+    assert_new(Some(&[1]), &[(2, true)], &[]);
+}
+
+#[test]
+fn first_records_of_group_make_no_vip_new() {
+    let mut bench = plain_standby(None, &[]);
+    show_group(&mut bench, 8, None, &[(1, true)]);
+    assert_eq!(bench.machine.next_new_address_probe(), None);
+}
+
+#[test]
+fn one_unanswered_probe_frees_vips_of_plain_file() {
+    let mut bench = plain_standby(Some(&[9]), &[]);
+    assert!(bench.machine.status().blocker.is_some());
+    assert!(bench.machine.is_new_address_probe_urgent());
+    assert_eq!(time_until_free(&mut bench), Duration::ZERO);
+    assert_eq!(bench.machine.status().blocker, None);
+}
+
+#[test]
+fn used_vip_waits_and_does_not_hold_back_free_vip() {
+    let mut bench = plain_standby(Some(&[9]), &[]);
+    probe(&mut bench, Some(SERVER));
+    let new = bench.machine.new_addresses();
+    assert_eq!(new.awaited, [SERVER.address]);
+    assert_eq!(new.contested, [SERVER.address]);
+    assert!(!bench.machine.is_new_address_probe_urgent());
+    assert!(time_until_free(&mut bench) > T * 2 + D);
+}
+
+#[test]
+fn used_vip_stays_new_when_leaders_entry_names_it() {
+    let mut bench = plain_standby(Some(&[1]), &[(1, true)]);
+    probe(&mut bench, Some(SERVER));
+    show_group(&mut bench, 8, Some(&[1, 2]), &[(1, true)]);
+    assert_eq!(awaited(&bench), 1);
+    show_group(&mut bench, 9, Some(&[1, 2]), &[(1, true), (2, false)]);
+    assert_eq!(awaited(&bench), 1);
+    assert!(bench.machine.new_addresses().contested.is_empty());
+    show_group(&mut bench, 10, Some(&[1, 2]), &[(1, true), (2, true)]);
+    assert_eq!(awaited(&bench), 0);
+}
+
+#[test]
+fn reply_of_leader_that_names_vip_starts_no_wait() {
+    let cases: [(&[u8], _, _); 5] = [
+        (&[2], ReplySource::Unknown, 0),
+        (&[1, 2], ReplySource::Leader, 0),
+        (&[1, 2], ReplySource::OtherHost, 1),
+        (&[1, 2], ReplySource::Unknown, 1),
+        (&[1], ReplySource::Leader, 1),
+    ];
+    for (leader, source, waiting) in cases {
+        let mut bench = plain_standby(Some(leader), &[(1, true), (2, false)]);
+        probe_from(&mut bench, Some(SERVER), source);
+        assert_eq!(awaited(&bench), waiting, "{leader:?}, {source:?}");
+    }
+}
+
+#[test]
+fn replies_of_group_host_do_not_lengthen_wait() {
+    let needed_after = |count, source| {
+        let mut bench = plain_standby(Some(&[1]), &[]);
+        for _ in 0..count {
+            probe_from(&mut bench, Some(SERVER), source);
+        }
+        bench.machine.new_addresses().needed_silence
+    };
+    let shortest = needed_after(1, ReplySource::OtherHost);
+    assert_eq!(needed_after(3, ReplySource::OtherHost), shortest);
+    assert!(needed_after(3, ReplySource::Unknown) > shortest);
+}
+
+#[test]
+fn record_of_one_vip_does_not_restart_probe_of_another() {
+    let mut bench = plain_standby(Some(&[9]), &[]);
+    probe(&mut bench, None);
+    show_group(&mut bench, 8, Some(&[9]), &[(1, true)]);
+    assert_eq!(bench.machine.new_addresses().all, [SERVER.address]);
+    assert_eq!(awaited(&bench), 0);
 }

@@ -1,0 +1,79 @@
+//! Applier: refuses a reload that would replace all of a group's VIPs while another machine uses a
+//! new one.
+//!
+//! The election would keep that new VIP off, so the group would give up its VIPs for nothing.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use tokio::sync::watch;
+
+use crate::config::{Config, Group, Vip};
+use crate::status::Role;
+use crate::status::board::Board;
+use crate::status::mistakes::list;
+use crate::status::snapshot::Snapshot;
+use crate::vip::probe::Prober;
+
+/// Probes the new VIPs of each group that would keep none of the VIPs that it serves.
+///
+/// # Errors
+///
+/// Returns one line for each such group in which another machine answers.
+pub(super) async fn check(
+    old: &Config,
+    new: &Config,
+    board: &Board,
+    prober: &Prober,
+) -> Result<(), Vec<String>> {
+    if old.address_options.is_witness {
+        return Ok(());
+    }
+    let snapshots = board.groups().borrow().present.clone();
+    let name = |snapshot: &watch::Receiver<Snapshot>| snapshot.borrow().about.group.clone();
+    let snapshots = BTreeMap::from_iter(snapshots.iter().map(|group| (name(group), group)));
+    let owners = old.groups.iter().flat_map(|group| {
+        let addresses = group.addresses().into_iter();
+        addresses.map(move |address| (address, group))
+    });
+    let owners = BTreeMap::from_iter(owners);
+    let refusals = new.groups.iter().map(async |group| {
+        let snapshot = snapshots.get(group.name())?;
+        let owner = |vip: &Vip| owners.get(&vip.address);
+        let is_unchanged = |before: &&Arc<Group>| {
+            before.name() == group.name() && before.addresses() == group.addresses()
+        };
+        if owner(group.vips.first()?).is_some_and(is_unchanged) {
+            return None;
+        }
+        // Our own hosts answer for a VIP that moves between two groups of this process.
+        let mut vips = group.vips.clone();
+        vips.retain(|vip| owner(vip).is_none_or(|before| before.name() == group.name()));
+        dropped_vips(&snapshot.borrow(), group, new.has_machine_file)?;
+        let occupant = *prober.occupants(&vips, true).await.first()?;
+        // The reply may come from a host that has begun to lead with the new VIP meanwhile.
+        let dropped = dropped_vips(&snapshot.borrow(), group, new.has_machine_file)?;
+        Some(format!(
+            "{} would give up {} for a VIP that is in use: {occupant}; correct the file, or take \
+             that IP off the other machine first",
+            group.name(),
+            list(&dropped)
+        ))
+    });
+    let refusals = Vec::from_iter(join_all(refusals).await.into_iter().flatten());
+    refusals.is_empty().then_some(()).ok_or(refusals)
+}
+
+/// Returns the VIPs that the group serves, if `next` keeps none of them and may be refused for
+/// that.
+///
+/// A standby with `machine-file` is never refused, because the manual has it wait for the IP of a
+/// server that is still running.
+fn dropped_vips(snapshot: &Snapshot, next: &Group, has_machine_file: bool) -> Option<Vec<IpAddr>> {
+    let served = snapshot.served_addresses();
+    let keeps_one = next.vips.iter().any(|vip| served.contains(&vip.address));
+    let may_wait = has_machine_file && snapshot.role != Role::Leader;
+    (!served.is_empty() && !keeps_one && !may_wait).then_some(served)
+}
