@@ -119,7 +119,7 @@ impl World<'_> {
             it.check.restarted.take_if(|_| symptom.is_none());
             match seen(symptom) {
                 Seen::Missing => judge.leave_to_session(now),
-                seen => judge.saw(now, seen),
+                seen @ (Seen::Passing | Seen::Critical { .. }) => judge.saw(now, seen),
             }
         }
         let health = match judge.verdict(now) {
