@@ -166,6 +166,9 @@ pub struct Group {
     /// How long vip-manager may need to take the address off after the key has changed; `None` with
     /// [`Config::manage_vip`].
     pub removal_time: Option<Duration>,
+    /// Whether a provider routes the VIP to the leader (`manager-type: hetzner`). Every host then
+    /// has the VIP on its interface permanently.
+    pub is_routed: bool,
     /// The options with which the session is created.
     pub session: Session,
     /// The TTL of the check that tells the store that this daemon is alive; at least 1 s. `None` for
@@ -615,6 +618,7 @@ impl Group {
     fn routed(self) -> Self {
         Self {
             unmanaged: self.addresses(),
+            is_routed: true,
             vips: Vec::new(),
             routes: Vec::new(),
             ..self

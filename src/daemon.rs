@@ -31,6 +31,7 @@ mod services;
 mod shutdown;
 mod stop;
 pub(crate) mod store;
+mod stray_vips;
 mod supervisor;
 mod threads;
 mod words;

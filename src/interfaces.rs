@@ -69,6 +69,20 @@ pub(crate) fn finds(address: IpAddr) -> Option<bool> {
         .or_else(|| Some(getifaddrs().ok()?.any(|one| ip(&one) == Some(address))))
 }
 
+/// Returns whether this host has `address` on an interface other than `lo` or a dummy interface.
+/// Load balancers need a copy there on every host. Returns `false` if the kernel does not tell.
+pub(crate) fn exposes_address(address: IpAddr) -> bool {
+    let in_tables = glance(|tables| {
+        let mut links = tables.links().filter(|link| link.has_neighbours());
+        links.any(|link| tables.at(link.index, address).next().is_some())
+    });
+    in_tables.unwrap_or_else(|| {
+        let hidden = InterfaceFlags::IFF_LOOPBACK | InterfaceFlags::IFF_NOARP;
+        let mut entries = getifaddrs().into_iter().flatten();
+        entries.any(|entry| ip(&entry) == Some(address) && !entry.flags.intersects(hidden))
+    })
+}
+
 pub(crate) fn ip(one: &InterfaceAddress) -> Option<IpAddr> {
     let own = one.address.as_ref()?;
     let v4 = own.as_sockaddr_in().map(|own| own.ip().into());

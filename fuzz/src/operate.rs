@@ -55,6 +55,7 @@ fn look(agent: &Agent, daemon: &[u8]) {
         vips: Vec::new(),
         routes: Vec::new(),
         removal_time: None,
+        is_routed: false,
         unmanaged: Vec::new(),
         session: Session {
             ttl: Duration::from_secs(10),

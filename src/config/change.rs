@@ -121,6 +121,7 @@ impl Group {
             routes: _,
             unmanaged: _,
             removal_time: _,
+            is_routed: _,
             session:
                 Session {
                     ttl,

@@ -36,6 +36,7 @@ pub(super) struct Draft {
     pub(super) addresses: Vec<address::Draft>,
     routes: Vec<Sourced<route::Owned>>,
     pub(super) terms: SessionOptions,
+    is_routed: bool,
 }
 
 /// Reads one group from each file.
@@ -121,6 +122,7 @@ impl Draft {
             routes: self.routes.into_iter().map(|it| it.value).collect(),
             unmanaged,
             removal_time: self.terms.removal_time,
+            is_routed: self.is_routed,
             session: self.terms.session()?,
             liveness_ttl: self.terms.liveness_ttl(),
             priority: self.terms.priority.as_ref()?.value,
@@ -144,7 +146,7 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     fn draft(&mut self) -> Draft {
-        self.check_manager_type();
+        let is_routed = self.is_hetzner();
         if !self.manage_vip {
             self.check_conversions();
         }
@@ -159,6 +161,7 @@ impl Reader<'_> {
             routes: self.routes(&addresses),
             addresses,
             terms,
+            is_routed,
         }
     }
 
@@ -268,20 +271,22 @@ impl Reader<'_> {
         interval.map_or(INTERVAL, |interval| interval.value)
     }
 
-    fn check_manager_type(&mut self) {
+    /// Checks an elector's `manager-type`, and returns whether it is `hetzner`.
+    fn is_hetzner(&mut self) -> bool {
         let Some(written) = self
             .written("manager-type")
             .filter(|_| self.layers.follows.is_none())
         else {
-            return;
+            return false;
         };
         let fault = match written.value.as_str() {
-            "basic" => return,
+            "basic" => return false,
             "hetzner" if self.manage_vip => Fault::Hetzner,
-            "hetzner" => return,
+            "hetzner" => return true,
             _ => Fault::NotOneOf { known: "basic" },
         };
         self.findings.problem("manager-type", &written, fault);
+        false
     }
 
     fn key(&mut self) -> Option<Sourced<String>> {

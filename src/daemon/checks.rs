@@ -18,6 +18,7 @@ use vip_store::servers::{Server, StoreHealth};
 use super::certificates::Reach;
 use super::links;
 use super::store::AdminClient;
+use super::stray_vips::StrayVips;
 use crate::config::Group;
 use crate::follow::{Cluster, Source};
 use crate::health::GroupChecks;
@@ -307,6 +308,7 @@ pub(super) async fn of_host(
     let (mut findings, mut symptoms) = (board.checks.subscribe(), Symptoms::default());
     let mut writes_at = Instant::now();
     let mut pace = WritePace::default();
+    let mut stray_vips = StrayVips::default();
     loop {
         // A large process would spend too long on that, and a follower has other reasons.
         let lasting = store
@@ -324,7 +326,9 @@ pub(super) async fn of_host(
             Some((group.name().to_owned(), what))
         };
         let warnings = groups.borrow().iter().filter_map(warning).collect();
+        let strays = stray_vips.update(clock::now(), &board, &groups.borrow());
         board.update_checks(|checks| {
+            checks.stray_vips = strays;
             (checks.of_groups, checks.warnings, checks.lasting) = (of_groups, warnings, lasting);
         });
         findings.mark_unchanged();

@@ -160,6 +160,14 @@ fn log_takeover(group: &str, before: &Status, after: &Status) {
              remove the address if it is still here"
         );
     }
+    if let Some(reason) = &after.refused_move {
+        warn!(
+            group,
+            %reason,
+            "refusing to hand over, because vip-manager has not removed the VIP from this host; still leading; \
+             start or restart vip-manager here"
+        );
+    }
     if let Some(to) = &after.handed_to {
         info!(group, to, "lock handed over");
     }

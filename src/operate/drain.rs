@@ -15,10 +15,11 @@ use vip_store::admin::{Admin, GroupState, Note};
 
 use super::consent::Consent;
 use super::group::inspect::PATIENCE;
-use super::group::view::{GroupView, HostView};
-use super::handovers::succession::{Succession, Successor, takes_part};
+use super::group::view::{GroupView, HostView, groups_where};
+use super::handovers::NoHandover;
+use super::handovers::succession::{Removal, Succession, Successor, takes_part};
 use super::pick::listed;
-use super::wait::{LIMIT, interruptible};
+use super::wait::interruptible;
 use super::{Error, NAMED, Operator, refuse, text};
 
 /// How often the drain of another host may come between the look and the write.
@@ -94,18 +95,19 @@ impl<S: Admin> Operator<'_, S> {
             }
             let is_open = |one: &mut &mut Succession, now: &GroupState| {
                 one.see(now);
-                takes_part(host, now)
+                takes_part(host, now) && !has_refused(host, one)
             };
             let left = self
-                .settle(LIMIT, all.iter_mut().collect(), is_open)
+                .until_followed(all.iter_mut().collect(), is_open, |one| one.removal)
                 .await?;
-            if !left.is_empty() {
-                let groups = Vec::from_iter(left.iter().map(|one| one.group.as_str()));
-                return Err(Error::Refused(words::not_followed(
-                    host,
-                    only.is_some(),
-                    &groups,
-                )));
+            let groups = Vec::from_iter(left.iter().map(|one| one.group.as_str()));
+            let not_followed =
+                (!groups.is_empty()).then(|| words::not_followed(host, only.is_some(), &groups));
+            if all.iter().any(|one| has_refused(host, one)) {
+                return Ok(());
+            }
+            if let Some(why) = not_followed {
+                return Err(Error::Refused(why));
             }
             if only.is_none() {
                 let (groups, time) = (text::groups(views.len()), began.elapsed().as_secs_f64());
@@ -119,7 +121,46 @@ impl<S: Admin> Operator<'_, S> {
             self.say_successors(host, views, &all).await
         };
         let followed = interruptible(following).await;
-        followed.map_err(|error| error.and(&words::stands(host, only)))
+        followed.map_err(|error| error.and(&words::stands(host, only)))?;
+        all.retain(|one| has_refused(host, one));
+        match all.is_empty() {
+            true => Ok(()),
+            false => Err(self.withdraw_drain(host, views, &all, has_host_key).await),
+        }
+    }
+
+    /// Deletes the keys that this command has written, after `host` has refused to give up the
+    /// groups `refused`. Earlier drains, which `before` shows, stay. Returns the command's error.
+    async fn withdraw_drain(
+        &self,
+        host: &str,
+        before: &[GroupView],
+        refused: &[Succession],
+        has_host_key: bool,
+    ) -> Error {
+        let groups = Vec::from_iter(refused.iter().map(|one| one.group.as_str()));
+        let why = NoHandover::VipStays(host.to_owned());
+        let error = Error::Refused(format!("{}: {why}", listed(&groups, NAMED)));
+        let new = groups_where(before, |view| !refuse::is_drained(view, host));
+        let withdrawal = async {
+            if has_host_key
+                && !before
+                    .iter()
+                    .any(|view| view.host_drains.contains_key(host))
+            {
+                self.store().resume_everywhere(host, PATIENCE).await?;
+            }
+            self.store().resume_each(&new, host, PATIENCE).await
+        };
+        match withdrawal.await {
+            Ok(()) if groups.iter().all(|group| new.contains(group)) => {
+                error.and(match before.len() > groups.len() {
+                    true => "the drain was withdrawn; groups that have moved stay where they are",
+                    false => "the drain was withdrawn",
+                })
+            }
+            Ok(()) | Err(_) => error.and(&words::stands(host, self.only(before))),
+        }
     }
 
     /// Gives each group a key of its own, except where the host is seen to follow the key for all groups.
@@ -186,4 +227,9 @@ impl<S: Admin> Operator<'_, S> {
             ))),
         }
     }
+}
+
+/// Returns whether `host` leads the group, and has refused to give it up.
+fn has_refused(host: &str, succession: &Succession) -> bool {
+    succession.from == host && succession.removal == Removal::Failed
 }

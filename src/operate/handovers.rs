@@ -10,7 +10,7 @@ use vip_core::election::lock::LockState;
 use vip_core::election::session::SessionId;
 use vip_store::admin::{Admin, GroupState};
 
-use self::succession::{Succession, Successor};
+use self::succession::{Removal, Succession, Successor};
 use super::group::inspect::PATIENCE;
 use super::refuse::NoSwitchover;
 use super::render::reasons::{Reason, without_numbers};
@@ -22,6 +22,10 @@ use crate::wording;
 /// How many leaders are asked at once. Each has given its address up until the next one leads, and a process
 /// hands so many groups over in a fifth of a second.
 const AT_ONCE: usize = 200;
+
+/// How many times a command extends its wait for a leader that is still waiting for vip-manager.
+/// That covers an `interval` of a minute.
+const EXTRA_WAITS: usize = 4;
 
 /// What has come of a handover: the trigger value of the new leader, or why there is none.
 pub(super) type Outcome = (Succession, Result<String, NoHandover>);
@@ -41,6 +45,12 @@ pub(super) enum NoHandover {
     },
     #[error("its leader does not follow: its log says why")]
     Ignored,
+    /// The leader with this trigger value has refused the move.
+    #[error(
+        "{0} still leads, because vip-manager has not removed the VIP there and two hosts would have it; start or \
+         restart vip-manager on {0}, then try again"
+    )]
+    VipStays(String),
     #[error(
         "its leader has not handed over within {} s, and is not asked any more: its log says why, or {} does not answer on \
          its host",
@@ -73,6 +83,7 @@ impl Reason for NoHandover {
             },
             Self::AskedAlready
             | Self::Ignored
+            | Self::VipStays(_)
             | Self::Late
             | Self::StillAsked
             | Self::OtherLeader { .. }
@@ -104,6 +115,12 @@ impl Request {
         let Some(outcome) = outcome(session.as_ref(), to.as_deref(), is_asked, &now.lock) else {
             return true;
         };
+        let outcome = match self.succession.removal {
+            Removal::NotSeen => outcome,
+            // The leader deletes the request and writes its name back in separate transactions.
+            Removal::Awaited => return true,
+            Removal::Failed => Err(NoHandover::VipStays(self.succession.from.clone())),
+        };
         (self.index, self.outcome) = (self.index.filter(|_| is_asked), outcome);
         false
     }
@@ -130,7 +147,8 @@ impl<S: Admin> Operator<'_, S> {
                     .iter()
                     .filter(|_| !open.is_empty())
                     .for_each(|line| self.say(line));
-                self.settle(LIMIT, open, |request, now| request.see(now))
+                let is_open = |request: &mut &mut Request, now: &_| request.see(now);
+                self.until_followed(open, is_open, |request| request.succession.removal)
                     .await?;
                 self.withdraw(batch).await;
             }
@@ -165,6 +183,23 @@ impl<S: Admin> Operator<'_, S> {
             },
         );
         Ok(confirmed.collect())
+    }
+
+    /// Waits as [`settle`](Self::settle) does for the leaders of `open` to follow, and longer while
+    /// any of them waits for vip-manager. Returns the groups that are still open.
+    pub(super) async fn until_followed<T: AsRef<str>>(
+        &self,
+        mut open: Vec<T>,
+        mut is_open: impl FnMut(&mut T, &GroupState) -> bool,
+        removal: impl Fn(&T) -> Removal,
+    ) -> Result<Vec<T>, Failure> {
+        for _ in 0..=EXTRA_WAITS {
+            open = self.settle(LIMIT, open, &mut is_open).await?;
+            if !open.iter().any(|group| removal(group) == Removal::Awaited) {
+                break;
+            }
+        }
+        Ok(open)
     }
 
     /// Waits until each group has a leader that has given a sign, or no candidate.
@@ -290,6 +325,7 @@ mod tests {
             value: value.to_owned(),
             index: 8,
             is_marked: true,
+            is_leaving: false,
             list: None,
         };
         let free = LockState::Released { index: 8 };

@@ -114,7 +114,7 @@ impl<S: Admin> Operator<'_, S> {
             } => return Err(Error::Silent(message)),
             NoHandover::NotWritten { message, .. } => return Err(Error::Consul(message)),
             NoHandover::Refused(why) => why.words(name),
-            NoHandover::StillAsked => format!("{name}: {why}"),
+            NoHandover::StillAsked | NoHandover::VipStays(_) => format!("{name}: {why}"),
             NoHandover::AskedAlready => format!(
                 "somebody else has just asked for a switchover of {name}; wait until it is done"
             ),

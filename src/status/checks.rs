@@ -1,6 +1,7 @@
 //! Pure: what a daemon checks for its verdicts beside the election.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -50,6 +51,8 @@ pub(crate) struct Checks {
     pub(crate) of_servers: Vec<Reason>,
     /// What would keep this host from serving each group.
     pub(crate) of_groups: BTreeMap<String, Vec<Reason>>,
+    /// The VIPs that vip-manager has left on this host although another host leads, by group.
+    pub(crate) stray_vips: BTreeMap<String, IpAddr>,
     /// What the check of each group in Consul warns of, if that moves nothing.
     pub(crate) warnings: BTreeMap<String, String>,
     pub(crate) machine: Option<MachineId>,

@@ -488,6 +488,24 @@ impl Snapshot {
         }
     }
 
+    /// Returns whether another host leads or, while this one has yet to confirm that, holds the lock.
+    pub(crate) fn is_led_elsewhere(&self) -> bool {
+        let leader = match &self.lock {
+            Some(LockState::Held { value, .. }) => self.leader().or(Some(value)),
+            Some(_) | None => self.leader(),
+        };
+        leader.is_some_and(|leader| leader != self.about.value)
+    }
+
+    /// Returns whether another host leads and leaves the VIP to vip-manager.
+    pub(crate) fn is_leader_beside_manager(&self) -> bool {
+        let (Some(entries), Some(holder)) = (&self.entries, &self.status.holder) else {
+            return false;
+        };
+        let mut candidates = entries.candidates.iter();
+        candidates.any(|entry| entry.session == holder.session && entry.addresses.is_none())
+    }
+
     /// Returns whether Consul does not answer this host, so that what it knows of others may be old.
     pub(crate) fn may_be_old(&self) -> bool {
         let trouble = self.status.trouble.as_ref();

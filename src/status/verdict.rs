@@ -19,6 +19,7 @@ pub(crate) mod servers;
 pub(crate) mod shutdown;
 mod standbys;
 pub(crate) mod store;
+pub(crate) mod stray_vip;
 #[cfg(test)]
 mod tests;
 mod value;
@@ -80,6 +81,8 @@ fn judge_at_once(facts: &Facts<'_>) -> Verdict {
                 }
                 let takeover = standbys::judge(facts, election, leader, &reports, &mut verdict);
                 add_differences(leader, &reports, &mut verdict);
+                let strays = stray_vip::on_unfit_hosts(election, leader, &reports);
+                verdict.reasons.extend(strays);
                 takeover
             }
             (None, Some(election), None) => {

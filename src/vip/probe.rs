@@ -14,7 +14,7 @@ use vip_core::election::status::Occupant;
 use vip_netlink::{Error, Mac};
 
 use crate::config::{Group, Vip};
-use crate::interfaces::lacks_address;
+use crate::interfaces::{exposes_address, lacks_address};
 use crate::vip::ask::Manner;
 use crate::vip::shared_kernel::SharedKernel;
 
@@ -22,8 +22,8 @@ use crate::vip::shared_kernel::SharedKernel;
 pub(crate) struct Prober {
     /// `None` beside vip-manager.
     pub(crate) kernel: Option<Arc<SharedKernel>>,
-    /// What vip-manager was told for each group: its address, and how long it may need to take that off.
-    managers: Mutex<BTreeMap<String, (Option<IpAddr>, Duration)>>,
+    /// The settings of vip-manager, by group.
+    managers: Mutex<BTreeMap<String, Manager>>,
     vips: Mutex<BTreeSet<IpAddr>>,
 }
 
@@ -41,28 +41,29 @@ impl Prober {
         *lock(&self.vips) = groups.iter().flat_map(|group| group.addresses()).collect();
         let managers = groups
             .iter()
-            .filter_map(|group| Some((group.name().to_owned(), manager(group)?)));
+            .filter_map(|group| Some((group.name().to_owned(), Manager::of(group)?)));
         *lock(&self.managers) = managers.collect();
     }
 
     /// Returns how long vip-manager may need to take the address off, unless this host certainly does not have it;
-    /// and whether the address was seen here.
+    /// and whether this host has a VIP that would conflict with the next leader's.
     pub(crate) fn look_for_address(&self, group: &Group) -> (Option<Duration>, bool) {
         // vip-manager may still run with what the file said when the group began.
         let newest = lock(&self.managers).get(group.name()).copied();
-        let both = manager(group).into_iter().chain(newest);
+        let both = Manager::of(group).into_iter().chain(newest);
         let left: Vec<_> = both
-            .filter(|(address, _)| !address.is_some_and(lacks_address))
+            .filter(|manager| !manager.vip.is_some_and(lacks_address))
             .collect();
-        let is_seen = left.iter().any(|(address, _)| address.is_some());
-        (left.into_iter().map(|(_, time)| time).max(), is_seen)
+        let is_seen = left.iter().any(|manager| manager.exposed_vip().is_some());
+        let removal_time = left.iter().map(|manager| manager.removal_time).max();
+        (removal_time, is_seen)
     }
 
     /// Returns the longest time that any vip-manager may need for that.
     pub(crate) fn longest_removal(&self) -> Duration {
         lock(&self.managers)
             .values()
-            .map(|(_, time)| *time)
+            .map(|manager| manager.removal_time)
             .max()
             .unwrap_or_default()
     }
@@ -95,6 +96,29 @@ impl Prober {
     }
 }
 
-fn manager(group: &Group) -> Option<(Option<IpAddr>, Duration)> {
-    Some((group.unmanaged.first().copied(), group.removal_time?))
+/// The settings of the vip-manager that moves a group's VIP.
+#[derive(Clone, Copy)]
+pub(crate) struct Manager {
+    /// `None` if the file names no VIP.
+    vip: Option<IpAddr>,
+    /// How long vip-manager may need to remove the VIP after the trigger key has changed.
+    pub(crate) removal_time: Duration,
+    is_routed: bool,
+}
+
+impl Manager {
+    /// Returns `None` with `manage-vip`.
+    pub(crate) fn of(group: &Group) -> Option<Self> {
+        Some(Self {
+            vip: group.unmanaged.first().copied(),
+            removal_time: group.removal_time?,
+            is_routed: group.is_routed,
+        })
+    }
+
+    /// Returns the VIP if this host has it in a way that only the leader should.
+    pub(crate) fn exposed_vip(&self) -> Option<IpAddr> {
+        self.vip
+            .filter(|vip| !self.is_routed && exposes_address(*vip))
+    }
 }

@@ -89,6 +89,7 @@ impl Told {
                 value: leader.to_owned(),
                 index: 7,
                 is_marked: true,
+                is_leaving: false,
                 list: Some(LIST),
             },
         };

@@ -50,6 +50,8 @@ pub enum LockState {
         /// Whether the key is still marked as a lock. A plain write removes the mark, but the
         /// session keeps holding the lock.
         is_marked: bool,
+        /// Whether the key's value ends with [`LEAVING`], which `value` leaves out.
+        is_leaving: bool,
         /// The number of the list of voters that is in force, if the lock is guarded by one.
         list: Option<ListNumber>,
     },
@@ -98,6 +100,18 @@ pub struct NotALock {
 }
 
 impl LockState {
+    /// Returns whether the holder has taken its name out of the key, so that vip-manager removes
+    /// the VIP.
+    pub const fn is_leaving(&self) -> bool {
+        matches!(
+            self,
+            Self::Held {
+                is_leaving: true,
+                ..
+            }
+        )
+    }
+
     /// Returns the index of the key's last change, or `None` if there is no key.
     pub const fn index(&self) -> Option<u64> {
         match self {

@@ -38,6 +38,7 @@ mod notice;
 mod old_holder;
 mod params;
 mod peers;
+mod planned_move;
 mod predecessor;
 mod preference;
 mod preflight;
@@ -158,6 +159,7 @@ impl Machine {
     pub fn step(&mut self, now: Timestamp, event: Event) -> Vec<Action> {
         self.core.handed_to = None;
         self.core.refused_request = None;
+        self.core.refused_move = None;
         self.core.deposed = None;
         self.core.is_address_left = false;
         match event {
@@ -199,6 +201,8 @@ impl Machine {
             Event::Looked { stays_for, is_seen } => {
                 if let State::Resigning(resigning) = &mut self.state {
                     resigning.looked(&mut self.core, now, stays_for, is_seen);
+                } else if let Position::Leading(leading) = &mut self.member.position {
+                    leading.looked(&mut self.core, now, stays_for, is_seen);
                 }
             }
             Event::Reachability { leader, found } => {
@@ -314,7 +318,9 @@ impl Machine {
 
     /// Returns whether this host is still doing what it has waited for its turn for.
     pub fn uses_turn(&self) -> bool {
+        let leading = self.member.leading();
         matches!(&self.state, State::Resigning(resigning) if resigning.uses_turn())
+            || leading.is_some_and(|leading| leading.moves.is_pending())
     }
 
     fn session(&self) -> Option<SessionId> {

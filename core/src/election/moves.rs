@@ -46,6 +46,9 @@ pub struct Standing {
     /// Whether this host has another configuration than the others, may not know the present leader, or was not reached
     /// when it last led.
     pub is_in_doubt: bool,
+    /// Whether the leader leaves the VIP to vip-manager, and so may refuse a move. Each refused
+    /// request takes its name out of the trigger key for a while, so repeated requests back off.
+    pub leader_may_refuse: bool,
 }
 
 impl Standing {

@@ -180,9 +180,18 @@ pub enum Rule {
     /// A group has detached from a shared session only when it is proven that the session does not
     /// lock the group's key. If broken, it has detached as soon as it wants to.
     LeavingIsProven,
+    /// Alongside vip-manager, a leader refuses a planned move while it still has the VIP. If broken,
+    /// it releases the lock when vip-manager has had its time.
+    RemainingVipRefusesMove,
+    /// A leader that is not moving writes its name back whenever the trigger key says that it is
+    /// leaving. If broken, it only does so when it refuses a move.
+    VacatedKeyIsRestored,
 }
 
 impl Rule {
+    /// The rules that apply only alongside vip-manager.
+    pub const COMPANION: [Self; 2] = [Self::RemainingVipRefusesMove, Self::VacatedKeyIsRestored];
+
     /// The rules about what several groups of one process share.
     pub const SHARED: [Self; 4] = [
         Self::ReadAnswersEarlierCalls,
@@ -316,6 +325,8 @@ impl Rule {
             Self::LeftSessionIsNotReturned => "a group is never given a session that it has left",
             Self::OneGroupEndsNoOther => "a group does not end a session that others use",
             Self::LeavingIsProven => "a shared session is left when its key is proven free",
+            Self::RemainingVipRefusesMove => "a planned move is refused while the VIP stays",
+            Self::VacatedKeyIsRestored => "a leader that stays writes its name back",
         }
     }
 }

@@ -65,6 +65,8 @@ pub struct Status {
     pub twin: Option<SocketAddr>,
     /// Why a switchover request cannot be followed, if that was found out in the last step.
     pub refused_request: Option<String>,
+    /// The planned move that was refused in the last step, because vip-manager left the VIP here.
+    pub refused_move: Option<Ending>,
     /// The silent leader whose session we ended or whose lock we took in the last step, and for how
     /// long it had been silent.
     pub deposed: Option<(Holder, Duration)>,

@@ -226,6 +226,7 @@ pub(super) fn lock(session: Option<&str>, index: u64) -> LockState {
             value,
             index,
             is_marked: true,
+            is_leaving: false,
             list: None,
         },
         None => LockState::Abandoned {

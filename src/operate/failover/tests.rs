@@ -57,6 +57,7 @@ fn only_a_long_wait_is_ended() {
         value: "web1".into(),
         index: 7,
         is_marked: true,
+        is_leaving: false,
         list: Some(NUMBER),
     };
     let vouching = GroupReport {

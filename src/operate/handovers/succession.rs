@@ -29,6 +29,18 @@ pub(crate) struct Succession {
     timer: HandoverTimer,
     /// The first other session that has held the lock, and when it was seen to.
     passed: Option<(SessionId, Handover)>,
+    pub(crate) removal: Removal,
+}
+
+/// How far the leader has come in having vip-manager remove the VIP, as the trigger key shows it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Removal {
+    /// The leader has not been seen waiting for vip-manager, or no longer holds the lock.
+    NotSeen,
+    /// The key says that the leader is leaving.
+    Awaited,
+    /// The leader has written its name back, because the VIP has stayed.
+    Failed,
 }
 
 /// Who has a group. Hosts are named as they are printed.
@@ -84,6 +96,7 @@ impl Succession {
             began: Instant::now(),
             timer: HandoverTimer::new(view.session.clone()),
             passed: None,
+            removal: Removal::NotSeen,
         }
     }
 
@@ -98,6 +111,12 @@ impl Succession {
     /// Records a read. Returns whether a leader or its sign is still to come. Any leader will do: a host that is drained at
     /// the same time passes on what it gets.
     pub(crate) fn see(&mut self, now: &GroupState) -> bool {
+        self.removal = match self.removal {
+            _ if now.lock.holder() != self.session.as_ref() => Removal::NotSeen,
+            _ if now.lock.is_leaving() => Removal::Awaited,
+            Removal::Awaited | Removal::Failed => Removal::Failed,
+            Removal::NotSeen => Removal::NotSeen,
+        };
         if self.passed.is_none() {
             let passed = self.timer.see(self.began.elapsed(), &now.lock);
             self.passed = now.lock.holder().cloned().zip(passed);
@@ -176,6 +195,7 @@ mod tests {
                 value: "web2".to_owned(),
                 index: 8,
                 is_marked: true,
+                is_leaving: false,
                 list: has_list.then_some(ListNumber(NonZero::<u32>::MIN)),
             },
             entries: GroupEntries {
@@ -208,6 +228,28 @@ mod tests {
         one.see(&now);
         assert_eq!(one.successor, Successor::Unseen("web2".to_owned()));
         assert!(takes_part("web2", &now), "a drain still waits for it");
+    }
+
+    #[test]
+    fn removal_fails_only_if_same_leader_stops_leaving() {
+        let removal_after = |reads: &[(&str, bool)]| {
+            let mut view = crate::operate::alone::view("vip/web", "", None);
+            view.session = Some(SessionId::new("old"));
+            let mut succession = Succession::new(&view, None);
+            for (session, leaving) in reads {
+                let mut state = held_by_web2(false, None);
+                if let LockState::Held { by, is_leaving, .. } = &mut state.lock {
+                    (*by, *is_leaving) = (SessionId::new(*session), *leaving);
+                }
+                succession.see(&state);
+            }
+            succession.removal
+        };
+        let (leads, leaves, next) = (("old", false), ("old", true), ("next", false));
+        assert_eq!(removal_after(&[leads, leads]), Removal::NotSeen);
+        assert_eq!(removal_after(&[leads, leaves]), Removal::Awaited);
+        assert_eq!(removal_after(&[leaves, next]), Removal::NotSeen);
+        assert_eq!(removal_after(&[leaves, leads, leads]), Removal::Failed);
     }
 
     #[test]

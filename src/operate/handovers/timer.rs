@@ -81,6 +81,7 @@ mod tests {
             value: format!("host of {by}"),
             index: 7,
             is_marked: true,
+            is_leaving: false,
             list: None,
         }
     }

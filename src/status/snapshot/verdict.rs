@@ -24,6 +24,7 @@ use crate::status::verdict::State::{AtRisk, Down};
 use crate::status::verdict::network::NetworkReport;
 use crate::status::verdict::servers::is_refused;
 use crate::status::verdict::store::keep_running;
+use crate::status::verdict::stray_vip;
 use crate::status::verdict::{self, Election, Facts, HostReport, Kind, Patroni, Reason, State};
 use crate::status::{GroupReport, Role};
 use crate::wording;
@@ -158,12 +159,33 @@ impl Snapshot {
     /// Returns this host's report for the store, if the one there says something else or is due.
     pub(crate) fn report_to_write(&self, now: Timestamp, checks: &Checks) -> Option<Vec<u8>> {
         // A leader and an entry of ours show that the key is not another program's.
-        let (entries, session) = (
-            self.leader().and(self.entries.as_deref())?,
-            self.status.session.as_ref()?,
-        );
+        let entries = self.leader().and(self.entries.as_deref())?;
         let mut live = entries.candidates.iter().chain(&entries.witnesses);
-        (self.role == Role::Leader || live.any(|host| host.session == *session)).then_some(())?;
+        let takes_part = self.status.session.as_ref().is_some_and(|session| {
+            self.role == Role::Leader || live.any(|host| host.session == *session)
+        });
+        let stored = HostReport::stored(entries, &self.about.value);
+        // A host without an entry writes only to report a stray VIP, or to clear that. Its earlier
+        // report, or its key below `hosts/`, then shows that the key is ours.
+        let has_stray_vip = self.stray_vip(checks).is_some();
+        let must_update =
+            |stored: &HostReport| has_stray_vip || stray_vip::reasons_in(stored).next().is_some();
+        let is_known = entries
+            .known
+            .iter()
+            .any(|host| host.value == self.about.value);
+        if !takes_part
+            && !stored
+                .as_ref()
+                .map_or(has_stray_vip && is_known, must_update)
+        {
+            return None;
+        }
+        let stored = stored.unwrap_or_default();
+        let renewal = match has_stray_vip {
+            true => stray_vip::RENEWAL_SECS,
+            false => HostReport::RENEWED,
+        };
         let daemon = self.own_report(now, checks);
         let reasons = verdict::reasons_to_share(wording::store(), &daemon);
         let mut report = daemon.host_report?;
@@ -175,10 +197,7 @@ impl Snapshot {
         loop {
             let content = serde_json::to_vec(&report).ok()?;
             if content.len() <= MAX_REPORT {
-                let stored = HostReport::stored(entries, &daemon.value).unwrap_or_default();
-                let is_due = stored
-                    .at
-                    .is_none_or(|at| at.abs_diff(checks.at) >= HostReport::RENEWED);
+                let is_due = stored.at.is_none_or(|at| at.abs_diff(checks.at) >= renewal);
                 return (is_due
                     || report
                         != HostReport {
@@ -191,6 +210,12 @@ impl Snapshot {
         }
     }
 
+    /// Returns the VIP if vip-manager has left it on this host. The last check may predate a move.
+    fn stray_vip(&self, checks: &Checks) -> Option<IpAddr> {
+        let vip = checks.stray_vips.get(&self.about.group)?;
+        self.is_led_elsewhere().then_some(*vip)
+    }
+
     fn own_report(&self, now: Timestamp, checks: &Checks) -> GroupReport {
         let mut report = self.plain_report(now);
         let machine = checks.machine.map(|id| id.to_string());
@@ -200,8 +225,8 @@ impl Snapshot {
         let of_group = checks.of_groups.get(&report.group).into_iter().flatten();
         let of_group = of_group.filter(|reason| leads || !reason.is(Kind::NoAddress));
         let mut reasons = Vec::from_iter(
-            self.of_store(now, checks)
-                .into_iter()
+            (self.stray_vip(checks).map(stray_vip::reason).into_iter())
+                .chain(self.of_store(now, checks))
                 .chain(of_group.chain(&checks.reasons).cloned()),
         );
         reasons.extend(self.about.vips.iter().filter(|_| leads).filter_map(|vip| {

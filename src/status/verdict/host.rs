@@ -19,7 +19,10 @@ const NOT_UP: &str = "if that lasts, its log says why; vip-elector switchover mo
 pub(crate) fn reasons_to_share(store: &Wording, daemon: &GroupReport) -> Vec<Reason> {
     let mut reasons = reasons(store, daemon);
     // Only the leader reports the address as down, because it hears from all standbys whether the address answers.
-    reasons.retain(|reason| daemon.role == Role::Leader || reason.state != Down);
+    // A stray VIP is the exception: only its host sees it.
+    reasons.retain(|reason| {
+        daemon.role == Role::Leader || reason.state != Down || reason.is(Kind::StrayVip)
+    });
     // If this report gets written, the store is no longer silent.
     reasons.retain(|reason| !reason.is(Kind::StoreSilent));
     // Every new leader lacks the address for a moment.

@@ -81,6 +81,8 @@ kinds! {
     Unanswered => NoAddress.rules(),
     /// The address does not answer, and neither does the store.
     Stranded => NoAddress.rules().hides(&[ClosedPort, NoAddress, StoreSilent]),
+    /// vip-manager has left the VIP on a host that does not lead.
+    StrayVip => TwoHolders.rules(),
     /// The hosts wait for a lost leader.
     LongWait => NoLeader.rules(),
     /// Nobody has led yet, and keepalived still has the address on a host of the group.

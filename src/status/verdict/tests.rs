@@ -3,6 +3,7 @@
 mod drift;
 mod first;
 mod servers;
+mod stray_vip;
 mod version;
 
 use std::collections::BTreeMap;
@@ -99,6 +100,7 @@ impl Site {
             value: "a".to_owned(),
             index: 1,
             is_marked: true,
+            is_leaving: false,
             list,
         };
         judge(&Facts {
@@ -497,6 +499,7 @@ fn an_address_that_misses_one_standby_is_down_only_if_it_answers_no_other() {
             value: "a".to_owned(),
             index: 1,
             is_marked: true,
+            is_leaving: false,
             list: None,
         };
         let verdict = judge(&Facts {

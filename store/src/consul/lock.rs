@@ -60,6 +60,7 @@ pub(crate) fn state(key: &str, entry: Option<&Entry>) -> LockState {
             value: value().trim_end_matches(LEAVING).to_owned(),
             index,
             is_marked: is_lock(entry.flags),
+            is_leaving: value().ends_with(LEAVING),
             list,
         },
         None if !is_lock(entry.flags) => LockState::NotALock {

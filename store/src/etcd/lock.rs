@@ -258,6 +258,7 @@ impl<'a> LockKeys<'a> {
         let list = record.as_ref().and_then(|it| it.list).map(ListNumber);
         let shown = self.trigger.map(|it| String::from_utf8_lossy(&it.value));
         let value = shown.as_deref().or(record.as_ref().map(|it| &*it.value));
+        let is_leaving = value.is_some_and(|value| value.ends_with(LEAVING));
         let value = value
             .unwrap_or_default()
             .trim_end_matches(LEAVING)
@@ -270,6 +271,7 @@ impl<'a> LockKeys<'a> {
                 value,
                 index: kind.at(written.max(lock.changed)),
                 is_marked: is_whole && self.trigger.is_some_and(|it| it.changed == written),
+                is_leaving,
                 list: list.filter(|_| is_whole),
             };
         }
@@ -295,6 +297,7 @@ impl<'a> LockKeys<'a> {
                 value,
                 index,
                 is_marked: true,
+                is_leaving,
                 list: None,
             },
             (None, None) => LockState::Missing,

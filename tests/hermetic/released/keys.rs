@@ -38,6 +38,7 @@ fn held_lock_names_leader_and_voter_list() {
             value: "web1".to_owned(),
             index: keys.lock().index().unwrap(),
             is_marked: true,
+            is_leaving: false,
             list,
         };
         assert_eq!(keys.lock(), held, "{release:?}");

@@ -260,6 +260,7 @@ fn a_leader_that_was_there_before_the_daemon_says_since_when_it_leads() {
             value,
             index,
             is_marked,
+            is_leaving: false,
             list,
         };
         hears(&mut group, Answer::Lock(lock(held)));

@@ -66,7 +66,8 @@ pub enum Event {
     Looked {
         /// How long vip-manager may need to take the address off; `None` if it is not on this host.
         stays_for: Option<Duration>,
-        /// Whether it was seen there. If the file names no address, there is nothing to look for.
+        /// Whether the VIP was seen where it would conflict with the next leader's. That is never
+        /// so if the file names no VIP, with Hetzner, or for a copy on `lo` or a dummy interface.
         is_seen: bool,
     },
     /// Whether the address of another leader answers this host.

@@ -2,12 +2,12 @@
 
 use alloc::borrow::ToOwned;
 use alloc::format;
-use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::attempt::{Attempt, Series};
 use super::member::Next;
+use super::planned_move::{HandoverPlan, PlannedMoves};
 use super::standby::Standby;
 use super::tenure::Tenure;
 use super::times::RECOVERY;
@@ -47,20 +47,12 @@ pub(super) struct Leading {
     /// Whether a hint came while a confirm was under way. The answer to that confirm may be older
     /// than the hint, so another confirm follows at once.
     again: bool,
-    /// The request that restores the key after somebody has overwritten it.
+    /// The request that restores the key after somebody has overwritten it, or after a refused move.
     restore: Option<Attempt>,
     /// The index of the last switchover request that is not followed, and the request to the store
     /// that deletes it, until that is answered.
     dropping: Option<(u64, Option<Attempt>)>,
-}
-
-/// To whom a leader wants to give the lock, and whether that was requested.
-#[derive(Debug, Default)]
-pub(super) struct HandoverPlan {
-    /// The trigger value of the next leader, if it must be a certain host.
-    pub(super) to: Option<String>,
-    /// Whether a switchover request is followed.
-    pub(super) requested: bool,
+    pub(super) moves: PlannedMoves,
 }
 
 impl Leading {
@@ -76,11 +68,56 @@ impl Leading {
             again: false,
             restore: None,
             dropping: None,
+            moves: PlannedMoves::default(),
+        }
+    }
+
+    /// Returns why this host resigns now, and to whom. Returns `None` while it waits for a handover
+    /// permit, and for a planned move that must first wait for vip-manager; it starts that move.
+    pub(super) fn resigns_now(
+        &mut self,
+        core: &mut MachineContext,
+        now: Timestamp,
+        own: &SessionId,
+    ) -> Option<(Ending, HandoverPlan)> {
+        self.moves.update_drain_pause(core, now);
+        let (ending, plan) = self.reason_to_resign(core, now, own)?;
+        let may_refuse = core.may_refuse(&ending);
+        // A drained leader retries early for a switchover request, which must not go unanswered.
+        let is_paused = self.moves.is_drain_paused() && self.new_request(core).is_none();
+        if may_refuse && (self.moves.is_pending() || is_paused) {
+            return None;
+        }
+        core.take_turn(self.is_proof_old(now))?;
+        if !may_refuse {
+            return Some((ending, plan));
+        }
+        self.restore = None;
+        self.moves.begin(now, self.tenure.since, ending, plan);
+        None
+    }
+
+    /// Handles [`Event::Looked`](super::Event::Looked). If that refuses a planned move, writes this
+    /// host's name back and deletes the switchover request.
+    pub(super) fn looked(
+        &mut self,
+        core: &mut MachineContext,
+        now: Timestamp,
+        stays_for: Option<Duration>,
+        is_seen: bool,
+    ) {
+        let Some(refused) = self.moves.looked(core, now, stays_for, is_seen) else {
+            return;
+        };
+        core.refused_move = Some(refused);
+        self.restore = Some(Attempt::Due(now));
+        if let Some(request) = self.new_request(core) {
+            self.dropping = Some((request.index, Some(Attempt::Due(now))));
         }
     }
 
     /// Returns why this host should give the lock up, and to whom, if there is a reason.
-    pub(super) fn reason_to_resign(
+    fn reason_to_resign(
         &self,
         core: &mut MachineContext,
         now: Timestamp,
@@ -146,7 +183,10 @@ impl Leading {
         core: &'a MachineContext,
         own: &'a SessionId,
     ) -> impl Iterator<Item = (&'a Candidate, Timestamp)> {
-        let earliest = self.tenure.since + NEWS_DELAY;
+        let mut earliest = self.tenure.since + NEWS_DELAY;
+        if !core.is_failing() {
+            earliest = earliest.max(self.moves.preemptible_from());
+        }
         let agreeing = core
             .eligible(own, None)
             .filter(|candidate| !core.differs_from(&candidate.session));
@@ -175,8 +215,9 @@ impl Leading {
     ) -> Option<(&'a Request, Timestamp, bool)> {
         let (request, taken_at) = (core.group.request()?, self.tenure.taken_at?);
         let known = |(index, _): &(u64, _)| *index >= request.index;
-        // A request that waits for its turn is followed.
+        // A request that waits for its turn, or for vip-manager, is followed.
         if core.wants_turn
+            || self.moves.is_pending()
             || core.is_unprepared_for(request)
             || self.dropping.as_ref().is_some_and(known)
         {
@@ -226,6 +267,9 @@ impl Leading {
         let challenged_at = self.challengers(core, own).map(|(_, at)| at).min();
         // For a check that fails, each confirm and each heartbeat is soon enough.
         let challenged_at = challenged_at.filter(|_| !core.wants_turn && !core.is_failing());
+        let is_moving = self.moves.is_pending() || self.moves.is_drain_paused();
+        let challenged_at = challenged_at.filter(|_| !is_moving);
+        into.extend(self.moves.deadline());
         // A leader that stands on its voters gives way to nobody. It looks again with each heartbeat.
         let (beat_at, _) = core
             .beat_deadline()
@@ -304,6 +348,7 @@ impl Leading {
         if self.restore.is_none() {
             core.write_voters(now, own, !self.is_proof_old(now));
         }
+        self.moves.send(core, now, own);
         self.drop_request(core, now, own);
         if let Some((index, Some(attempt))) = &mut self.dropping {
             let index = *index;
@@ -326,9 +371,16 @@ impl Leading {
         own: &SessionId,
         read: &LockRead,
     ) {
-        if !is_ours(core, own, &read.state) {
+        if !is_ours(core, own, &read.state) || self.is_left_vacated(core, &read.state) {
             self.confirm_again(now);
         }
+    }
+
+    /// Returns whether the trigger key says that this host is leaving although no move is pending.
+    /// A delayed write causes that, and so does a process that ended during a planned move. No
+    /// vip-manager adds the VIP until the key is restored.
+    fn is_left_vacated(&self, core: &MachineContext, state: &LockState) -> bool {
+        state.is_leaving() && !self.moves.is_pending() && core.keeps(Rule::VacatedKeyIsRestored)
     }
 
     /// Makes sure that a confirm is sent from now on.
@@ -348,6 +400,7 @@ impl Leading {
         own: &SessionId,
         result: Result<Answer, Failure>,
     ) -> Option<Next> {
+        self.moves.completed(core, now, op, &result);
         if let Some(sent) = self.confirm.answered_by(op) {
             if result.is_err() && sent.issued_at < self.tenure.proven_at {
                 // A confirm that was sent later has already been answered.
@@ -419,12 +472,15 @@ impl Leading {
                 core.record_sign_of_life();
                 core.peers.beat_now(now);
                 self.tenure.taken_at = self.tenure.taken_at.or(state.index());
+                let is_vacated = self.is_left_vacated(core, state);
                 match &self.restore {
+                    None if self.moves.is_pending() => {}
                     None if !is_ours(core, own, state) => {
                         core.overwritten += 1;
                         self.restore = Some(Attempt::Due(now));
                     }
-                    Some(Attempt::Due(_)) if is_ours(core, own, state) => {
+                    None if is_vacated => self.restore = Some(Attempt::Due(now)),
+                    Some(Attempt::Due(_)) if is_ours(core, own, state) && !is_vacated => {
                         self.restore = None;
                     }
                     None | Some(_) => {}

@@ -7,8 +7,9 @@ use alloc::vec::Vec;
 
 use super::first_leader::ending_beside;
 use super::group_watch::GroupWatch;
-use super::leading::{HandoverPlan, Leading};
+use super::leading::Leading;
 use super::member_entry::MemberEntry;
+use super::planned_move::HandoverPlan;
 use super::resigning::Resigning;
 use super::session::Session;
 use super::standby::Standby;
@@ -192,17 +193,12 @@ impl Member {
         }
         let registered = session.candidacy.registered;
         let led_since = self.leading().map(|leading| leading.tenure.since);
-        let give_up = |plan: HandoverPlan| {
-            State::Resigning(Resigning::holding_the_lock(
-                &session.name,
-                &session.id,
-                registered,
-                plan,
-                led_since,
-                now,
-            ))
+        let resigning = |plan: HandoverPlan| {
+            let (name, id) = (&session.name, &session.id);
+            Resigning::holding_the_lock(name, id, registered, plan, led_since, now)
         };
-        match &self.position {
+        let give_up = |plan| State::Resigning(resigning(plan));
+        match &mut self.position {
             Position::Leading(leading) if !leading.tenure.lease.is_live(now) => {
                 // The lock may well still be ours. If a proof shows that, this host leads again.
                 core.ending = Some(Ending::LeaseExpired);
@@ -216,8 +212,13 @@ impl Member {
                 Some(give_up(HandoverPlan::default()))
             }
             Position::Leading(leading) => {
-                let (ending, plan) = leading.reason_to_resign(core, now, &session.id)?;
-                core.take_turn(leading.is_proof_old(now))?;
+                let (ending, resigning) = match leading.moves.take_cleared() {
+                    Some((ending, plan)) => (ending, resigning(plan).after_vacating()),
+                    None => {
+                        let (ending, plan) = leading.resigns_now(core, now, &session.id)?;
+                        (ending, resigning(plan))
+                    }
+                };
                 if let Ending::Blocked(blocker) = &ending {
                     core.record_setback(now, leading.tenure.since, blocker.clone());
                 }
@@ -227,7 +228,7 @@ impl Member {
                     core.campaign_after = now + jitter(DELAY_AFTER_SETBACK, &mut core.rng);
                 }
                 core.ending = Some(ending);
-                Some(give_up(plan))
+                Some(State::Resigning(resigning))
             }
             Position::Standby(standby)
                 if !core.stopping
@@ -384,10 +385,6 @@ impl Member {
 }
 
 /// What the member must do after one of its parts has handled an answer.
-#[expect(
-    clippy::large_enum_variant,
-    reason = "it is taken apart as soon as it is returned"
-)]
 pub(super) enum Next {
     /// A proof was read at this index, which the watches continue from.
     Seen(u64),

@@ -68,6 +68,7 @@ impl Machine {
             predecessor: self.core.predecessor.clone(),
             twin: self.core.twin.map(|(address, _)| address),
             refused_request: self.core.refused_request.clone(),
+            refused_move: self.core.refused_move.clone(),
             deposed: self.core.deposed.clone(),
             cut_off: self.core.is_cut_off(),
             backing: self.core.shown_backing.clone(),

@@ -17,8 +17,8 @@ use core::time::Duration;
 
 use super::attempt::Attempt;
 use super::joining::Joining;
-use super::leading::HandoverPlan;
 use super::notice::Notice;
+use super::planned_move::HandoverPlan;
 use super::session::Session;
 use super::vacating::Vacating;
 use super::{CALL_TIMEOUT, DeadlineReason, LOW_PRIORITY_DELAY, MachineContext, State};
@@ -73,6 +73,8 @@ pub(super) struct Resigning {
     is_address_stuck: bool,
     /// How many tries are left to mark the lock as vacant, which then takes the place of a release.
     retractions: u8,
+    /// Whether the leader has already waited for vip-manager before it resigned.
+    has_vacated: bool,
 }
 
 #[derive(Debug)]
@@ -136,10 +138,18 @@ impl Resigning {
             has_given_away: false,
             is_address_stuck: false,
             retractions: 0,
+            has_vacated: false,
         }
     }
 
-    /// Does the same, but leaves the key as if nobody had led. After a release, the next host would not wait as a first leader.
+    /// Skips the wait for vip-manager, which a planned move has already completed.
+    pub(super) const fn after_vacating(mut self) -> Self {
+        self.has_vacated = true;
+        self
+    }
+
+    /// Gives up a session that may hold the lock, but leaves the key as if nobody had led. After a
+    /// release, the next host would not wait as a first leader.
     pub(super) fn retracting(session: &Session, now: Timestamp) -> Self {
         let (registered, plan) = (session.candidacy.registered, HandoverPlan::default());
         Self {
@@ -164,6 +174,7 @@ impl Resigning {
             is_address_stuck: false,
             heard_until: None,
             retractions: 0,
+            has_vacated: false,
         }
     }
 
@@ -304,7 +315,10 @@ impl Resigning {
         let withdraw_timeout = withdraw_timeout.min(MANY_TIMEOUT);
         match &mut self.step {
             Step::AddressOff { .. } | Step::Spend(_) | Step::Receipt(_) | Step::Stuck => {}
-            Step::Vacate(vacating) => vacating.send(core, now, session, timeout),
+            Step::Vacate(vacating) => {
+                vacating.send(core, now, session, timeout);
+                vacating.keep_session_alive(core, now, session);
+            }
             Step::Withdraw { attempt, .. } => {
                 attempt.send_if_due(core, now, withdraw_timeout, || {
                     Call::Change(Change::UnregisterCandidate(session.clone()))
@@ -399,10 +413,10 @@ impl Resigning {
         if !matches!(self.step, Step::Spend(waiting) if waiting == op) {
             return;
         }
-        let is_beside_manager = core.params.options.probes && !core.params.terms.is_managed();
+        let must_vacate = core.is_beside_manager() && !self.has_vacated;
         // A release says that no address is up, and a leader that the store has forgotten may still have one.
         let may_release = kept && now >= core.forgotten_until();
-        self.step = match (may_release, is_beside_manager) {
+        self.step = match (may_release, must_vacate) {
             (true, true) => Step::Vacate(Vacating::new(now, self.led_since.unwrap_or(now))),
             (true, false) => self.give_away(core, now),
             (false, _) => Step::Destroy(Attempt::Due(now)),

@@ -19,6 +19,7 @@ mod members;
 mod new_addresses;
 mod old_holder;
 mod peers;
+mod planned_move;
 mod predecessor;
 mod preference;
 mod properties;

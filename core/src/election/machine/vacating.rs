@@ -71,6 +71,15 @@ impl Vacating {
             }
             Step::Look(_) | Step::Looking => {}
         }
+    }
+
+    /// Renews the session during the wait, for a host that has resigned and no longer does so.
+    pub(super) fn keep_session_alive(
+        &mut self,
+        core: &mut MachineContext,
+        now: Timestamp,
+        own: &SessionId,
+    ) {
         if self.written_at.is_some() {
             self.renewal
                 .send_if_due(core, now, CALL_TIMEOUT, || Call::RenewSession(own.clone()));
@@ -78,7 +87,8 @@ impl Vacating {
         }
     }
 
-    /// Handles what a look has shown. Returns whether the lock may go to another host.
+    /// Handles what a look has shown. Returns whether the wait is over: the VIP is gone, or
+    /// vip-manager has had its time.
     pub(super) fn looked(&mut self, now: Timestamp, stays_for: Option<Duration>) -> bool {
         self.step = match (stays_for, self.written_at) {
             (Some(_), None) => Step::Write(Attempt::Due(now)),

@@ -14,7 +14,8 @@ use crate::election::time::Timestamp;
 #[derive(Debug, Default)]
 pub struct Reclaim {
     after: Option<Duration>,
-    due_at: BTreeMap<String, Timestamp>,
+    /// When to ask next, and how long to pause after that request.
+    due_at: BTreeMap<String, (Timestamp, Duration)>,
     rests: BTreeMap<String, Rest>,
 }
 
@@ -58,17 +59,20 @@ impl Reclaim {
             if self.rests(now, group) || !outranks_leader(group) {
                 continue;
             }
-            let at = match known.get(&group.group) {
-                None => now + after,
-                Some(at) if now < *at => *at,
+            let next = match known.get(&group.group).copied() {
+                None => (now + after, PACE),
+                Some(next @ (at, _)) if now < at => next,
                 // Without an answer from the address, this host may be about to find its own port dead.
-                Some(at) if group.address_answers.is_none() && now < *at + PACE => *at,
-                Some(_) => {
+                Some(next @ (at, _)) if group.address_answers.is_none() && now < at + PACE => next,
+                Some((_, pause)) => {
                     due.push(group);
-                    now + PACE
+                    match group.leader_may_refuse {
+                        true => (now + pause, (pause * 2).min(LONGEST_REST)),
+                        false => (now + PACE, PACE),
+                    }
                 }
             };
-            self.due_at.insert(group.group.clone(), at);
+            self.due_at.insert(group.group.clone(), next);
         }
         due
     }

@@ -69,6 +69,19 @@ fn only_a_higher_priority_counts_and_a_failing_check_never_helps() {
 }
 
 #[test]
+fn reclaim_backs_off_only_if_leader_may_refuse() {
+    for (leader_may_refuse, expected) in [(true, [1, 11, 31, 71]), (false, [1, 11, 21, 31])] {
+        let group = Standing {
+            leader_may_refuse,
+            ..led_by_other(0, -1)
+        };
+        let reclaim = &mut Reclaim::default();
+        let requests = (0..100).filter(|second| reclaims(reclaim, *second, 0, &group));
+        assert_eq!(Vec::from_iter(requests.take(4)), expected);
+    }
+}
+
+#[test]
 fn a_host_that_nobody_has_reached_leaves_the_address_where_it_is() {
     let status = Status {
         ending: Some(Ending::Unanswered("web2".to_owned())),

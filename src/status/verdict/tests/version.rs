@@ -29,6 +29,7 @@ fn messages(entries: &GroupRead, daemon: Option<&GroupReport>) -> Vec<String> {
         value: "a".to_owned(),
         index: 1,
         is_marked: true,
+        is_leaving: false,
         list: None,
     };
     let verdict = judge(&Facts {

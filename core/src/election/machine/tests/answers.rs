@@ -48,6 +48,7 @@ pub(super) fn held(index: u64, by: &str) -> LockRead {
         value,
         index,
         is_marked: true,
+        is_leaving: false,
         list: None,
     };
     read(index, state)
@@ -60,6 +61,7 @@ pub(super) fn overwritten(index: u64) -> LockRead {
         value: "vandal".to_owned(),
         index,
         is_marked: false,
+        is_leaving: false,
         list: None,
     };
     read(index, state)

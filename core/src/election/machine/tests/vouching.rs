@@ -86,6 +86,7 @@ pub(super) fn guarded(index: u64, by: &str, list: ListNumber) -> LockRead {
             value: "web1".to_owned(),
             index,
             is_marked: true,
+            is_leaving: false,
             list: Some(list),
         },
     }
