@@ -14,6 +14,7 @@
 mod agenda;
 pub mod change;
 pub mod clock;
+pub mod companion;
 pub mod digest;
 pub mod election;
 pub mod etcd;

@@ -17,7 +17,7 @@ use vip_sim::shrink::shrink;
 use vip_sim::simulation::Simulation;
 use vip_sim::sweep::{Failed, Swept, sweep};
 use vip_sim::trace::Trace;
-use vip_sim::{StoreKind, follow, world};
+use vip_sim::{StoreKind, companion, follow, world};
 
 /// How many failing seeds each thread collects before it stops.
 const PATIENCE: usize = 5;
@@ -53,6 +53,9 @@ struct Arguments {
     /// Simulate `vip-elector follow` beside Patroni
     #[arg(long, conflicts_with_all = ["store", "many", "looks_ahead"])]
     follow: bool,
+    /// Simulate electors alongside vip-managers that may stop or lag
+    #[arg(long, conflicts_with_all = ["many", "follow", "looks_ahead", "rules"])]
+    companion: bool,
     /// Let each process look at the lock some time before its group runs, as one with many groups does
     #[arg(long, conflicts_with = "many")]
     looks_ahead: bool,
@@ -75,6 +78,13 @@ fn main() -> anyhow::Result<ExitCode> {
 /// Runs the simulations and prints the results. Returns whether the safety guarantee held.
 fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     let broken_in_model = model_rule(arguments);
+    if arguments.companion {
+        if let Some(rule) = broken_in_model {
+            bail!("{rule} is a rule of hosts that manage the VIP: leave --companion out");
+        }
+        let (store, broken) = (arguments.store, broken(arguments, &Rule::COMPANION)?);
+        return simulate(arguments, companion::RunOptions { store, broken });
+    }
     if let Some(rule) = broken_in_model.filter(|rule| rule.of_kernel().is_none())
         && (arguments.follow || arguments.many)
     {

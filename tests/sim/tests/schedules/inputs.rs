@@ -8,7 +8,7 @@ use vip_sim::sweep::sweep;
 use vip_sim::tally::Given;
 use vip_sim::world::RunOptions;
 
-/// Only real tests give these.
+/// Only real tests give these, except that the companion simulation gives `Looked`.
 const NEVER_GIVEN: [&str; 5] = ["Looked", "Moved", "Withdraw", "has_vouched", "was_running"];
 
 /// Adds the public methods that change a `Machine`, as the sources below `path` have them.

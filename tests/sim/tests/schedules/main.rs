@@ -13,6 +13,7 @@ use vip_sim::{StoreKind, follow, world};
 
 use crate::violations::assert_no_violation;
 
+mod companion;
 mod inputs;
 mod regressions;
 mod violations;

@@ -1,0 +1,40 @@
+//! Tests of electors alongside vip-managers that may stop or lag.
+
+use vip_core::election::rules::Rule;
+use vip_sim::StoreKind;
+use vip_sim::companion::{RunOptions, Violation};
+use vip_sim::simulation::Simulation;
+use vip_sim::trace::Trace;
+
+use crate::violations::assert_no_violation;
+
+const STORES: [StoreKind; 2] = [StoreKind::Consul, StoreKind::Etcd];
+
+#[test]
+fn planned_moves_never_leave_vip_behind() {
+    for store in STORES {
+        let broken = None;
+        let tally = assert_no_violation(0..200, RunOptions { store, broken });
+        for (what, at_least) in [
+            ("refused moves", 50),
+            ("handovers", 200),
+            ("forced moves that left the VIP", 10),
+            ("writes that timed out", 50),
+        ] {
+            assert!(tally.count(what) >= at_least, "{what}: {tally}");
+        }
+    }
+}
+
+#[test]
+fn broken_companion_rules_are_noticed() {
+    let expected = [Violation::MovedWithVip(0), Violation::Unsettled];
+    for store in STORES {
+        for (rule, expected) in Rule::COMPANION.into_iter().zip(expected) {
+            let broken = Some(rule);
+            let run = |seed| RunOptions { store, broken }.run_seed(seed, Trace::default());
+            let mut violations = (0..500).filter_map(|seed| run(seed).violation);
+            assert!(violations.any(|(_, seen)| seen == expected), "{rule}");
+        }
+    }
+}
