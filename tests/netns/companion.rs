@@ -1,6 +1,8 @@
 //! Tests without `--manage-vip`: the daemon elects a leader, and a real vip-manager moves the
 //! address.
 
+mod stalled_manager;
+
 use std::error::Error;
 use std::time::{Duration, Instant};
 
@@ -28,9 +30,8 @@ pub(crate) fn trials() -> Vec<Trial> {
             touches_nothing,
         ),
     ];
-    tests
-        .map(|(name, test)| Trial::test(name, move || run(test)))
-        .into()
+    let trials = tests.map(|(name, test)| Trial::test(name, move || run(test)));
+    Vec::from_iter(trials.into_iter().chain(stalled_manager::trials()))
 }
 
 fn run(test: Test) -> Result<(), Failed> {

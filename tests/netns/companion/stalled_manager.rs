@@ -1,0 +1,146 @@
+//! Tests of a leader whose vip-manager is frozen, and so does not remove the VIP.
+
+use std::error::Error;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use libtest_mimic::{Failed, Trial};
+use vip_lab::cluster::{Cluster, LOCAL_URL, Program, Setup, Store};
+use vip_lab::time::until;
+use vip_lab::{chain, parts};
+
+use crate::DAEMON;
+use crate::roster::run;
+
+type TestResult = Result<(), Box<dyn Error>>;
+
+/// A test gets the cluster, its leader and its standby.
+type Test = fn(&mut Cluster, &str, &str) -> TestResult;
+
+const LIMIT: Duration = Duration::from_secs(30);
+
+pub(super) fn trials() -> Vec<Trial> {
+    use Store::{Consul, Etcd};
+    let trial = |name: &str, store, manager_type: &'static str, test: Test| {
+        let name = format!("stalled_manager_{name}");
+        Trial::test(name, move || run_on(store, manager_type, test))
+    };
+    vec![
+        trial("refuses_moves_on_consul", Consul, "basic", refuses_moves),
+        trial("refuses_moves_on_etcd", Etcd, "basic", refuses_moves),
+        trial("shows_two_holders_on_consul", Consul, "basic", fails),
+        trial("shows_two_holders_on_etcd", Etcd, "basic", fails),
+        trial("is_ignored_with_hetzner", Consul, "hetzner", with_hetzner),
+        trial("is_not_blamed_for_lo", Consul, "basic", with_copy_on_lo),
+    ]
+}
+
+/// Runs a test on two hosts. Only the electors are told `manager_type`.
+fn run_on(store: Store, manager_type: &str, test: Test) -> Result<(), Failed> {
+    let vip_manager = match store {
+        Store::Consul => parts::vip_manager(),
+        Store::Etcd => parts::vip_manager2(),
+    };
+    let vip_manager = Program::new(vip_manager.map_err(|error| chain(&error))?);
+    let flags = ["--lock-delay=2s", &format!("--health-url={LOCAL_URL}")];
+    let setup = Setup::new()
+        .hosts(2)
+        .store(store)
+        .store_apart()
+        .daemon(
+            Program::elector(DAEMON)
+                .args(flags)
+                .env("VIP_MANAGER_TYPE", manager_type),
+        )
+        .companion(vip_manager.args(["--config={config}"]));
+    let with_standby = |cluster: &mut Cluster, leader: &str| {
+        let standby = cluster.others(leader).next().ok_or("no standby")?;
+        let standby = standby.name().to_owned();
+        until("a standby", LIMIT, || {
+            let status = output(cluster, leader, &["status", "--json"]);
+            let has_standby = status.contains(r#""role": "candidate""#);
+            has_standby.then_some(()).ok_or(status)
+        })?;
+        test(cluster, leader, &standby)
+    };
+    setup.run(with_standby).map_err(Failed::from)
+}
+
+fn refuses_moves(cluster: &mut Cluster, leader: &str, standby: &str) -> TestResult {
+    cluster.freeze_companion(leader)?;
+    for command in [["switchover", standby], ["drain", leader]] {
+        let error = run(cluster, standby, &command).err().ok_or("it moved")?;
+        let remedy = format!("restart vip-manager on {leader}");
+        assert!(error.contains(&remedy), "{error}");
+        let is_withdrawn = error.contains("the drain was withdrawn");
+        assert_eq!(is_withdrawn, command[0] == "drain", "{error}");
+    }
+    let status = output(cluster, standby, &["status", "--json"]);
+    assert!(status.contains(&format!(r#""leader": "{leader}""#)));
+    let resumed = run(cluster, standby, &["resume", leader])?;
+    assert!(resumed.contains("is not drained"), "{resumed}");
+
+    // The VIP stays with a working vip-manager only if the key names the leader again.
+    cluster.thaw_companion(leader)?;
+    sleep(Duration::from_secs(3));
+    cluster.wait_for_answers(Instant::now(), LIMIT)?;
+    let start = Instant::now();
+    run(cluster, standby, &["switchover", standby])?;
+    cluster.wait_for_successor(start, leader, LIMIT)?;
+    Ok(())
+}
+
+fn fails(cluster: &mut Cluster, leader: &str, standby: &str) -> TestResult {
+    cluster.freeze_companion(leader)?;
+    cluster.provoke_overlap(leader);
+    match cluster.store() {
+        // The host then has neither an entry nor a session.
+        Store::Consul => cluster.fail_check(leader)?,
+        Store::Etcd => cluster.fail_local_health(leader)?,
+    }
+    for host in [leader, standby] {
+        until("two-holders", LIMIT, || has_verdict(cluster, host, true))?;
+        let check = output(cluster, host, &["status", "--check"]);
+        assert!(
+            check.contains("DOWN") && check.contains("still has"),
+            "{check}"
+        );
+    }
+    cluster.thaw_companion(leader)?;
+    for host in [leader, standby] {
+        until("its end", LIMIT, || has_verdict(cluster, host, false))?;
+    }
+    Ok(())
+}
+
+fn with_hetzner(cluster: &mut Cluster, leader: &str, standby: &str) -> TestResult {
+    cluster.freeze_companion(leader)?;
+    cluster.provoke_overlap(leader);
+    moves_without_alarm(cluster, leader, standby)
+}
+
+fn with_copy_on_lo(cluster: &mut Cluster, leader: &str, standby: &str) -> TestResult {
+    cluster.provoke_overlap(leader);
+    let (namespace, copy) = (cluster.host(leader)?.namespace(), cluster.vip().to_string());
+    namespace.ip(&["address", "add", &copy, "dev", "lo"])?;
+    moves_without_alarm(cluster, leader, standby)
+}
+
+fn moves_without_alarm(cluster: &Cluster, leader: &str, standby: &str) -> TestResult {
+    run(cluster, standby, &["switchover", standby])?;
+    // Longer than a stray VIP takes to be reported.
+    sleep(Duration::from_secs(7));
+    Ok(has_verdict(cluster, leader, false)?)
+}
+
+/// Checks whether the verdict on `host` has the code `two-holders`. The error is the whole status.
+fn has_verdict(cluster: &Cluster, host: &str, has_two_holders: bool) -> Result<(), String> {
+    let status = output(cluster, host, &["status", "--json"]);
+    let matches = status.contains("verdict") && status.contains("two-holders") == has_two_holders;
+    matches.then_some(()).ok_or(status)
+}
+
+/// Returns what a command prints, whatever its exit status.
+fn output(cluster: &Cluster, host: &str, command: &[&str]) -> String {
+    run(cluster, host, command).unwrap_or_else(|output| output)
+}
