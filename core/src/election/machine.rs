@@ -21,6 +21,8 @@ mod attempt;
 mod backing;
 mod candidacy;
 mod check_skew;
+mod context;
+mod departure;
 mod exchange;
 mod first_leader;
 mod group;
@@ -36,6 +38,7 @@ mod member_entry;
 pub mod new_addresses;
 mod notice;
 mod old_holder;
+mod outbox;
 mod params;
 mod peers;
 mod planned_move;
@@ -49,15 +52,15 @@ mod report;
 mod resigning;
 mod session;
 pub(crate) mod setback;
-mod shared;
-mod slow_store;
 mod standby;
+mod status_notes;
 mod tenure;
 #[cfg(test)]
 mod tests;
 mod times;
 mod troubles;
 mod vacating;
+mod vip;
 mod vouching;
 mod watch;
 
@@ -67,6 +70,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use self::adopting::Adopting;
+use self::context::MachineContext;
 pub use self::exchange::{Action, DeadlineReason, Event};
 pub use self::heartbeat_monitor::doubted_at;
 use self::joining::Joining;
@@ -77,7 +81,6 @@ pub use self::peers::LONGEST_SPARSE_BEAT;
 use self::preflight::Preflight;
 use self::resigning::Resigning;
 use self::session::Session;
-use self::shared::{Leftover, MachineContext};
 use self::standby::Standby;
 use self::times::RECOVERY;
 pub use self::times::WATCH_DELAY_AFTER_NEWS;
@@ -86,7 +89,7 @@ use crate::election::note::PreviousSession;
 use crate::election::peer::{Datagram, Message, VoterAnswer};
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
-use crate::election::status::Outcome;
+use crate::election::status::{Outcome, StoreOperation};
 use crate::election::target::{VipOrder, VipTarget};
 use crate::election::time::Timestamp;
 use crate::election::voters::LOYALTY;
@@ -150,26 +153,20 @@ impl Machine {
             member,
             now,
         };
-        machine.settle(now);
-        let actions = machine.core.take_actions();
+        machine.settle(now, false);
+        let actions = machine.core.outbox.take();
         (machine, actions)
     }
 
     /// Applies one event and returns everything the driver must do because of it.
     pub fn step(&mut self, now: Timestamp, event: Event) -> Vec<Action> {
-        self.core.handed_to = None;
-        self.core.refused_request = None;
-        self.core.refused_move = None;
-        self.core.deposed = None;
-        self.core.is_address_left = false;
+        self.core.notes.begin_step();
+        self.core.vip.set_left_behind(false);
+        let has_permit = matches!(event, Event::Turn);
         match event {
             Event::DeadlineReached => {}
             Event::Completed { op, result } => self.completed(now, op, result),
-            Event::Vip(report) => {
-                if let Some(vip) = &mut self.core.vip {
-                    vip.report = Some(report);
-                }
-            }
+            Event::Vip(report) => self.core.vip.record_report(report),
             Event::Remembered { op, kept } => self.remembered(now, op, kept),
             Event::Heard { at, from, said } => {
                 // A promise must not count from before its question.
@@ -215,17 +212,16 @@ impl Machine {
                 }
             }
             Event::Health(health) => self.core.record_health(now, health),
-            Event::Withdraw => self.core.has_withdrawn = true,
+            Event::Withdraw => self.core.departure.withdraw(),
             Event::Stop => {
-                self.core.has_withdrawn = true;
-                self.core.stopping = true;
+                self.core.departure.stop();
                 self.core.leave_members(now);
             }
-            Event::Turn => self.core.has_turn = true,
+            Event::Turn => {}
         }
-        self.settle(now);
-        self.core.has_turn = false;
-        self.core.take_actions()
+        self.settle(now, has_permit);
+
+        self.core.outbox.take()
     }
 
     /// Returns whether this host would give way to a machine that claims the address. The caller reports one as [`Event::Probed`].
@@ -307,13 +303,13 @@ impl Machine {
     /// Returns what the VIP task should make true now, or `None` if this daemon does not manage the
     /// address.
     pub fn vip_order(&self) -> Option<VipOrder> {
-        self.core.vip.as_ref().map(|vip| vip.order)
+        self.core.vip.order()
     }
 
     /// Returns whether this host wants to give up the lock or its candidacy, and waits for [`Event::Turn`].
     /// It keeps both until then.
     pub const fn wants_turn(&self) -> bool {
-        self.core.wants_turn
+        self.core.departure.wants_permit()
     }
 
     /// Returns whether this host is still doing what it has waited for its turn for.
@@ -334,8 +330,11 @@ impl Machine {
 
     fn completed(&mut self, now: Timestamp, op: OpId, result: Result<Answer, Failure>) {
         let core = &mut self.core;
-        if core.question_completed(now, op, &result) || core.liveness_completed(op, &result) {
+        if core.lock_delays.completed(now, op, &result, &mut core.rng) {
             return;
+        }
+        if core.liveness.completed(op, &result) {
+            return core.problems.record(StoreOperation::Living, &result);
         }
         if let Some(proof) = core.voters_written(now, op, &result) {
             if let (Some(sent), Some(tenure)) = (proof, self.member.tenure()) {
@@ -349,7 +348,7 @@ impl Machine {
             }
             return;
         }
-        if core.lacks_session {
+        if core.sessions.is_lacking() {
             self.member.completed(core, now, op, None, result.clone());
         }
         let next = match &mut self.state {
@@ -370,7 +369,7 @@ impl Machine {
     fn enter(&mut self, now: Timestamp, state: State) {
         let begins = state.live_session();
         let is_adopted = begins.is_some_and(|session| session.is_adopted);
-        let has_lacked = begins.is_some() && core::mem::take(&mut self.core.lacks_session);
+        let has_lacked = begins.is_some() && self.core.sessions.end_lack();
         if self.state.live_session().is_some() || is_adopted || has_lacked {
             self.member.change_session(&self.core, now, is_adopted);
         }
@@ -380,14 +379,11 @@ impl Machine {
     /// Returns whether this host watches its group. It only pauses for the moment that it takes to get another
     /// session if nothing goes wrong: its requests would delay the next leader's.
     fn takes_part(&self) -> bool {
-        let MachineContext {
-            lacks_session,
-            stopping,
-            params,
-            ..
-        } = &self.core;
+        let core = &self.core;
         self.state.live_session().is_some()
-            || *lacks_session && !stopping && params.terms.keeps(Rule::MemberNeedsNoSession)
+            || core.sessions.is_lacking()
+                && !core.departure.is_stopping()
+                && core.keeps(Rule::MemberNeedsNoSession)
     }
 
     fn sees_leader(&self) -> bool {
@@ -422,10 +418,10 @@ impl Machine {
 
     /// Makes every transition that follows from what is known, then sends the requests that are
     /// due.
-    fn settle(&mut self, now: Timestamp) {
+    fn settle(&mut self, now: Timestamp, has_permit: bool) {
         self.now = now;
-        self.core.wants_turn = false;
-        self.core.look_at_setbacks(now);
+        self.core.departure.reconsider(has_permit);
+        self.core.flaps.update(now);
         self.core.look_at_skipped_wait(now);
         self.core.look_at_new_addresses(now);
         self.core.forget_old_answers(now);
@@ -437,7 +433,7 @@ impl Machine {
             self.order();
         }
         self.order();
-        if self.core.lacks_session && self.takes_part() {
+        if self.core.sessions.is_lacking() && self.takes_part() {
             self.member.send(&mut self.core, now, None);
         }
         let core = &mut self.core;
@@ -480,7 +476,13 @@ impl Machine {
                 | State::Stopped(_),
             ) => VipTarget::Absent,
         };
-        self.core.order(target);
+        // While the VIP is here, the kernel drops the reply to a ping for it.
+        let must_probe = target == VipTarget::Kept && self.core.old_holder.is_lifetime_long;
+        self.core.vip.set_target(if must_probe {
+            VipTarget::Absent
+        } else {
+            target
+        });
     }
 
     const fn is_voter(&self) -> bool {
@@ -491,7 +493,8 @@ impl Machine {
     fn vouch(&mut self, now: Timestamp, to: SocketAddr, said: &Datagram) {
         // The successor of a leader that stops would list it, and then miss it for seconds.
         let has_led = matches!(&self.state, State::Resigning(resigning) if resigning.has_led());
-        let is_gone = has_led && self.core.stopping || matches!(self.state, State::Stopped(_));
+        let is_gone =
+            has_led && self.core.departure.is_stopping() || matches!(self.state, State::Stopped(_));
         if !self.is_voter() || is_gone {
             return;
         }
@@ -516,7 +519,7 @@ impl Machine {
             core.review_leader(now, standby, &said.leader, LOYALTY);
             if core.vouching.is_for(&said.leader) {
                 core.vouching.promise(now);
-                core.actions.push(Action::Vouch { to, question });
+                core.outbox.push(Action::Vouch { to, question });
             }
         }
     }
@@ -526,11 +529,11 @@ impl Machine {
         match &mut self.state {
             State::Stopped(_) => None,
             State::Adopting(adopting) => adopting.next_state(core),
-            State::Clearing if !core.vip_is_off() => None,
-            State::Clearing | State::Preflight(_) if core.stopping => {
-                Some(State::Stopped(match &core.leftover {
-                    Some(_) => Outcome::SessionLeft,
-                    None => Outcome::Stopped,
+            State::Clearing if !core.vip.is_off() => None,
+            State::Clearing | State::Preflight(_) if core.departure.is_stopping() => {
+                Some(State::Stopped(match core.sessions.has_leftover() {
+                    true => Outcome::SessionLeft,
+                    false => Outcome::Stopped,
                 }))
             }
             State::Clearing if core.params.proven.is_some() => {
@@ -542,5 +545,11 @@ impl Machine {
             State::InSession(session) => self.member.next_state(core, now, session),
             State::Resigning(resigning) => resigning.next_state(core, now),
         }
+    }
+
+    /// Records whether the kernel can currently mute a VIP. Until the first call, the machine
+    /// assumes that it cannot.
+    pub fn note_fence(&mut self, works: bool) {
+        self.core.vip.set_fence_works(works);
     }
 }

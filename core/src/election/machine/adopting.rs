@@ -36,11 +36,11 @@ impl Adopting {
     }
 
     pub(super) fn deadline(&self, core: &MachineContext) -> Option<(Timestamp, DeadlineReason)> {
-        (!core.stopping).then(|| self.find.deadline(DeadlineReason::Retry))
+        (!core.departure.is_stopping()).then(|| self.find.deadline(DeadlineReason::Retry))
     }
 
     pub(super) fn send(&mut self, core: &mut MachineContext, now: Timestamp) {
-        if core.stopping {
+        if core.departure.is_stopping() {
             return;
         }
         let pace = self.backoff.patience(core.params.terms.confirm_interval());
@@ -48,11 +48,12 @@ impl Adopting {
             name: self.name.clone(),
             id: Some(self.session.clone()),
         };
-        self.find.send_if_due(core, now, pace, CALL_TIMEOUT, find);
+        self.find
+            .send_if_due(&mut core.outbox, now, pace, CALL_TIMEOUT, find);
     }
 
     pub(super) fn next_state(&self, core: &MachineContext) -> Option<State> {
-        let gives_up = core.stopping && !self.find.is_under_way();
+        let gives_up = core.departure.is_stopping() && !self.find.is_under_way();
         gives_up.then_some(State::Stopped(Outcome::SessionLeft))
     }
 
@@ -64,7 +65,7 @@ impl Adopting {
         result: Result<Answer, Failure>,
     ) -> Option<State> {
         let sent = self.find.answered_by(op)?;
-        core.note(StoreOperation::Joining, &result);
+        core.problems.record(StoreOperation::Joining, &result);
         match result {
             Ok(Answer::Found(Some(found))) if found == self.session => {
                 let name = self.name.clone();

@@ -4,7 +4,8 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::{DeadlineReason, MachineContext};
+use super::DeadlineReason;
+use super::outbox::Outbox;
 use crate::election::call::{Call, OpId, Pending};
 use crate::election::time::Timestamp;
 
@@ -27,13 +28,13 @@ impl Attempt {
 
     pub(super) fn send_if_due(
         &mut self,
-        core: &mut MachineContext,
+        outbox: &mut Outbox,
         now: Timestamp,
         timeout: Duration,
         call: impl FnOnce() -> Call,
     ) {
         match self {
-            Self::Due(at) if *at <= now => *self = Self::Sent(core.call(now, timeout, call())),
+            Self::Due(at) if *at <= now => *self = Self::Sent(outbox.call(now, timeout, call())),
             Self::Due(_) | Self::Sent(_) => {}
         }
     }
@@ -97,7 +98,7 @@ impl Series {
     /// earlier one is still unanswered, and so overdue.
     pub(super) fn send_if_due(
         &mut self,
-        core: &mut MachineContext,
+        outbox: &mut Outbox,
         now: Timestamp,
         pace: Duration,
         counts: Duration,
@@ -108,7 +109,7 @@ impl Series {
         }
         let overdue = self.is_under_way();
         let timeout = counts.min(pace * UNDER_WAY).max(pace);
-        self.under_way.push(core.call(now, timeout, call()));
+        self.under_way.push(outbox.call(now, timeout, call()));
         self.due = now + pace;
         overdue
     }

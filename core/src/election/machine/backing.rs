@@ -238,7 +238,7 @@ impl MachineContext {
         if self.params.options.machine.is_none() {
             return Err(NoVotersReason::Off);
         }
-        if !self.has(Feature::Voters) || !self.has_candidates() {
+        if !self.problems.allows(Feature::Voters) || !self.has_candidates() {
             return Err(NoVotersReason::NotAllowed);
         }
         let value = &self.params.value;
@@ -293,7 +293,7 @@ impl MachineContext {
         }
         let usual = self.params.terms;
         let direct = usual.direct();
-        let is_kept = self.vip_is_fenced(&direct) || !usual.keeps(Rule::LeaseFollowsList);
+        let is_kept = self.vip.is_fenced(&direct) || !usual.keeps(Rule::LeaseFollowsList);
         // The next process takes a long lease if it finds no list, and this one may still be on its way then.
         let in_force = self.backing.in_force;
         let follows_list = in_force.is_some() || !usual.keeps(Rule::ShortListFollowsList);
@@ -356,7 +356,7 @@ impl MachineContext {
             index,
             voters,
         };
-        let pending = self.call(now, CALL_TIMEOUT, Call::Change(change));
+        let pending = self.outbox.call(now, CALL_TIMEOUT, Call::Change(change));
         self.backing.writing = Some((pending, index, number));
         self.backing.must_write = false;
         self.backing.change_at = now + LIST_PACE * self.params.pacing.voter_time_factor;
@@ -372,13 +372,13 @@ impl MachineContext {
     ) -> Option<Option<Pending>> {
         let writing = &mut self.backing.writing;
         let (sent, index, number) = writing.take_if(|(pending, ..)| pending.op == op)?;
-        self.note(StoreOperation::Locking, result);
+        self.problems.record(StoreOperation::Locking, result);
         // A list that was refused still counts until the next proof. The request may have been sent
         // twice, through two endpoints, and refused only because it had been carried out already.
         if let Err(failure) = result
             && failure.is_final()
         {
-            self.disable_feature(Feature::Voters, failure);
+            self.problems.disable(Feature::Voters, failure);
         }
         let backing = &mut self.backing;
         if result.is_err() || backing.lock_index != Some(index) {

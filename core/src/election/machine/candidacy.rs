@@ -63,7 +63,7 @@ impl Candidacy {
             && let Attempt::Due(_) = self.entry
         {
             let timeout = core.queued_timeout(core.params.pacing.entry_timeout);
-            self.entry.send_if_due(core, now, timeout, || {
+            self.entry.send_if_due(&mut core.outbox, now, timeout, || {
                 if stands && demoted {
                     Call::Change(Change::RegisterDemoted(own.clone()))
                 } else if stands {
@@ -97,7 +97,7 @@ impl Candidacy {
     fn is_wrong(&self, core: &MachineContext) -> bool {
         let outdated = self.outdated || self.demoted != core.is_failing();
         let differs = self.stands(core) != self.registered || outdated && self.registered;
-        differs && !core.wants_turn
+        differs && !core.departure.wants_permit()
     }
 
     /// Handles an answer. Returns whether `op` is the id of the request for the entry.
@@ -113,7 +113,7 @@ impl Candidacy {
             return false;
         }
         if !self.left_out {
-            core.note(StoreOperation::Standing, result);
+            core.problems.record(StoreOperation::Standing, result);
         }
         self.entry_changed(core, now, result);
         self.is_taken = matches!(result, Err(failure) if failure.kind == FailureKind::Held);
@@ -132,7 +132,7 @@ impl Candidacy {
         let is_listed = entry.is_some();
         let left_out = is_full && !is_listed;
         if core::mem::replace(&mut self.left_out, left_out) != left_out {
-            core.note(StoreOperation::Standing, &self.room());
+            core.problems.record(StoreOperation::Standing, &self.room());
         }
         if is_listed {
             self.entry_backoff.reset();
@@ -179,7 +179,7 @@ impl Candidacy {
             }
             Err(failure) => match failure.kind {
                 FailureKind::Denied | FailureKind::Refused => {
-                    core.disable_feature(Feature::Candidates, failure);
+                    core.problems.disable(Feature::Candidates, failure);
                     Duration::ZERO
                 }
                 // There is no entry, which is what we asked for. Or another session holds it, until

@@ -16,7 +16,7 @@ use core::time::Duration;
 use super::{Action, CALL_TIMEOUT, DeadlineReason, MachineContext};
 use crate::election::call::{Call, Change};
 use crate::election::rules::Rule;
-use crate::election::status::{Ending, Occupant, StoreOperation};
+use crate::election::status::{Ending, Occupant};
 use crate::election::target::{Blocker, VipTarget};
 use crate::election::time::Timestamp;
 
@@ -129,7 +129,7 @@ impl MachineContext {
         if !self.skips_wait() || !self.keeps(Rule::PreparedLeaderGivesWay) {
             return;
         }
-        let target = self.vip.as_ref().map(|vip| vip.order.target);
+        let target = self.vip.order().map(|order| order.target);
         if self.has_trace_of_leader() || target != Some(VipTarget::Absent) {
             self.first_leader.rival = Some(rival);
             self.first_leader.skipped_until = None;
@@ -169,7 +169,7 @@ impl MachineContext {
     /// Asks for the addresses if that is due.
     pub(super) fn probe(&mut self, now: Timestamp) {
         let (interval, may_probe) = (self.probe_interval(), self.may_probe());
-        let lacks_store = self.lacks_store();
+        let lacks_store = self.problems.lacks_store();
         let own = &mut self.first_leader;
         // Nobody knows who would have answered in a time without questions.
         let has_paused = own.asked_at.is_none() && own.due.is_some_and(|due| now > due + interval);
@@ -180,7 +180,7 @@ impl MachineContext {
             own.asked_at = Some(now);
             let is_urgent = own.probes < PROBES && own.occupant.is_none();
             self.old_holder.forget_answers();
-            self.actions.push(Action::Probe { is_urgent });
+            self.outbox.push(Action::Probe { is_urgent });
         }
     }
 
@@ -209,7 +209,7 @@ impl MachineContext {
             && self.is_named()
             && let Some(index) = self.group.request().map(|request| request.index)
         {
-            self.call(
+            self.outbox.call(
                 now,
                 CALL_TIMEOUT,
                 Call::Change(Change::DropSwitchover { index }),
@@ -224,12 +224,7 @@ impl MachineContext {
             && !is_about_to_lead
             && self.prepares_to_lead()
             && self.first_leader.asked_at.is_none()
-            && !self.lacks_store()
-    }
-
-    /// The other group cannot fail over while the store is silent, so that time must not count.
-    pub(super) fn lacks_store(&self) -> bool {
-        self.troubles.contains_key(&StoreOperation::Renewing)
+            && !self.problems.lacks_store()
     }
 
     fn needed_silence(&self) -> Duration {

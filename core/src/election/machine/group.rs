@@ -284,7 +284,7 @@ fn draw(group: GroupId, value: &str) -> u64 {
 
 impl MachineContext {
     pub(super) fn has_candidates(&self) -> bool {
-        self.params.options.candidates && self.has(Feature::Candidates)
+        self.params.options.candidates && self.problems.allows(Feature::Candidates)
     }
 
     /// Returns the candidate that should get the lock from `own`: the one with the trigger value
@@ -351,7 +351,7 @@ impl MachineContext {
 
     pub(super) fn is_fit(&self) -> bool {
         !self.params.options.witness
-            && !self.has_withdrawn
+            && !self.departure.has_withdrawn()
             && matches!(self.fitness(), Health::Good | Health::Failing { .. })
     }
 
@@ -392,22 +392,8 @@ impl MachineContext {
     /// off should not be, so that nobody hands it the lock. It may still acquire a free lock,
     /// because it may be wrong about being cut off.
     pub(super) fn stands(&self) -> bool {
-        let can_lead = self.may_lead() && self.setback().is_none() && !self.is_cut_off();
-        !self.stopping && (can_lead || self.params.options.witness)
-    }
-
-    /// Does without a feature for as long as this session lives. The next session tries it again,
-    /// because people may have changed the rights by then.
-    pub(super) fn disable_feature(&mut self, feature: Feature, failure: &Failure) {
-        self.without.insert(feature);
-        self.troubles.remove(&feature.doing());
-        self.lost
-            .entry(feature)
-            .or_insert_with(|| failure.message.clone());
-    }
-
-    pub(super) fn has(&self, feature: Feature) -> bool {
-        !self.without.contains(&feature)
+        let can_lead = self.may_lead() && self.flaps.hold_down().is_none() && !self.is_cut_off();
+        !self.departure.is_stopping() && (can_lead || self.params.options.witness)
     }
 }
 

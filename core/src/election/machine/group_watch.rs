@@ -57,7 +57,9 @@ impl GroupWatch {
             core.watch_timeout()
         };
         self.watch
-            .send_if_due(core, now, timeout, || Call::WatchGroup { index });
+            .send_if_due(&mut core.outbox, now, timeout, || Call::WatchGroup {
+                index,
+            });
     }
 
     /// Handles an answer. Returns whether the group was read, or `None` if `op` is the id of another request.
@@ -76,8 +78,8 @@ impl GroupWatch {
         let read = match result {
             Ok(Answer::Group(read)) => read.clone(),
             // Only the next session would try again, and a host that is ill may never get one.
-            Err(failure) if failure.is_final() && !core.lacks_session => {
-                core.disable_feature(Feature::Candidates, failure);
+            Err(failure) if failure.is_final() && !core.sessions.is_lacking() => {
+                core.problems.disable(Feature::Candidates, failure);
                 return Some(false);
             }
             Ok(_) | Err(_) => {
@@ -106,10 +108,10 @@ impl GroupWatch {
             sent_at + WATCH_PACE
         });
         for candidate in &read.candidates {
-            core.others_lock_delay = core.others_lock_delay.max(candidate.lock_delay);
+            core.lock_delays.record(candidate.lock_delay);
         }
         core.look_for_twin(now, &read);
-        core.look_for_end_of_pause(&read);
+        core.flaps.record_known_hosts(&read, &core.params.value);
         core.history.note_list(&read);
         core.record_marks(&read);
         core.record_new_addresses(&read);

@@ -421,7 +421,7 @@ impl MachineContext {
     /// Waits for a leader that the store has forgotten.
     fn wait_for_forgotten_leader(&mut self, now: Timestamp, index: u64) {
         let mut wait = self.longest_wait();
-        if self.question.is_open() {
+        if self.lock_delays.is_open() {
             // A holder was seen, and its lock-delay may be any. The restored store does not know it.
             wait = wait.max(MAX_LOCK_DELAY + WAIT_EXTRA);
         }

@@ -1,13 +1,12 @@
 //! Pure: getting a session, and never a second one that would be renewed as well.
 
-use alloc::format;
-use alloc::string::String;
 use core::time::Duration;
 
 use super::attempt::Attempt;
+use super::predecessor::Leftover;
 use super::resigning::{DEREGISTER_TIMEOUT, Resigning};
 use super::session::Session;
-use super::{CALL_TIMEOUT, DeadlineReason, Leftover, MachineContext, State};
+use super::{CALL_TIMEOUT, DeadlineReason, MachineContext, State};
 use crate::election::backoff::{Backoff, jitter};
 use crate::election::call::{Answer, Call, Failure, FailureKind, OpId};
 use crate::election::note::SessionRecord;
@@ -43,13 +42,13 @@ pub(super) struct Joining {
 impl Joining {
     pub(super) fn new(core: &mut MachineContext, now: Timestamp) -> Self {
         // The token may have been given more rights since the last session was created.
-        core.without.clear();
+        core.problems.enable_all();
         core.recheck_drain();
         Self {
             attempt: Attempt::Due(now),
             backoff: Backoff::default(),
             unanswered: false,
-            leftover: core.leftover.take(),
+            leftover: core.sessions.take_leftover(),
             searches: 0,
             registering: false,
             deregistering: false,
@@ -62,19 +61,22 @@ impl Joining {
 
     pub(super) fn send(&mut self, core: &mut MachineContext, now: Timestamp) {
         if let Attempt::Due(_) = self.attempt
-            && core.stopping
+            && core.departure.is_stopping()
             && core.liveness.may_exist()
         {
             self.deregistering = true;
             self.attempt = Attempt::Due(now);
-            self.attempt.send_if_due(core, now, DEREGISTER_TIMEOUT, || {
-                Call::DeregisterLivenessCheck
-            });
+            self.attempt
+                .send_if_due(&mut core.outbox, now, DEREGISTER_TIMEOUT, || {
+                    Call::DeregisterLivenessCheck
+                });
             return;
         }
         let find = match &self.leftover {
             Some((name, id)) => Some((name.clone(), id.clone())),
-            None => self.unanswered.then(|| (our_name(core), None)),
+            None => self
+                .unanswered
+                .then(|| (core.sessions.next_name(&core.params.session_name), None)),
         };
         match self.attempt {
             Attempt::Due(at) if at <= now => {}
@@ -86,8 +88,9 @@ impl Joining {
             Some((name, id)) => Call::FindSession { name, id },
             None if self.registering => Call::RegisterLivenessCheck { leads: false },
             None => {
-                let name = our_name(core);
-                core.remember(SessionRecord::Creating { name: name.clone() });
+                let name = core.sessions.next_name(&core.params.session_name);
+                core.outbox
+                    .remember(SessionRecord::Creating { name: name.clone() });
                 Call::CreateSession { name, liveness }
             }
         };
@@ -96,7 +99,8 @@ impl Joining {
             true => self.backoff.patience(CALL_TIMEOUT),
             false => CALL_TIMEOUT,
         };
-        self.attempt.send_if_due(core, now, timeout, || call);
+        self.attempt
+            .send_if_due(&mut core.outbox, now, timeout, || call);
         if core.liveness.is_registered() {
             core.feed(now, false);
         }
@@ -106,11 +110,15 @@ impl Joining {
     /// for, so that its session can be destroyed.
     pub(super) fn next_state(&self, core: &MachineContext) -> Option<State> {
         match &self.attempt {
-            Attempt::Due(_) if core.stopping && core.liveness.may_exist() => None,
-            Attempt::Due(_) if core.stopping && (self.unanswered || self.leftover.is_some()) => {
+            Attempt::Due(_) if core.departure.is_stopping() && core.liveness.may_exist() => None,
+            Attempt::Due(_)
+                if core.departure.is_stopping() && (self.unanswered || self.leftover.is_some()) =>
+            {
                 Some(State::Stopped(Outcome::SessionLeft))
             }
-            Attempt::Due(_) if core.stopping => Some(State::Stopped(Outcome::Stopped)),
+            Attempt::Due(_) if core.departure.is_stopping() => {
+                Some(State::Stopped(Outcome::Stopped))
+            }
             Attempt::Due(_) | Attempt::Sent(_) => None,
         }
     }
@@ -129,7 +137,9 @@ impl Joining {
             self.attempt = Attempt::Due(now);
             return None;
         }
-        core.lacks_session |= result.is_err();
+        if result.is_err() {
+            core.sessions.record_lack();
+        }
         let is_ill = |failure: &Failure| {
             matches!(
                 failure.kind,
@@ -140,15 +150,15 @@ impl Joining {
             // Creating a session takes several requests, and its check must pass until the session
             // exists. It also tells the other hosts that this one is ill, and not off. That prolongs no
             // lease, and an earlier session that is bound to the same liveness check ends with its TTL.
-            core.record_sign_of_life();
+            core.liveness.record_sign_of_life();
         }
         if self.registering {
-            core.note(StoreOperation::Living, &result);
+            core.problems.record(StoreOperation::Living, &result);
             self.attempt =
                 Attempt::Due(self.service_registered(core, now, sent.issued_at, &result));
             return None;
         }
-        core.note(StoreOperation::Joining, &result);
+        core.problems.record(StoreOperation::Joining, &result);
         self.attempt = match result {
             Ok(Answer::Created(session)) => {
                 return Some(joined(core, now, session, Some(sent.issued_at)));
@@ -215,7 +225,7 @@ impl Joining {
                 now
             }
             Err(failure) if failure.is_final() => {
-                core.disable_feature(Feature::Liveness, failure);
+                core.problems.disable(Feature::Liveness, failure);
                 now
             }
             Err(_) => now + self.backoff.next(&mut core.rng),
@@ -237,14 +247,12 @@ impl Joining {
     /// session that nobody renews, so the next session gets another name and is not taken for that
     /// one.
     fn give_up_searching(&mut self, core: &mut MachineContext) {
-        core.sessions += u64::from(self.unanswered);
+        if self.unanswered {
+            core.sessions.use_name();
+        }
         self.unanswered = false;
         self.leftover = None;
     }
-}
-
-fn our_name(core: &MachineContext) -> String {
-    format!("{}-{}", core.params.session_name, core.sessions)
 }
 
 fn joined(
@@ -253,18 +261,16 @@ fn joined(
     session: SessionId,
     made_at: Option<Timestamp>,
 ) -> State {
-    let name = our_name(core);
-    core.sessions += 1;
+    let name = core.sessions.next_name(&core.params.session_name);
+    core.sessions.use_name();
     core.record_session(&session);
-    core.troubles.clear();
-    // What was found out without a session may be old.
-    core.without.remove(&Feature::Candidates);
+    core.problems.begin_session();
     core.recheck_drain();
-    core.remember(SessionRecord::Live {
+    core.outbox.remember(SessionRecord::Live {
         name: name.clone(),
         session: session.clone(),
     });
-    if core.stopping {
+    if core.departure.is_stopping() {
         return State::Resigning(Resigning::holding_nothing(session, now));
     }
     State::InSession(Session::new(core, name, session, made_at, now))

@@ -88,7 +88,8 @@ impl Leading {
         if may_refuse && (self.moves.is_pending() || is_paused) {
             return None;
         }
-        core.take_turn(self.is_proof_old(now))?;
+        core.departure
+            .take_permit(&core.params.pacing, self.is_proof_old(now))?;
         if !may_refuse {
             return Some((ending, plan));
         }
@@ -109,7 +110,7 @@ impl Leading {
         let Some(refused) = self.moves.looked(core, now, stays_for, is_seen) else {
             return;
         };
-        core.refused_move = Some(refused);
+        core.notes.record_refused_move(refused);
         self.restore = Some(Attempt::Due(now));
         if let Some(request) = self.new_request(core) {
             self.dropping = Some((request.index, Some(Attempt::Due(now))));
@@ -216,7 +217,7 @@ impl Leading {
         let (request, taken_at) = (core.group.request()?, self.tenure.taken_at?);
         let known = |(index, _): &(u64, _)| *index >= request.index;
         // A request that waits for its turn, or for vip-manager, is followed.
-        if core.wants_turn
+        if core.departure.wants_permit()
             || self.moves.is_pending()
             || core.is_unprepared_for(request)
             || self.dropping.as_ref().is_some_and(known)
@@ -255,7 +256,9 @@ impl Leading {
         };
         self.dropping = Some((request.index, Some(Attempt::Due(now))));
         let is_fulfilled = old && core.is_named() || request.is_warning();
-        core.refused_request = (!is_fulfilled).then_some(why);
+        if !is_fulfilled {
+            core.notes.record_refused_request(why);
+        }
     }
 
     pub(super) fn deadlines(
@@ -266,7 +269,8 @@ impl Leading {
     ) {
         let challenged_at = self.challengers(core, own).map(|(_, at)| at).min();
         // For a check that fails, each confirm and each heartbeat is soon enough.
-        let challenged_at = challenged_at.filter(|_| !core.wants_turn && !core.is_failing());
+        let challenged_at =
+            challenged_at.filter(|_| !core.departure.wants_permit() && !core.is_failing());
         let is_moving = self.moves.is_pending() || self.moves.is_drain_paused();
         let challenged_at = challenged_at.filter(|_| !is_moving);
         into.extend(self.moves.deadline());
@@ -332,15 +336,18 @@ impl Leading {
         // Beside the answers of the voters, a proof is of use however late it comes.
         let counts = match backed {
             Some(_) => CALL_TIMEOUT,
-            None => core.longest_answer(&terms),
+            None => core.vip.longest_answer(&terms),
         };
         let confirm = || match by_read {
             true => Call::Read,
             false => Call::RenewSession(own.clone()),
         };
-        if self.confirm.send_if_due(core, now, pace, counts, confirm) {
+        if self
+            .confirm
+            .send_if_due(&mut core.outbox, now, pace, counts, confirm)
+        {
             // An overdue confirm counts like one that has failed.
-            core.record_sign_of_life();
+            core.liveness.record_sign_of_life();
         }
         let is_late = now >= self.tenure.proven_at + terms.confirm_interval() * 2;
         core.rely_on_voters(now, is_late);
@@ -352,12 +359,12 @@ impl Leading {
         self.drop_request(core, now, own);
         if let Some((index, Some(attempt))) = &mut self.dropping {
             let index = *index;
-            attempt.send_if_due(core, now, CALL_TIMEOUT, || {
+            attempt.send_if_due(&mut core.outbox, now, CALL_TIMEOUT, || {
                 Call::Change(Change::DropSwitchover { index })
             });
         }
         if let Some(restore) = &mut self.restore {
-            restore.send_if_due(core, now, CALL_TIMEOUT, || {
+            restore.send_if_due(&mut core.outbox, now, CALL_TIMEOUT, || {
                 Call::Change(Change::Restore(own.clone()))
             });
         }
@@ -409,7 +416,7 @@ impl Leading {
             if matches!(&result, Ok(Answer::Lock(read)) if core.is_overtaken(sent, &read.state)) {
                 return None;
             }
-            core.note(StoreOperation::Reading, &result);
+            core.problems.record(StoreOperation::Reading, &result);
             return self.confirmed(core, now, sent, own, result);
         }
         if let Some((_, attempt)) = &mut self.dropping
@@ -423,7 +430,7 @@ impl Leading {
             return None;
         }
         self.restore.as_ref()?.answered_by(op)?;
-        core.note(StoreOperation::Locking, &result);
+        core.problems.record(StoreOperation::Locking, &result);
         // The next confirm will show whether that worked.
         self.restore = Some(Attempt::Due(now + RETRY_PAUSE));
         None
@@ -444,7 +451,7 @@ impl Leading {
                 self.prolong(core, sent, now, again, true);
                 return None;
             }
-            core.record_sign_of_life();
+            core.liveness.record_sign_of_life();
             // A confirm that timed out has used up its interval. One that failed at once is
             // repeated after a part of the interval.
             let retry = now + jitter(interval / 4, &mut core.rng);
@@ -469,14 +476,14 @@ impl Leading {
                 core.observe_lock(now, *index, *list);
                 core.backing.proof_took = now.since(sent.issued_at);
                 self.prolong(core, sent, now, again, core.read_gives_lease(*list));
-                core.record_sign_of_life();
+                core.liveness.record_sign_of_life();
                 core.peers.beat_now(now);
                 self.tenure.taken_at = self.tenure.taken_at.or(state.index());
                 let is_vacated = self.is_left_vacated(core, state);
                 match &self.restore {
                     None if self.moves.is_pending() => {}
                     None if !is_ours(core, own, state) => {
-                        core.overwritten += 1;
+                        core.notes.record_overwrite();
                         self.restore = Some(Attempt::Due(now));
                     }
                     None if is_vacated => self.restore = Some(Attempt::Due(now)),

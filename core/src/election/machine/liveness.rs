@@ -7,12 +7,15 @@
 //! Until then, this daemon rides out a Consul that has no leader. When Consul has a leader again,
 //! it must not end our session because of that time. Passing the check too often makes a session
 //! live longer, but never a lease.
+//!
+//! Invariant: at most one request is in flight, and each needs a new sign of life.
 
 use core::time::Duration;
 
-use super::{CALL_TIMEOUT, MachineContext};
+use super::CALL_TIMEOUT;
+use super::outbox::Outbox;
 use crate::election::call::{Answer, Call, Failure, FailureKind, OpId, Pending};
-use crate::election::status::{Feature, StoreOperation};
+use crate::election::lease::LeaseTerms;
 use crate::election::time::Timestamp;
 
 #[derive(Debug, Default)]
@@ -54,49 +57,35 @@ impl Liveness {
     pub(super) fn may_exist(&self) -> bool {
         self.may_exist
     }
-}
-
-impl MachineContext {
-    /// Returns the TTL of the check, if there is one.
-    pub(super) fn liveness_ttl(&self) -> Option<Duration> {
-        let ttl = self.params.options.liveness_ttl?;
-        self.has(Feature::Liveness).then_some(ttl)
-    }
-
-    /// Returns the interval between two renewals of a session, if nothing else proves that we are
-    /// alive.
-    pub(super) fn renewal_interval(&self) -> Duration {
-        let third = self.params.terms.ttl() / 3;
-        let feeding = self
-            .liveness_ttl()
-            .map(|ttl| self.params.terms.feed_interval(ttl));
-        feeding.map_or(third, |feeding| third.min(feeding))
-    }
 
     /// Records a sign of life: a renewal or a confirm was answered, or has failed while the last
     /// proof is still good.
     pub(super) fn record_sign_of_life(&mut self) {
-        self.liveness.due = true;
+        self.due = true;
     }
 
     /// Passes the check if there was a sign of life, and the check was last passed long enough ago.
-    pub(super) fn feed(&mut self, now: Timestamp, leads: bool) {
-        if self.liveness.under_way.is_some() {
+    pub(super) fn refresh(
+        &mut self,
+        now: Timestamp,
+        leads: bool,
+        ttl: Option<Duration>,
+        terms: &LeaseTerms,
+        outbox: &mut Outbox,
+    ) {
+        if self.under_way.is_some() {
             // A sign of life that comes meanwhile counts when this request is answered.
             return;
         }
-        let alive = core::mem::take(&mut self.liveness.due);
-        let Some(ttl) = self.liveness_ttl() else {
+        let alive = core::mem::take(&mut self.due);
+        let Some(ttl) = ttl else {
             return;
         };
-        let interval = self.params.terms.feed_interval(ttl);
-        let wrong = self.liveness.registered_leads != Some(leads);
+        let interval = terms.feed_interval(ttl);
+        let wrong = self.registered_leads != Some(leads);
         // There is about one sign of life per interval. Passing the check a little early is in
         // time, but leaving one out would be late.
-        let due = self
-            .liveness
-            .fed_at
-            .is_none_or(|at| now >= at + interval * 3 / 4);
+        let due = self.fed_at.is_none_or(|at| now >= at + interval * 3 / 4);
         if !alive || !(due || wrong) {
             return;
         }
@@ -105,39 +94,31 @@ impl MachineContext {
         } else {
             Call::PassLivenessCheck
         };
-        self.liveness.fed_at = Some(now);
+        self.fed_at = Some(now);
         // The check is passed more often for the sake of a takeover. That leaves a slow store no less time to answer.
-        let timeout = match self.params.terms.may_be_direct() {
+        let timeout = match terms.may_be_direct() {
             true => ttl / 3,
             false => interval,
         };
-        let pending = self.call(now, timeout.min(CALL_TIMEOUT / 2), call);
-        self.liveness.under_way = Some((pending, wrong.then_some(leads)));
+        let pending = outbox.call(now, timeout.min(CALL_TIMEOUT / 2), call);
+        self.under_way = Some((pending, wrong.then_some(leads)));
     }
 
     /// Handles an answer. Returns whether `op` is the id of a request for the liveness check.
-    pub(super) fn liveness_completed(
-        &mut self,
-        op: OpId,
-        result: &Result<Answer, Failure>,
-    ) -> bool {
-        let Some((_, registered_leads)) = self
-            .liveness
-            .under_way
-            .take_if(|(pending, _)| pending.op == op)
+    pub(super) fn completed(&mut self, op: OpId, result: &Result<Answer, Failure>) -> bool {
+        let Some((_, registered_leads)) = self.under_way.take_if(|(pending, _)| pending.op == op)
         else {
             return false;
         };
-        self.note(StoreOperation::Living, result);
+
         match result {
             Ok(_) => {
-                self.liveness.registered_leads =
-                    registered_leads.or(self.liveness.registered_leads);
-                self.liveness.may_exist |= registered_leads.is_some();
+                self.registered_leads = registered_leads.or(self.registered_leads);
+                self.may_exist |= registered_leads.is_some();
             }
             Err(failure) => match failure.kind {
                 // The agent was restarted, and does not know the check any more.
-                FailureKind::CheckMissing => self.liveness.forget(),
+                FailureKind::CheckMissing => self.forget(),
                 // A session that is bound to the check cannot do without it. So the check is tried
                 // again even if it was refused.
                 FailureKind::Denied
@@ -149,7 +130,7 @@ impl MachineContext {
                 | FailureKind::Held
                 | FailureKind::LockDelayed
                 | FailureKind::Changed
-                | FailureKind::Unavailable => self.liveness.fed_at = None,
+                | FailureKind::Unavailable => self.fed_at = None,
             },
         }
         true

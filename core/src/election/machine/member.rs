@@ -14,10 +14,8 @@ use super::resigning::Resigning;
 use super::session::Session;
 use super::standby::Standby;
 use super::tenure::Tenure;
-use super::times::DELAY_AFTER_SETBACK;
 use super::watch::{Hint, Watches};
 use super::{DeadlineReason, MachineContext, State};
-use crate::election::backoff::jitter;
 use crate::election::call::{Answer, Failure, OpId};
 use crate::election::session::SessionId;
 use crate::election::status::{Ending, StoreOperation};
@@ -108,8 +106,8 @@ impl Member {
         session: Option<&Session>,
         into: &mut Vec<(Timestamp, DeadlineReason)>,
     ) {
-        into.extend(core.question.deadline());
-        into.extend(core.setback_deadline());
+        into.extend(core.lock_delays.deadline());
+        into.extend(core.flaps.deadline());
         self.watches.deadlines(into);
         into.extend(self.group_watch.deadline(core));
         into.extend(self.entry.deadline(core, session));
@@ -170,7 +168,7 @@ impl Member {
             core.feed(now, self.leading().is_some() || core.carried.is_some());
         }
         self.watches.send(core, now);
-        core.send_question(now);
+        core.lock_delays.send(now, &mut core.outbox);
         self.group_watch.send(core, now);
         if let Some(session) = &mut session {
             session.candidacy.send(core, now, &session.id);
@@ -185,7 +183,7 @@ impl Member {
         session: &Session,
     ) -> Option<State> {
         if let Some(rival) = core.first_leader.rival.take() {
-            core.ending = Some(ending_beside(rival));
+            core.departure.record_reason(ending_beside(rival));
             return Some(State::Resigning(Resigning::retracting(session, now)));
         }
         if let Position::Standby(standby) = &mut self.position {
@@ -201,14 +199,15 @@ impl Member {
         match &mut self.position {
             Position::Leading(leading) if !leading.tenure.lease.is_live(now) => {
                 // The lock may well still be ours. If a proof shows that, this host leads again.
-                core.ending = Some(Ending::LeaseExpired);
+                core.departure.record_reason(Ending::LeaseExpired);
                 core.peers.hold_off(now);
                 self.position = Position::Standby(Standby::lapsed(core, now, leading.late));
                 self.next_state(core, now, session)
             }
-            Position::Leading(leading) if core.stopping => {
-                core.take_turn(leading.is_proof_old(now))?;
-                core.ending = Some(Ending::Stopping);
+            Position::Leading(leading) if core.departure.is_stopping() => {
+                core.departure
+                    .take_permit(&core.params.pacing, leading.is_proof_old(now))?;
+                core.departure.record_reason(Ending::Stopping);
                 Some(give_up(HandoverPlan::default()))
             }
             Position::Leading(leading) => {
@@ -220,31 +219,34 @@ impl Member {
                     }
                 };
                 if let Ending::Blocked(blocker) = &ending {
-                    core.record_setback(now, leading.tenure.since, blocker.clone());
+                    core.flaps
+                        .record_flap(now, leading.tenure.since, blocker.clone());
                 }
                 // A host that was not fit may try again as soon as it is fit. By then, the others
                 // have had their turn.
                 if !matches!(ending, Ending::Drained | Ending::Unhealthy(_)) {
-                    core.campaign_after = now + jitter(DELAY_AFTER_SETBACK, &mut core.rng);
+                    core.flaps.step_back(now, &mut core.rng);
                 }
-                core.ending = Some(ending);
+                core.departure.record_reason(ending);
                 Some(State::Resigning(resigning))
             }
             Position::Standby(standby)
-                if !core.stopping
+                if !core.departure.is_stopping()
                     && standby.proofs_come_too_late()
                     && core.eligible(&session.id, None).next().is_some() =>
             {
-                core.record_setback(now, now, Blocker::SlowConsul);
-                core.ending = Some(Ending::Blocked(Blocker::SlowConsul));
-                core.campaign_after = now + jitter(DELAY_AFTER_SETBACK, &mut core.rng);
+                core.flaps.record_flap(now, now, Blocker::SlowConsul);
+                core.departure
+                    .record_reason(Ending::Blocked(Blocker::SlowConsul));
+                core.flaps.step_back(now, &mut core.rng);
                 Some(give_up(HandoverPlan::default()))
             }
-            Position::Standby(standby) if core.stopping => {
+            Position::Standby(standby) if core.departure.is_stopping() => {
                 if core.params.pacing.leaving_needs_permit {
-                    core.take_turn(session.is_proof_old(core, now))?;
+                    core.departure
+                        .take_permit(&core.params.pacing, session.is_proof_old(core, now))?;
                 }
-                core.ending = Some(Ending::Stopping);
+                core.departure.record_reason(Ending::Stopping);
                 if standby.may_hold() {
                     return Some(give_up(HandoverPlan::default()));
                 }
@@ -287,7 +289,7 @@ impl Member {
         }
         let own = session.as_ref().map(|session| &session.id);
         let next = if let Some(hint) = self.watches.completed(core, now, op, &result) {
-            core.note(StoreOperation::Watching, &result);
+            core.problems.record(StoreOperation::Watching, &result);
             self.on_watch_result(core, now, own, hint?)
         } else {
             match &mut self.position {
@@ -305,7 +307,7 @@ impl Member {
             }
             Next::StandBy(standby, ending) => {
                 core.look_why_deposed(now);
-                core.ending = Some(ending);
+                core.departure.record_reason(ending);
                 core.peers.hold_off(now);
                 self.position = Position::Standby(standby);
                 // The session may have died together with the lock.
@@ -342,11 +344,11 @@ impl Member {
             }
             Position::Leading(_) => {
                 core.peers.hold_off(now);
-                core.ending = Some(Ending::SessionGone);
+                core.departure.record_reason(Ending::SessionGone);
             }
             standby @ Position::Standby(_) => {
                 self.position = standby;
-                core.ending = Some(Ending::SessionGone);
+                core.departure.record_reason(Ending::SessionGone);
             }
         }
         State::Resigning(Resigning::holding_nothing(session.id.clone(), now))

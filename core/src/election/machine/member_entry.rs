@@ -70,7 +70,8 @@ impl MemberEntry {
     fn change(&mut self, core: &mut MachineContext, now: Timestamp, change: Option<Change>) {
         if let Some(change) = change.filter(|_| now >= self.not_before) {
             self.not_before = now + core.queued_timeout(PACE);
-            core.call(now, core.queued_timeout(CALL_TIMEOUT), Call::Change(change));
+            core.outbox
+                .call(now, core.queued_timeout(CALL_TIMEOUT), Call::Change(change));
         }
     }
 }
@@ -82,7 +83,8 @@ impl MachineContext {
             .entry_with_our_name()
             .filter(|entry| Some(entry.contact) == self.contact);
         if let Some(own) = own.filter(|_| self.params.pacing.deletes_member_entry) {
-            self.call(now, CALL_TIMEOUT, Call::Change(deletion(own)));
+            self.outbox
+                .call(now, CALL_TIMEOUT, Call::Change(deletion(own)));
         }
     }
 
@@ -118,7 +120,7 @@ impl MachineContext {
 /// Returns how this host's own entry has to change. A host that is about to be a candidate writes none.
 fn wanted(core: &MachineContext, session: Option<&Session>) -> Option<Change> {
     let is_read = core.minds_voters() && core.group.members_since.is_some();
-    if !is_read || core.has_withdrawn || core.wants_turn {
+    if !is_read || core.departure.has_withdrawn() || core.departure.wants_permit() {
         return None;
     }
     let is_renamed =

@@ -292,7 +292,7 @@ impl MachineContext {
 
     /// A leader that cannot add its own addresses takes nothing back, so that the next one need not wait.
     fn choose_unserved(&mut self) {
-        let report = self.vip.as_ref().and_then(|vip| vip.report.as_ref());
+        let report = self.vip.report();
         let wait = &mut self.group.new_addresses;
         if !report.is_some_and(|report| report.held) {
             wait.has_chosen = false;
@@ -335,7 +335,7 @@ impl MachineContext {
 
     /// A host without a carrier hears nobody. And while the store is silent, another group that has the address cannot fail over.
     fn silence_counts(&self) -> bool {
-        let report = self.vip.as_ref().and_then(|vip| vip.report.as_ref());
-        report.is_some_and(|report| report.blocker.is_none()) && !self.lacks_store()
+        let report = self.vip.report();
+        report.is_some_and(|report| report.blocker.is_none()) && !self.problems.lacks_store()
     }
 }

@@ -10,7 +10,6 @@
 use core::time::Duration;
 
 use super::MachineContext;
-use super::shared::Vip;
 use crate::election::candidate::Contact;
 use crate::election::peer::{Datagram, Message};
 use crate::election::session::SessionId;
@@ -89,8 +88,7 @@ impl MachineContext {
 
     /// Tells the last leader that this host leads and has the address, if it waits for that.
     pub(super) fn send_receipt(&mut self, now: Timestamp, own: &SessionId) {
-        let is_up = |vip: &Vip| vip.report.as_ref().is_some_and(|report| report.held);
-        let has_address = self.vip.as_ref().is_none_or(is_up);
+        let has_address = self.vip.order().is_none() || self.vip.is_held();
         if let Some(contact) = self.receipt_to.take_if(|_| has_address) {
             self.say_given(now, contact, own, own);
         }
@@ -110,6 +108,6 @@ impl MachineContext {
                 group: self.params.group,
             },
         };
-        self.say(contact, datagram);
+        self.outbox.send(contact, datagram);
     }
 }

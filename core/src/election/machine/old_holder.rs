@@ -218,7 +218,7 @@ impl MachineContext {
         let own = &self.old_holder;
         let is_due = own.asking.is_none() && (!own.is_recent || own.silent_since.is_none());
         // Claims are heard from when the address is up. The first question covers the time before.
-        let report = self.vip.as_ref().and_then(|vip| vip.report.as_ref());
+        let report = self.vip.report();
         if is_due && report.is_some_and(|report| report.held) {
             self.ask_for_old_holder(now);
         }
@@ -233,7 +233,7 @@ impl MachineContext {
         // Without heartbeats, no host publishes an address.
         let here = self.contact.map(|contact| contact.address.ip());
         let knows_others = own.knows_group && own.hosts.iter().any(|host| Some(*host) != here);
-        self.actions.push(Action::AskForHolder {
+        self.outbox.push(Action::AskForHolder {
             hosts: (!counts_all && (knows_others || own.is_forced))
                 .then(|| own.hosts.clone().into()),
             last: own.found.filter(|_| own.silent_since.is_none()),

@@ -248,7 +248,7 @@ impl MachineContext {
                     self.peers.look = true;
                     // Answers that come later are of no use.
                     let within = interval * 3 / 2;
-                    self.actions.push(Action::AskNeighbours {
+                    self.outbox.push(Action::AskNeighbours {
                         leader: hearing.leader_host(),
                         within,
                     });
@@ -343,14 +343,14 @@ impl MachineContext {
         let (leader, silence) = (hearing.leader.clone(), hearing.silence(now));
         self.peers.misses_heartbeats |= hearing.is_missed();
         let call = Call::Depose(leader.session.clone());
-        let pending = self.call(now, DEPOSE_TIMEOUT, call);
+        let pending = self.outbox.call(now, DEPOSE_TIMEOUT, call);
         self.peers.deposing = Some((pending, leader, silence));
     }
 
     fn may_depose(&self) -> bool {
         self.peers.deposing.is_none()
             && self.stands()
-            && self.has(Feature::PeerWatch)
+            && self.problems.allows(Feature::PeerWatch)
             && !self
                 .listens_to()
                 .is_some_and(|leader| self.is_for_voters_to_take(leader))
@@ -452,7 +452,7 @@ impl MachineContext {
                     sequence: now.sequence(),
                     message,
                 };
-                self.say(contact, datagram);
+                self.outbox.send(contact, datagram);
             }
             Message::Heard { question, ago } => hearing.answered(now, question, ago, interval),
         }
@@ -468,17 +468,17 @@ impl MachineContext {
     ) -> Option<bool> {
         let deposing = &mut self.peers.deposing;
         let (_, leader, silence) = deposing.take_if(|(pending, _, _)| pending.op == op)?;
-        self.note(StoreOperation::Deposing, result);
+        self.problems.record(StoreOperation::Deposing, result);
         let gone = match result {
             Ok(_) => true,
             Err(failure) if failure.is_final() => {
-                self.disable_feature(Feature::PeerWatch, failure);
+                self.problems.disable(Feature::PeerWatch, failure);
                 false
             }
             Err(failure) => failure.kind == FailureKind::SessionGone,
         };
         if gone {
-            self.deposed = Some((leader, silence));
+            self.notes.record_deposed(leader, silence);
             self.peers.hold_off(now);
         } else {
             self.peers.not_before = self.peers.not_before.max(now + DEPOSE_PAUSE);

@@ -30,7 +30,7 @@ impl Preflight {
 
     pub(super) fn send(&mut self, core: &mut MachineContext, now: Timestamp) {
         self.read
-            .send_if_due(core, now, CALL_TIMEOUT, || Call::Read);
+            .send_if_due(&mut core.outbox, now, CALL_TIMEOUT, || Call::Read);
     }
 
     pub(super) fn completed(
@@ -41,7 +41,7 @@ impl Preflight {
         result: Result<Answer, Failure>,
     ) -> Option<State> {
         self.read.answered_by(op)?;
-        core.note(StoreOperation::Reading, &result);
+        core.problems.record(StoreOperation::Reading, &result);
         if let Ok(Answer::Lock(read)) = result {
             return Some(match read.state {
                 LockState::NotALock { found, .. } => State::Stopped(Outcome::NotALock(found)),

@@ -1,14 +1,22 @@
-//! Pure: asking how long Consul refuses the lock to others when the holder's session dies.
+//! Pure: learns the lock-delays of other hosts, from their entries and by asking the store about
+//! the holder's session.
 //!
-//! This request delays no other, and outlives the role that sent it. Its answer counts however late
-//! it comes, because a wait is as long as the longest lock-delay of any holder seen.
+//! The query delays no other request, and outlives the role that sent it. Its response counts
+//! however late it comes.
+//!
+//! Invariant: the longest known lock-delay never shrinks, because another leader may act for that
+//! long without our knowledge.
 
 use core::time::Duration;
 
 use super::attempt::Attempt;
-use super::{CALL_TIMEOUT, DeadlineReason, LOW_PRIORITY_DELAY, MachineContext};
+use super::outbox::Outbox;
+use super::times::WAIT_EXTRA;
+use super::{CALL_TIMEOUT, DeadlineReason, LOW_PRIORITY_DELAY};
 use crate::election::backoff::jitter;
 use crate::election::call::{Answer, Call, Failure, FailureKind, OpId};
+use crate::election::lease::LeaseTerms;
+use crate::election::rules::Rule;
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
@@ -16,18 +24,20 @@ use crate::election::time::Timestamp;
 const PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
-pub(super) struct LockDelayQuery {
+pub(super) struct LockDelays {
     /// The holder whose lock-delay is being asked for, until there is an answer.
     open: Option<(SessionId, Attempt)>,
     /// The holder that the last answer was about.
     answered: Option<SessionId>,
+    /// The longest lock-delay of any holder or candidate seen.
+    longest: Duration,
 }
 
-impl LockDelayQuery {
+impl LockDelays {
     /// Asks for the lock-delay of the session that holds the lock, unless it is known. The question
     /// is sent a moment later, because a new holder has just sent the read that it needs before it
     /// may take the address.
-    pub(super) fn about(&mut self, now: Timestamp, holder: &SessionId) {
+    pub(super) fn query(&mut self, now: Timestamp, holder: &SessionId) {
         let is_open = self.open.as_ref().is_some_and(|(open, _)| open == holder);
         if !is_open && self.answered.as_ref() != Some(holder) {
             self.open = Some((holder.clone(), Attempt::Due(now + LOW_PRIORITY_DELAY)));
@@ -43,27 +53,28 @@ impl LockDelayQuery {
         let (_, attempt) = self.open.as_ref()?;
         attempt.deadline(DeadlineReason::Retry)
     }
-}
 
-impl MachineContext {
-    pub(super) fn send_question(&mut self, now: Timestamp) {
-        let mut question = core::mem::take(&mut self.question);
-        if let Some((holder, attempt)) = &mut question.open {
-            attempt.send_if_due(self, now, CALL_TIMEOUT, || {
+    pub(crate) fn record(&mut self, lock_delay: Duration) {
+        self.longest = self.longest.max(lock_delay);
+    }
+
+    pub(crate) fn send(&mut self, now: Timestamp, outbox: &mut Outbox) {
+        if let Some((holder, attempt)) = &mut self.open {
+            attempt.send_if_due(outbox, now, CALL_TIMEOUT, || {
                 Call::SessionLockDelay(holder.clone())
             });
         }
-        self.question = question;
     }
 
     /// Handles an answer. Returns whether `op` is the id of this question.
-    pub(super) fn question_completed(
+    pub(super) fn completed(
         &mut self,
         now: Timestamp,
         op: OpId,
         result: &Result<Answer, Failure>,
+        rng: &mut fastrand::Rng,
     ) -> bool {
-        let Some((holder, attempt)) = &mut self.question.open else {
+        let Some((holder, attempt)) = &mut self.open else {
             return false;
         };
         if attempt.answered_by(op).is_none() {
@@ -77,12 +88,22 @@ impl MachineContext {
         };
         match known {
             Some(lock_delay) => {
-                self.others_lock_delay = self.others_lock_delay.max(lock_delay);
-                self.question.answered = Some(holder.clone());
-                self.question.open = None;
+                self.longest = self.longest.max(lock_delay);
+                self.answered = Some(holder.clone());
+                self.open = None;
             }
-            None => *attempt = Attempt::Due(now + jitter(PAUSE, &mut self.rng)),
+            None => *attempt = Attempt::Due(now + jitter(PAUSE, rng)),
         }
         true
+    }
+
+    /// Returns for how long the last leader, whoever it was, may still act after a proof that
+    /// nobody holds the lock.
+    pub(super) fn longest_wait(&self, terms: &LeaseTerms) -> Duration {
+        let others = match terms.keeps(Rule::LongestLockDelayWaited) {
+            true => self.longest,
+            false => Duration::ZERO,
+        };
+        terms.lock_delay().max(others) + WAIT_EXTRA
     }
 }

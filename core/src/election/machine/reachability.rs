@@ -160,7 +160,7 @@ impl MachineContext {
             },
         };
         if self.reachability.is_missed && found == Reachability::Answers {
-            self.say(
+            self.outbox.send(
                 contact,
                 Datagram {
                     message: Message::Question,
@@ -168,7 +168,7 @@ impl MachineContext {
                 },
             );
         }
-        self.say(contact, datagram);
+        self.outbox.send(contact, datagram);
     }
 
     pub(super) fn reachability_deadline(

@@ -62,7 +62,7 @@ impl MachineContext {
 
     /// Returns why this host cannot lead, if all its addresses are off, and removed or not known to be free.
     pub(super) fn blocker_of_marks(&self) -> Option<&Blocker> {
-        let report = self.vip.as_ref()?.report.as_ref()?;
+        let report = self.vip.report()?;
         let removed = self.group.removed.blocker.as_ref();
         // A lost carrier says more than the wait that it has interrupted.
         let new = self.group.new_addresses.blocker.as_ref();

@@ -10,10 +10,11 @@ impl Machine {
     /// Returns the state of the machine, as other parts of the daemon see it.
     pub fn status(&self) -> Status {
         let session = self.state.live_session();
+        let notes = self.core.notes.get().clone();
         let carried = self.core.carried.as_ref();
         let leads = carried.is_some() || self.member.leading().is_some();
         let standby = self.member.standby().filter(|_| self.takes_part());
-        let setback = self.core.setback().filter(|_| !leads);
+        let setback = self.core.flaps.hold_down().filter(|_| !leads);
         let vouches_for = standby.and_then(|standby| standby.vouches_for(&self.core, self.now));
         let holder = standby.and_then(Standby::holder);
         let holder = holder.filter(|holder| Some(&holder.session) != self.session().as_ref());
@@ -40,39 +41,34 @@ impl Machine {
             mismatch: self.core.mismatch(),
             holder,
             vouches_for: vouches_for.clone(),
-            ending: self.core.ending.clone(),
+            ending: self.core.departure.reason().cloned(),
             blocker: self.core.blocker().or(setback).cloned(),
             was_blocked: self.core.blocker().is_none() && setback.is_some(),
             is_prepared: standby.is_some_and(|it| it.is_prepared(&self.core, self.now)),
             lock_delay: standby
                 .and_then(|standby| standby.lock_delay(&self.core, self.now))
                 .filter(|_| vouches_for.is_none() && !leads),
-            trouble: self
-                .core
-                .troubles
-                .values()
-                .max_by_key(|trouble| trouble.severity())
-                .cloned(),
+            trouble: self.core.problems.worst().cloned(),
             not_a_lock: standby
                 .and_then(Standby::not_a_lock)
                 .filter(|_| !self.core.was_lock())
                 .cloned(),
-            overwritten: self.core.overwritten,
+            overwritten: notes.overwritten,
             health: self.core.fitness(),
             drained: self.core.is_drained(),
             candidate: session.is_some_and(|session| session.candidacy.registered)
                 && !self.core.params.options.witness,
-            lost: self.core.lost.clone(),
-            is_address_left: self.core.is_address_left,
-            handed_to: self.core.handed_to.clone(),
-            predecessor: self.core.predecessor.clone(),
+            lost: self.core.problems.lost_features().clone(),
+            is_address_left: self.core.vip.is_left_behind(),
+            handed_to: notes.handed_to,
+            predecessor: self.core.sessions.predecessor().cloned(),
             twin: self.core.twin.map(|(address, _)| address),
-            refused_request: self.core.refused_request.clone(),
-            refused_move: self.core.refused_move.clone(),
-            deposed: self.core.deposed.clone(),
+            refused_request: notes.refused_request,
+            refused_move: notes.refused_move,
+            deposed: notes.deposed,
             cut_off: self.core.is_cut_off(),
-            backing: self.core.shown_backing.clone(),
-            silent_hosts: self.core.shown_silent_hosts.clone(),
+            backing: notes.backing,
+            silent_hosts: notes.silent_hosts,
             caution: self.core.long_lease_reason().filter(|_| leads),
         }
     }
@@ -88,7 +84,8 @@ impl Machine {
             (None, _) => None,
         };
         let leads_since = self.member.leading().map(|leading| leading.tenure.since);
-        self.core.shown_silent_hosts = core.silent_hosts(now, leads_since);
-        self.core.shown_backing = shown.filter(|_| self.core.params.terms.is_managed());
+        let silent = core.silent_hosts(now, leads_since);
+        let shown = shown.filter(|_| core.params.terms.is_managed());
+        self.core.notes.record_voters(shown, silent);
     }
 }

@@ -267,10 +267,10 @@ impl Resigning {
     ) -> Option<State> {
         let terms = core.params.terms;
         if let Step::AddressOff { name, .. } = &self.step
-            && (core.vip_is_off() || !terms.keeps(Rule::ReleaseAfterAddressOff))
+            && (core.vip.is_off() || !terms.keeps(Rule::ReleaseAfterAddressOff))
         {
             self.step = if terms.keeps(Rule::SpentSessionNeverLeads) {
-                Step::Spend(core.remember(SessionRecord::Spent {
+                Step::Spend(core.outbox.remember(SessionRecord::Spent {
                     name: name.clone(),
                     session: self.session.clone(),
                 }))
@@ -284,10 +284,10 @@ impl Resigning {
             self.is_address_stuck = true;
             self.step = Step::Destroy(Attempt::Due(now));
         }
-        if matches!(self.step, Step::Stuck) && (core.vip_is_off() || core.stopping) {
+        if matches!(self.step, Step::Stuck) && (core.vip.is_off() || core.departure.is_stopping()) {
             return Some(State::Joining(Joining::new(core, now)));
         }
-        if core.stopping && !self.hurried {
+        if core.departure.is_stopping() && !self.hurried {
             self.hurried = true;
             self.tries = 0;
             if let Step::Destroy(Attempt::Due(_)) = self.step {
@@ -320,15 +320,15 @@ impl Resigning {
                 vacating.keep_session_alive(core, now, session);
             }
             Step::Withdraw { attempt, .. } => {
-                attempt.send_if_due(core, now, withdraw_timeout, || {
+                attempt.send_if_due(&mut core.outbox, now, withdraw_timeout, || {
                     Call::Change(Change::UnregisterCandidate(session.clone()))
                 });
             }
             Step::Look { attempt, .. } => {
-                attempt.send_if_due(core, now, withdraw_timeout, || Call::Read);
+                attempt.send_if_due(&mut core.outbox, now, withdraw_timeout, || Call::Read);
             }
             Step::HandOver(successor, attempt) => {
-                attempt.send_if_due(core, now, timeout, || {
+                attempt.send_if_due(&mut core.outbox, now, timeout, || {
                     Call::Change(Change::HandOver {
                         session: session.clone(),
                         registered,
@@ -338,7 +338,7 @@ impl Resigning {
                 });
             }
             Step::Release(attempt) => {
-                attempt.send_if_due(core, now, timeout, || {
+                attempt.send_if_due(&mut core.outbox, now, timeout, || {
                     Call::Change(Change::Release {
                         session: session.clone(),
                         registered,
@@ -347,19 +347,21 @@ impl Resigning {
             }
             Step::Retract(index, attempt) => {
                 let (index, voters) = (*index, core.voters_when_taken(true, false));
-                attempt.send_if_due(core, now, timeout, || match index {
+                attempt.send_if_due(&mut core.outbox, now, timeout, || match index {
                     Some(_) => Call::Change(Change::MarkAbandoned { index, voters }),
                     None => Call::Read,
                 });
             }
             Step::Deregister(attempt) => {
-                attempt.send_if_due(core, now, DEREGISTER_TIMEOUT, || {
+                attempt.send_if_due(&mut core.outbox, now, DEREGISTER_TIMEOUT, || {
                     Call::DeregisterLivenessCheck
                 });
             }
             Step::Destroy(attempt) => {
                 let timeout = self.backoff.patience(CALL_TIMEOUT / 2);
-                attempt.send_if_due(core, now, timeout, || Call::DestroySession(session.clone()));
+                attempt.send_if_due(&mut core.outbox, now, timeout, || {
+                    Call::DestroySession(session.clone())
+                });
             }
         }
     }
@@ -372,9 +374,12 @@ impl Resigning {
         }
         let to = self.plan.to.as_deref();
         // A successor does not ask the network, so only a host hands over that has had the address, and now has no copy of it.
-        let was_refused = matches!(core.ending, Some(Ending::Blocked(Blocker::Refused(_))));
+        let was_refused = matches!(
+            core.departure.reason(),
+            Some(Ending::Blocked(Blocker::Refused(_)))
+        );
         let has_had_it = !was_refused && (self.led_since.is_some() || !core.asks_for_old_holder());
-        let may_hand_over = has_had_it && !core.has_foreign_address();
+        let may_hand_over = has_had_it && !core.vip.has_foreign_copy();
         let successor =
             (core.has_candidates() && may_hand_over).then(|| core.successor(&self.session, to));
         match successor.flatten() {
@@ -392,7 +397,7 @@ impl Resigning {
         result: &Result<Answer, Failure>,
     ) -> Option<State> {
         let broken = !core.params.terms.keeps(Rule::SpentSessionNeverLeads);
-        (broken && result.is_err() && !core.stopping).then(|| {
+        (broken && result.is_err() && !core.departure.is_stopping()).then(|| {
             // Nothing is written down about this session, so it needs no name.
             State::InSession(Session::adopted(
                 core,
@@ -433,7 +438,7 @@ impl Resigning {
         if let Step::Vacate(vacating) = &mut self.step
             && vacating.looked(now, stays_for)
         {
-            core.is_address_left = is_seen;
+            core.vip.set_left_behind(is_seen);
             self.heard_until = Some(now + MANY_TIMEOUT);
             self.step = self.give_away(core, now);
         }
@@ -511,14 +516,14 @@ impl Resigning {
             }
             Step::HandOver(successor, attempt) => {
                 attempt.answered_by(op)?;
-                core.note(StoreOperation::Locking, &result);
+                core.problems.record(StoreOperation::Locking, &result);
                 self.has_given_away = result.is_ok();
                 if let Some(role) = self.lead_again(core, now, &result) {
                     return Some(role);
                 }
                 self.step = match &result {
                     Ok(_) => {
-                        core.handed_to = Some(successor.value.clone());
+                        core.notes.record_handover(successor.value.clone());
                         match core.notify_successor(now, &self.session, &successor.session) {
                             Some(notice) => Step::Receipt(notice),
                             None => Step::Destroy(Attempt::Due(now + LOW_PRIORITY_DELAY)),
@@ -534,7 +539,7 @@ impl Resigning {
             }
             Step::Release(attempt) => {
                 attempt.answered_by(op)?;
-                core.note(StoreOperation::Locking, &result);
+                core.problems.record(StoreOperation::Locking, &result);
                 self.has_given_away = result.is_ok();
                 if let Some(role) = self.lead_again(core, now, &result) {
                     return Some(role);
@@ -561,16 +566,18 @@ impl Resigning {
             }
             Step::Destroy(attempt) => {
                 attempt.answered_by(op)?;
-                core.note(StoreOperation::Leaving, &result);
+                core.problems.record(StoreOperation::Leaving, &result);
                 let gone = match &result {
                     Ok(_) => true,
                     Err(failure) => failure.kind == FailureKind::SessionGone,
                 };
                 self.tries += 1;
-                core.lacks_session |= !gone;
-                match (gone, core.stopping) {
+                if !gone {
+                    core.sessions.record_lack();
+                }
+                match (gone, core.departure.is_stopping()) {
                     (true, true) => {
-                        core.remember(SessionRecord::Nothing);
+                        core.outbox.remember(SessionRecord::Nothing);
                         if core.liveness.may_exist() {
                             self.step = Step::Deregister(Attempt::Due(now));
                             return None;
@@ -578,7 +585,7 @@ impl Resigning {
                         Some(State::Stopped(Outcome::Stopped))
                     }
                     (true, false) if self.is_address_stuck => {
-                        core.lacks_session = true;
+                        core.sessions.record_lack();
                         self.step = Step::Stuck;
                         None
                     }

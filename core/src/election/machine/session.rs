@@ -93,14 +93,14 @@ impl Session {
             // A renewal that was sent later has already been answered.
             return Some(false);
         }
-        core.note(StoreOperation::Renewing, result);
+        core.problems.record(StoreOperation::Renewing, result);
         let next = match failed {
             None => {
                 self.backoff.reset();
                 if self.is_proof_old(core, now) {
                     self.renewed_since = now;
                 }
-                core.record_sign_of_life();
+                core.liveness.record_sign_of_life();
                 self.proven_at = self.proven_at.max(Some(sent.issued_at));
                 let interval = renewal_interval(core, leads);
                 match core.params.pacing.aligns_renewals {
@@ -141,8 +141,11 @@ impl Session {
         let terms = core.params.terms;
         let pace = (terms.ttl() / 5).min(core.renewal_interval());
         let renewal = || Call::RenewSession(self.id.clone());
-        let counts = core.longest_answer(&terms);
-        if self.renewal.send_if_due(core, now, pace, counts, renewal) {
+        let counts = core.vip.longest_answer(&terms);
+        if self
+            .renewal
+            .send_if_due(&mut core.outbox, now, pace, counts, renewal)
+        {
             self.handle_late_renewal(core, now);
         }
     }
@@ -152,7 +155,7 @@ impl Session {
     fn handle_late_renewal(&self, core: &mut MachineContext, now: Timestamp) {
         let ttl = core.params.terms.ttl();
         if self.proven_at.is_some_and(|at| now < at + ttl) {
-            core.record_sign_of_life();
+            core.liveness.record_sign_of_life();
         }
     }
 }

@@ -1,13 +1,18 @@
-//! Pure: what happens after this host has led, and found that it cannot hold the address.
+//! Pure: flap damping, for a host that has led and found that it cannot hold the VIP.
 //!
 //! If this host is the preferred candidate, the others hand it the lock again and again, and each
 //! time it would take the address from a host that works. So from the second time on, it is not a
 //! candidate for a while, and that time grows. Nobody hands it the lock meanwhile. But if nobody
 //! leads, it still tries to, after the others. An operator who names the host in a switchover ends its pause.
+//!
+//! Invariant: this only delays an acquire or withholds a candidacy, for at most [`LONGEST_REST`]
+//! after each failure. Safety does not depend on it.
 
 use core::time::Duration;
 
-use super::{DeadlineReason, MachineContext};
+use super::DeadlineReason;
+use super::times::DELAY_AFTER_SETBACK;
+use crate::election::backoff::jitter;
 use crate::election::candidate::GroupRead;
 use crate::election::target::Blocker;
 use crate::election::time::Timestamp;
@@ -31,18 +36,36 @@ pub(super) struct FlapDamping {
     counts: bool,
     /// The index of this host's key below `hosts/`, as it was last read.
     known_at: u64,
+    campaign_after: Timestamp,
 }
 
-impl MachineContext {
+impl FlapDamping {
+    pub(crate) fn new(now: Timestamp) -> Self {
+        Self {
+            campaign_after: now,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the instant before which this host does not acquire the lock.
+    pub(crate) const fn campaign_after(&self) -> Timestamp {
+        self.campaign_after
+    }
+
+    /// Lets others go first after this host has stepped down.
+    pub(crate) fn step_back(&mut self, now: Timestamp, rng: &mut fastrand::Rng) {
+        self.campaign_after = now + jitter(DELAY_AFTER_SETBACK, rng);
+    }
+
+    /// Lets others go first at least until `until`.
+    pub(crate) fn delay_campaign(&mut self, until: Timestamp) {
+        self.campaign_after = self.campaign_after.max(until);
+    }
+
     /// Records that this host gives up the lock, which it has had since `led_since`, because it
     /// cannot hold the address.
-    pub(super) fn record_setback(
-        &mut self,
-        now: Timestamp,
-        led_since: Timestamp,
-        blocker: Blocker,
-    ) {
-        let FlapDamping { count, last, .. } = &mut self.setbacks;
+    pub(super) fn record_flap(&mut self, now: Timestamp, led_since: Timestamp, blocker: Blocker) {
+        let Self { count, last, .. } = self;
         let long_ago = last
             .as_ref()
             .is_none_or(|(_, until)| now >= *until + LONGEST_REST);
@@ -55,36 +78,36 @@ impl MachineContext {
         };
         *count = count.saturating_add(1);
         *last = Some((blocker, now + pause));
-        self.look_at_setbacks(now);
+        self.update(now);
     }
 
     /// Forgets all setbacks if this host's key below `hosts/` was written again, as `switchover HOST` does. A request would not
     /// do: the leader deletes one for a host that is no candidate, perhaps before that host has seen it.
-    pub(super) fn look_for_end_of_pause(&mut self, read: &GroupRead) {
-        let own = read.known.iter().find(|it| it.value == self.params.value);
-        if let Some(own) = own.filter(|own| own.index != self.setbacks.known_at) {
-            self.setbacks = FlapDamping {
+    pub(super) fn record_known_hosts(&mut self, read: &GroupRead, own_value: &str) {
+        let own = read.known.iter().find(|host| host.value == own_value);
+        if let Some(own) = own.filter(|own| own.index != self.known_at) {
+            *self = Self {
                 known_at: own.index,
-                ..FlapDamping::default()
+                ..Self::new(self.campaign_after)
             };
         }
     }
 
     /// Updates whether the last setback still counts. This comes before any decision.
-    pub(super) fn look_at_setbacks(&mut self, now: Timestamp) {
-        let last = self.setbacks.last.as_ref();
-        self.setbacks.counts = last.is_some_and(|(_, until)| now < *until);
+    pub(super) fn update(&mut self, now: Timestamp) {
+        let last = self.last.as_ref();
+        self.counts = last.is_some_and(|(_, until)| now < *until);
     }
 
     /// Returns why this host is not a candidate, although nothing prevents it from holding the
     /// address now.
-    pub(super) fn setback(&self) -> Option<&Blocker> {
-        let last = self.setbacks.last.as_ref().filter(|_| self.setbacks.counts);
+    pub(super) fn hold_down(&self) -> Option<&Blocker> {
+        let last = self.last.as_ref().filter(|_| self.counts);
         last.map(|(blocker, _)| blocker)
     }
 
-    pub(super) fn setback_deadline(&self) -> Option<(Timestamp, DeadlineReason)> {
-        let last = self.setbacks.last.as_ref().filter(|_| self.setbacks.counts);
+    pub(super) fn deadline(&self) -> Option<(Timestamp, DeadlineReason)> {
+        let last = self.last.as_ref().filter(|_| self.counts);
         last.map(|(_, until)| (*until, DeadlineReason::Retry))
     }
 }

@@ -12,7 +12,6 @@ use alloc::borrow::ToOwned;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::time::Duration;
 
 use self::lapse::Lapse;
 use self::requests::Request;
@@ -22,7 +21,7 @@ use super::leading::Leading;
 use super::member::Next;
 use super::peers::KnownLeader;
 use super::tenure::Tenure;
-use super::times::{DELAY_AFTER_SETBACK, WAIT_EXTRA};
+use super::times::DELAY_AFTER_SETBACK;
 use crate::election::backoff::Backoff;
 use crate::election::call::{OpId, Pending};
 use crate::election::lease::Lease;
@@ -91,19 +90,6 @@ enum Claim {
     Proof,
     /// A write at this index, because of the list beside the lock.
     Write(u64),
-}
-
-impl MachineContext {
-    /// Returns for how long the last leader, whoever it was, may still act after a proof that
-    /// nobody holds the lock.
-    pub(super) fn longest_wait(&self) -> Duration {
-        let terms = &self.params.terms;
-        let others = match terms.keeps(Rule::LongestLockDelayWaited) {
-            true => self.others_lock_delay,
-            false => Duration::ZERO,
-        };
-        terms.lock_delay().max(others) + WAIT_EXTRA
-    }
 }
 
 impl Standby {
@@ -273,10 +259,10 @@ impl Standby {
     }
 
     fn know(&mut self, core: &mut MachineContext, now: Timestamp, state: LockState) {
-        let lets_others_go_first = core.setback().is_some() || core.is_cut_off();
+        let lets_others_go_first = core.flaps.hold_down().is_some() || core.is_cut_off();
         if matches!(state, LockState::Released { .. }) && lets_others_go_first {
             // This host could not hold the address lately, or nobody could reach it here.
-            core.campaign_after = core.campaign_after.max(now + DELAY_AFTER_SETBACK);
+            core.flaps.delay_campaign(now + DELAY_AFTER_SETBACK);
         }
         if let LockState::Released { index } = state
             && self.released.is_none_or(|(seen, _)| seen != index)
@@ -284,7 +270,7 @@ impl Standby {
             self.released = Some((index, now));
         }
         if let LockState::Held { by, .. } = &state {
-            core.question.about(now, by);
+            core.lock_delays.query(now, by);
             self.held_at = state.index();
         } else if self
             .held_at
@@ -292,7 +278,7 @@ impl Standby {
             .is_some_and(|at| Some(at) == state.index())
         {
             // Another program has led, which leaves no trace on etcd: the lock says only how the tenure before that has ended.
-            core.campaign_after = core.campaign_after.max(now + core.longest_wait());
+            core.flaps.delay_campaign(now + core.longest_wait());
             if let Some((_, since)) = &mut self.abandoned {
                 *since = now;
             }

@@ -89,7 +89,7 @@ impl MachineContext {
         let carried = self.carried.as_mut().map(|carried| &mut carried.tenure);
         if let Some(tenure) = leading.or(carried) {
             tenure.vouch(now, backed);
-            self.record_sign_of_life();
+            self.liveness.record_sign_of_life();
         }
     }
 
@@ -106,7 +106,7 @@ impl MachineContext {
     /// Gives up leading without a session, if this host does.
     pub(super) fn drop_carried(&mut self, now: Timestamp, ending: Ending) {
         if self.carried.take().is_some() {
-            self.ending = Some(ending);
+            self.departure.record_reason(ending);
             self.peers.hold_off(now);
         }
     }
@@ -122,7 +122,7 @@ impl MachineContext {
             self.drop_carried(now, Ending::LeaseExpired);
         } else if let Some(rival) = self.first_leader.rival {
             self.drop_carried(now, ending_beside(rival));
-        } else if self.stopping {
+        } else if self.departure.is_stopping() {
             self.drop_carried(now, Ending::Stopping);
         } else if let Some(blocker) = self.blocker().cloned() {
             self.drop_carried(now, Ending::Blocked(blocker));
@@ -142,7 +142,7 @@ impl MachineContext {
 
     /// Returns whether a leader gives way to any host that is well.
     pub(super) fn gives_way(&self) -> bool {
-        (self.health == Health::Stale || self.is_drained() && !self.wants_turn)
+        (self.health == Health::Stale || self.is_drained() && !self.departure.wants_permit())
             && self.params.terms.keeps(Rule::StaleLeaderGivesWay)
     }
 }

@@ -62,10 +62,10 @@ impl Vacating {
         match &mut self.step {
             Step::Look(at) if *at <= now => {
                 self.step = Step::Looking;
-                core.actions.push(Action::LookForAddress);
+                core.outbox.push(Action::LookForAddress);
             }
             Step::Write(attempt) => {
-                attempt.send_if_due(core, now, timeout, || {
+                attempt.send_if_due(&mut core.outbox, now, timeout, || {
                     Call::Change(Change::Vacate(own.clone()))
                 });
             }
@@ -82,7 +82,9 @@ impl Vacating {
     ) {
         if self.written_at.is_some() {
             self.renewal
-                .send_if_due(core, now, CALL_TIMEOUT, || Call::RenewSession(own.clone()));
+                .send_if_due(&mut core.outbox, now, CALL_TIMEOUT, || {
+                    Call::RenewSession(own.clone())
+                });
             core.feed(now, true);
         }
     }
@@ -108,9 +110,9 @@ impl Vacating {
     ) -> bool {
         if let Some(sent) = self.renewal.answered_by(op) {
             self.renewal = Attempt::Due(sent.issued_at + core.renewal_interval());
-            core.record_sign_of_life();
+            core.liveness.record_sign_of_life();
         } else if matches!(&self.step, Step::Write(attempt) if attempt.answered_by(op).is_some()) {
-            core.note(StoreOperation::Locking, result);
+            core.problems.record(StoreOperation::Locking, result);
             (self.step, self.written_at) = (Step::Look(now), Some(now));
             return result.is_ok();
         }

@@ -84,7 +84,7 @@ impl Watches {
             let (call, index) = (watch.call, watch.index);
             watch
                 .attempt
-                .send_if_due(core, now, timeout, || call(index));
+                .send_if_due(&mut core.outbox, now, timeout, || call(index));
         }
     }
 

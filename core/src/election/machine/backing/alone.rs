@@ -29,7 +29,7 @@ pub(super) struct Warning {
 }
 
 impl Request {
-    pub(in crate::election::machine) fn is_warning(&self) -> bool {
+    pub(crate) fn is_warning(&self) -> bool {
         self.to.as_deref() == Some(QUORUM_ENDS)
     }
 }
@@ -37,11 +37,7 @@ impl Request {
 impl MachineContext {
     /// Takes note of the warning with this index, if there is one for this leader. This needs no deadline, because a leader
     /// is called for each heartbeat.
-    pub(in crate::election::machine) fn heed_warning(
-        &mut self,
-        now: Timestamp,
-        index: Option<u64>,
-    ) {
+    pub(crate) fn heed_warning(&mut self, now: Timestamp, index: Option<u64>) {
         let last_answer = self.backing.newest_answer();
         let index = index.filter(|_| self.keeps(Rule::WarningIsHeeded));
         let expires = self.keeps(Rule::WarningExpires);
@@ -60,7 +56,7 @@ impl MachineContext {
     }
 
     /// Returns whether this request is a warning, and the voters of this leader have not all vouched since.
-    pub(in crate::election::machine) fn is_unprepared_for(&self, request: &Request) -> bool {
+    pub(crate) fn is_unprepared_for(&self, request: &Request) -> bool {
         let warning = self.backing.warning;
         warning.is_some_and(|warning| {
             warning.index == request.index && self.backed() <= Some(warning.at)
@@ -80,7 +76,7 @@ impl MachineContext {
     }
 
     /// Returns whether no list that may be in force names another host.
-    pub(in crate::election::machine) fn lists_nobody_else(&self) -> bool {
+    pub(crate) fn lists_nobody_else(&self) -> bool {
         let mut lists = self.backing.lists.iter();
         match self.keeps(Rule::LoneListIsConfirmed) {
             true => lists.all(|list| list.others.is_empty()),

@@ -26,7 +26,7 @@ const STEADY: Duration = Duration::from_millis(900);
 
 impl MachineContext {
     /// Returns the terms of the lease of this host while it leads.
-    pub(in crate::election::machine) fn tenure_terms(&self) -> LeaseTerms {
+    pub(crate) fn tenure_terms(&self) -> LeaseTerms {
         let usual = self.params.terms;
         let is_direct = self.backing.wants_direct || self.may_have_direct_list();
         match is_direct && usual.keeps(Rule::LeaseFollowsList) {
@@ -36,31 +36,26 @@ impl MachineContext {
     }
 
     /// Returns whether a direct list of this process may be in force.
-    pub(in crate::election::machine) fn may_have_direct_list(&self) -> bool {
+    pub(crate) fn may_have_direct_list(&self) -> bool {
         self.backing.lists.iter().any(|list| list.is_direct)
     }
 
     /// Returns whether a read that shows our lock beside this list may start or prolong a lease. Beside a direct list
     /// it may not, because a voter may have sent its takeover already. A list of another process may be a direct one,
     /// or be about to be replaced by one.
-    pub(in crate::election::machine) fn read_gives_lease(&self, list: Option<ListNumber>) -> bool {
+    pub(crate) fn read_gives_lease(&self, list: Option<ListNumber>) -> bool {
         let is_plain = |sent: &SentList| sent.number == list && !sent.is_direct;
         list.is_none()
             || self.backing.lists.iter().any(is_plain)
             || !self.params.terms.keeps(Rule::DirectLeaseNeedsWrite)
     }
 
-    pub(in crate::election::machine) fn is_foreign_list(&self, list: Option<ListNumber>) -> bool {
+    pub(crate) fn is_foreign_list(&self, list: Option<ListNumber>) -> bool {
         list.is_some() && !self.backing.wrote(list) && !self.read_gives_lease(list)
     }
 
     /// Decides whether the list is to be direct.
-    pub(in crate::election::machine) fn choose_terms(
-        &mut self,
-        now: Timestamp,
-        own: &SessionId,
-        lease: &Lease,
-    ) {
+    pub(crate) fn choose_terms(&mut self, now: Timestamp, own: &SessionId, lease: &Lease) {
         self.look_for_missed_voter(now);
         let usual = self.params.terms;
         let is_first = self.backing.in_force.is_none()
@@ -110,7 +105,7 @@ impl MachineContext {
     /// Returns whether neither a host nor the store has been heard since all hosts fell silent. Such a leader asks for a
     /// proof, and keeps its direct list until that comes. A write might arrive although no answer does, and make the
     /// others wait for a long lease that this host never gets. A slow store leaves no time for that proof.
-    pub(in crate::election::machine) fn may_be_deaf(&self, now: Timestamp) -> bool {
+    pub(crate) fn may_be_deaf(&self, now: Timestamp) -> bool {
         let store_heard_at = self.backing.least_index.map(|(_, came_at)| came_at);
         let interval = self.params.options.peer_interval.unwrap_or_default();
         let silent_from = self.backing.newest_answer().map(|at| at + interval * 2);
@@ -120,12 +115,12 @@ impl MachineContext {
             && silent_from < Some(now)
     }
 
-    pub(in crate::election::machine) fn misses_voter(&self, now: Timestamp) -> bool {
+    pub(crate) fn misses_voter(&self, now: Timestamp) -> bool {
         self.voter_due_at().is_some_and(|at| now >= at)
     }
 
     /// Returns when the leader has to look whether it misses a voter.
-    pub(in crate::election::machine) fn voter_deadline(&self) -> Option<Timestamp> {
+    pub(crate) fn voter_deadline(&self) -> Option<Timestamp> {
         self.voter_due_at()
             .filter(|_| self.backing.missed_at.is_none())
     }
@@ -139,7 +134,7 @@ impl MachineContext {
     }
 
     /// Returns for how long a voter may be silent. Half of a direct lease is left for the write.
-    pub(in crate::election::machine) fn voter_patience(&self) -> Duration {
+    pub(crate) fn voter_patience(&self) -> Duration {
         let interval = self.params.options.peer_interval.unwrap_or_default();
         let terms = &self.params.terms;
         match terms.may_be_direct() {
@@ -149,7 +144,7 @@ impl MachineContext {
     }
 
     /// Returns why no direct list is in force, or soon will not be.
-    pub(in crate::election::machine) fn long_lease_reason(&self) -> Option<LongLeaseReason> {
+    pub(crate) fn long_lease_reason(&self) -> Option<LongLeaseReason> {
         let backing = &self.backing;
         let in_force = |list: &SentList| list.is_direct && list.number == backing.in_force;
         let is_direct = backing.lists.iter().any(in_force);

@@ -66,7 +66,7 @@ impl KnownHost {
 impl MachineContext {
     /// Returns whether this candidate has vouched, and then stopped. It is probably dead, which the store notices only
     /// seconds later.
-    pub(in crate::election::machine) fn has_fallen_silent(&self, candidate: &Candidate) -> bool {
+    pub(crate) fn has_fallen_silent(&self, candidate: &Candidate) -> bool {
         let missed = self.params.options.peer_interval.unwrap_or_default() * MISSED_BEATS;
         let missed = missed.max(self.params.pacing.least_voter_silence);
         let last = self.backing.last_answer_of(&candidate.value);
@@ -88,7 +88,7 @@ impl MachineContext {
 
     /// Returns the hosts that reach the store and have long not been heard: for a host that has led since then, those that
     /// do not answer it, and for a standby the leader.
-    pub(in crate::election::machine) fn silent_hosts(
+    pub(crate) fn silent_hosts(
         &self,
         now: Timestamp,
         leads_since: Option<Timestamp>,
@@ -108,7 +108,7 @@ impl MachineContext {
 
     /// Updates how the other hosts are reached, after their entries have been read. A host without an entry is
     /// remembered for as long as it answers or is listed, unless it has come back under another name or address.
-    pub(in crate::election::machine) fn meet_voters(&mut self, now: Timestamp) {
+    pub(crate) fn meet_voters(&mut self, now: Timestamp) {
         let held = self.group.held_entries();
         let held = held
             .filter_map(|entry| KnownHost::new(&entry.value, entry.machine, entry.contact?, true));
@@ -164,12 +164,7 @@ impl MachineContext {
 
     /// Records that the host with this secret has answered a question that was sent at `asked_at`. If it was renamed,
     /// it may have an entry under both names for a while.
-    pub(in crate::election::machine) fn vouched(
-        &mut self,
-        asked_at: Timestamp,
-        by: &Secret,
-        voter: VoterKind,
-    ) {
+    pub(crate) fn vouched(&mut self, asked_at: Timestamp, by: &Secret, voter: VoterKind) {
         let known = self.backing.known.iter_mut();
         for known in known.filter(|known| known.contact.secret == *by) {
             known.answered = known.answered.max(Some(asked_at));

@@ -8,12 +8,12 @@ use crate::election::time::Timestamp;
 
 impl MachineContext {
     /// Records a session of this host.
-    pub(in crate::election::machine) fn record_session(&mut self, session: &SessionId) {
+    pub(crate) fn record_session(&mut self, session: &SessionId) {
         remember(&mut self.history.sessions, session.clone());
     }
 
     /// Returns whether this process has used a session.
-    pub(in crate::election::machine) fn has_had(&self, session: &SessionId) -> bool {
+    pub(crate) fn has_had(&self, session: &SessionId) -> bool {
         self.history.sessions.contains(session)
     }
 
@@ -26,17 +26,14 @@ impl MachineContext {
         by: &SessionId,
     ) {
         if Some(by) != own && self.was_ours(by) {
-            self.call(now, CALL_TIMEOUT, Call::DestroySession(by.clone()));
+            self.outbox
+                .call(now, CALL_TIMEOUT, Call::DestroySession(by.clone()));
         }
     }
 
     /// Ends a session of this host that the store has brought back, if it holds this host's candidate
     /// entry again.
-    pub(in crate::election::machine) fn end_restored_candidate(
-        &mut self,
-        now: Timestamp,
-        own: &SessionId,
-    ) {
+    pub(crate) fn end_restored_candidate(&mut self, now: Timestamp, own: &SessionId) {
         let restored = self
             .group
             .other_voters(own)
@@ -63,7 +60,7 @@ impl MachineContext {
             })
         };
         self.has_had(session)
-            || self.predecessor.as_ref() == Some(session)
+            || self.sessions.predecessor() == Some(session)
             || self.history.restored.is_some() && names_us()
     }
 }

@@ -43,12 +43,12 @@ impl super::Peers {
 
 impl MachineContext {
     /// Returns whether this host seems to be cut off, so that nobody could reach the address here.
-    pub(in crate::election::machine) const fn is_cut_off(&self) -> bool {
+    pub(crate) const fn is_cut_off(&self) -> bool {
         self.peers.cut_off || self.peers.is_isolated
     }
 
     /// Records who answers on the network of the address.
-    pub(in crate::election::machine) fn record_neighbours(
+    pub(crate) fn record_neighbours(
         &mut self,
         now: Timestamp,
         neighbours: Neighbours,
@@ -76,11 +76,7 @@ impl MachineContext {
 
     /// Lets a host that has led `since` ask who answers it, unless a standby shows that it is reached. This needs no
     /// deadline, because a leader is called for each heartbeat.
-    pub(in crate::election::machine) fn look_whether_reached(
-        &mut self,
-        now: Timestamp,
-        since: Timestamp,
-    ) {
+    pub(crate) fn look_whether_reached(&mut self, now: Timestamp, since: Timestamp) {
         // The caller does not ask for our own address, so from now on the neighbours decide.
         self.peers.cut_off |= core::mem::take(&mut self.peers.is_isolated);
         if !self.may_give_way() {
@@ -103,7 +99,7 @@ impl MachineContext {
     }
 
     /// Lets a leader that has lost its lock ask, too. If it was deposed because it is cut off, it must not win again.
-    pub(in crate::election::machine) fn look_why_deposed(&mut self, now: Timestamp) {
+    pub(crate) fn look_why_deposed(&mut self, now: Timestamp) {
         let is_heard = self.standby_heard_at() >= Some(now.before(self.voter_patience()));
         if self.may_give_way() && !is_heard && self.standby_host().is_some() {
             self.ask_neighbours(now, self.standby_host());
@@ -141,11 +137,7 @@ impl MachineContext {
     }
 
     /// Lets a standby ask who answers it, if that is in doubt, and replace a leader that is cut off.
-    pub(in crate::election::machine) fn look_for_neighbours(
-        &mut self,
-        now: Timestamp,
-        own: &SessionId,
-    ) {
+    pub(crate) fn look_for_neighbours(&mut self, now: Timestamp, own: &SessionId) {
         let (is_better_off, peers) = (self.may_be_better_off(), &self.peers);
         // The proof shows that the store answers: a request that is held up might depose a leader that is back.
         if is_better_off
@@ -186,7 +178,7 @@ impl MachineContext {
         (peers.neighbours_asked_at, peers.reaches_others) = (now, false);
         peers.neighbours_at = now + UNHEARD_PACE;
         let within = CUT_OFF_PACE / 2;
-        self.actions.push(Action::AskNeighbours { leader, within });
+        self.outbox.push(Action::AskNeighbours { leader, within });
     }
 
     /// Returns whether this host could replace a leader that is no candidate, and that it does not reach.
@@ -194,7 +186,7 @@ impl MachineContext {
         let hearing = self.leader_as_member().and(self.peers.hearing.as_ref());
         hearing.is_some_and(|hearing| hearing.is_missed() || self.misses_address(&hearing.leader))
             && self.may_lead()
-            && self.has(Feature::PeerWatch)
+            && self.problems.allows(Feature::PeerWatch)
     }
 
     fn leader_as_member(&self) -> Option<&Member> {

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::CUT_OFF_PACE;
+use super::cut_off::CUT_OFF_PACE;
 use crate::election::machine::times::RECOVERY;
 use crate::election::machine::{DeadlineReason, MachineContext};
 use crate::election::peer::{Datagram, Message};
@@ -21,11 +21,7 @@ const BEATS_ON_VOTERS: u32 = 15;
 impl MachineContext {
     /// Records whether this leader needs the answers of its voters from now on. Only a group of a large process has
     /// to know, because all others take note of each answer.
-    pub(in crate::election::machine) fn rely_on_voters(
-        &mut self,
-        now: Timestamp,
-        needs_them: bool,
-    ) {
+    pub(crate) fn rely_on_voters(&mut self, now: Timestamp, needs_them: bool) {
         if self.params.pacing.own_beat_interval.is_none() {
             return;
         }
@@ -35,7 +31,7 @@ impl MachineContext {
     }
 
     /// Sends a heartbeat to all other hosts if one is due.
-    pub(in crate::election::machine) fn beat(&mut self, now: Timestamp, own: &SessionId) {
+    pub(crate) fn beat(&mut self, now: Timestamp, own: &SessionId) {
         self.peers.hearing = None;
         self.peers.due = None;
         let Some(interval) = self.peer_interval() else {
@@ -70,11 +66,7 @@ impl MachineContext {
     }
 
     /// Sends a heartbeat that asks for no vouch. Returns the time until the next one.
-    pub(in crate::election::machine) fn beat_without_question(
-        &mut self,
-        now: Timestamp,
-        own: &SessionId,
-    ) -> Duration {
+    pub(crate) fn beat_without_question(&mut self, now: Timestamp, own: &SessionId) -> Duration {
         let interval = self.peer_interval().unwrap_or(CUT_OFF_PACE);
         let (patience, question) = (self.tenure_terms().patience(interval), 0);
         self.say_to_all(now, own, own, Message::Heartbeat { patience, question });
@@ -83,7 +75,7 @@ impl MachineContext {
 
     /// Handles that voters vouch for this host although it does not lead. They take the heartbeats of the other groups
     /// of its last session for this one's. It first has time to lead again, as after a lease that has run out.
-    pub(in crate::election::machine) fn decline_vouching(&mut self, now: Timestamp) {
+    pub(crate) fn decline_vouching(&mut self, now: Timestamp) {
         if self.params.pacing.shares_heartbeats && now >= self.peers.beat_at + RECOVERY {
             self.say_giving_way(now);
         }
@@ -110,15 +102,13 @@ impl MachineContext {
         self.say_to_all(now, &own, &own, Message::GivingWay { group });
     }
 
-    pub(in crate::election::machine) fn beat_deadline(
-        &self,
-    ) -> Option<(Timestamp, DeadlineReason)> {
+    pub(crate) fn beat_deadline(&self) -> Option<(Timestamp, DeadlineReason)> {
         self.peer_interval()
             .map(|_| (self.peers.beat_at, DeadlineReason::Heartbeat))
     }
 
     /// Sends a message about `leader` to all other candidates.
-    pub(in crate::election::machine) fn say_to_all(
+    pub(crate) fn say_to_all(
         &mut self,
         now: Timestamp,
         own: &SessionId,
@@ -153,7 +143,7 @@ impl MachineContext {
                 sequence: now.sequence(),
                 message,
             };
-            self.say(contact, datagram);
+            self.outbox.send(contact, datagram);
         }
     }
 }

@@ -69,7 +69,7 @@ impl MachineContext {
             return free_at;
         }
         let rank = self.group.better(own, self.priority());
-        let last = match self.setback().is_some() || self.is_cut_off() {
+        let last = match self.flaps.hold_down().is_some() || self.is_cut_off() {
             _ if self.is_outvoted() => GIVES_WAY_FOR,
             true => DELAY_AFTER_SETBACK,
             false => Duration::ZERO,

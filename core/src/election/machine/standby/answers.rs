@@ -2,7 +2,8 @@
 
 use core::time::Duration;
 
-use super::{Claim, Request, Standby, View};
+use super::requests::Request;
+use super::{Claim, Standby, View};
 use crate::election::backoff::jitter;
 use crate::election::call::{Answer, Failure, FailureKind, OpId, Pending, VotersChange};
 use crate::election::lease::Lease;
@@ -24,7 +25,7 @@ const LOCK_DELAY_PAUSE: Duration = Duration::from_millis(100);
 const MAX_DELIVERY: Duration = Duration::from_secs(60);
 
 impl Standby {
-    pub(in crate::election::machine) fn completed(
+    pub(crate) fn completed(
         &mut self,
         core: &mut MachineContext,
         now: Timestamp,
@@ -35,7 +36,7 @@ impl Standby {
         if let Some(at) = self.earlier.iter().position(|sent| sent.op == op) {
             let sent = self.earlier.remove(at);
             if result.is_err() {
-                core.note(StoreOperation::Reading, &result);
+                core.problems.record(StoreOperation::Reading, &result);
                 core.peers.not_proven();
                 return None;
             }
@@ -51,13 +52,13 @@ impl Standby {
         let (sent, request) = self.under_way.take()?;
         match request {
             Request::Proof => {
-                core.note(StoreOperation::Reading, &result);
+                core.problems.record(StoreOperation::Reading, &result);
                 self.proven(core, now, sent, own, result)
             }
             Request::Mark { .. }
             | Request::Free { .. }
             | Request::TakeOver { session: None, .. } => {
-                core.note(StoreOperation::Locking, &result);
+                core.problems.record(StoreOperation::Locking, &result);
                 self.view = View::Unknown;
                 self.pause_after(core, now, &result);
                 if result.is_err() && matches!(request, Request::Mark { index: Some(_) }) {
@@ -67,17 +68,19 @@ impl Standby {
                 None
             }
             Request::Acquire { index, voters, .. } => {
-                core.note(StoreOperation::Locking, &result);
+                core.problems.record(StoreOperation::Locking, &result);
                 self.acquired(core, now, sent, index, voters, result)
             }
             Request::TakeOver { holder, index, .. } => {
-                core.note(StoreOperation::Locking, &result);
+                core.problems.record(StoreOperation::Locking, &result);
                 let silent_since = core.vouching.last_at.unwrap_or(sent.issued_at);
-                core.deposed = result.is_ok().then(|| (holder, now.since(silent_since)));
+                if result.is_ok() {
+                    core.notes.record_deposed(holder, now.since(silent_since));
+                }
                 self.acquired(core, now, sent, index, VotersChange::Deleted, result)
             }
             Request::Reclaim { index, .. } => {
-                core.note(StoreOperation::Locking, &result);
+                core.problems.record(StoreOperation::Locking, &result);
                 if result.as_ref().is_err_and(Failure::is_final) {
                     // This host can never lead on this lock, and others need it.
                     return Some(Next::SessionGone);
@@ -251,7 +254,7 @@ impl Standby {
         }
         core.forget_mode();
         let lease = Lease::from_confirm(core.tenure_terms(), sent.issued_at, now);
-        if core.can_add(now, &lease) {
+        if core.vip.can_add(now, &lease) {
             if self.has_to_ask(core) && self.cleared != Some(sent.op) {
                 (self.view, self.not_before) = (View::Ours(Claim::Proof), now);
                 return None;
@@ -265,7 +268,12 @@ impl Standby {
         }
         self.late = self.late.saturating_add(1);
         (self.held, self.lapse) = (None, None);
-        core.record_slow_answer(now.since(sent.issued_at));
+        let (store, limit) = (
+            core.params.words.store,
+            core.vip.longest_answer(&core.params.terms),
+        );
+        core.problems
+            .record_slow_answer(store, now.since(sent.issued_at), limit);
         self.view = View::Unknown;
         self.not_before = now + self.backoff.next(&mut core.rng);
         None

@@ -16,11 +16,7 @@ pub(super) struct Lapse {
 
 impl Standby {
     /// Returns the standby that a leader becomes when its lease runs out.
-    pub(in crate::election::machine) fn lapsed(
-        core: &MachineContext,
-        now: Timestamp,
-        late: u32,
-    ) -> Self {
+    pub(crate) fn lapsed(core: &MachineContext, now: Timestamp, late: u32) -> Self {
         let lapse = Lapse {
             since: now,
             beat_at: now,

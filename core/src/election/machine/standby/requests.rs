@@ -57,7 +57,7 @@ impl Request {
 }
 
 impl Standby {
-    pub(in crate::election::machine) fn deadlines(
+    pub(crate) fn deadlines(
         &self,
         core: &MachineContext,
         own: Option<&SessionId>,
@@ -78,7 +78,7 @@ impl Standby {
         own.is_some() && matches!(self.view, View::Known(LockState::Abandoned { .. }))
     }
 
-    pub(in crate::election::machine) fn send(
+    pub(crate) fn send(
         &mut self,
         core: &mut MachineContext,
         now: Timestamp,
@@ -154,7 +154,7 @@ impl Standby {
             | Request::Free { .. } => self.earlier.clear(),
         }
         let timeout = core.queued_timeout(CALL_TIMEOUT);
-        let sent = core.call(now, timeout, call);
+        let sent = core.outbox.call(now, timeout, call);
         self.cleared = clearance.map(|_| sent.op).or(self.cleared);
         self.under_way = Some((sent, request));
     }
@@ -185,9 +185,8 @@ impl Standby {
 
     /// Returns whether the address has stayed here while the session or the process has changed.
     fn has_address(&self, core: &MachineContext) -> bool {
-        let report = core.vip.as_ref().and_then(|vip| vip.report.as_ref());
         let is_kept = self.adopted && !core.old_holder.is_lifetime_long;
-        core.carried.is_some() || is_kept && report.is_some_and(|report| report.held)
+        core.carried.is_some() || is_kept && core.vip.is_held()
     }
 
     /// Returns the next request, when to send it, and why then.
@@ -251,7 +250,9 @@ impl Standby {
                 retry(Request::Mark { index: None })
             }
             View::Known(LockState::Released { index }) if can_hold => {
-                let at = at.max(core.campaign_after).max(core.forgotten_until());
+                let at = at
+                    .max(core.flaps.campaign_after())
+                    .max(core.forgotten_until());
                 let released = self.released.filter(|_| core.is_outvoted());
                 let at = released.map_or(at, |(_, since)| at.max(since + GIVES_WAY_FOR));
                 let at = match self.released.filter(|_| core.is_failing()) {
@@ -281,13 +282,13 @@ impl Standby {
                 let free_at = self.waited_out(core, *list).max(core.unused_at()?);
                 let free_at = core.after_last_leader(value, *list, free_at);
                 let turn_at = core.turn_at(own?, free_at, value == VACANT);
-                let at = at.max(core.campaign_after).max(turn_at);
+                let at = at.max(core.flaps.campaign_after()).max(turn_at);
                 let voters = core.voters_when_taken(list.is_some(), false);
                 acquire(at, DeadlineReason::WaitedOut, index, voters)
             }
             // This host may have been the last leader itself.
             View::Known(LockState::Abandoned { index, list, value })
-                if core.voters_of(*list).is_some() && core.vip_is_off() =>
+                if core.voters_of(*list).is_some() && core.vip.is_off() =>
             {
                 // The voters that can lead go first.
                 let free_at = core.after_last_leader(value, *list, self.waited_out(core, *list));

@@ -14,7 +14,8 @@
 use core::time::Duration;
 
 use super::acquire_order::AFTER_ALL_RANKS;
-use super::{Request, Standby, View};
+use super::requests::Request;
+use super::{Standby, View};
 use crate::election::call::Pending;
 use crate::election::lock::LockState;
 use crate::election::machine::times::WAIT_EXTRA;
@@ -182,10 +183,12 @@ impl Standby {
             .voters_of(held.list)
             .is_some_and(|list| list.hosts.len() <= 2);
         let at = match session {
-            Some(own) => core.turn_at(own, free_at, false).max(core.campaign_after),
-            None if core.vip_is_off() && is_only_voter => free_at,
+            Some(own) => core
+                .turn_at(own, free_at, false)
+                .max(core.flaps.campaign_after()),
+            None if core.vip.is_off() && is_only_voter => free_at,
             // The voters that can lead go first.
-            None if core.vip_is_off() => free_at + AFTER_ALL_RANKS,
+            None if core.vip.is_off() => free_at + AFTER_ALL_RANKS,
             None => return None,
         };
         let request = Request::TakeOver {

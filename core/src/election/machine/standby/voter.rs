@@ -14,7 +14,7 @@ use crate::election::time::Timestamp;
 impl MachineContext {
     /// Stops vouching for `leader` if another tenure holds the lock. It also does if nobody has held the lock for
     /// as long as `loyalty`, and another host could lead. Only a new proof decides, so a silent store ends nothing.
-    pub(in crate::election::machine) fn review_leader(
+    pub(crate) fn review_leader(
         &mut self,
         now: Timestamp,
         standby: &mut Standby,
@@ -46,7 +46,7 @@ impl MachineContext {
 
     /// Has `leader` give way if it has lost its lock, its port is dead, and this host could lead. That leader cannot say so
     /// through the store. A host that is no voter tells those that are: a witness does not ask for the address.
-    pub(in crate::election::machine) fn review_port(
+    pub(crate) fn review_port(
         &mut self,
         now: Timestamp,
         standby: &mut Standby,
@@ -68,12 +68,7 @@ impl MachineContext {
 
     /// Does not vouch for a leader while it gives way and still holds the lock, if another host could lead. Its
     /// renewals may reach the store although no answer comes back: then it neither hands over nor loses its session.
-    pub(in crate::election::machine) fn suspend_holder(
-        &mut self,
-        now: Timestamp,
-        standby: &Standby,
-        leader: &SessionId,
-    ) {
+    pub(crate) fn suspend_holder(&mut self, now: Timestamp, standby: &Standby, leader: &SessionId) {
         if let Some(holder) = standby.holder()
             && holder.session == *leader
             && self.knows_fit_host_except(&holder.value)
@@ -83,7 +78,7 @@ impl MachineContext {
     }
 
     fn knows_fit_host_except(&self, leader: &str) -> bool {
-        self.may_lead() && !self.lacks_session
+        self.may_lead() && !self.sessions.is_lacking()
             || self
                 .group
                 .has_candidate_except([leader, &self.params.value])

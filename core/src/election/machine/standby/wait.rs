@@ -10,11 +10,7 @@ use crate::election::voters::ListNumber;
 
 impl Standby {
     /// Returns what we wait for if the lock is free, but a leader that was lost may still act.
-    pub(in crate::election::machine) fn lock_delay(
-        &self,
-        core: &MachineContext,
-        now: Timestamp,
-    ) -> Option<LockDelay> {
+    pub(crate) fn lock_delay(&self, core: &MachineContext, now: Timestamp) -> Option<LockDelay> {
         if let Some(until) = self.unlisted_until(core).filter(|until| now < *until) {
             return Some(LockDelay::Unlisted(until));
         }
@@ -25,7 +21,7 @@ impl Standby {
                 Some(LockDelay::Refused)
             }
             View::Known(LockState::Abandoned { list, .. })
-                if self.under_way.is_none() && core.may_lead() && !core.lacks_session =>
+                if self.under_way.is_none() && core.may_lead() && !core.sessions.is_lacking() =>
             {
                 let unused_at = core.probably_unused_at().unwrap_or(Timestamp::ZERO);
                 Some(LockDelay::Until(
@@ -37,11 +33,7 @@ impl Standby {
     }
 
     /// Returns whether this host waits for nothing but another program to take the address off it.
-    pub(in crate::election::machine) fn is_prepared(
-        &self,
-        core: &MachineContext,
-        now: Timestamp,
-    ) -> bool {
+    pub(crate) fn is_prepared(&self, core: &MachineContext, now: Timestamp) -> bool {
         core.inherits()
             && match &self.view {
                 View::Known(LockState::Released { .. }) => now >= core.forgotten_until(),

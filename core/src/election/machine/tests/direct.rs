@@ -57,8 +57,8 @@ fn a_kernel_that_keeps_to_a_longer_lease_is_not_enough() {
     let terms = terms.with_direct_lock_delay(DIRECT_LOCK_DELAY);
     let mut bench = leading_beside_voters(terms);
     fenced(&mut bench);
-    assert!(bench.machine.core.vip_is_fenced(&terms));
-    assert!(!bench.machine.core.vip_is_fenced(&terms.direct()));
+    assert!(bench.machine.core.vip.is_fenced(&terms));
+    assert!(!bench.machine.core.vip.is_fenced(&terms.direct()));
     bench.pass(ms(350));
     for host in [2, 3] {
         bench.step(vouches(host, bench.now));

@@ -1,0 +1,151 @@
+//! Pure: the components that all roles share, and the rules that combine them.
+//!
+//! Each component keeps its state private, so only its own module can change that state. No
+//! component knows [`MachineContext`]. A rule that reads or changes several components is a method
+//! of the context, in this file or in a submodule.
+
+mod fitness;
+mod store;
+
+use core::net::SocketAddr;
+use core::time::Duration;
+
+use super::Params;
+use super::backing::VoterSupport;
+use super::check_skew::CheckSkew;
+use super::departure::Departure;
+use super::first_leader::FirstLeader;
+use super::group::Group;
+use super::history::History;
+use super::liveness::Liveness;
+use super::old_holder::OldHolder;
+use super::outbox::Outbox;
+use super::peers::Peers;
+use super::predecessor::{Leftover, OwnSessions};
+use super::question::LockDelays;
+use super::reachability::AddressReachability;
+use super::setback::FlapDamping;
+use super::status_notes::StatusNotes;
+use super::tenure::Carried;
+use super::times::WATCH_TIMEOUT;
+use super::troubles::StoreProblems;
+use super::vip::Vip;
+use super::vouching::Vouching;
+use crate::election::candidate::Contact;
+use crate::election::health::Health;
+use crate::election::lock::LockProof;
+use crate::election::rules::Rule;
+use crate::election::time::Timestamp;
+
+/// The state that all roles share.
+#[derive(Debug)]
+pub(super) struct MachineContext {
+    pub(super) params: Params,
+    pub(super) rng: fastrand::Rng,
+    pub(super) lock_delays: LockDelays,
+    pub(super) flaps: FlapDamping,
+    pub(super) sessions: OwnSessions,
+    pub(super) departure: Departure,
+    pub(super) vip: Vip,
+    pub(super) notes: StatusNotes,
+    pub(super) problems: StoreProblems,
+    pub(super) outbox: Outbox,
+    /// How other hosts reach this one, if they can.
+    pub(super) contact: Option<Contact>,
+    /// Another host with our trigger value, and when it was last seen.
+    pub(super) twin: Option<(SocketAddr, Timestamp)>,
+    pub(super) first_leader: FirstLeader,
+    pub(super) old_holder: OldHolder,
+    /// The last leader, if it waits to hear that this host leads.
+    pub(super) receipt_to: Option<Contact>,
+    pub(super) history: History,
+    pub(super) health: Health,
+    /// Since when a check has failed that only prefers; meaningless while none does.
+    pub(super) failing_since: Timestamp,
+    pub(super) check_skew: CheckSkew,
+    pub(super) group: Group,
+    pub(super) liveness: Liveness,
+    pub(super) peers: Peers,
+    pub(super) reachability: AddressReachability,
+    pub(super) backing: VoterSupport,
+    pub(super) vouching: Vouching,
+    /// How this host leads without a session, if it does.
+    pub(super) carried: Option<Carried>,
+}
+
+impl MachineContext {
+    /// Returns the state before any event.
+    pub(super) fn new(
+        params: Params,
+        now: Timestamp,
+        seed: u64,
+        leftover: Option<Leftover>,
+    ) -> Self {
+        let proven = params.proven.clone();
+
+        let mut core = Self {
+            failing_since: Timestamp::ZERO,
+            check_skew: CheckSkew::default(),
+            health: params.options.health.clone(),
+            reachability: AddressReachability::after(&params.previous_session),
+            contact: params.options.first_contact,
+            twin: None,
+            outbox: Outbox::new(&params.terms),
+            problems: StoreProblems::default(),
+            notes: StatusNotes::default(),
+            vip: Vip::new(params.terms.is_managed().then(|| params.first_order())),
+            departure: Departure::default(),
+            sessions: OwnSessions::new(leftover),
+            flaps: FlapDamping::new(now),
+            lock_delays: LockDelays::default(),
+            params,
+            rng: fastrand::Rng::with_seed(seed),
+            first_leader: FirstLeader::default(),
+            old_holder: OldHolder::default(),
+            receipt_to: None,
+            history: History::default(),
+            group: Group::default(),
+            liveness: Liveness::default(),
+            peers: Peers::new(now),
+            backing: VoterSupport::default(),
+            vouching: Vouching::default(),
+            carried: None,
+        };
+        if let Some(LockProof { read, answered }) = proven {
+            core.record_lock_state(answered, &read);
+        }
+        core
+    }
+
+    /// Returns the timeout of a request that usually has this one. In a large process, it may wait behind those of all
+    /// other groups. To give it up and ask again would only be more work for a store that is slow already.
+    pub(super) fn queued_timeout(&self, usual: Duration) -> Duration {
+        match self.params.pacing.longest_queue {
+            Some(longest) => usual.max(self.params.terms.lock_delay() / 2).min(longest),
+            None => usual,
+        }
+    }
+
+    /// Rounds `at` down to one of the few instants in each `interval` that all groups of the process use.
+    pub(super) fn shared_instant(&self, at: Timestamp, interval: Duration) -> Timestamp {
+        let beat = interval / self.params.pacing.confirm_slots;
+        let past = at.since_boot().as_nanos() % beat.as_nanos().max(1);
+        at.before(Duration::from_nanos(
+            u64::try_from(past).unwrap_or_default(),
+        ))
+    }
+
+    pub(super) fn keeps(&self, rule: Rule) -> bool {
+        self.params.terms.keeps(rule)
+    }
+
+    /// Returns how long a watch may stay open.
+    pub(super) fn watch_timeout(&self) -> Duration {
+        WATCH_TIMEOUT.max(self.params.terms.lock_delay() * self.params.pacing.watch_lock_delays)
+    }
+
+    /// Returns for how long the last leader may still act after the lock was confirmed to be free.
+    pub(super) fn longest_wait(&self) -> Duration {
+        self.lock_delays.longest_wait(&self.params.terms)
+    }
+}

@@ -1,0 +1,65 @@
+//! Pure: whether this host is shutting down, whether it may give up its lock yet, and why it last
+//! stepped down.
+//!
+//! Invariant: a withdrawal or a stop is never undone, and a stop implies a withdrawal. A handover
+//! permit is valid only for the step that delivers it.
+
+use crate::election::pacing::Pacing;
+use crate::election::status::Ending;
+
+#[derive(Debug, Default)]
+pub(crate) struct Departure {
+    is_stopping: bool,
+    /// Whether this host stops, or is about to.
+    has_withdrawn: bool,
+    wants_permit: bool,
+    has_permit: bool,
+    /// Why this host last stepped down or gave up its session.
+    reason: Option<Ending>,
+}
+
+impl Departure {
+    pub(crate) const fn withdraw(&mut self) {
+        self.has_withdrawn = true;
+    }
+
+    pub(crate) const fn has_withdrawn(&self) -> bool {
+        self.has_withdrawn
+    }
+
+    pub(crate) const fn stop(&mut self) {
+        (self.has_withdrawn, self.is_stopping) = (true, true);
+    }
+
+    pub(crate) const fn is_stopping(&self) -> bool {
+        self.is_stopping
+    }
+
+    /// Forgets the wish for a permit, which each step decides again.
+    pub(crate) const fn reconsider(&mut self, has_permit: bool) {
+        (self.wants_permit, self.has_permit) = (false, has_permit);
+    }
+
+    pub(crate) const fn wants_permit(&self) -> bool {
+        self.wants_permit
+    }
+
+    /// Returns `None` if other groups of the process have to give up their locks first.
+    ///
+    /// A thousand locks are given up one after the other, and this host can lead until its permit
+    /// comes. While the store is unreachable, no lock can be handed over, so no group waits: a process
+    /// that stops must not leave its VIPs behind.
+    pub(crate) fn take_permit(&mut self, pacing: &Pacing, is_store_silent: bool) -> Option<()> {
+        let may_leave = self.has_permit || is_store_silent || !pacing.handover_needs_permit;
+        self.wants_permit = !may_leave;
+        may_leave.then_some(())
+    }
+
+    pub(crate) fn record_reason(&mut self, reason: Ending) {
+        self.reason = Some(reason);
+    }
+
+    pub(crate) const fn reason(&self) -> Option<&Ending> {
+        self.reason.as_ref()
+    }
+}

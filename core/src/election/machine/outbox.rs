@@ -1,0 +1,69 @@
+//! Pure: collects the actions of the current step, and gives each request its ID.
+//!
+//! Invariant: an ID is never used twice, so a late or repeated response matches no other request.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use super::Action;
+use crate::election::call::{Call, OpId, Pending};
+use crate::election::candidate::Contact;
+use crate::election::lease::LeaseTerms;
+use crate::election::note::SessionRecord;
+use crate::election::peer::Datagram;
+use crate::election::rules::Rule;
+use crate::election::time::Timestamp;
+
+#[derive(Debug)]
+pub(crate) struct Outbox {
+    last_op: u64,
+    /// True only when the simulation breaks [`Rule::StaleAnswersDropped`].
+    reuses_ids: bool,
+    actions: Vec<Action>,
+}
+
+impl Outbox {
+    pub(crate) fn new(terms: &LeaseTerms) -> Self {
+        Self {
+            last_op: 0,
+            reuses_ids: !terms.keeps(Rule::StaleAnswersDropped),
+            actions: Vec::new(),
+        }
+    }
+
+    pub(crate) fn push(&mut self, action: Action) {
+        self.actions.push(action);
+    }
+
+    /// Has the driver send a request.
+    pub(super) fn call(&mut self, now: Timestamp, timeout: Duration, call: Call) -> Pending {
+        let op = if self.reuses_ids {
+            call.kind()
+        } else {
+            self.next_op()
+        };
+        self.actions.push(Action::Call { op, call, timeout });
+        Pending { op, issued_at: now }
+    }
+
+    /// Has the driver write a session record for the next process.
+    pub(super) fn remember(&mut self, note: SessionRecord) -> OpId {
+        let op = self.next_op();
+        self.actions.push(Action::Remember { op, note });
+        op
+    }
+
+    /// Has the driver send a datagram to another host.
+    pub(super) fn send(&mut self, contact: Contact, datagram: Datagram) {
+        self.actions.push(Action::Send { contact, datagram });
+    }
+
+    pub(super) fn take(&mut self) -> Vec<Action> {
+        core::mem::take(&mut self.actions)
+    }
+
+    fn next_op(&mut self) -> OpId {
+        self.last_op += 1;
+        OpId(self.last_op)
+    }
+}
