@@ -16,20 +16,20 @@
 //! longer waited for is dropped.
 
 mod adopting;
-mod agreement;
 mod attempt;
 mod backing;
 mod candidacy;
-mod check_skew;
 mod context;
 mod departure;
 mod exchange;
+mod failover_times;
 mod first_leader;
 mod group;
 mod group_watch;
-mod guard;
+mod health;
 mod heartbeat_monitor;
 mod history;
+mod identity;
 mod joining;
 mod leading;
 mod liveness;
@@ -203,7 +203,7 @@ impl Machine {
                 }
             }
             Event::Reachability { leader, found } => {
-                self.core.record_reachability(now, leader, found);
+                self.core.reachability.record_finding(now, leader, found);
             }
             Event::Moved(contact) => {
                 self.core.moved(now, contact);
@@ -211,7 +211,7 @@ impl Machine {
                     session.candidacy.rewrite(now);
                 }
             }
-            Event::Health(health) => self.core.record_health(now, health),
+            Event::Health(health) => self.core.health.record_checks(now, health),
             Event::Withdraw => self.core.departure.withdraw(),
             Event::Stop => {
                 self.core.departure.stop();
@@ -226,7 +226,8 @@ impl Machine {
 
     /// Returns whether this host would give way to a machine that claims the address. The caller reports one as [`Event::Probed`].
     pub fn heeds_claims(&self) -> bool {
-        self.core.skips_wait() && (self.member.leading().is_some() || self.core.carried.is_some())
+        self.core.first_leader.skips_wait()
+            && (self.member.leading().is_some() || self.core.carried.is_some())
     }
 
     /// Returns the session of the leader whose heartbeats the machine waits for, if there is one.
@@ -422,10 +423,12 @@ impl Machine {
         self.now = now;
         self.core.departure.reconsider(has_permit);
         self.core.flaps.update(now);
-        self.core.look_at_skipped_wait(now);
+        self.core.update_skipped_wait(now);
         self.core.look_at_new_addresses(now);
-        self.core.forget_old_answers(now);
-        self.core.forget_old_silence(now);
+        self.core.reachability.forget_old_answers(now);
+        self.core
+            .old_holder
+            .forget_old_silence(now, self.core.longest_wait());
         self.core.check_carried(now);
         self.order();
         while let Some(role) = self.next_state(now) {
@@ -551,5 +554,12 @@ impl Machine {
     /// assumes that it cannot.
     pub fn note_fence(&mut self, works: bool) {
         self.core.vip.set_fence_works(works);
+    }
+
+    /// Records for the next finding whether the leader's address has missed its last question while another machine
+    /// answers. That is too little for an alarm, and enough to have the leader look at its own port. Beside a finding
+    /// of silence, it shows that this port is dead.
+    pub const fn set_address_missed(&mut self, is_missed: bool) {
+        self.core.reachability.set_missed(is_missed);
     }
 }

@@ -69,7 +69,7 @@ impl Adopting {
         match result {
             Ok(Answer::Found(Some(found))) if found == self.session => {
                 let name = self.name.clone();
-                core.record_session(&found);
+                core.history.record_session(&found);
                 Some(State::InSession(Session::adopted(core, name, found, now)))
             }
             Ok(_) => Some(State::Clearing),

@@ -160,7 +160,7 @@ impl MachineContext {
             .iter()
             .filter(|list| each || list.number == Some(in_force));
         // A clone may get the address that this leader has left, and would take itself for listed.
-        let address = self.contact.map(|own| own.address);
+        let address = self.identity.address();
         let has_moved = |list: &SentList| list.address.is_some() && list.address != address;
         if lists
             .clone()
@@ -305,7 +305,7 @@ impl MachineContext {
         let wanted = self.wanted_voters(now, own).unwrap_or_default();
         let is_guarded = !wanted.is_empty() || self.wants_lone_list(now, own);
         let lock_delay = if is_direct { direct } else { usual }.lock_delay();
-        let address = self.contact.map(|own| own.address);
+        let address = self.identity.address();
         let is_as_wanted = |list: &SentList| {
             list.number.is_some() == is_guarded
                 && list.has_exactly(&wanted)

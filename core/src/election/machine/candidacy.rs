@@ -58,7 +58,7 @@ impl Candidacy {
         if !core.has_candidates() {
             return;
         }
-        let (stands, demoted) = (self.stands(core), core.is_failing());
+        let (stands, demoted) = (self.stands(core), core.health.is_failing());
         if self.is_wrong(core)
             && let Attempt::Due(_) = self.entry
         {
@@ -95,7 +95,7 @@ impl Candidacy {
     /// Returns whether the entry must be written or deleted. A group that waits for its turn deletes it then:
     /// if all did so now, the first handovers would wait behind them, with their addresses on no host.
     fn is_wrong(&self, core: &MachineContext) -> bool {
-        let outdated = self.outdated || self.demoted != core.is_failing();
+        let outdated = self.outdated || self.demoted != core.health.is_failing();
         let differs = self.stands(core) != self.registered || outdated && self.registered;
         differs && !core.departure.wants_permit()
     }

@@ -4,20 +4,26 @@
 //! component knows [`MachineContext`]. A rule that reads or changes several components is a method
 //! of the context, in this file or in a submodule.
 
+pub(super) mod acquire_order;
+mod candidates;
 mod fitness;
+mod guard;
+mod lock;
+mod probes;
 mod store;
 
-use core::net::SocketAddr;
 use core::time::Duration;
 
 use super::Params;
 use super::backing::VoterSupport;
-use super::check_skew::CheckSkew;
 use super::departure::Departure;
 use super::first_leader::FirstLeader;
 use super::group::Group;
+use super::health::HostHealth;
 use super::history::History;
+use super::identity::Identity;
 use super::liveness::Liveness;
+use super::new_addresses::NewAddressWait;
 use super::old_holder::OldHolder;
 use super::outbox::Outbox;
 use super::peers::Peers;
@@ -32,7 +38,6 @@ use super::troubles::StoreProblems;
 use super::vip::Vip;
 use super::vouching::Vouching;
 use crate::election::candidate::Contact;
-use crate::election::health::Health;
 use crate::election::lock::LockProof;
 use crate::election::rules::Rule;
 use crate::election::time::Timestamp;
@@ -42,6 +47,9 @@ use crate::election::time::Timestamp;
 pub(super) struct MachineContext {
     pub(super) params: Params,
     pub(super) rng: fastrand::Rng,
+    pub(super) identity: Identity,
+    pub(super) new_addresses: NewAddressWait,
+    pub(super) health: HostHealth,
     pub(super) lock_delays: LockDelays,
     pub(super) flaps: FlapDamping,
     pub(super) sessions: OwnSessions,
@@ -50,19 +58,11 @@ pub(super) struct MachineContext {
     pub(super) notes: StatusNotes,
     pub(super) problems: StoreProblems,
     pub(super) outbox: Outbox,
-    /// How other hosts reach this one, if they can.
-    pub(super) contact: Option<Contact>,
-    /// Another host with our trigger value, and when it was last seen.
-    pub(super) twin: Option<(SocketAddr, Timestamp)>,
     pub(super) first_leader: FirstLeader,
     pub(super) old_holder: OldHolder,
     /// The last leader, if it waits to hear that this host leads.
     pub(super) receipt_to: Option<Contact>,
     pub(super) history: History,
-    pub(super) health: Health,
-    /// Since when a check has failed that only prefers; meaningless while none does.
-    pub(super) failing_since: Timestamp,
-    pub(super) check_skew: CheckSkew,
     pub(super) group: Group,
     pub(super) liveness: Liveness,
     pub(super) peers: Peers,
@@ -84,12 +84,7 @@ impl MachineContext {
         let proven = params.proven.clone();
 
         let mut core = Self {
-            failing_since: Timestamp::ZERO,
-            check_skew: CheckSkew::default(),
-            health: params.options.health.clone(),
             reachability: AddressReachability::after(&params.previous_session),
-            contact: params.options.first_contact,
-            twin: None,
             outbox: Outbox::new(&params.terms),
             problems: StoreProblems::default(),
             notes: StatusNotes::default(),
@@ -98,6 +93,9 @@ impl MachineContext {
             sessions: OwnSessions::new(leftover),
             flaps: FlapDamping::new(now),
             lock_delays: LockDelays::default(),
+            health: HostHealth::new(params.options.health.clone()),
+            new_addresses: NewAddressWait::default(),
+            identity: Identity::new(params.options.first_contact),
             params,
             rng: fastrand::Rng::with_seed(seed),
             first_leader: FirstLeader::default(),

@@ -1,4 +1,4 @@
-//! Pure: a host that would be the first leader of its key asks whether the address is in use.
+//! Pure: before the first leader of a key takes the lock, it probes whether the VIP is in use.
 //!
 //! A lock keeps apart only the hosts that use the same key. One with a mistyped key is alone in an election of its own, and
 //! only the network can tell it so. The group that has the address may be in a failover just then, so one question is not
@@ -9,22 +9,17 @@
 //!
 //! The operator may be wrong, or have started that standby again since. So for as long as the skipped wait would have run,
 //! this host gives way to any machine that has the address, and leaves the key as if nobody had led.
+//!
+//! Invariant: the VIP counts as unused only after an unbroken series of unanswered probes that has
+//! lasted longer than a failover.
 
 use alloc::format;
-use core::time::Duration;
 
-use super::{Action, CALL_TIMEOUT, DeadlineReason, MachineContext};
-use crate::election::call::{Call, Change};
-use crate::election::rules::Rule;
+use super::Action;
+use super::failover_times::{FailoverTimes, PROBES};
 use crate::election::status::{Ending, Occupant};
-use crate::election::target::{Blocker, VipTarget};
+use crate::election::target::Blocker;
 use crate::election::time::Timestamp;
-
-/// What a failover takes besides the end of the leader's session and the lock-delay.
-const MARGIN: Duration = Duration::from_secs(1);
-
-/// How often a free address is asked for, as in RFC 5227.
-const PROBES: u32 = 3;
 
 #[derive(Debug, Default)]
 pub(super) struct FirstLeader {
@@ -47,13 +42,134 @@ pub(super) struct FirstLeader {
     /// When the wait would be over if it had begun only after that.
     skipped_until: Option<Timestamp>,
     /// The machine to which this host has yet to give way.
-    pub(super) rival: Option<Occupant>,
+    rival: Option<Occupant>,
 }
 
 impl FirstLeader {
     /// Stops waiting for the probe that is under way.
     pub(super) const fn cancel_probe(&mut self) {
         self.asked_at = None;
+    }
+
+    /// Returns whether this host would still wait, had no switchover let it begin early.
+    pub(crate) const fn skips_wait(&self) -> bool {
+        self.skipped_until.is_some()
+    }
+
+    /// Updates the skipped wait. `is_beside` says that another program has the VIP on this host,
+    /// `is_named` that a switchover names this host, and `is_first` that no other host has led.
+    pub(crate) fn update(
+        &mut self,
+        now: Timestamp,
+        times: FailoverTimes,
+        is_beside: bool,
+        is_named: bool,
+        is_first: bool,
+    ) {
+        if is_beside && !is_named {
+            self.forget_silence();
+        }
+        if core::mem::replace(&mut self.is_ahead, is_beside && is_named) {
+            self.skipped_until = Some(now + times.silence_after(self.answered));
+        }
+        self.skipped_until
+            .take_if(|until| is_beside || !is_first || now >= *until);
+    }
+
+    pub(crate) const fn is_ahead(&self) -> bool {
+        self.is_ahead
+    }
+
+    /// Records that this host has to step down because `rival` has the VIP.
+    pub(crate) const fn record_rival(&mut self, rival: Occupant) {
+        (self.rival, self.skipped_until) = (Some(rival), None);
+    }
+
+    pub(crate) const fn rival(&self) -> Option<Occupant> {
+        self.rival
+    }
+
+    pub(crate) const fn take_rival(&mut self) -> Option<Occupant> {
+        self.rival.take()
+    }
+
+    /// Returns since when the VIP has counted as unused.
+    pub(crate) const fn unused_at(&self) -> Option<Timestamp> {
+        self.unused_at
+    }
+
+    /// Returns when the VIP will count as unused if no machine answers any more.
+    pub(crate) fn expected_unused_at(&self, times: FailoverTimes) -> Option<Timestamp> {
+        Some(self.silent_since? + times.silence_after(self.answered))
+    }
+
+    /// Returns the machine because of which this host waits.
+    pub(crate) fn occupant(&self) -> Option<Occupant> {
+        self.occupant.filter(|_| self.unused_at.is_none())
+    }
+
+    /// Returns when the next probe is due, except for the first one.
+    pub(crate) fn deadline(&self) -> Option<Timestamp> {
+        self.due.filter(|_| self.is_ready_to_probe())
+    }
+
+    /// Returns the probe to send if one is due and `may_probe` allows it. Time without the store does
+    /// not count as silence, because another group cannot fail over then.
+    pub(crate) fn poll(
+        &mut self,
+        now: Timestamp,
+        times: FailoverTimes,
+        may_probe: bool,
+        lacks_store: bool,
+    ) -> Option<Action> {
+        let is_due = may_probe && self.is_ready_to_probe() && self.due <= Some(now);
+        // A machine may have had the VIP during a pause between the probes.
+        let has_paused = self.asked_at.is_none()
+            && self
+                .due
+                .is_some_and(|due| now > due + times.probe_interval());
+        if has_paused || lacks_store {
+            self.forget_silence();
+        }
+        is_due.then(|| {
+            self.asked_at = Some(now);
+            let is_urgent = self.probes < PROBES && self.occupant.is_none();
+            Action::Probe { is_urgent }
+        })
+    }
+
+    /// Records the result of the probe in flight. Returns whether a machine has answered that probe.
+    pub(crate) fn probed(
+        &mut self,
+        now: Timestamp,
+        times: FailoverTimes,
+        found: Option<Occupant>,
+    ) -> bool {
+        let Some(asked_at) = self.asked_at.take() else {
+            return false;
+        };
+        self.probes = self.probes.saturating_add(1);
+        self.due = Some(now + times.probe_interval());
+        if let Some(occupant) = found {
+            self.record_occupant(now, occupant);
+        // A probe may leave long after it was requested, so the silence counts from its end.
+        } else if asked_at
+            >= *self.silent_since.get_or_insert(now) + times.silence_after(self.answered)
+        {
+            self.unused_at.get_or_insert(now);
+        }
+        found.is_some()
+    }
+
+    pub(crate) fn record_occupant(&mut self, now: Timestamp, occupant: Occupant) {
+        (self.occupant, self.silent_since, self.unused_at) = (Some(occupant), None, None);
+        self.answered.get_or_insert((now, now)).1 = now;
+    }
+
+    const fn is_ready_to_probe(&self) -> bool {
+        // A probe would take the place of the holder probe that precedes the acquire.
+        let is_about_to_lead = self.skips_wait() && self.unused_at.is_some();
+        !is_about_to_lead && self.asked_at.is_none()
     }
 
     const fn forget_silence(&mut self) {
@@ -66,191 +182,4 @@ pub(super) fn ending_beside(rival: Occupant) -> Ending {
     Ending::Blocked(Blocker::Refused(format!(
         "{rival} right after this host took it over; stop keepalived there, or what else adds the address"
     )))
-}
-
-impl MachineContext {
-    /// Returns whether this host has to ask before it takes the lock.
-    pub(super) fn would_lead_first(&self) -> bool {
-        self.params.options.probes && self.params.terms.is_managed() && !self.has_trace_of_leader()
-    }
-
-    /// Returns whether a switchover request names this host.
-    pub(super) fn is_named(&self) -> bool {
-        let request = self.group.request();
-        request.is_some_and(|request| request.to.as_ref() == Some(&self.params.value))
-            || !self.keeps(Rule::OnlyNamedHostPrepares)
-    }
-
-    /// Returns whether this host is to lead as soon as another program has taken the address off it.
-    pub(super) fn inherits(&self) -> bool {
-        self.blocker() == Some(&Blocker::Foreign)
-            && self.is_named()
-            && self.is_fit()
-            && self.keeps(Rule::NamedHostPrepares)
-    }
-
-    /// Returns whether this host goes through the waits that come before it takes the lock.
-    pub(super) fn prepares_to_lead(&self) -> bool {
-        self.may_lead() || self.would_lead_first() && self.inherits()
-    }
-
-    /// Returns whether this host would still wait, had no switchover let it begin early.
-    pub(super) const fn skips_wait(&self) -> bool {
-        self.first_leader.skipped_until.is_some()
-    }
-
-    /// Updates that. This comes before any decision.
-    pub(super) fn look_at_skipped_wait(&mut self, now: Timestamp) {
-        let longest = self.failover_time(None) + self.params.terms.unlisted_wait();
-        if self
-            .old_holder
-            .held_since
-            .is_some_and(|since| now > since + longest)
-        {
-            self.forget_heir();
-        }
-        let is_beside = self.would_lead_first() && self.blocker() == Some(&Blocker::Foreign);
-        let is_first = self.would_lead_first() || self.has_only_heir_led();
-        let (is_named, needed) = (self.is_named(), self.needed_silence());
-        let own = &mut self.first_leader;
-        if is_beside && !is_named {
-            own.forget_silence();
-        }
-        if core::mem::replace(&mut own.is_ahead, is_beside && is_named) {
-            own.skipped_until = Some(now + needed);
-        }
-        own.skipped_until
-            .take_if(|until| is_beside || !is_first || now >= *until);
-    }
-
-    /// Records that another machine has the address. Does nothing unless this host skips its wait.
-    pub(super) fn meet_rival(&mut self, now: Timestamp, rival: Occupant) {
-        self.look_at_skipped_wait(now);
-        if !self.skips_wait() || !self.keeps(Rule::PreparedLeaderGivesWay) {
-            return;
-        }
-        let target = self.vip.order().map(|order| order.target);
-        if self.has_trace_of_leader() || target != Some(VipTarget::Absent) {
-            self.first_leader.rival = Some(rival);
-            self.first_leader.skipped_until = None;
-        }
-        // The store may not let this host take its tenure back.
-        self.old_holder.heed_strangers();
-        self.record_occupant(now, rival);
-    }
-
-    /// Returns from when on the network allows this host to take the lock, if that is known.
-    pub(super) fn unused_at(&self) -> Option<Timestamp> {
-        match self.would_lead_first() {
-            true => self.first_leader.unused_at,
-            false => Some(Timestamp::ZERO),
-        }
-    }
-
-    /// Returns when that will be if nobody answers any more.
-    pub(super) fn probably_unused_at(&self) -> Option<Timestamp> {
-        let since = self.first_leader.silent_since;
-        self.unused_at()
-            .or(since.map(|since| since + self.needed_silence()))
-    }
-
-    /// Returns the machine because of which this host waits.
-    pub(super) fn occupant(&self) -> Option<Occupant> {
-        self.first_leader
-            .occupant
-            .filter(|_| self.unused_at().is_none())
-    }
-
-    pub(super) fn probe_deadline(&self) -> Option<(Timestamp, DeadlineReason)> {
-        let due = self.first_leader.due.filter(|_| self.may_probe())?;
-        Some((due, DeadlineReason::Retry))
-    }
-
-    /// Asks for the addresses if that is due.
-    pub(super) fn probe(&mut self, now: Timestamp) {
-        let (interval, may_probe) = (self.probe_interval(), self.may_probe());
-        let lacks_store = self.problems.lacks_store();
-        let own = &mut self.first_leader;
-        // Nobody knows who would have answered in a time without questions.
-        let has_paused = own.asked_at.is_none() && own.due.is_some_and(|due| now > due + interval);
-        if has_paused || lacks_store {
-            own.forget_silence();
-        }
-        if may_probe && own.due <= Some(now) {
-            own.asked_at = Some(now);
-            let is_urgent = own.probes < PROBES && own.occupant.is_none();
-            self.old_holder.forget_answers();
-            self.outbox.push(Action::Probe { is_urgent });
-        }
-    }
-
-    pub(super) fn probed(&mut self, now: Timestamp, found: Option<Occupant>) {
-        let (interval, needed) = (self.probe_interval(), self.needed_silence());
-        let own = &mut self.first_leader;
-        let Some(asked_at) = own.asked_at.take() else {
-            return;
-        };
-        own.probes = own.probes.saturating_add(1);
-        own.due = Some(now + interval);
-        if let Some(occupant) = found {
-            self.record_occupant(now, occupant);
-        // A question may leave long after it was asked for, so the silence counts from its end.
-        } else if asked_at >= *own.silent_since.get_or_insert(now) + needed {
-            own.unused_at.get_or_insert(now);
-        }
-    }
-
-    fn record_occupant(&mut self, now: Timestamp, occupant: Occupant) {
-        let own = &mut self.first_leader;
-        (own.occupant, own.silent_since, own.unused_at) = (Some(occupant), None, None);
-        own.answered.get_or_insert((now, now)).1 = now;
-        // The address has left this host, so the request has missed its occasion. If this fails, the next probe repeats it.
-        if !own.is_ahead
-            && self.is_named()
-            && let Some(index) = self.group.request().map(|request| request.index)
-        {
-            self.outbox.call(
-                now,
-                CALL_TIMEOUT,
-                Call::Change(Change::DropSwitchover { index }),
-            );
-        }
-    }
-
-    fn may_probe(&self) -> bool {
-        // A probe would take the place of the question before the acquire.
-        let is_about_to_lead = self.skips_wait() && self.first_leader.unused_at.is_some();
-        self.would_lead_first()
-            && !is_about_to_lead
-            && self.prepares_to_lead()
-            && self.first_leader.asked_at.is_none()
-            && !self.problems.lacks_store()
-    }
-
-    fn needed_silence(&self) -> Duration {
-        self.silence_after(self.first_leader.answered)
-    }
-
-    /// Once the other group is known to be there, its slowest failover counts. The longer it has been there, the less likely
-    /// it has gone for good: its hosts may wait for a service to be promoted, or for a leader whose voters are lost.
-    pub(super) fn silence_after(&self, answered: Option<(Timestamp, Timestamp)>) -> Duration {
-        match answered {
-            _ if !self.keeps(Rule::FirstLeaderWaits) => Duration::ZERO,
-            Some((first, last)) if self.keeps(Rule::AnswerLengthensWait) => {
-                self.failover_time(None) + last.since(first).min(self.params.terms.unlisted_wait())
-            }
-            Some(_) | None => self.failover_time(self.liveness_ttl()),
-        }
-    }
-
-    /// Returns how long a group with this host's settings takes to replace a daemon that only the store finds dead: by its
-    /// liveness check, or else after twice the TTL.
-    pub(super) fn failover_time(&self, liveness_ttl: Option<Duration>) -> Duration {
-        let terms = &self.params.terms;
-        liveness_ttl.unwrap_or(terms.ttl() * 2) + terms.lock_delay() + MARGIN
-    }
-
-    pub(super) fn probe_interval(&self) -> Duration {
-        self.failover_time(self.liveness_ttl()) / (PROBES - 1)
-    }
 }

@@ -1,26 +1,26 @@
-//! Pure: what is known of the candidates, and whether this host may be one.
+//! Pure: the keys below the trigger key as last read, and since when each candidate has been there.
 //!
-//! What is known of the candidates is only a hint. A handover checks its successor in the same
-//! transaction, and a host that gets the lock proves that it holds it before it leads.
+//! Invariant: only a read changes the entries, and they are only a hint. A handover checks its
+//! successor in the same transaction, and a host that gets the lock confirms that before it leads.
+
+mod agreement;
+pub(crate) mod check_skew;
 
 use alloc::borrow::ToOwned;
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::cmp::Reverse;
 use core::net::IpAddr;
 use core::time::Duration;
 
-use super::MachineContext;
-use super::new_addresses::NewAddressWait;
-use super::removed::Removed;
-use crate::election::call::{Failure, FailureKind, Successor};
+use self::check_skew::CheckSkew;
+use super::Params;
+use super::removed::Tombstones;
+use crate::election::call::{Change, Failure, FailureKind};
 use crate::election::candidate::{Candidate, GroupRead, Member, NamedVips, Request, is_demoted};
-use crate::election::health::Health;
 use crate::election::peer::GroupId;
 use crate::election::session::SessionId;
-use crate::election::status::Feature;
 use crate::election::time::Timestamp;
 use crate::election::voters::VotersRead;
 
@@ -36,9 +36,6 @@ const RESTLESS: usize = 3;
 /// How soon a host is back that has only changed its session, as after a handover or a reload.
 const SESSION_CHANGE: Duration = Duration::from_secs(1);
 
-/// Why a drained host is not fit to lead.
-const DRAINED: &str = "drained";
-
 /// What the last read below the trigger key has shown.
 #[derive(Debug, Default)]
 pub(super) struct Group {
@@ -46,8 +43,8 @@ pub(super) struct Group {
     /// The hosts that vouch and never lead.
     witnesses: Vec<Candidate>,
     /// The hosts that are neither, and since when they have been the same. `None` before the first read.
-    pub(super) members: Vec<Member>,
-    pub(super) members_since: Option<Timestamp>,
+    members: Vec<Member>,
+    members_since: Option<Timestamp>,
     /// When each candidate was first seen, by its session.
     since: Vec<(SessionId, Timestamp)>,
     /// Which hosts have become candidates lately, and when. A host that comes and goes is there
@@ -59,25 +56,19 @@ pub(super) struct Group {
     /// The trigger values of the hosts that must not lead.
     drained: BTreeSet<String>,
     voters: Option<VotersRead>,
-    pub(super) vips: NamedVips,
+    vips: NamedVips,
     /// The virtual IPs of the last leader, if one is known. Empty if it has named none.
-    pub(super) leader_vips: Option<Arc<[IpAddr]>>,
-    pub(super) drain: Drain,
-    pub(super) removed: Removed,
-    pub(super) new_addresses: NewAddressWait,
-}
+    leader_vips: Option<Arc<[IpAddr]>>,
 
-/// Whether somebody has drained this host.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Drain {
-    /// This session has not read that yet.
-    #[default]
-    Unknown,
-    Off,
-    On,
+    tombstones: Tombstones,
+    check_skew: CheckSkew,
 }
 
 impl Group {
+    pub(crate) fn record_tombstones(&mut self, read: &GroupRead, own_vips: &[IpAddr]) {
+        self.tombstones = Tombstones::new(read, own_vips);
+    }
+
     pub(super) fn update(&mut self, now: Timestamp, read: GroupRead) {
         let GroupRead {
             reports: _,
@@ -92,6 +83,7 @@ impl Group {
             known: _,
             index: _,
         } = read;
+        self.check_skew.record_candidates(now, &candidates);
         self.arrivals.retain(|(_, at)| now < *at + SETTLING);
         // A host whose check passes again counts as one that has just come.
         for was in self
@@ -239,7 +231,7 @@ impl Group {
             .filter(|candidate| !self.is_drained(&candidate.value))
     }
 
-    fn fit_others(&self, own: &SessionId) -> impl Iterator<Item = &Candidate> {
+    pub(crate) fn fit_others(&self, own: &SessionId) -> impl Iterator<Item = &Candidate> {
         self.fit()
             .filter(move |candidate| candidate.session != *own)
     }
@@ -251,7 +243,7 @@ impl Group {
 
     /// Returns whether a host has become a candidate again and again lately. A host that was set up a moment
     /// ago, and then restarted once, has not.
-    fn is_restless(&self, value: &str) -> bool {
+    pub(crate) fn is_restless(&self, value: &str) -> bool {
         let arrivals = self.arrivals.iter().filter(|(host, _)| host == value);
         arrivals.count() >= RESTLESS
     }
@@ -273,6 +265,48 @@ impl Group {
         });
         ahead.count().try_into().unwrap_or(u32::MAX)
     }
+
+    /// Returns the entries of the hosts that are neither candidates nor witnesses.
+    pub(crate) fn members(&self) -> &[Member] {
+        &self.members
+    }
+
+    /// Returns since when those entries have been the same; `None` before the first read.
+    pub(crate) const fn members_since(&self) -> Option<Timestamp> {
+        self.members_since
+    }
+
+    pub(crate) const fn tombstones(&self) -> &Tombstones {
+        &self.tombstones
+    }
+
+    /// Returns whether the candidate with this trigger value has other virtual IPs.
+    pub(super) fn knows_other_addresses_of(&self, value: &str, params: &Params) -> bool {
+        let mut all = self.candidates.iter();
+        all.any(|one| one.value == value && params.has_other_addresses(one))
+    }
+
+    pub(crate) fn member(&self, value: &str) -> Option<&Member> {
+        self.members.iter().find(|member| member.value == value)
+    }
+
+    /// Returns the VIPs that the entry of this session names.
+    pub(crate) fn vips_of(&self, session: &SessionId) -> Arc<[IpAddr]> {
+        self.vips.of(session)
+    }
+
+    pub(crate) const fn check_skew(&self) -> &CheckSkew {
+        &self.check_skew
+    }
+
+    /// Records whether the host whose session holds the lock is failing, if it is another host.
+    pub(crate) fn record_leader_health(&mut self, holder: &SessionId, own_value: &str) {
+        let mut entries = self.candidates.iter().chain(&self.witnesses);
+        let leader = entries.find(|entry| entry.session == *holder);
+        if let Some(leader) = leader.filter(|leader| leader.value != own_value) {
+            self.check_skew.record_leader(leader);
+        }
+    }
 }
 
 /// Returns a number that is as good as random for each pair of a group and a host.
@@ -280,121 +314,6 @@ fn draw(group: GroupId, value: &str) -> u64 {
     let mix = |sum: u64| (sum ^ (sum >> 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     let add = |sum, byte| mix(sum ^ u64::from(byte));
     mix(value.bytes().fold(group.0, add))
-}
-
-impl MachineContext {
-    pub(super) fn has_candidates(&self) -> bool {
-        self.params.options.candidates && self.problems.allows(Feature::Candidates)
-    }
-
-    /// Returns the candidate that should get the lock from `own`: the one with the trigger value
-    /// `to`, or else the best. One that has fallen silent gets nothing: if it lives, it takes a released lock.
-    pub(super) fn successor(&self, own: &SessionId, to: Option<&str>) -> Option<Successor> {
-        let best = self.best_of(self.eligible(own, to))?;
-        Some(Successor {
-            session: best.session.clone(),
-            value: best.value.clone(),
-        })
-    }
-
-    /// Returns the other candidates that could hold our addresses, or only the one that is named.
-    pub(super) fn eligible<'a>(
-        &'a self,
-        own: &'a SessionId,
-        to: Option<&'a str>,
-    ) -> impl Iterator<Item = &'a Candidate> {
-        let others = self
-            .group
-            .fit_others(own)
-            .filter(|candidate| !self.has_other_addresses(candidate));
-        others.filter(move |candidate| to.is_none_or(|to| candidate.value == to))
-    }
-
-    /// Of equally good candidates, it is the one that came last: if all hosts are restarted one after
-    /// the other, that one has had its turn, and the address moves once or twice instead of each time.
-    /// A host that comes and goes gets the lock only if there is no settled one. Nor does the host of
-    /// the store's own leader: if both were lost together, nobody could take the lock before the store
-    /// has elected another one.
-    pub(super) fn best_of<'a>(
-        &self,
-        candidates: impl Iterator<Item = &'a Candidate>,
-    ) -> Option<&'a Candidate> {
-        let heard = candidates.filter(|candidate| !self.has_fallen_silent(candidate));
-        heard.min_by_key(|candidate| {
-            (
-                Reverse(candidate.priority),
-                self.group.is_restless(&candidate.value),
-                self.backing.is_beside_store_leader(&candidate.value),
-                Reverse(self.group.since_of(&candidate.session)),
-                &candidate.value,
-            )
-        })
-    }
-
-    /// Returns whether a host is configured with other virtual IPs than this one. If it led, these would be
-    /// nowhere.
-    pub(super) fn has_other_addresses(&self, candidate: &Candidate) -> bool {
-        let own = self.params.options.addresses;
-        own.is_some() && candidate.addresses.is_some() && candidate.addresses != own
-    }
-
-    /// Returns whether the candidate with this trigger value has other virtual IPs.
-    pub(super) fn knows_other_addresses_of(&self, value: &str) -> bool {
-        let mut all = self.group.candidates.iter();
-        all.any(|one| one.value == value && self.has_other_addresses(one))
-    }
-
-    /// Returns whether this host is fit to lead, and nothing prevents it from holding the address.
-    pub(super) fn may_lead(&self) -> bool {
-        self.is_fit() && self.blocker().is_none()
-    }
-
-    pub(super) fn is_fit(&self) -> bool {
-        !self.params.options.witness
-            && !self.departure.has_withdrawn()
-            && matches!(self.fitness(), Health::Good | Health::Failing { .. })
-    }
-
-    /// Returns how fit this host is, including whether it is drained. A drain counts as bad health.
-    /// Whether there is one is unknown until this session has looked. For a host that may not look,
-    /// there is none.
-    pub(super) fn fitness(&self) -> Health {
-        let drain = match self.has_candidates() {
-            true => self.group.drain,
-            false => Drain::Off,
-        };
-        match (drain, &self.health) {
-            (Drain::On, _) | (_, Health::Drained) => Health::Bad(DRAINED.to_owned()),
-            (Drain::Unknown, Health::Good | Health::Failing { .. }) => Health::Unknown,
-            (Drain::Unknown | Drain::Off, health) => health.clone(),
-        }
-    }
-
-    pub(super) fn is_drained(&self) -> bool {
-        self.health == Health::Drained || self.has_candidates() && self.group.drain == Drain::On
-    }
-
-    /// Makes it unknown again whether this host is drained. A new session does not know what
-    /// happened while there was none.
-    pub(super) fn recheck_drain(&mut self) {
-        if self.group.drain == Drain::Off {
-            self.group.drain = Drain::Unknown;
-        }
-    }
-
-    pub(super) fn assume_not_drained(&mut self) {
-        if self.group.drain == Drain::Unknown {
-            self.group.drain = Drain::Off;
-        }
-    }
-
-    /// Returns whether this host should be registered as a candidate, or as a witness. A host that seems to be cut
-    /// off should not be, so that nobody hands it the lock. It may still acquire a free lock,
-    /// because it may be wrong about being cut off.
-    pub(super) fn stands(&self) -> bool {
-        let can_lead = self.may_lead() && self.flaps.hold_down().is_none() && !self.is_cut_off();
-        !self.departure.is_stopping() && (can_lead || self.params.options.witness)
-    }
 }
 
 impl GroupRead {
@@ -406,6 +325,16 @@ impl Failure {
     /// Returns whether it is of no use to ask again.
     pub fn is_final(&self) -> bool {
         matches!(self.kind, FailureKind::Denied | FailureKind::Refused)
+    }
+}
+
+impl Member {
+    /// Returns the change that deletes this entry, unless it is written again first.
+    pub(crate) fn deletion(&self) -> Change {
+        Change::UnregisterMember {
+            value: self.value.clone(),
+            index: self.index,
+        }
     }
 }
 

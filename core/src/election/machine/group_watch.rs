@@ -1,7 +1,6 @@
 //! Pure: the blocking `?stale` read of the keys below the trigger key.
 
 use super::attempt::Attempt;
-use super::group::Drain;
 use super::times::{WATCH_DELAY_AFTER_NEWS, WATCH_PACE};
 use super::{CALL_TIMEOUT, DeadlineReason, MachineContext};
 use crate::election::backoff::Backoff;
@@ -86,7 +85,7 @@ impl GroupWatch {
                 self.watch = Attempt::Due(now + self.backoff.next(&mut core.rng));
                 self.unseen = self.unseen.saturating_add(1);
                 if self.unseen >= FIRST_LOOKS && !core.lacks_marks() {
-                    core.assume_not_drained();
+                    core.health.assume_not_drained();
                 }
                 return Some(false);
             }
@@ -107,23 +106,7 @@ impl GroupWatch {
         } else {
             sent_at + WATCH_PACE
         });
-        for candidate in &read.candidates {
-            core.lock_delays.record(candidate.lock_delay);
-        }
-        core.look_for_twin(now, &read);
-        core.flaps.record_known_hosts(&read, &core.params.value);
-        core.history.note_list(&read);
-        core.record_marks(&read);
-        core.record_new_addresses(&read);
-        core.check_skew.record_candidates(now, &read.candidates);
-        core.group.update(now, read);
-        core.record_group();
-        core.meet_voters(now);
-        core.group.drain = if core.group.is_drained(&core.params.value) {
-            Drain::On
-        } else {
-            Drain::Off
-        };
+        core.record_group_read(now, read);
         Some(true)
     }
 

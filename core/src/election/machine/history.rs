@@ -1,4 +1,4 @@
-//! Pure: what was seen of the key, and whether the store has gone back in time.
+//! Pure: remembers the states of the trigger key, and detects a store that has gone back in time.
 //!
 //! A store that was restored from a snapshot shows the key as it once was. A host that has got the
 //! lock since then goes on acting until its lease ends, as after any other loss. So nothing that
@@ -9,16 +9,18 @@
 //!
 //! A store that has lost everything counts from zero. What it writes from then on has lower indexes
 //! than were seen before, but belongs to a key that was created anew.
-
-mod sessions;
+//!
+//! Invariant: after a restore, [`History::forgotten_until`] is no earlier than the end of the lease
+//! of any leader that this host has seen, unless a later state of the key ends the wait.
 
 use alloc::collections::VecDeque;
 use alloc::string::String;
+use core::time::Duration;
 
-use super::MachineContext;
+use super::group::Group;
 use super::times::WAIT_EXTRA;
 use crate::election::candidate::GroupRead;
-use crate::election::lease::MAX_LOCK_DELAY;
+use crate::election::lease::{LeaseTerms, MAX_LOCK_DELAY};
 use crate::election::lock::{COUNTS_AGAIN, FORCED, LockRead, LockState, VACANT};
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
@@ -57,7 +59,7 @@ pub(super) struct History {
     /// The state that the store has gone back to, until a leader that it has forgotten is over.
     restored: Option<Restored>,
     /// The list that guarded the lock in that state.
-    pub(super) restored_list: Option<ListNumber>,
+    restored_list: Option<ListNumber>,
     /// The number of the list of voters that guarded the lock in that newest state.
     guarded_by: Option<ListNumber>,
     /// The highest index that a read of the group has had, and the list of voters that it has shown.
@@ -80,6 +82,30 @@ pub(super) struct History {
     has_trace: bool,
     /// The host that a switchover has named as the first leader, while the key has shown no other. It may take its tenure back.
     heir: Option<String>,
+}
+
+/// What the wait for a forgotten leader depends on, besides the history itself.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct WaitBasis {
+    pub(crate) terms: LeaseTerms,
+    /// The longest known lock-delay, with its margin.
+    pub(crate) longest_wait: Duration,
+    /// Whether a holder was seen whose lock-delay is still unknown.
+    pub(crate) lacks_lock_delay: bool,
+    /// The index of the voter list in the last read of the group.
+    pub(crate) list_index: Option<u64>,
+    /// When this host last vouched.
+    pub(crate) vouched_at: Option<Timestamp>,
+}
+
+/// How a state of the key relates to those seen before.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Sighting {
+    /// The state is known or outdated, and was not recorded.
+    Ignored,
+    Newer,
+    /// The store has gone back in time.
+    Restored,
 }
 
 /// How many keys, lists and sessions are remembered. A snapshot that is older than that costs some time.
@@ -224,74 +250,73 @@ impl History {
             LockState::Missing | LockState::NotALock { .. } => {}
         }
     }
-}
 
-impl MachineContext {
     /// Records the state of the key, as a watch or a consistent read has shown it.
-    pub(super) fn record_lock_state(&mut self, now: Timestamp, read: &LockRead) {
-        let newest = self.history.newest.map(|(newest, _)| newest);
-        let Some(shown) = Version::of(read).filter(|shown| newest != Some(*shown)) else {
-            return;
+    pub(super) fn record_lock_state(
+        &mut self,
+        now: Timestamp,
+        read: &LockRead,
+        basis: WaitBasis,
+    ) -> Sighting {
+        let newest = self.newest.map(|(newest, _)| newest);
+        let is_news = |shown: &Version| newest != Some(*shown) && !self.is_old(read);
+        let Some(shown) = Version::of(read).filter(is_news) else {
+            return Sighting::Ignored;
         };
-        if !self.is_old(read) {
-            let highest = self.history.remember_version(shown);
-            self.history.newest = Some((shown, now));
-            if self.history.is_brought_back(&read.state) {
-                self.wait_for_forgotten_leader(now, highest);
-            }
-            self.history.note(read);
-            self.recognise_lock();
+        let highest = self.remember_version(shown);
+        self.newest = Some((shown, now));
+        if self.is_brought_back(&read.state) {
+            self.wait_for_forgotten_leader(now, highest, basis);
         }
+        self.note(read);
+        Sighting::Newer
     }
 
     /// Takes a key that somebody wrote over for a lock if a candidate holds it. A host that started
-    /// after that has never seen the mark of the lock. The holder's entry also says which addresses it has.
-    fn recognise_lock(&mut self) {
-        let history = &mut self.history;
-        let holder = history.overwritten.as_ref();
-        if history.lock.is_none()
-            && let Some(holder) = holder.filter(|by| self.group.by_session(by).is_some())
+    /// after that has never seen the mark of the lock. Returns the holder of the lock.
+    pub(crate) fn recognise_lock(&mut self, group: &Group) -> Option<SessionId> {
+        let holder = self.overwritten.as_ref();
+        if self.lock.is_none()
+            && let Some(holder) = holder.filter(|by| group.by_session(by).is_some())
         {
             let holder = Some(holder.clone());
-            history.lock = Some(SeenLock { holder });
+            self.lock = Some(SeenLock { holder });
         }
-        if let Some(holder) = history.lock.as_ref().and_then(|lock| lock.holder.clone()) {
-            self.record_leader_vips(&holder);
-            self.record_leader_health(&holder);
+        self.lock.as_ref()?.holder.clone()
+    }
+
+    /// Records the switchover target of a key without a leader, and the voter list that names this host.
+    pub(crate) fn record_group(&mut self, group: &Group, list_with_us: Option<ListNumber>) {
+        if !self.has_trace
+            && let Some(request) = group.request()
+        {
+            self.heir.clone_from(&request.to);
+        }
+        if let Some(number) = list_with_us {
+            remember(&mut self.voter_on, number);
         }
     }
 
-    /// Records the candidates and the list of voters, as a read of the group has shown them.
-    pub(super) fn record_group(&mut self) {
-        if !self.history.has_trace
-            && let Some(request) = self.group.request()
-        {
-            self.history.heir.clone_from(&request.to);
-        }
-        self.meet_hosts();
-        self.recognise_lock();
-        let Some(read) = self.group.voters() else {
-            return;
-        };
-        let number = read.voters.number;
-        if self.voters_of(Some(number)).is_some() {
-            remember(&mut self.history.voter_on, number);
-        }
+    pub(crate) const fn is_restored(&self) -> bool {
+        self.restored.is_some()
+    }
+
+    /// Returns whether a restore has brought this voter list back.
+    pub(crate) fn is_restored_list(&self, list: ListNumber) -> bool {
+        self.restored_list == Some(list)
     }
 
     /// Returns whether this host has seen the last leader hold the lock beside this list. If not, the
     /// list may come from a snapshot, and say nothing about that leader.
     pub(super) fn was_held_beside(&self, list: Option<ListNumber>) -> bool {
-        list.is_some() && self.history.held_beside == list
+        list.is_some() && self.held_beside == list
     }
 
     /// Returns whether the voters may take the lock from this leader, or have done so. The new holder and the end of the list
     /// are seen one after the other, and perhaps while this host's own takeover is not answered yet.
-    pub(super) fn is_for_voters_to_take(&self, leader: &SessionId) -> bool {
-        let History {
-            lock, held_beside, ..
-        } = &self.history;
-        let list = self.group.voters().map(|read| &read.voters);
+    pub(super) fn is_for_voters_to_take(&self, leader: &SessionId, group: &Group) -> bool {
+        let (lock, held_beside) = (&self.lock, self.held_beside);
+        let list = group.voters().map(|read| &read.voters);
         let is_plain = |number| list.is_some_and(|list| list.number == number && !list.is_direct);
         held_beside.is_some_and(|number| !is_plain(number))
             || lock
@@ -301,90 +326,84 @@ impl MachineContext {
 
     /// Returns whether this host has last seen the leader hold the lock beside a list that does not
     /// name this host, and no list was written since.
-    pub(super) fn was_led_without_us(&self) -> bool {
-        let History {
-            held_beside,
-            held_at,
-            ..
-        } = self.history;
-        let is_replaced = self.group.voters().is_some_and(|read| read.index > held_at);
-        !is_replaced && held_beside.is_some_and(|list| !self.was_voter_on(list))
+    pub(super) fn was_led_without_us(&self, list_index: Option<u64>) -> bool {
+        let is_replaced = list_index > Some(self.held_at);
+        !is_replaced
+            && self
+                .held_beside
+                .is_some_and(|list| !self.was_voter_on(list))
     }
 
     fn was_voter_on(&self, list: ListNumber) -> bool {
-        self.history.voter_on.contains(&list)
+        self.voter_on.contains(&list)
     }
 
     pub(super) const fn has_seen_other_leader(&self) -> bool {
-        self.history.led_elsewhere_at > 0
+        self.led_elsewhere_at > 0
     }
 
     /// Returns whether anything shows that the key has had a leader, or an operator has said that it may have one.
     pub(super) const fn has_trace_of_leader(&self) -> bool {
-        self.history.has_trace
+        self.has_trace
     }
 
     /// Returns whether a switchover has named the first leader, and no other host has led.
     pub(super) const fn has_only_heir_led(&self) -> bool {
-        self.history.heir.is_some()
+        self.heir.is_some()
     }
 
     /// Makes the tenure of that leader final.
     pub(super) fn forget_heir(&mut self) {
-        self.history.heir = None;
+        self.heir = None;
     }
 
     /// Returns whether the key was a lock before somebody wrote over it.
-    pub(super) fn was_lock(&self) -> bool {
-        self.history.lock.is_some() && self.params.terms.keeps(Rule::GuardIsRestored)
+    pub(super) fn was_lock(&self, terms: &LeaseTerms) -> bool {
+        self.lock.is_some() && terms.keeps(Rule::GuardIsRestored)
     }
 
-    /// Records a consistent read that was sent at `asked_at`. Returns whether it shows that the
-    /// store has gone back in time.
+    /// Records a consistent read that was sent at `asked_at`. Only such a read can show
+    /// that the store has gone back in time.
     pub(super) fn record_proof(
         &mut self,
         now: Timestamp,
         asked_at: Timestamp,
-        own: Option<&SessionId>,
         read: &LockRead,
-    ) -> bool {
-        let newest = self.history.newest;
+        basis: WaitBasis,
+    ) -> Sighting {
+        let newest = self.newest;
         let was_known = newest.is_some_and(|(_, known)| known <= asked_at);
         if was_known && read.state == LockState::Missing {
-            self.history.note_deletion(read.index);
+            self.note_deletion(read.index);
         }
         // A watch may have overtaken the read, but then the read cannot have the higher index.
         let is_later =
             |shown: &Version| newest.is_some_and(|(newest, _)| shown.changed > newest.changed);
         let older = |shown: &Version| (was_known || is_later(shown)) && self.is_old(read);
         let Some(shown) = Version::of(read).filter(older) else {
-            self.record_lock_state(now, read);
+            let sighting = self.record_lock_state(now, read, basis);
             if self.is_over(&read.state) {
-                self.end_wait_for_forgotten_leader(now, &read.state);
+                self.end_wait_for_forgotten_leader(now, &read.state, basis);
             }
-            return false;
+            return sighting;
         };
-        if !self.params.terms.keeps(Rule::RestoredStateIsWaitedOut) {
-            return false;
+        if !basis.terms.keeps(Rule::RestoredStateIsWaitedOut) {
+            return Sighting::Ignored;
         }
         let mut highest = 0;
         if shown.created == COUNTS_AGAIN {
             // Otherwise each change would pass for another restore, until the store has counted as far again.
-            self.history.highest.clear();
+            self.highest.clear();
             // A deletion may uncover another state of the snapshot, with a higher index. Nobody has waited for that one.
             highest = read.index;
         }
-        let highest = highest.max(self.history.remember_version(shown));
-        self.wait_for_forgotten_leader(now, highest);
-        self.history.newest = Some((shown, now));
-        self.history.led_elsewhere_at = 0;
-        self.history.restored_list = read.state.list();
-        self.history.note(read);
-        self.recognise_lock();
-        if let Some(by) = read.state.holder() {
-            self.end_restored_session(now, own, by);
-        }
-        true
+        let highest = highest.max(self.remember_version(shown));
+        self.wait_for_forgotten_leader(now, highest, basis);
+        self.newest = Some((shown, now));
+        self.led_elsewhere_at = 0;
+        self.restored_list = read.state.list();
+        self.note(read);
+        Sighting::Restored
     }
 
     /// Returns whether this is another state than the newest one, and no newer than any that was ever
@@ -394,48 +413,47 @@ impl MachineContext {
     /// newer, an operator has deleted the last one, and its lock has been waited for since. That
     /// shows in its first state, unless it comes from a snapshot of another Consul.
     pub(super) fn is_old(&self, read: &LockRead) -> bool {
-        let history = &self.history;
-        let (Some(shown), Some((newest, _))) = (Version::of(read), history.newest) else {
+        let (Some(shown), Some((newest, _))) = (Version::of(read), self.newest) else {
             return false;
         };
         if shown == newest {
             return false;
         }
         // A second restore may lead forward, to what the first one has undone.
-        if history.states.contains(&read.state) {
+        if self.states.contains(&read.state) {
             return true;
         }
         let of_this_key = |seen: &&Version| seen.created == shown.created;
-        match history.highest.iter().find(of_this_key) {
+        match self.highest.iter().find(of_this_key) {
             // That key was deleted or replaced, so only a restore brings it back.
             Some(_) if shown.created != newest.created && shown.created != COUNTS_AGAIN => true,
             Some(seen) => shown.changed <= seen.changed,
             None => {
                 let is_older = |seen: &Version| shown.created <= seen.changed;
                 matches!(read.state, LockState::Released { .. })
-                    || history.highest.iter().any(is_older)
+                    || self.highest.iter().any(is_older)
             }
         }
     }
 
     /// Waits for a leader that the store has forgotten.
-    fn wait_for_forgotten_leader(&mut self, now: Timestamp, index: u64) {
-        let mut wait = self.longest_wait();
-        if self.lock_delays.is_open() {
+    fn wait_for_forgotten_leader(&mut self, now: Timestamp, index: u64, basis: WaitBasis) {
+        let mut wait = basis.longest_wait;
+        if basis.lacks_lock_delay {
             // A holder was seen, and its lock-delay may be any. The restored store does not know it.
             wait = wait.max(MAX_LOCK_DELAY + WAIT_EXTRA);
         }
         // A leader that puts an overwritten key back takes the guard off, and relies on its list until its next proof.
-        let (_, unguarded) = core::mem::take(&mut self.history.newest_list);
-        let list = self.history.guarded_by.or(unguarded);
+        let (_, unguarded) = core::mem::take(&mut self.newest_list);
+        let list = self.guarded_by.or(unguarded);
         // That list may itself come from an earlier restore, which this host has not noticed.
-        let is_unlisted =
-            list.is_some_and(|list| !self.was_voter_on(list)) || self.was_led_without_us();
+        let is_unlisted = list.is_some_and(|list| !self.was_voter_on(list))
+            || self.was_led_without_us(basis.list_index);
         if is_unlisted {
-            wait = wait.max(self.params.terms.unlisted_wait());
+            wait = wait.max(basis.terms.unlisted_wait());
         }
         let until = self.forgotten_until().max(now + wait);
-        self.history.restored = Some(Restored {
+        self.restored = Some(Restored {
             index,
             until,
             since: now,
@@ -446,15 +464,17 @@ impl MachineContext {
     /// Ends that wait. Another host may have taken or freed the lock without having waited: it has never seen the forgotten
     /// leader, or its request is from before the restore. So that cuts the wait only down to a lock-delay. A lock that is ours
     /// cuts nothing, and does not end a promise either.
-    fn end_wait_for_forgotten_leader(&mut self, now: Timestamp, state: &LockState) {
-        let wait = self.longest_wait();
+    fn end_wait_for_forgotten_leader(
+        &mut self,
+        now: Timestamp,
+        state: &LockState,
+        basis: WaitBasis,
+    ) {
+        let wait = basis.longest_wait;
         let is_by_a_host = matches!(state, LockState::Held { .. } | LockState::Released { .. });
         let is_ours = state.holder().is_some_and(|by| self.has_had(by));
-        let promised = self
-            .vouching
-            .last_at
-            .map_or(Timestamp::ZERO, |at| at + wait);
-        match &mut self.history.restored {
+        let promised = basis.vouched_at.map_or(Timestamp::ZERO, |at| at + wait);
+        match &mut self.restored {
             Some(restored) if is_ours && now < restored.until.max(promised) => {
                 restored.until = restored.until.max(promised);
             }
@@ -469,42 +489,41 @@ impl MachineContext {
     /// Checks an acquire of this host that was carried out, and that was only to be carried out if the
     /// key was still as it was at `index`. If another host has led since, the store has gone back to that
     /// state in between, and that host may still act.
-    pub(super) fn record_acquire(&mut self, now: Timestamp, index: u64) {
-        self.history.has_trace = true;
-        let terms = &self.params.terms;
-        if self.history.led_elsewhere_at > index && terms.keeps(Rule::RestoredStateIsWaitedOut) {
-            let forgotten = core::mem::take(&mut self.history.led_elsewhere_at);
-            self.wait_for_forgotten_leader(now, forgotten);
+    pub(super) fn record_acquire(&mut self, now: Timestamp, index: u64, basis: WaitBasis) {
+        self.has_trace = true;
+        let terms = &basis.terms;
+        if self.led_elsewhere_at > index && terms.keeps(Rule::RestoredStateIsWaitedOut) {
+            let forgotten = core::mem::take(&mut self.led_elsewhere_at);
+            self.wait_for_forgotten_leader(now, forgotten, basis);
         }
     }
 
     /// Returns the instant before which this host must neither acquire a released lock, nor lead
     /// because the lock seems to be its own. Until then, another leader may still act.
     pub(super) fn forgotten_until(&self) -> Timestamp {
-        let restored = self.history.restored.as_ref();
+        let restored = self.restored.as_ref();
         restored.map_or(Timestamp::ZERO, |restored| restored.until)
     }
 
     /// Returns that instant if it is so late because this host was no voter of the forgotten leader.
     pub(super) fn forgotten_unlisted_until(&self) -> Option<Timestamp> {
-        let restored = self.history.restored.as_ref()?;
+        let restored = self.restored.as_ref()?;
         restored.is_unlisted.then_some(restored.until)
     }
 
     /// Returns whether this state of the key may end the wait for a forgotten leader: a host has got the lock since the store
     /// went back, or an operator has ended the wait.
     pub(super) fn is_over(&self, state: &LockState) -> bool {
-        let Some(restored) = &self.history.restored else {
+        let Some(restored) = &self.restored else {
             return false;
         };
         match state {
             // A missing key is waited out, but only for as long as a voter waits.
             LockState::Missing => !restored.is_unlisted,
             // The snapshot itself may show an earlier declaration.
-            LockState::Abandoned { value, .. } if value == FORCED => self
-                .history
-                .newest
-                .is_some_and(|(_, known)| known > restored.since),
+            LockState::Abandoned { value, .. } if value == FORCED => {
+                self.newest.is_some_and(|(_, known)| known > restored.since)
+            }
             LockState::Held {
                 index,
                 is_marked: true,
@@ -515,5 +534,15 @@ impl MachineContext {
                 false
             }
         }
+    }
+
+    /// Records a session of this host.
+    pub(crate) fn record_session(&mut self, session: &SessionId) {
+        remember(&mut self.sessions, session.clone());
+    }
+
+    /// Returns whether this process has used a session.
+    pub(crate) fn has_had(&self, session: &SessionId) -> bool {
+        self.sessions.contains(session)
     }
 }

@@ -43,7 +43,7 @@ impl Joining {
     pub(super) fn new(core: &mut MachineContext, now: Timestamp) -> Self {
         // The token may have been given more rights since the last session was created.
         core.problems.enable_all();
-        core.recheck_drain();
+        core.health.recheck_drain();
         Self {
             attempt: Attempt::Due(now),
             backoff: Backoff::default(),
@@ -263,9 +263,9 @@ fn joined(
 ) -> State {
     let name = core.sessions.next_name(&core.params.session_name);
     core.sessions.use_name();
-    core.record_session(&session);
+    core.history.record_session(&session);
     core.problems.begin_session();
-    core.recheck_drain();
+    core.health.recheck_drain();
     core.outbox.remember(SessionRecord::Live {
         name: name.clone(),
         session: session.clone(),

@@ -129,7 +129,10 @@ impl Leading {
         }
         if self.stands_on_voters(now) {
             // The store is silent, so the lock cannot be handed over.
-            return Some((core.illness()?, HandoverPlan::default()));
+            return Some((
+                core.health.illness(&core.params.terms)?,
+                HandoverPlan::default(),
+            ));
         }
         if let Health::Bad(reason) = core.fitness() {
             let ending = if core.is_drained() {
@@ -172,7 +175,7 @@ impl Leading {
             to: Some(to.clone()),
             requested: false,
         };
-        if let Health::Failing { reason, .. } = &core.health {
+        if let Health::Failing { reason, .. } = core.health.checks() {
             return (!self.is_proof_old(now)).then(|| (Ending::Unhealthy(reason.clone()), plan));
         }
         Some((Ending::Preempted(to), plan))
@@ -185,12 +188,12 @@ impl Leading {
         own: &'a SessionId,
     ) -> impl Iterator<Item = (&'a Candidate, Timestamp)> {
         let mut earliest = self.tenure.since + NEWS_DELAY;
-        if !core.is_failing() {
+        if !core.health.is_failing() {
             earliest = earliest.max(self.moves.preemptible_from());
         }
         let agreeing = core
             .eligible(own, None)
-            .filter(|candidate| !core.differs_from(&candidate.session));
+            .filter(|candidate| !core.group.differs_from(&candidate.session, &core.params));
         agreeing.filter_map(move |candidate| {
             Some((candidate, core.preferred_from(candidate)?.max(earliest)))
         })
@@ -245,7 +248,7 @@ impl Leading {
             _ if old => "it was made before this host led".to_owned(),
             Some(to) if *to == core.params.value => format!("{to} leads already"),
             Some(to) if core.group.is_drained(to) => format!("{to} is drained"),
-            Some(to) if core.knows_other_addresses_of(to) => {
+            Some(to) if core.group.knows_other_addresses_of(to, &core.params) => {
                 format!("{to} has other virtual IPs for this key")
             }
             to if core.successor(own, to.as_deref()).is_some() => {
@@ -270,7 +273,7 @@ impl Leading {
         let challenged_at = self.challengers(core, own).map(|(_, at)| at).min();
         // For a check that fails, each confirm and each heartbeat is soon enough.
         let challenged_at =
-            challenged_at.filter(|_| !core.departure.wants_permit() && !core.is_failing());
+            challenged_at.filter(|_| !core.departure.wants_permit() && !core.health.is_failing());
         let is_moving = self.moves.is_pending() || self.moves.is_drain_paused();
         let challenged_at = challenged_at.filter(|_| !is_moving);
         into.extend(self.moves.deadline());

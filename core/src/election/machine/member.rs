@@ -120,7 +120,10 @@ impl Member {
             Position::Standby(_) if core.carried.is_some() => {}
             Position::Standby(standby) => {
                 core.listen_deadlines(into);
-                into.extend(core.reachability_deadline(standby.holder().as_ref()));
+                into.extend(
+                    core.reachability
+                        .deadline(standby.holder().as_ref(), &core.group),
+                );
             }
             Position::Leading(leading) => {
                 leading.deadlines(core, &session.id, into);
@@ -153,7 +156,14 @@ impl Member {
                     Some(own) => {
                         core.listen(now, own, standby.seen_leader());
                         core.look_for_neighbours(now, own);
-                        core.tell_reachability(now, own, standby.holder().as_ref());
+                        core.reachability.tell_leader(
+                            now,
+                            own,
+                            standby.holder().as_ref(),
+                            &core.group,
+                            core.params.group,
+                            &mut core.outbox,
+                        );
                     }
                     None => core.follow(standby.holder()),
                 }
@@ -182,7 +192,7 @@ impl Member {
         now: Timestamp,
         session: &Session,
     ) -> Option<State> {
-        if let Some(rival) = core.first_leader.rival.take() {
+        if let Some(rival) = core.first_leader.take_rival() {
             core.departure.record_reason(ending_beside(rival));
             return Some(State::Resigning(Resigning::retracting(session, now)));
         }
@@ -300,7 +310,7 @@ impl Member {
         match next? {
             Next::Seen(index) => self.watches.proven(index),
             Next::Lead(leading) => {
-                core.begin_to_be_reached();
+                core.reachability.begin_tenure();
                 core.old_holder.begin_tenure();
                 core.vouching.begin_tenure();
                 self.position = Position::Leading(leading);

@@ -1,4 +1,4 @@
-//! Pure: the entry by which the leader knows a host that is no candidate, and what entries show of twins.
+//! Pure: the entry by which the leader knows a host that is no candidate.
 //!
 //! It needs no session, so nothing removes it when its daemon dies. A host deletes the entry with its name when
 //! it is a candidate again, and the leader deletes those of hosts that it does not hear. A host that still needs
@@ -9,16 +9,13 @@ use core::time::Duration;
 use super::session::Session;
 use super::{CALL_TIMEOUT, DeadlineReason, MachineContext};
 use crate::election::call::{Call, Change};
-use crate::election::candidate::{Contact, GroupRead, Member};
+use crate::election::candidate::Member;
 use crate::election::health::Health;
 use crate::election::rules::Rule;
 use crate::election::time::Timestamp;
 
 /// The pause after each change. The watch shows meanwhile whether it was carried out, so no answer is needed.
 const PACE: Duration = Duration::from_secs(3);
-
-/// For how long a twin counts as present after its last sign.
-const TWIN_LASTS: Duration = Duration::from_secs(30);
 
 /// For how long a leader keeps the entry of a host that does not answer.
 const KEPT: Duration = Duration::from_secs(10 * 60);
@@ -58,12 +55,17 @@ impl MemberEntry {
         now: Timestamp,
         led_since: Timestamp,
     ) {
-        let since = core.group.members_since.max(Some(led_since));
+        let since = core.group.members_since().max(Some(led_since));
         let is_silent = |member: &&Member| {
             let heard = core.backing.last_answer_of(&member.value).max(since);
             heard.is_some_and(|at| now >= at + KEPT)
         };
-        let silent = core.group.members.iter().find(is_silent).map(deletion);
+        let silent = core
+            .group
+            .members()
+            .iter()
+            .find(is_silent)
+            .map(Member::deletion);
         self.change(core, now, silent);
     }
 
@@ -76,75 +78,28 @@ impl MemberEntry {
     }
 }
 
-impl MachineContext {
-    /// Deletes this host's entry because it stops. A large process leaves that to the leaders, so that it stops in time.
-    pub(super) fn leave_members(&mut self, now: Timestamp) {
-        let own = self
-            .entry_with_our_name()
-            .filter(|entry| Some(entry.contact) == self.contact);
-        if let Some(own) = own.filter(|_| self.params.pacing.deletes_member_entry) {
-            self.outbox
-                .call(now, CALL_TIMEOUT, Call::Change(deletion(own)));
-        }
-    }
-
-    /// Looks whether another machine has an entry with our trigger value: one that a session holds, or that was
-    /// written since the last read.
-    pub(super) fn look_for_twin(&mut self, now: Timestamp, read: &GroupRead) {
-        self.twin.take_if(|(_, seen)| now >= *seen + TWIN_LASTS);
-        let Some(own) = self.contact else { return };
-        let (value, group) = (&self.params.value, &self.group);
-        let held = read.candidates.iter().chain(&read.witnesses);
-        let held = held
-            .filter(|it| it.value == *value && !self.has_had(&it.session))
-            .filter_map(|it| it.contact);
-        let is_new = |it: &&Member| group.members_since.is_some() && !group.members.contains(it);
-        let written = read
-            .members
-            .iter()
-            .filter(|it| it.value == *value)
-            .filter(is_new);
-        let is_other =
-            |it: &Contact| it.secret != own.secret && it.address.ip() != own.address.ip();
-        if let Some(twin) = held.chain(written.map(|it| it.contact)).find(is_other) {
-            self.twin = Some((twin.address, now));
-        }
-    }
-
-    fn entry_with_our_name(&self) -> Option<&Member> {
-        let mut members = self.group.members.iter();
-        members.find(|member| member.value == self.params.value)
-    }
-}
-
 /// Returns how this host's own entry has to change. A host that is about to be a candidate writes none.
 fn wanted(core: &MachineContext, session: Option<&Session>) -> Option<Change> {
-    let is_read = core.minds_voters() && core.group.members_since.is_some();
+    let is_read = core.minds_voters() && core.group.members_since().is_some();
     if !is_read || core.departure.has_withdrawn() || core.departure.wants_permit() {
         return None;
     }
-    let is_renamed =
-        |entry: &&Member| Some(entry.contact) == core.contact && entry.value != core.params.value;
-    if let Some(earlier) = core.group.members.iter().find(is_renamed) {
-        return Some(deletion(earlier));
+    let is_renamed = |entry: &&Member| {
+        Some(entry.contact) == core.identity.contact() && entry.value != core.params.value
+    };
+    if let Some(earlier) = core.group.members().iter().find(is_renamed) {
+        return Some(earlier.deletion());
     }
-    let entry = core.entry_with_our_name();
+    let entry = core.group.member(&core.params.value);
     let is_needed = match session.map(|session| &session.candidacy) {
-        Some(candidacy) if candidacy.registered => return entry.map(deletion),
+        Some(candidacy) if candidacy.registered => return entry.map(Member::deletion),
         Some(candidacy) => {
             candidacy.is_taken || !core.stands() && core.fitness() != Health::Unknown
         }
         None => true,
     };
-    let own = (core.contact?, core.params.options.machine);
+    let own = (core.identity.contact()?, core.params.options.machine);
     let is_there = entry.is_some_and(|entry| (entry.contact, entry.machine) == own);
     let keeps_rule = core.params.terms.keeps(Rule::MemberNeedsNoSession);
     (is_needed && !is_there && keeps_rule).then_some(Change::RegisterMember)
-}
-
-fn deletion(member: &Member) -> Change {
-    Change::UnregisterMember {
-        value: member.value.clone(),
-        index: member.index,
-    }
 }

@@ -169,24 +169,24 @@ impl Machine {
     /// Enables the wait for new VIPs. Call this before the first step; otherwise no VIP counts as
     /// new.
     pub fn wait_for_new_addresses(&mut self, check: NewAddressCheck) {
-        self.core.group.new_addresses.check = Some(check);
+        self.core.new_addresses.check = Some(check);
     }
 
     /// Returns the VIPs that are new to the group, and the state of their wait.
     pub fn new_addresses(&self) -> &NewAddresses {
-        &self.core.group.new_addresses.new
+        &self.core.new_addresses.new
     }
 
     /// Returns when to probe the new VIPs, or `None` if no probe is needed or one is in flight.
     pub fn next_new_address_probe(&self) -> Option<Timestamp> {
-        let (core, wait) = (&self.core, &self.core.group.new_addresses);
+        let (core, wait) = (&self.core, &self.core.new_addresses);
         (!wait.new.all.is_empty() && wait.asked_at.is_none() && core.silence_counts())
             .then(|| wait.due.unwrap_or(Timestamp::ZERO))
     }
 
     /// Returns whether the next probe alone can free a VIP, so that clients may be waiting for it.
     pub fn is_new_address_probe_urgent(&self) -> bool {
-        let wait = &self.core.group.new_addresses;
+        let wait = &self.core.new_addresses;
         wait.is_single_probe() && wait.new.awaited.len() > wait.taken.len()
     }
 
@@ -195,7 +195,7 @@ impl Machine {
         let is_due = self.next_new_address_probe().is_some_and(|due| due <= now);
         if is_due {
             self.core.look_at_new_addresses(now);
-            self.core.group.new_addresses.asked_at = Some(now);
+            self.core.new_addresses.asked_at = Some(now);
         }
         is_due
     }
@@ -203,7 +203,7 @@ impl Machine {
     /// Records the replies to the probe in flight. The next step acts on them.
     pub fn end_new_address_probe(&mut self, now: Timestamp, replies: &[ProbeReply]) {
         let core = &mut self.core;
-        let wait = &mut core.group.new_addresses;
+        let wait = &mut core.new_addresses;
         let Some(asked_at) = wait.asked_at.take() else {
             return;
         };
@@ -225,8 +225,11 @@ impl Machine {
             }
         }
         let (answered, is_single_probe) = (wait.answered, wait.is_single_probe());
-        let (needed, interval) = (core.silence_after(answered), core.probe_interval());
-        let wait = &mut core.group.new_addresses;
+        let (needed, interval) = (
+            core.failover_times().silence_after(answered),
+            core.failover_times().probe_interval(),
+        );
+        let wait = &mut core.new_addresses;
         wait.due = Some(now + interval);
         let new = &mut wait.new;
         new.needed_silence = needed;
@@ -249,13 +252,13 @@ impl Machine {
 impl MachineContext {
     /// Takes the records from a read of the group. The tombstones must have been taken before.
     pub(super) fn record_new_addresses(&mut self, read: &GroupRead) {
-        let own = self.addresses_to_hold();
-        if self.group.new_addresses.check.is_none() || own.is_empty() {
+        let own = self.params.addresses_to_hold();
+        if self.new_addresses.check.is_none() || own.is_empty() {
             return;
         }
         let others = records(read).filter(|(address, is_held)| *is_held && !own.contains(address));
         let others = Vec::from_iter(others.map(|(address, _)| address));
-        let wait = &mut self.group.new_addresses;
+        let wait = &mut self.new_addresses;
         wait.new.unserved.retain(|address| others.contains(address));
         wait.recorded_for_others = Some(others);
         // The first records are written one by one, and must not make the other VIPs look new.
@@ -268,7 +271,7 @@ impl MachineContext {
 
     /// Takes the VIPs that the entry of another host names, while that host has the lock.
     pub(super) fn record_served_addresses(&mut self, vips: Arc<[IpAddr]>) {
-        let known = &mut self.group.new_addresses.leader_vips;
+        let known = &mut self.new_addresses.leader_vips;
         if known.as_ref() != Some(&vips) {
             *known = Some(vips);
             self.find_new_addresses();
@@ -276,14 +279,20 @@ impl MachineContext {
     }
 
     fn find_new_addresses(&mut self) {
-        let (wait, removed) = (&self.group.new_addresses, &self.group.removed.addresses);
+        let (wait, removed) = (&self.new_addresses, &self.group.tombstones().addresses());
         let Some(records) = &wait.records else {
             return;
         };
         let is_new =
             |address: &IpAddr| wait.is_new(records, *address) && !removed.contains(address);
-        let all = Vec::from_iter(self.addresses_to_hold().iter().copied().filter(is_new));
-        let wait = &mut self.group.new_addresses;
+        let all = Vec::from_iter(
+            self.params
+                .addresses_to_hold()
+                .iter()
+                .copied()
+                .filter(is_new),
+        );
+        let wait = &mut self.new_addresses;
         if all != wait.new.all {
             wait.set_new(all);
         }
@@ -293,7 +302,7 @@ impl MachineContext {
     /// A leader that cannot add its own addresses takes nothing back, so that the next one need not wait.
     fn choose_unserved(&mut self) {
         let report = self.vip.report();
-        let wait = &mut self.group.new_addresses;
+        let wait = &mut self.new_addresses;
         if !report.is_some_and(|report| report.held) {
             wait.has_chosen = false;
             wait.new.unserved.clear();
@@ -306,12 +315,16 @@ impl MachineContext {
     /// Updates the wait. This comes before any decision.
     pub(super) fn look_at_new_addresses(&mut self, now: Timestamp) {
         self.choose_unserved();
-        if self.group.new_addresses.new.all.is_empty() {
+        if self.new_addresses.new.all.is_empty() {
             return;
         }
-        let (interval, counts) = (self.probe_interval(), self.silence_counts());
-        let others = self.addresses_to_hold().len() - self.group.removed.addresses.len();
-        let wait = &mut self.group.new_addresses;
+        let (interval, counts) = (
+            self.failover_times().probe_interval(),
+            self.silence_counts(),
+        );
+        let others =
+            self.params.addresses_to_hold().len() - self.group.tombstones().addresses().len();
+        let wait = &mut self.new_addresses;
         // Nobody knows who would have answered in a time without questions.
         let has_paused =
             wait.asked_at.is_none() && wait.due.is_some_and(|due| now > due + interval);

@@ -1,4 +1,4 @@
-//! Pure: before a host leads, it asks the network whether another host of the group still has the address.
+//! Pure: before a host leads, it probes whether another host of the group still has the VIP.
 //!
 //! The store may be wrong about that: it was restored or copied, or the last leader's kernel has not kept to the lease.
 //! This is a second safeguard. It only puts requests off, so silence shortens no wait and proves nothing.
@@ -6,16 +6,18 @@
 //! A stranger with the address must not prevent a failover, so only the hosts that this process has met count. But a
 //! process that has just started may know them from an old copy of the keys, or not at all. For it, every machine counts,
 //! unless some addresses of the group are silent: see [`duplicates`](crate::vip::duplicates).
+//!
+//! Invariant: clearance is given only on a recent probe that no counted machine has answered.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::net::IpAddr;
 use core::time::Duration;
 
-use super::{Action, Machine, MachineContext};
+use super::group::Group;
+use super::{Action, Machine};
 use crate::election::candidate::GroupRead;
 use crate::election::lock::{FORCED, LockState};
-use crate::election::rules::Rule;
 use crate::election::status::Occupant;
 use crate::election::time::Timestamp;
 
@@ -37,7 +39,7 @@ pub(super) struct OldHolder {
     /// Whether an operator has accepted a stranger, with `failover --force`.
     is_forced: bool,
     /// Since when the lock has been seen held.
-    pub(super) held_since: Option<Timestamp>,
+    held_since: Option<Timestamp>,
     /// The index at which it was last seen held.
     held_at: Option<u64>,
     /// When the question that is under way was asked for.
@@ -108,135 +110,118 @@ impl OldHolder {
             .then(|| self.silent_since.unwrap_or(asked_at));
         self.found = found.or(self.found);
     }
-}
-
-impl Machine {
-    /// Returns the hosts that this process has met, if a stranger with only some of the addresses is no answer to
-    /// [`Action::AskForHolder`]. The caller must then keep those addresses off.
-    pub fn hosts_beside_duplicates(&self) -> Option<Vec<IpAddr>> {
-        (!self.core.fears_rival()).then(|| self.core.old_holder.hosts.clone().into())
-    }
-}
-
-impl MachineContext {
-    /// Returns whether the program that had the addresses before this group may still run on another machine.
-    fn fears_rival(&self) -> bool {
-        // A first leader that has given way to a stranger may have failed to say so in the key.
-        self.skips_wait() || self.has_only_heir_led() && !self.old_holder.is_forced
-    }
-
-    /// Returns whether this host asks before it leads. The first leader of a key has a longer test of its own, unless it skips that.
-    pub(super) fn asks_for_old_holder(&self) -> bool {
-        self.params.options.asks_before_adding
-            && self.params.terms.keeps(Rule::NetworkIsAsked)
-            && (!self.would_lead_first() || self.skips_wait())
-    }
 
     /// Returns the machine because of which this host waits. Once it has stopped asking, something else is in the way.
-    pub(super) fn holder_in_the_way(&self, now: Timestamp) -> Option<Occupant> {
-        let own = &self.old_holder;
-        own.found
-            .filter(|_| self.may_lead() && now < own.asked_at + self.longest_wait())
+    pub(super) fn holder_in_the_way(
+        &self,
+        now: Timestamp,
+        longest_wait: Duration,
+    ) -> Option<Occupant> {
+        self.found.filter(|_| now < self.asked_at + longest_wait)
     }
 
     /// Remembers the hosts in the last read of the group. Their entries may go before their addresses do.
-    pub(super) fn meet_hosts(&mut self) {
-        let group = &self.group;
+    pub(super) fn meet_hosts(&mut self, group: &Group) {
         let held = group.held_entries().filter_map(|entry| entry.contact);
-        let entered = held.chain(group.members.iter().map(|member| member.contact));
+        let entered = held.chain(group.members().iter().map(|member| member.contact));
         let listed = group
             .voters()
             .into_iter()
             .flat_map(|list| &list.voters.hosts);
         let listed = listed.filter_map(|voter| voter.address);
         for address in entered.map(|contact| contact.address).chain(listed) {
-            self.old_holder.meet(address.ip());
+            self.meet(address.ip());
         }
     }
 
     /// Records the newest state of the lock.
-    pub(super) fn see_lock_for_old_holder(&mut self, now: Timestamp, state: &LockState) {
+    pub(super) fn record_lock_state(
+        &mut self,
+        now: Timestamp,
+        state: &LockState,
+        slowest_failover: Duration,
+    ) {
         // This is for networks that let no heartbeat through: the session in a copy of the keys has ended by then.
-        let longest = self.failover_time(None);
-        let own = &mut self.old_holder;
-        let has_lived = own.held_since.is_some_and(|since| now > since + longest);
-        own.is_forced |= matches!(state, LockState::Abandoned { value, .. } if value == FORCED);
-        own.knows_group |= has_lived && own.found.is_none() || own.is_forced;
-        own.held_since = state.holder().map(|_| own.held_since.unwrap_or(now));
-        if state.holder().is_some() && own.held_at != state.index() {
+        let has_lived = self.is_held_longer_than(now, slowest_failover);
+        self.is_forced |= matches!(state, LockState::Abandoned { value, .. } if value == FORCED);
+        self.knows_group |= has_lived && self.found.is_none() || self.is_forced;
+        self.held_since = state.holder().map(|_| self.held_since.unwrap_or(now));
+        if state.holder().is_some() && self.held_at != state.index() {
             // This leader is meant to answer.
-            own.held_at = state.index();
-            own.forget_answers();
+            self.held_at = state.index();
+            self.forget_answers();
         }
     }
 
     /// Forgets a silence that says nothing about the present, as after a pause of this process.
-    pub(super) fn forget_old_silence(&mut self, now: Timestamp) {
-        let interval = self.longest_wait() / REPEATS;
-        let own = &mut self.old_holder;
-        own.is_recent &= now <= own.asked_at + interval;
-        if own.asking.is_none() && now > own.asked_at + interval * 2 {
-            own.silent_since = None;
+    pub(super) fn forget_old_silence(&mut self, now: Timestamp, longest_wait: Duration) {
+        let interval = longest_wait / REPEATS;
+
+        self.is_recent &= now <= self.asked_at + interval;
+        if self.asking.is_none() && now > self.asked_at + interval * 2 {
+            self.silent_since = None;
         }
     }
 
-    /// Returns whether the network allows a request that is due at `at`. `lock` is `None` if the lock is ours already.
-    pub(super) fn clearance(&self, at: Timestamp, lock: Option<&LockState>) -> Clearance {
-        let (own, needed) = (&self.old_holder, self.silence_before_leading(lock));
+    /// Returns whether the network allows a request that is due at `at`. Probes must have gone
+    /// unanswered for `needed`.
+    pub(super) fn clearance(&self, at: Timestamp, needed: Duration) -> Clearance {
         let last_at = at.before(HOLDER_ANSWER_TIME);
-        let enough_at = own.silent_since.map(|since| last_at.max(since + needed));
-        if own.asking.is_some() {
+        let enough_at = self.silent_since.map(|since| last_at.max(since + needed));
+        if self.asking.is_some() {
             Clearance::Awaited
-        } else if own.is_recent && enough_at.is_some_and(|enough_at| own.asked_at >= enough_at) {
+        } else if self.is_recent && enough_at.is_some_and(|enough_at| self.asked_at >= enough_at) {
             Clearance::Given
         } else {
-            let again_at = own.asked_at + needed / REPEATS;
+            let again_at = self.asked_at + needed / REPEATS;
             let again_at = enough_at.map_or(again_at, |enough_at| again_at.min(enough_at));
             Clearance::AskAt(again_at.max(last_at.before(needed)))
         }
     }
 
-    /// One question may fall into a handover between two hosts that use another store. That is to be feared once one of
-    /// them has answered, and by a new process. It asks all through its wait for the lock, if there is one.
-    fn silence_before_leading(&self, lock: Option<&LockState>) -> Duration {
-        let own = &self.old_holder;
-        let waits = !self.skips_wait() && !matches!(lock, None | Some(LockState::Released { .. }));
-        let is_wary = own.found.is_some() || !own.knows_group && waits;
-        match own.knows_group {
-            _ if !is_wary || !self.params.terms.keeps(Rule::SilenceFollowsAnswer) => Duration::ZERO,
-            true => self.wait_for(lock.and_then(LockState::list)),
-            false => self.longest_wait(),
+    /// Returns for how long probes must go unanswered before this host leads.
+    ///
+    /// One probe may fall into a handover between two hosts that use another store. That is to be feared
+    /// once one of them has answered, and by a new process. A new process probes all through its wait
+    /// for the lock, if it `waits`.
+    pub(crate) fn needed_silence(
+        &self,
+        waits: bool,
+        wait_for_lock: Duration,
+        longest_wait: Duration,
+    ) -> Duration {
+        match self.knows_group {
+            true if self.found.is_some() => wait_for_lock,
+            false if self.found.is_some() || waits => longest_wait,
+            true | false => Duration::ZERO,
         }
     }
 
-    /// Lets a leader that skips its wait look for a machine that does not announce the address. This needs no deadline:
-    /// each confirm leads here.
-    pub(super) fn ask_for_rival(&mut self, now: Timestamp) {
-        if !self.skips_wait() || !self.asks_for_old_holder() {
-            return;
-        }
-        let own = &self.old_holder;
-        let is_due = own.asking.is_none() && (!own.is_recent || own.silent_since.is_none());
-        // Claims are heard from when the address is up. The first question covers the time before.
-        let report = self.vip.report();
-        if is_due && report.is_some_and(|report| report.held) {
-            self.ask_for_old_holder(now);
-        }
+    pub(crate) fn is_held_longer_than(&self, now: Timestamp, time: Duration) -> bool {
+        self.held_since.is_some_and(|since| now > since + time)
     }
 
-    pub(super) fn ask_for_old_holder(&mut self, now: Timestamp) {
-        // The driver has one question under way at a time.
-        self.first_leader.cancel_probe();
-        let counts_all = self.fears_rival();
-        let own = &mut self.old_holder;
-        own.asking = Some(now);
+    pub(crate) const fn is_forced(&self) -> bool {
+        self.is_forced
+    }
+
+    pub(crate) fn hosts(&self) -> Vec<IpAddr> {
+        self.hosts.clone().into()
+    }
+
+    /// Returns whether no probe is in flight, and no recent one has gone unanswered.
+    pub(crate) const fn lacks_silence(&self) -> bool {
+        self.asking.is_none() && (!self.is_recent || self.silent_since.is_none())
+    }
+
+    /// Returns the next probe of the host at `here`. With `counts_all`, unknown hosts count too.
+    pub(crate) fn ask(&mut self, now: Timestamp, here: Option<IpAddr>, counts_all: bool) -> Action {
+        self.asking = Some(now);
         // Without heartbeats, no host publishes an address.
-        let here = self.contact.map(|contact| contact.address.ip());
-        let knows_others = own.knows_group && own.hosts.iter().any(|host| Some(*host) != here);
-        self.outbox.push(Action::AskForHolder {
-            hosts: (!counts_all && (knows_others || own.is_forced))
-                .then(|| own.hosts.clone().into()),
-            last: own.found.filter(|_| own.silent_since.is_none()),
-        });
+        let knows_others = self.knows_group && self.hosts.iter().any(|host| Some(*host) != here);
+        Action::AskForHolder {
+            hosts: (!counts_all && (knows_others || self.is_forced)).then(|| self.hosts()),
+            last: self.found.filter(|_| self.silent_since.is_none()),
+        }
     }
 }

@@ -5,7 +5,7 @@ use alloc::sync::Arc;
 use core::net::IpAddr;
 use core::time::Duration;
 
-use crate::election::candidate::{AddressesId, Contact};
+use crate::election::candidate::{AddressesId, Candidate, Contact};
 use crate::election::health::Health;
 use crate::election::lease::LeaseTerms;
 use crate::election::lock::LockProof;
@@ -107,5 +107,19 @@ impl Params {
         } else {
             VipTarget::Absent
         })
+    }
+
+    /// Returns whether a host is configured with other virtual IPs than this one. If it led, these would be
+    /// nowhere.
+    pub(crate) fn has_other_addresses(&self, candidate: &Candidate) -> bool {
+        let own = self.options.addresses;
+        own.is_some() && candidate.addresses.is_some() && candidate.addresses != own
+    }
+
+    pub(crate) fn addresses_to_hold(&self) -> &[IpAddr] {
+        match self.options.witness {
+            true => &[],
+            false => &self.options.vips,
+        }
     }
 }

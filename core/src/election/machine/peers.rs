@@ -276,11 +276,11 @@ impl MachineContext {
     /// Records that this host receives datagrams at another address from now on. Until the leader
     /// knows that, its heartbeats go to the old one.
     pub(super) fn moved(&mut self, now: Timestamp, contact: Option<Contact>) {
-        self.contact = contact;
+        self.identity.set_contact(contact);
         if contact.is_some() && self.params.options.machine.is_some() {
             // A clone may have had this address until now, and have vouched from it.
             self.vouching.promise(now);
-            self.record_group();
+            self.review_group();
         }
         if let Some(hearing) = &mut self.peers.hearing {
             hearing.require_new_heartbeat(now);
@@ -353,7 +353,7 @@ impl MachineContext {
             && self.problems.allows(Feature::PeerWatch)
             && !self
                 .listens_to()
-                .is_some_and(|leader| self.is_for_voters_to_take(leader))
+                .is_some_and(|leader| self.history.is_for_voters_to_take(leader, &self.group))
     }
 
     fn next_look(&self, now: Timestamp, interval: Duration) -> Option<Timestamp> {
@@ -395,8 +395,11 @@ impl MachineContext {
             }
         }
         if let Message::Asked { group, silence } = said.message {
-            if own == Some(&said.leader) && group == self.params.group {
-                self.record_told(now, said, silence);
+            // A standby with other VIPs has probed those.
+            let asker = self.group.by_session(&said.from);
+            let differs = asker.is_some_and(|asker| self.params.has_other_addresses(asker));
+            if own == Some(&said.leader) && group == self.params.group && !differs {
+                self.reachability.record_told(now, said, silence);
             }
             return;
         }
@@ -416,7 +419,7 @@ impl MachineContext {
                     hearing.heartbeat(came, said.sequence, patience);
                     // A heartbeat shows only that the port receives. A reply shows that it sends, too.
                     let leader = self.peers.hearing.as_ref().map(|it| &it.leader);
-                    self.peers.cut_off &= self.address_answers(leader) != Some(true);
+                    self.peers.cut_off &= self.reachability.address_answers(leader) != Some(true);
                 }
             }
             Message::Question => {

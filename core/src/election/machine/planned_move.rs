@@ -170,7 +170,7 @@ impl MachineContext {
             ending,
             Ending::Drained | Ending::Switchover(_) | Ending::Preempted(_)
         );
-        let is_healthy = match self.health {
+        let is_healthy = match self.health.checks() {
             Health::Good | Health::Unknown | Health::Drained => true,
             Health::Bad(_) | Health::Stale | Health::Failing { .. } => false,
         };

@@ -2,7 +2,7 @@
 //! such a check fails stays a candidate, below all others. Safety does not depend on it.
 
 use super::MachineContext;
-use super::check_skew::SHORTEST_WAIT;
+use super::group::check_skew::SHORTEST_WAIT;
 use crate::election::call::Successor;
 use crate::election::candidate::{Candidate, DEMOTION, is_demoted};
 use crate::election::health::Health;
@@ -11,30 +11,11 @@ use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
 impl MachineContext {
-    pub(super) const fn is_failing(&self) -> bool {
-        matches!(self.health, Health::Failing { .. })
-    }
-
     /// Returns the priority that this host's entry should say.
     pub(super) const fn priority(&self) -> i32 {
-        match self.is_failing() {
+        match self.health.is_failing() {
             true => self.params.options.priority.saturating_sub(DEMOTION),
             false => self.params.options.priority,
-        }
-    }
-
-    pub(super) fn record_health(&mut self, now: Timestamp, health: Health) {
-        if !self.is_failing() {
-            self.failing_since = now;
-        }
-        self.health = health;
-    }
-
-    /// Records whether the host whose session holds the lock is failing, if it is another host.
-    pub(super) fn record_leader_health(&mut self, holder: &SessionId) {
-        let leader = self.group.by_session(holder);
-        if let Some(leader) = leader.filter(|leader| leader.value != self.params.value) {
-            self.check_skew.record_leader(leader);
         }
     }
 
@@ -45,25 +26,27 @@ impl MachineContext {
             &self.params.options,
             self.group.since_of(&candidate.session)?,
         );
-        if let Health::Failing { interval, .. } = self.health
+        if let Health::Failing { interval, .. } = *self.health.checks()
             && self.passes(candidate)
-            && !(options.gives_up_unanswered && self.came_unanswered())
+            && !(options.gives_up_unanswered && self.reachability.came_unanswered())
             && self.keeps(Rule::FailingLeaderHandsOver)
         {
             let wait = match self.keeps(Rule::SuccessorWaitsForInterval) {
-                true => self.check_skew.wait(interval),
+                true => self.group.check_skew().wait(interval),
                 false => SHORTEST_WAIT,
             };
-            return Some(since.max(self.failing_since) + wait);
+            return Some(since.max(self.health.failing_since()) + wait);
         }
-        let is_higher = candidate.priority > options.priority && !self.came_unanswered();
+        let is_higher =
+            candidate.priority > options.priority && !self.reachability.came_unanswered();
         Some(since + options.preempt_after.filter(|_| is_higher)?)
     }
 
     /// Returns the successor of a leader that stays a candidate, unless that one would hand the lock straight back.
     pub(super) fn lasting_successor(&self, own: &SessionId, to: Option<&str>) -> Option<Successor> {
         let next = self.successor(own, to)?;
-        (self.is_failing() || self.passes(self.group.by_session(&next.session)?)).then_some(next)
+        (self.health.is_failing() || self.passes(self.group.by_session(&next.session)?))
+            .then_some(next)
     }
 
     fn passes(&self, candidate: &Candidate) -> bool {

@@ -1,9 +1,12 @@
 //! Pure: what a machine shows of its state.
 
+use alloc::vec::Vec;
+use core::net::IpAddr;
+
 use super::member::Position;
 use super::standby::Standby;
 use super::{Machine, State};
-use crate::election::status::{Phase, Status};
+use crate::election::status::{Holder, Phase, Status};
 use crate::election::time::Timestamp;
 
 impl Machine {
@@ -33,12 +36,20 @@ impl Machine {
                 (None, State::Stopped(outcome)) => Phase::Stopped(outcome.clone()),
             },
             session: self.session(),
-            address_answers: self.core.address_answers(holder.as_ref()),
-            unanswered: self.core.unanswered().filter(|_| leads),
-            came_unanswered: leads && self.core.came_unanswered(),
-            occupant: self.core.occupant(),
-            old_holder: self.core.holder_in_the_way(self.now),
-            mismatch: self.core.mismatch(),
+            address_answers: self.core.reachability.address_answers(holder.as_ref()),
+            unanswered: self.core.reachability.unanswered().filter(|_| leads),
+            came_unanswered: leads && self.core.reachability.came_unanswered(),
+            occupant: self
+                .core
+                .first_leader
+                .occupant()
+                .filter(|_| self.core.would_lead_first()),
+            old_holder: self
+                .core
+                .old_holder
+                .holder_in_the_way(self.now, self.core.longest_wait())
+                .filter(|_| self.core.may_lead()),
+            mismatch: self.core.group.mismatch(&self.core.params),
             holder,
             vouches_for: vouches_for.clone(),
             ending: self.core.departure.reason().cloned(),
@@ -51,7 +62,7 @@ impl Machine {
             trouble: self.core.problems.worst().cloned(),
             not_a_lock: standby
                 .and_then(Standby::not_a_lock)
-                .filter(|_| !self.core.was_lock())
+                .filter(|_| !self.core.history.was_lock(&self.core.params.terms))
                 .cloned(),
             overwritten: notes.overwritten,
             health: self.core.fitness(),
@@ -62,7 +73,7 @@ impl Machine {
             is_address_left: self.core.vip.is_left_behind(),
             handed_to: notes.handed_to,
             predecessor: self.core.sessions.predecessor().cloned(),
-            twin: self.core.twin.map(|(address, _)| address),
+            twin: self.core.identity.twin(),
             refused_request: notes.refused_request,
             refused_move: notes.refused_move,
             deposed: notes.deposed,
@@ -87,5 +98,23 @@ impl Machine {
         let silent = core.silent_hosts(now, leads_since);
         let shown = shown.filter(|_| core.params.terms.is_managed());
         self.core.notes.record_voters(shown, silent);
+    }
+
+    /// Returns the hosts that this process has met, if a stranger with only some of the addresses is no answer to
+    /// [`AskForHolder`](super::Action::AskForHolder). The caller must then keep those addresses off.
+    pub fn hosts_beside_duplicates(&self) -> Option<Vec<IpAddr>> {
+        (!self.core.fears_rival()).then(|| self.core.old_holder.hosts())
+    }
+
+    /// Returns how many standbys ask for the address before this host, and how many the group has.
+    pub fn rank_among_standbys(&self, leader: Option<&Holder>) -> (u32, u32) {
+        let own = self.core.params.value.as_str();
+        let (mut rank, mut standbys) = (0, 0);
+        for other in self.core.group.host_values().filter(|host| *host != own) {
+            // The leader is counted in this host's place.
+            standbys += 1;
+            rank += u32::from(other < own && leader.is_some_and(|leader| leader.value != other));
+        }
+        (rank, standbys)
     }
 }

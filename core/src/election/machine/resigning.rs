@@ -420,7 +420,7 @@ impl Resigning {
         }
         let must_vacate = core.is_beside_manager() && !self.has_vacated;
         // A release says that no address is up, and a leader that the store has forgotten may still have one.
-        let may_release = kept && now >= core.forgotten_until();
+        let may_release = kept && now >= core.history.forgotten_until();
         self.step = match (may_release, must_vacate) {
             (true, true) => Step::Vacate(Vacating::new(now, self.led_since.unwrap_or(now))),
             (true, false) => self.give_away(core, now),
@@ -480,7 +480,7 @@ impl Resigning {
                 attempt.answered_by(op)?;
                 let is_ours = matches!(
                     &result,
-                    Ok(Answer::Lock(read)) if read.state.holder() == Some(&self.session) && !core.is_old(read)
+                    Ok(Answer::Lock(read)) if read.state.holder() == Some(&self.session) && !core.history.is_old(read)
                 );
                 self.heard_until = is_ours.then(|| now + MANY_TIMEOUT);
                 self.step = if is_ours {
@@ -497,7 +497,8 @@ impl Resigning {
                 attempt.answered_by(op)?;
                 self.step = match result {
                     Ok(Answer::Lock(read))
-                        if read.state.holder() == Some(&self.session) && !core.is_old(&read) =>
+                        if read.state.holder() == Some(&self.session)
+                            && !core.history.is_old(&read) =>
                     {
                         Step::Retract(read.state.index(), Attempt::Due(now))
                     }

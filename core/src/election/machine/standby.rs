@@ -1,6 +1,5 @@
 //! Pure: watching the lock, and acquiring it when it is free.
 
-mod acquire_order;
 mod answers;
 mod lapse;
 mod requests;
@@ -285,7 +284,8 @@ impl Standby {
         }
         self.lapse = None;
         self.see_holder(core, now, &state);
-        core.see_lock_for_old_holder(now, &state);
+        core.old_holder
+            .record_lock_state(now, &state, core.failover_times().slowest());
         core.vouching.see(&state);
         self.view = View::Known(state);
     }
@@ -325,7 +325,9 @@ impl Standby {
             LockState::Missing => self.view = View::Unknown,
             LockState::Held { .. } if ours => self.view = View::Unknown,
             // A proof of this begins or ends the wait for a leader that the store has forgotten.
-            _ if core.is_old(read) || core.is_over(state) => self.view = View::Unknown,
+            _ if core.history.is_old(read) || core.history.is_over(state) => {
+                self.view = View::Unknown
+            }
             LockState::Abandoned { .. } if !self.waits_out(state) => self.view = View::Unknown,
             // These need no proof now: an acquire checks the index, and the other states are only
             // shown.

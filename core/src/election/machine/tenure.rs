@@ -5,7 +5,6 @@ use core::time::Duration;
 
 use super::MachineContext;
 use super::first_leader::ending_beside;
-use crate::election::health::Health;
 use crate::election::lease::{Lease, LeaseTerms};
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
@@ -120,30 +119,15 @@ impl MachineContext {
         carried.is_backed = is_backed;
         if !carried.tenure.lease.is_live(now) {
             self.drop_carried(now, Ending::LeaseExpired);
-        } else if let Some(rival) = self.first_leader.rival {
+        } else if let Some(rival) = self.first_leader.rival() {
             self.drop_carried(now, ending_beside(rival));
         } else if self.departure.is_stopping() {
             self.drop_carried(now, Ending::Stopping);
         } else if let Some(blocker) = self.blocker().cloned() {
             self.drop_carried(now, Ending::Blocked(blocker));
-        } else if let Some(ending) = self.illness() {
+        } else if let Some(ending) = self.health.illness(&self.params.terms) {
             self.drop_carried(now, ending);
         }
-    }
-
-    /// Returns why a leader lets go even if no other host can take over: it knows that its service does not work.
-    pub(super) fn illness(&self) -> Option<Ending> {
-        let Health::Bad(reason) = &self.health else {
-            return None;
-        };
-        let keeps_rule = self.params.terms.keeps(Rule::IllLeaderLetsGo);
-        keeps_rule.then(|| Ending::Unhealthy(reason.clone()))
-    }
-
-    /// Returns whether a leader gives way to any host that is well.
-    pub(super) fn gives_way(&self) -> bool {
-        (self.health == Health::Stale || self.is_drained() && !self.departure.wants_permit())
-            && self.params.terms.keeps(Rule::StaleLeaderGivesWay)
     }
 }
 

@@ -23,3 +23,7 @@ pub(super) const WAIT_EXTRA: Duration = Duration::from_millis(10);
 /// How long a leader is given to look at its health when the store is back. After an outage that took all agents
 /// along, it must not lose the address to a host that was only faster at that.
 pub(super) const RECOVERY: Duration = Duration::from_secs(3);
+
+/// For how long a host with other VIPs than its group leaves a free lock to the others.
+/// It is bounded because two hosts that have seen different last leaders would wait for each other.
+pub(super) const GIVES_WAY_FOR: Duration = Duration::from_secs(10);

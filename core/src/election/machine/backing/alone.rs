@@ -68,7 +68,7 @@ impl MachineContext {
         let counts = |warning: Warning| !warning.has_voter || !self.keeps(Rule::VoterEndsWarning);
         (self.backing.warning.is_some_and(counts) || !self.keeps(Rule::LoneListNeedsWarning))
             && self.keeps(Rule::WarnedLeaderListsItself)
-            && self.contact.is_some()
+            && self.identity.contact().is_some()
             && matches!(
                 self.wanted_voters(now, own),
                 Err(NoVotersReason::NobodyAnswers)

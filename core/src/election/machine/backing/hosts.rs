@@ -97,7 +97,7 @@ impl MachineContext {
         let Some(since) = leads_since else {
             return Vec::from_iter(self.unheard_leader(now, silent_for).map(str::to_owned));
         };
-        let asks = self.params.options.machine.is_some() && self.contact.is_some();
+        let asks = self.params.options.machine.is_some() && self.identity.contact().is_some();
         let is_silent = |known: &&KnownHost| {
             let last = known.answered.max(known.met_at).unwrap_or(since);
             asks && known.is_ready && now >= last.max(since) + silent_for
@@ -113,7 +113,7 @@ impl MachineContext {
         let held = held
             .filter_map(|entry| KnownHost::new(&entry.value, entry.machine, entry.contact?, true));
         let mut entered: Vec<KnownHost> = held.collect();
-        for entered_member in &self.group.members {
+        for entered_member in self.group.members() {
             let member = KnownHost::new(
                 &entered_member.value,
                 entered_member.machine,

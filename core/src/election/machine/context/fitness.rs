@@ -1,11 +1,70 @@
 //! Pure: rules that decide whether this host may lead, and whether it should be a candidate.
 
 use super::MachineContext;
+use crate::election::health::Health;
+use crate::election::rules::Rule;
+use crate::election::status::Feature;
 use crate::election::target::Blocker;
 
 impl MachineContext {
     /// Returns why the address cannot be held here, if it was removed or a report about the newest order says so.
     pub(crate) fn blocker(&self) -> Option<&Blocker> {
         self.blocker_of_marks().or_else(|| self.vip.blocker())
+    }
+
+    pub(crate) fn has_candidates(&self) -> bool {
+        self.params.options.candidates && self.problems.allows(Feature::Candidates)
+    }
+
+    /// Returns whether this host is fit to lead, and nothing prevents it from holding the address.
+    pub(crate) fn may_lead(&self) -> bool {
+        self.is_fit() && self.blocker().is_none()
+    }
+
+    pub(crate) fn is_fit(&self) -> bool {
+        !self.params.options.witness
+            && !self.departure.has_withdrawn()
+            && matches!(self.fitness(), Health::Good | Health::Failing { .. })
+    }
+
+    /// Returns whether this host should be registered as a candidate, or as a witness. A host that seems to be cut
+    /// off should not be, so that nobody hands it the lock. It may still acquire a free lock,
+    /// because it may be wrong about being cut off.
+    pub(crate) fn stands(&self) -> bool {
+        let can_lead = self.may_lead() && self.flaps.hold_down().is_none() && !self.is_cut_off();
+        !self.departure.is_stopping() && (can_lead || self.params.options.witness)
+    }
+
+    /// Returns whether a leader gives way to any host that is well.
+    pub(crate) fn gives_way(&self) -> bool {
+        (*self.health.checks() == Health::Stale
+            || self.is_drained() && !self.departure.wants_permit())
+            && self.params.terms.keeps(Rule::StaleLeaderGivesWay)
+    }
+
+    /// Returns this host's health, including whether it is drained.
+    pub(crate) fn fitness(&self) -> Health {
+        self.health.overall(self.has_candidates())
+    }
+
+    pub(crate) fn is_drained(&self) -> bool {
+        self.health.is_drained(self.has_candidates())
+    }
+
+    /// Returns whether the first read is still to come. A token that may only use the lock sees no marks.
+    pub(crate) fn lacks_marks(&self) -> bool {
+        !self.group.tombstones().is_read()
+            && self.has_candidates()
+            && !self.params.addresses_to_hold().is_empty()
+    }
+
+    /// Returns why this host cannot lead, if all its addresses are off, and removed or not known to be free.
+    fn blocker_of_marks(&self) -> Option<&Blocker> {
+        let report = self.vip.report()?;
+        let removed = self.group.tombstones().blocker();
+        // A lost carrier says more than the wait that it has interrupted.
+        let new = self.new_addresses.blocker.as_ref();
+        let new = new.map(|new| report.blocker.as_ref().unwrap_or(new));
+        removed.or(new).filter(|_| !report.held)
     }
 }

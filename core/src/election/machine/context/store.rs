@@ -42,4 +42,64 @@ impl MachineContext {
         self.liveness
             .refresh(now, leads, ttl, terms, &mut self.outbox);
     }
+
+    /// Ends a session of this host that the store has brought back, if it holds the lock again. Nobody
+    /// uses it any more, and everybody would wait for its TTL.
+    pub(crate) fn end_restored_session(
+        &mut self,
+        now: Timestamp,
+        own: Option<&SessionId>,
+        by: &SessionId,
+    ) {
+        if Some(by) != own && self.was_ours(by) {
+            self.outbox
+                .call(now, CALL_TIMEOUT, Call::DestroySession(by.clone()));
+        }
+    }
+
+    /// Ends a session of this host that the store has brought back, if it holds this host's candidate
+    /// entry again.
+    pub(crate) fn end_restored_candidate(&mut self, now: Timestamp, own: &SessionId) {
+        let restored = self
+            .group
+            .other_voters(own)
+            .map(|other| &other.session)
+            .find(|session| self.was_ours(session))
+            .cloned();
+        if let Some(session) = restored {
+            self.end_restored_session(now, Some(own), &session);
+        }
+    }
+
+    /// Returns whether a session was this host's. If the store was restored, it may be that of an earlier
+    /// process, whose candidate entry names this host.
+    fn was_ours(&self, session: &SessionId) -> bool {
+        let names_us = || {
+            let machine = self.params.options.machine;
+            self.group.by_session(session).is_some_and(|entry| {
+                // Clones would end each other's sessions for ever.
+                let [theirs, ours] = [entry.contact, self.identity.contact()]
+                    .map(|contact| Some(contact?.address.ip()));
+                machine.is_some()
+                    && entry.machine == machine
+                    && entry.value == self.params.value
+                    && theirs == ours
+            })
+        };
+        self.history.has_had(session)
+            || self.sessions.predecessor() == Some(session)
+            || self.history.is_restored() && names_us()
+    }
+
+    /// Deletes this host's entry because it stops. A large process leaves that to the leaders, so that it stops in time.
+    pub(crate) fn leave_members(&mut self, now: Timestamp) {
+        let own = self
+            .group
+            .member(&self.params.value)
+            .filter(|entry| Some(entry.contact) == self.identity.contact());
+        if let Some(own) = own.filter(|_| self.params.pacing.deletes_member_entry) {
+            self.outbox
+                .call(now, CALL_TIMEOUT, Call::Change(own.deletion()));
+        }
+    }
 }

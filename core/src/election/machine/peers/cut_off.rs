@@ -108,14 +108,20 @@ impl MachineContext {
 
     fn may_give_way(&self) -> bool {
         let terms = &self.params.terms;
-        terms.is_managed() && self.contact.is_some() && terms.keeps(Rule::CutOffLeaderGivesWay)
+        terms.is_managed()
+            && self.identity.contact().is_some()
+            && terms.keeps(Rule::CutOffLeaderGivesWay)
     }
 
     /// The heartbeats may go over another network, so what a standby says about the address comes first.
     fn misses_standbys(&self, now: Timestamp, since: Timestamp) -> bool {
         let lately = now.before(SILENT_FOR * self.params.pacing.voter_time_factor);
         let is_heard = || since > lately || self.standby_heard_at() > Some(lately);
-        !self.is_told_reached(now).unwrap_or_else(is_heard) && self.standby_host().is_some()
+        !self
+            .reachability
+            .is_told_reached(now)
+            .unwrap_or_else(is_heard)
+            && self.standby_host().is_some()
     }
 
     /// A witness does not count, because it may be on any network.
@@ -155,7 +161,7 @@ impl MachineContext {
         let leader = self.listens_to().cloned();
         if let Some(leader) = leader.as_ref().filter(|_| is_better_off) {
             self.peers.look = true;
-            self.confirm_miss();
+            self.reachability.confirm_miss();
             // The other standbys are third machines, too. This makes them known to the kernel.
             self.say_to_all(now, own, leader, Message::Question);
         }
@@ -184,8 +190,9 @@ impl MachineContext {
     /// Returns whether this host could replace a leader that is no candidate, and that it does not reach.
     fn may_be_better_off(&self) -> bool {
         let hearing = self.leader_as_member().and(self.peers.hearing.as_ref());
-        hearing.is_some_and(|hearing| hearing.is_missed() || self.misses_address(&hearing.leader))
-            && self.may_lead()
+        hearing.is_some_and(|hearing| {
+            hearing.is_missed() || self.reachability.misses_address(&hearing.leader)
+        }) && self.may_lead()
             && self.problems.allows(Feature::PeerWatch)
     }
 
@@ -193,7 +200,7 @@ impl MachineContext {
         let leader = &self.peers.hearing.as_ref()?.leader;
         let member = self
             .group
-            .members
+            .members()
             .iter()
             .find(|member| member.value == leader.value);
         member.filter(|_| self.group.by_session(&leader.session).is_none())

@@ -125,7 +125,7 @@ impl MachineContext {
             .collect();
         if message != Message::Question {
             // A leader speaks to all members, and to voters whose entry has gone.
-            let members = self.group.members.iter();
+            let members = self.group.members().iter();
             let members = members.filter(|member| member.value != self.params.value);
             for contact in members
                 .map(|member| member.contact)

@@ -137,13 +137,13 @@ impl Standby {
             if let Some((index, at)) = self.unanswered.take()
                 && now < at + MAX_DELIVERY
             {
-                core.record_acquire(now, index);
+                core.history.record_acquire(now, index, core.wait_basis());
             }
-            if core.forgotten_until() > now + core.longest_wait() {
+            if core.history.forgotten_until() > now + core.longest_wait() {
                 // Others need not wait for as long, but they need the lock.
                 return Some(Next::SessionGone);
             }
-            if now < core.forgotten_until() {
+            if now < core.history.forgotten_until() {
                 self.wait_for_forgotten_leader(core);
                 return None;
             }
@@ -170,8 +170,8 @@ impl Standby {
     ) -> Option<Next> {
         let Err(failure) = result else {
             self.may_hold = true;
-            core.record_acquire(now, index);
-            if now < core.forgotten_until() {
+            core.history.record_acquire(now, index, core.wait_basis());
+            if now < core.history.forgotten_until() {
                 self.wait_for_forgotten_leader(core);
                 return None;
             }
@@ -213,7 +213,7 @@ impl Standby {
     fn wait_for_forgotten_leader(&mut self, core: &mut MachineContext) {
         core.vouching.refuse();
         self.view = View::Unknown;
-        self.not_before = core.forgotten_until();
+        self.not_before = core.history.forgotten_until();
         (self.held, self.lapse) = (None, None);
     }
 

@@ -2,12 +2,12 @@
 
 use alloc::vec::Vec;
 
-use super::acquire_order::AFTER_ALL_RANKS;
 use super::{Claim, Standby, View};
 use crate::election::call::{Call, Change, VotersChange};
 use crate::election::lock::{LockState, VACANT};
-use crate::election::machine::agreement::GIVES_WAY_FOR;
+use crate::election::machine::context::acquire_order::AFTER_ALL_RANKS;
 use crate::election::machine::old_holder::Clearance;
+use crate::election::machine::times::GIVES_WAY_FOR;
 use crate::election::machine::{CALL_TIMEOUT, DeadlineReason, MachineContext};
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
@@ -252,10 +252,10 @@ impl Standby {
             View::Known(LockState::Released { index }) if can_hold => {
                 let at = at
                     .max(core.flaps.campaign_after())
-                    .max(core.forgotten_until());
+                    .max(core.history.forgotten_until());
                 let released = self.released.filter(|_| core.is_outvoted());
                 let at = released.map_or(at, |(_, since)| at.max(since + GIVES_WAY_FOR));
-                let at = match self.released.filter(|_| core.is_failing()) {
+                let at = match self.released.filter(|_| core.health.is_failing()) {
                     Some((_, since)) => at.max(core.turn_at(own?, since, false)),
                     None => at,
                 };
@@ -269,7 +269,7 @@ impl Standby {
                 index: Some(*index),
             }),
             View::Known(LockState::NotALock { index, .. })
-                if core.was_lock() || core.has_lost_guard() =>
+                if core.history.was_lock(&core.params.terms) || core.has_lost_guard() =>
             {
                 retry(Request::Mark {
                     index: Some(*index),

@@ -13,11 +13,11 @@
 
 use core::time::Duration;
 
-use super::acquire_order::AFTER_ALL_RANKS;
 use super::requests::Request;
 use super::{Standby, View};
 use crate::election::call::Pending;
 use crate::election::lock::LockState;
+use crate::election::machine::context::acquire_order::AFTER_ALL_RANKS;
 use crate::election::machine::times::WAIT_EXTRA;
 use crate::election::machine::{CALL_TIMEOUT, DeadlineReason, MachineContext};
 use crate::election::rules::Rule;
@@ -54,7 +54,7 @@ impl HeldLock {
     fn lock_delay(&self, core: &MachineContext) -> Option<Duration> {
         let voters = core.voters_of(self.list)?;
         let is_direct = voters.is_direct || !core.params.terms.keeps(Rule::TakeoverNeedsDirectList);
-        (is_direct && core.was_held_beside(self.list) && core.carried.is_none())
+        (is_direct && core.history.was_held_beside(self.list) && core.carried.is_none())
             .then(|| core.lock_delay_of(voters))
     }
 
@@ -67,7 +67,7 @@ impl HeldLock {
             (_, Some(vouched)) if keeps(Rule::TakeoverWaitsForVouch) => self.since.max(vouched),
             (_, _) => self.since,
         };
-        Some((from + self.lock_delay(core)? + WAIT_EXTRA).max(core.forgotten_until()))
+        Some((from + self.lock_delay(core)? + WAIT_EXTRA).max(core.history.forgotten_until()))
     }
 
     fn look_at(&self, core: &MachineContext) -> Option<Timestamp> {

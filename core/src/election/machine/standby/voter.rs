@@ -56,7 +56,7 @@ impl MachineContext {
         let View::Known(LockState::Abandoned { list, .. }) = standby.view else {
             return;
         };
-        if !self.finds_port_dead(leader) || !self.may_lead() {
+        if !self.reachability.finds_port_dead(leader) || !self.may_lead() {
             return;
         }
         let group = self.params.group;

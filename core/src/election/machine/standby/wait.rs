@@ -23,7 +23,8 @@ impl Standby {
             View::Known(LockState::Abandoned { list, .. })
                 if self.under_way.is_none() && core.may_lead() && !core.sessions.is_lacking() =>
             {
-                let unused_at = core.probably_unused_at().unwrap_or(Timestamp::ZERO);
+                let expected_at = core.first_leader.expected_unused_at(core.failover_times());
+                let unused_at = core.unused_at().or(expected_at).unwrap_or(Timestamp::ZERO);
                 Some(LockDelay::Until(
                     self.waited_out(core, *list).max(unused_at),
                 ))
@@ -36,7 +37,7 @@ impl Standby {
     pub(crate) fn is_prepared(&self, core: &MachineContext, now: Timestamp) -> bool {
         core.inherits()
             && match &self.view {
-                View::Known(LockState::Released { .. }) => now >= core.forgotten_until(),
+                View::Known(LockState::Released { .. }) => now >= core.history.forgotten_until(),
                 View::Known(LockState::Abandoned { list, .. }) => {
                     core.would_lead_first()
                         && core.unused_at().is_some()
@@ -56,7 +57,7 @@ impl Standby {
             View::Known(LockState::Released { .. }) => None,
             View::Known(_) | View::Unknown | View::Ours(_) => return None,
         };
-        by_list.max(core.forgotten_unlisted_until())
+        by_list.max(core.history.forgotten_unlisted_until())
     }
 
     /// Returns when the last leader's lease is certainly over, whoever that leader was.
@@ -77,6 +78,6 @@ impl Standby {
             .filter(|_| terms.keeps(Rule::VouchingIsWaitedOut));
         let as_voter = proven.max(vouched.unwrap_or(proven)) + core.wait_for(list);
         let unlisted = proven + core.unlisted_wait(list).unwrap_or_default();
-        as_voter.max(unlisted).max(core.forgotten_until())
+        as_voter.max(unlisted).max(core.history.forgotten_until())
     }
 }

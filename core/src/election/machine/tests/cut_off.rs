@@ -221,9 +221,9 @@ fn one_missed_question_replaces_only_a_leader_that_reaches_nobody_itself() {
             deposes(&mut bench, true, Neighbours::Others),
             is_missed && is_leader_cut_off
         );
-        bench.machine.core.begin_to_be_reached();
+        bench.machine.core.reachability.begin_tenure();
         assert_eq!(
-            bench.machine.core.came_unanswered(),
+            bench.machine.core.reachability.came_unanswered(),
             is_missed && is_leader_cut_off,
             "preemption"
         );

@@ -13,7 +13,7 @@ use crate::election::candidate::{Candidate, GroupRead, is_demoted};
 use crate::election::time::Timestamp;
 
 /// The wait before the first handover. It covers the default `health-interval`.
-pub(super) const SHORTEST_WAIT: Duration = Duration::from_secs(2);
+pub(crate) const SHORTEST_WAIT: Duration = Duration::from_secs(2);
 
 /// The time that a check's result needs to reach the leader, through the agent and the store.
 const REPORT_DELAY: Duration = Duration::from_secs(1);
@@ -23,7 +23,7 @@ const LONGEST_ASSUMED_INTERVAL: Duration = Duration::from_secs(30);
 
 /// What the candidate entries have shown about the hosts' `prefer` checks.
 #[derive(Debug, Default)]
-pub(super) struct CheckSkew {
+pub(crate) struct CheckSkew {
     /// Whether the last other host to lead was failing when it was last seen leading.
     was_previous_leader_failing: bool,
     /// The last state of each host's check, by trigger value. A handover replaces a host's entry,
@@ -46,12 +46,12 @@ enum Check {
 
 impl CheckSkew {
     /// Records the entry of the current leader, which must be another host.
-    pub(super) const fn record_leader(&mut self, leader: &Candidate) {
+    pub(crate) const fn record_leader(&mut self, leader: &Candidate) {
         self.was_previous_leader_failing = is_demoted(leader.priority);
     }
 
     /// Records the entries that a read of the group has shown, including this host's.
-    pub(super) fn record_candidates(&mut self, now: Timestamp, candidates: &[Candidate]) {
+    pub(crate) fn record_candidates(&mut self, now: Timestamp, candidates: &[Candidate]) {
         let mut failing = 0;
         for candidate in candidates {
             let is_failing = is_demoted(candidate.priority);
@@ -81,7 +81,7 @@ impl CheckSkew {
     ///
     /// `interval` is that of the failing check, if known. Otherwise it is estimated, but only once
     /// a failure was shared: a loose estimate must not delay hosts that fail independently.
-    pub(super) fn wait(&self, interval: Option<Duration>) -> Duration {
+    pub(crate) fn wait(&self, interval: Option<Duration>) -> Duration {
         let estimate = self.has_shared_failure.then(|| {
             let shortest = self.shortest_failure.unwrap_or(Duration::MAX);
             shortest.min(LONGEST_ASSUMED_INTERVAL)

@@ -2,10 +2,10 @@
 
 use core::time::Duration;
 
+use super::MachineContext;
 use crate::election::candidate::is_demoted;
-use crate::election::machine::agreement::GIVES_WAY_FOR;
-use crate::election::machine::times::DELAY_AFTER_SETBACK;
-use crate::election::machine::{MachineContext, Params};
+use crate::election::machine::Params;
+use crate::election::machine::times::{DELAY_AFTER_SETBACK, GIVES_WAY_FOR};
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 use crate::election::voters::ListNumber;
@@ -26,7 +26,7 @@ const LONGEST_TURN_PAUSE: Duration = Duration::from_secs(10);
 const MAX_RANK: u32 = 10;
 
 /// How long it takes until candidates of every rank have asked.
-pub(super) const AFTER_ALL_RANKS: Duration = RANK_PAUSE.saturating_mul(MAX_RANK + 1);
+pub(crate) const AFTER_ALL_RANKS: Duration = RANK_PAUSE.saturating_mul(MAX_RANK + 1);
 
 impl MachineContext {
     /// Returns when to ask for a lock that `left_by` has abandoned, and that may be taken from `free_at` on.
@@ -35,7 +35,7 @@ impl MachineContext {
     /// after its lease had ended, it has only paused. It may have woken later than this host, so it gets its whole wait.
     /// So it does if this host has lost the store, too: the whole network may have been out.
     /// A host that has fallen silent and is still not heard gets no head start: its clients may not hear it either.
-    pub(super) fn after_last_leader(
+    pub(crate) fn after_last_leader(
         &self,
         left_by: &str,
         list: Option<ListNumber>,
@@ -59,7 +59,7 @@ impl MachineContext {
     }
 
     /// Returns when it is this host's turn to ask for a lock that may be taken from `free_at` on.
-    pub(super) fn turn_at(
+    pub(crate) fn turn_at(
         &self,
         own: &SessionId,
         free_at: Timestamp,
@@ -93,7 +93,7 @@ impl MachineContext {
         if !is_vacant {
             return free_at + pause * ahead;
         }
-        if self.has_seen_other_leader() || !self.has_candidates() {
+        if self.history.has_seen_other_leader() || !self.has_candidates() {
             return free_at + TURN_PAUSE_IF_VACANT * ahead;
         }
         let pause = (terms.lock_delay() / 2).clamp(TURN_PAUSE_IF_VACANT, LONGEST_TURN_PAUSE);

@@ -1,0 +1,90 @@
+//! Pure: passes each observed state of the lock and the group to the components that track it.
+
+use super::MachineContext;
+use crate::election::candidate::GroupRead;
+use crate::election::lock::LockRead;
+use crate::election::machine::history::{Sighting, WaitBasis};
+use crate::election::session::SessionId;
+use crate::election::time::Timestamp;
+
+impl MachineContext {
+    /// Records the state of the key, as a watch or a consistent read has shown it.
+    pub(crate) fn record_lock_state(&mut self, now: Timestamp, read: &LockRead) {
+        if self.history.record_lock_state(now, read, self.wait_basis()) == Sighting::Newer {
+            self.recognise_lock();
+        }
+    }
+
+    /// Records a consistent read that was sent at `asked_at`. Returns whether the store has gone back
+    /// in time.
+    pub(crate) fn record_proof(
+        &mut self,
+        now: Timestamp,
+        asked_at: Timestamp,
+        own: Option<&SessionId>,
+        read: &LockRead,
+    ) -> bool {
+        let sighting = self
+            .history
+            .record_proof(now, asked_at, read, self.wait_basis());
+        if sighting != Sighting::Ignored {
+            self.recognise_lock();
+        }
+        if let (Sighting::Restored, Some(holder)) = (sighting, read.state.holder()) {
+            self.end_restored_session(now, own, holder);
+        }
+        sighting == Sighting::Restored
+    }
+
+    /// Records a read of the keys below the trigger key.
+    pub(crate) fn record_group_read(&mut self, now: Timestamp, read: GroupRead) {
+        let value = &self.params.value;
+        for candidate in &read.candidates {
+            self.lock_delays.record(candidate.lock_delay);
+        }
+        self.identity
+            .look_for_twin(now, value, &read, &self.group, &self.history);
+        self.flaps.record_known_hosts(&read, value);
+        self.history.note_list(&read);
+        self.group
+            .record_tombstones(&read, self.params.addresses_to_hold());
+        self.record_new_addresses(&read);
+        self.group.update(now, read);
+        self.review_group();
+        self.meet_voters(now);
+        self.health
+            .record_drain(self.group.is_drained(&self.params.value));
+    }
+
+    /// Draws the conclusions from the group as last read that depend on this host's UDP address too.
+    pub(crate) fn review_group(&mut self) {
+        let list = self.last_list_with_us().map(|voters| voters.number);
+        self.history.record_group(&self.group, list);
+        self.old_holder.meet_hosts(&self.group);
+        self.recognise_lock();
+    }
+
+    pub(crate) fn wait_basis(&self) -> WaitBasis {
+        WaitBasis {
+            terms: self.params.terms,
+            longest_wait: self.longest_wait(),
+            lacks_lock_delay: self.lock_delays.is_open(),
+            list_index: self.group.voters().map(|read| read.index),
+            vouched_at: self.vouching.last_at,
+        }
+    }
+
+    fn recognise_lock(&mut self) {
+        if let Some(holder) = self.history.recognise_lock(&self.group) {
+            let own_vips = self
+                .history
+                .has_had(&holder)
+                .then_some(&self.params.options.vips);
+            self.group.record_leader_vips(&holder, own_vips);
+            self.group.record_leader_health(&holder, &self.params.value);
+            if own_vips.is_none() && self.group.by_session(&holder).is_some() {
+                self.record_served_addresses(self.group.vips_of(&holder));
+            }
+        }
+    }
+}

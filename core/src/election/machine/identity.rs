@@ -1,0 +1,81 @@
+//! Pure: how other hosts reach this one, and whether another machine uses its trigger value.
+//!
+//! Invariant: an entry that this host has left behind is never taken for a twin.
+
+use core::net::SocketAddr;
+use core::time::Duration;
+
+use super::group::Group;
+use super::history::History;
+use crate::election::candidate::{Contact, GroupRead, Member};
+use crate::election::time::Timestamp;
+
+/// For how long a twin counts as present after its last sign.
+const TWIN_LASTS: Duration = Duration::from_secs(30);
+
+#[derive(Debug)]
+pub(crate) struct Identity {
+    /// `None` if this host receives no datagrams.
+    contact: Option<Contact>,
+    /// Another host with our trigger value, and when it was last seen.
+    twin: Option<(SocketAddr, Timestamp)>,
+}
+
+impl Identity {
+    pub(crate) const fn new(contact: Option<Contact>) -> Self {
+        Self {
+            contact,
+            twin: None,
+        }
+    }
+
+    pub(crate) const fn contact(&self) -> Option<Contact> {
+        self.contact
+    }
+
+    pub(crate) fn address(&self) -> Option<SocketAddr> {
+        self.contact.map(|contact| contact.address)
+    }
+
+    pub(crate) const fn set_contact(&mut self, contact: Option<Contact>) {
+        self.contact = contact;
+    }
+
+    pub(crate) fn twin(&self) -> Option<SocketAddr> {
+        self.twin.map(|(address, _)| address)
+    }
+
+    /// Looks whether another machine has an entry with our trigger value: one that a session holds, or that was
+    /// written since the last read.
+    pub(super) fn look_for_twin(
+        &mut self,
+        now: Timestamp,
+        value: &str,
+        read: &GroupRead,
+        group: &Group,
+        history: &History,
+    ) {
+        self.twin.take_if(|(_, seen)| now >= *seen + TWIN_LASTS);
+        let Some(own) = self.contact else { return };
+
+        let held = read.candidates.iter().chain(&read.witnesses);
+        let held = held
+            .filter(|entry| entry.value == value && !history.has_had(&entry.session))
+            .filter_map(|entry| entry.contact);
+        let is_new =
+            |entry: &&Member| group.members_since().is_some() && !group.members().contains(entry);
+        let written = read
+            .members
+            .iter()
+            .filter(|entry| entry.value == value)
+            .filter(is_new);
+        let is_other =
+            |entry: &Contact| entry.secret != own.secret && entry.address.ip() != own.address.ip();
+        if let Some(twin) = held
+            .chain(written.map(|entry| entry.contact))
+            .find(is_other)
+        {
+            self.twin = Some((twin.address, now));
+        }
+    }
+}
