@@ -19,6 +19,7 @@ mod adopting;
 mod attempt;
 mod backing;
 mod candidacy;
+mod connectivity;
 mod context;
 mod departure;
 mod exchange;
@@ -28,6 +29,7 @@ mod group;
 mod group_watch;
 mod health;
 mod heartbeat_monitor;
+mod heartbeats;
 mod history;
 mod identity;
 mod joining;
@@ -73,11 +75,11 @@ use self::adopting::Adopting;
 use self::context::MachineContext;
 pub use self::exchange::{Action, DeadlineReason, Event};
 pub use self::heartbeat_monitor::doubted_at;
+pub use self::heartbeats::LONGEST_SPARSE_BEAT;
 use self::joining::Joining;
 use self::member::{Member, Position};
 pub use self::old_holder::HOLDER_ANSWER_TIME;
 pub use self::params::{Options, Params};
-pub use self::peers::LONGEST_SPARSE_BEAT;
 use self::preflight::Preflight;
 use self::resigning::Resigning;
 use self::session::Session;
@@ -89,7 +91,7 @@ use crate::election::note::PreviousSession;
 use crate::election::peer::{Datagram, Message, VoterAnswer};
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
-use crate::election::status::{Outcome, StoreOperation};
+use crate::election::status::{Feature, Outcome, StoreOperation};
 use crate::election::target::{VipOrder, VipTarget};
 use crate::election::time::Timestamp;
 use crate::election::voters::LOYALTY;
@@ -232,7 +234,10 @@ impl Machine {
 
     /// Returns the session of the leader whose heartbeats the machine waits for, if there is one.
     pub fn listens_to(&self) -> Option<&SessionId> {
-        self.core.listens_to().or_else(|| self.core.last_followed())
+        self.core
+            .listener
+            .listens_to()
+            .or_else(|| self.core.listener.last_followed())
     }
 
     /// Returns when, and why, [`step`](Self::step) must be called with [`Event::DeadlineReached`].
@@ -251,7 +256,7 @@ impl Machine {
     /// Records that this process has run all the time since the last step. Only then does the silence of a
     /// leader mean anything.
     pub fn was_running(&mut self, now: Timestamp) {
-        self.core.was_running(now);
+        self.core.listener.was_running(now);
     }
 
     /// Returns whether the leader's heartbeats would change nothing until the next step, except that this host
@@ -260,7 +265,7 @@ impl Machine {
         self.is_voter()
             && self.sees_leader()
             && self.core.hears_leader()
-            && self.core.vouching.suspended.is_none()
+            && !self.core.vouching.is_suspended()
     }
 
     /// Returns whether the leader's short lease rests on the answers of this host.
@@ -269,10 +274,10 @@ impl Machine {
             return false;
         };
         // A heartbeat is newer than the list, but a host that is no candidate keeps none.
-        let is_quick = self.core.hears_quick_leader();
+        let is_quick = self.core.listener.hears_quick_leader(&self.core.params);
         let is_quick = is_quick.unwrap_or(voters.lock_delay < self.core.params.terms.lock_delay());
         let stands_by =
-            self.takes_part() && (self.core.listens_to().is_some() || self.sees_leader());
+            self.takes_part() && (self.core.listener.listens_to().is_some() || self.sees_leader());
         self.is_voter() && stands_by && is_quick
     }
 
@@ -284,7 +289,7 @@ impl Machine {
     fn deadlines(&self) -> Vec<(Timestamp, DeadlineReason)> {
         let mut deadlines = Vec::new();
         if let Some(carried) = &self.core.carried {
-            deadlines.push((carried.tenure.lease.end(), DeadlineReason::LeaseEnd));
+            deadlines.push((carried.lease().end(), DeadlineReason::LeaseEnd));
             deadlines.extend(self.core.beat_deadline());
         }
         if self.takes_part() {
@@ -337,7 +342,9 @@ impl Machine {
         if core.liveness.completed(op, &result) {
             return core.problems.record(StoreOperation::Living, &result);
         }
-        if let Some(proof) = core.voters_written(now, op, &result) {
+        if let Some(proof) = core.backing.completed(now, op, &result) {
+            core.problems.record(StoreOperation::Locking, &result);
+            core.problems.disable_if_refused(Feature::Voters, &result);
             if let (Some(sent), Some(tenure)) = (proof, self.member.tenure()) {
                 tenure.prove(core.tenure_terms(), sent.issued_at, now);
             }
@@ -397,7 +404,9 @@ impl Machine {
             // A question that was not asked yet is forged.
             let asked_at = Timestamp::from_sequence(answer.question);
             if asked_at <= now {
-                self.core.vouched(asked_at, &answer.by, answer.voter);
+                self.core
+                    .backing
+                    .vouched(asked_at, &answer.by, answer.voter);
                 is_answered = true;
             }
         }
@@ -440,7 +449,7 @@ impl Machine {
             self.member.send(&mut self.core, now, None);
         }
         let core = &mut self.core;
-        let asked_at = core.backing.asked_at;
+        let asked_at = core.backing.asked_at();
         match &mut self.state {
             State::Clearing | State::Stopped(_) => {}
             State::Adopting(adopting) => adopting.send(core, now),
@@ -450,10 +459,11 @@ impl Machine {
             State::Resigning(resigning) => resigning.send(core, now),
         }
         if let Some(carried) = &core.carried {
-            let session = carried.session.clone();
+            let session = carried.session().clone();
             core.beat(now, &session);
         }
-        if core.backing.asked_at != asked_at && core.lists_nobody_else() {
+        if core.backing.asked_at() != asked_at && core.backing.lists_nobody_else(&core.params.terms)
+        {
             core.prolong_by_voters(now, self.member.tenure());
         }
         // A leader may just have shortened its lease.
@@ -463,9 +473,9 @@ impl Machine {
 
     fn order(&mut self) {
         let target = match (&self.core.carried, &self.state) {
-            (Some(carried), _) => VipTarget::HeldUntil(carried.tenure.lease),
+            (Some(carried), _) => VipTarget::HeldUntil(carried.lease()),
             (None, State::InSession(_)) => match &self.member.position {
-                Position::Leading(leading) => VipTarget::HeldUntil(leading.tenure.lease),
+                Position::Leading(leading) => VipTarget::HeldUntil(leading.tenure.lease()),
                 Position::Standby(standby) if standby.keeps_address() => VipTarget::Kept,
                 Position::Standby(_) => VipTarget::Absent,
             },
@@ -506,10 +516,10 @@ impl Machine {
         };
         let group = core.params.group;
         if said.message == (Message::GivingWay { group }) {
-            core.review_leader(now, standby, &said.leader, RECOVERY);
+            standby.review_leader(core, now, &said.leader, RECOVERY);
             let session = self.state.live_session();
             if session.is_some_and(|session| session.reaches_store_for(core, now, RECOVERY)) {
-                core.suspend_holder(now, standby, &said.leader);
+                standby.suspend_holder(core, now, &said.leader);
             }
         } else if let Message::Heartbeat {
             question: question @ 1..,
@@ -517,9 +527,9 @@ impl Machine {
         } = said.message
         {
             if let Some(session) = self.state.live_session() {
-                core.review_port(now, standby, &session.id, &said.leader);
+                standby.review_port(core, now, &session.id, &said.leader);
             }
-            core.review_leader(now, standby, &said.leader, LOYALTY);
+            standby.review_leader(core, now, &said.leader, LOYALTY);
             if core.vouching.is_for(&said.leader) {
                 core.vouching.promise(now);
                 core.outbox.push(Action::Vouch { to, question });
@@ -561,5 +571,14 @@ impl Machine {
     /// of silence, it shows that this port is dead.
     pub const fn set_address_missed(&mut self, is_missed: bool) {
         self.core.reachability.set_missed(is_missed);
+    }
+
+    /// Records for the next step whether neither the leader's address nor any other machine answers this standby. It is no
+    /// candidate then, and lets others take a free lock first. It still vouches, and no lease or wait depends on this.
+    pub fn set_isolated(&mut self, is_isolated: bool) {
+        let is_leader_heard = self.core.listener.is_leader_heard();
+        self.core
+            .connectivity
+            .set_isolated(is_isolated, is_leader_heard);
     }
 }

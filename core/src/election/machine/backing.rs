@@ -1,5 +1,9 @@
-//! Pure: the hosts that vouch for this one while it leads, and the list of them beside the lock.
-//! [`voters`](crate::election::voters) has the argument.
+//! Pure: a leader's voters: the hosts that vouch for it, and the voter list that it keeps beside
+//! the lock. A voter extends the leader's lease by promising not to take the lock.
+//!
+//! Invariant: [`VoterSupport::backed`] returns an instant only if every voter on every list that
+//! may be active in the store has vouched since. [`voters`](crate::election::voters) has the
+//! argument.
 
 mod alone;
 mod direct;
@@ -14,15 +18,15 @@ use core::time::Duration;
 
 use self::alone::Warning;
 use self::hosts::KnownHost;
-use super::{CALL_TIMEOUT, MachineContext};
+use super::outbox::Outbox;
+use super::{CALL_TIMEOUT, Params};
 use crate::election::call::{Answer, Call, Change, Failure, FailureKind, OpId, Pending};
 use crate::election::candidate::Contact;
+use crate::election::lease::LeaseTerms;
 use crate::election::lock::LockState;
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
-use crate::election::status::{
-    Feature, LongLeaseReason, NoVotersReason, StoreOperation, VoterSupport as Shown,
-};
+use crate::election::status::{LongLeaseReason, NoVotersReason, VoterSupport as Shown};
 use crate::election::time::Timestamp;
 use crate::election::voters::{Host, ListNumber, Voters};
 
@@ -62,10 +66,19 @@ pub(super) struct VoterSupport {
     /// The last answer of the host that has most recently fallen silent.
     silent_since: Option<Timestamp>,
     /// When the last heartbeat was due. A leader that lists only itself answers its own question then.
-    pub(super) asked_at: Option<Timestamp>,
+    asked_at: Option<Timestamp>,
     /// How long the last proof has taken.
-    pub(super) proof_took: Duration,
+    proof_took: Duration,
     warning: Option<Warning>,
+}
+
+/// What the voter list depends on, besides the voters' replies.
+#[derive(Debug)]
+pub(crate) struct ListBasis {
+    /// Why this leader can have no voters, whoever replies.
+    pub(crate) obstacle: Option<NoVotersReason>,
+    /// The leader's UDP address.
+    pub(crate) address: Option<SocketAddr>,
 }
 
 /// A list that was sent to the store. Without a number, the request takes the guard off.
@@ -112,7 +125,7 @@ impl VoterSupport {
     }
 
     /// Records that a proof has shown the lock as ours. Requests that check an older index are void.
-    fn observe(&mut self, now: Timestamp, index: u64, number: Option<ListNumber>) {
+    pub(crate) fn observe(&mut self, now: Timestamp, index: u64, number: Option<ListNumber>) {
         self.lists
             .retain(|list| list.index == index || number.is_some() && list.number == number);
         self.enforce(now, number);
@@ -140,27 +153,26 @@ impl VoterSupport {
     pub(super) fn wrote(&self, number: Option<ListNumber>) -> bool {
         number.is_some() && self.lists.iter().any(|list| list.number == number)
     }
-}
 
-impl MachineContext {
     /// Returns when the oldest question was sent that the voters have answered, if all of them have:
     /// those on the list that is in force, and those on every list that may be.
-    pub(super) fn backed(&self) -> Option<Timestamp> {
-        let backing = &self.backing;
-        let terms = &self.params.terms;
-        let in_force = backing.in_force?;
-        if !backing.wrote(Some(in_force)) {
+    pub(super) fn backed(
+        &self,
+        terms: &LeaseTerms,
+        address: Option<SocketAddr>,
+    ) -> Option<Timestamp> {
+        let in_force = self.in_force?;
+        if !self.wrote(Some(in_force)) {
             // The process before this one wrote it. Another list of that process may still be on its
             // way to the store, so none counts before this process has written one.
             return None;
         }
         let each = terms.keeps(Rule::EveryListCounts);
-        let lists = backing
+        let lists = self
             .lists
             .iter()
             .filter(|list| each || list.number == Some(in_force));
         // A clone may get the address that this leader has left, and would take itself for listed.
-        let address = self.identity.address();
         let has_moved = |list: &SentList| list.address.is_some() && list.address != address;
         if lists
             .clone()
@@ -168,11 +180,11 @@ impl MachineContext {
         {
             return None;
         }
-        if self.lists_nobody_else() {
-            return backing.asked_at;
+        if self.lists_nobody_else(terms) {
+            return self.asked_at;
         }
         let voters = lists.flat_map(|list| &list.others);
-        let answers = voters.map(|host| backing.known(host)?.answered);
+        let answers = voters.map(|host| self.known(host)?.answered);
         match terms.keeps(Rule::EveryVoterVouches) {
             true => answers.min().flatten(),
             false => answers.max().flatten(),
@@ -181,49 +193,192 @@ impl MachineContext {
 
     /// Returns whether a proof shows an older lock than one that came while it was under way. By its index, the
     /// lists that were sent since would be taken for void. An older lock in a later proof comes from a snapshot.
-    pub(super) fn is_overtaken(&self, sent: Pending, state: &LockState) -> bool {
-        let known = self.backing.least_index.zip(state.index());
+    pub(super) fn is_overtaken(
+        &self,
+        sent: Pending,
+        state: &LockState,
+        terms: &LeaseTerms,
+    ) -> bool {
+        let known = self.least_index.zip(state.index());
         known.is_some_and(|((least, came_at), index)| index < least && sent.issued_at <= came_at)
-            && self.params.terms.keeps(Rule::OvertakenProofIsIgnored)
-    }
-
-    /// Records that a proof has shown the lock as ours.
-    pub(super) fn observe_lock(&mut self, now: Timestamp, index: u64, list: Option<ListNumber>) {
-        self.backing.observe(now, index, list);
+            && terms.keeps(Rule::OvertakenProofIsIgnored)
     }
 
     /// Records that this host has just got the lock, and that no list guards it.
     pub(super) fn forget_lists(&mut self) {
-        self.backing.lists.clear();
-        self.backing.in_force = None;
+        self.lists.clear();
+        self.in_force = None;
     }
 
     /// Records that this host leads after a time in which it did not hold the lock, or did not know.
-    pub(super) fn forget_lock_index(&mut self) {
-        let backing = &mut self.backing;
-        (backing.lock_index, backing.least_index) = (None, None);
+    pub(super) fn forget_lock_index(&mut self, terms: &LeaseTerms) {
+        (self.lock_index, self.least_index) = (None, None);
         // No list is written without the index, and until one is direct, a death costs the long lock-delay.
-        backing.wants_proof |= self.params.terms.may_be_direct();
+        self.wants_proof |= terms.may_be_direct();
     }
 
     /// Records that a tenure begins.
     pub(super) fn forget_mode(&mut self) {
-        let backing = &mut self.backing;
-        (backing.wants_direct, backing.must_write) = (false, false);
-        (backing.obstacle, backing.missed_at, backing.warning) = (None, None, None);
+        (self.wants_direct, self.must_write) = (false, false);
+        (self.obstacle, self.missed_at, self.warning) = (None, None, None);
     }
 
     /// Returns whether the lock is free, and nobody has had it since this host led: it says our
     /// trigger value, and is guarded by a list of ours.
-    pub(super) fn is_left_to_us(&mut self, now: Timestamp, state: &LockState) -> bool {
+    pub(super) fn is_left_to_us(
+        &mut self,
+        now: Timestamp,
+        state: &LockState,
+        own_value: &str,
+    ) -> bool {
         let LockState::Abandoned { index, value, list } = state else {
             return false;
         };
-        let ours = *value == self.params.value && self.backing.wrote(*list);
+        let ours = value == own_value && self.wrote(*list);
         if ours {
-            self.backing.observe(now, *index, *list);
+            self.observe(now, *index, *list);
         }
         ours
+    }
+
+    /// Returns who keeps this leader leading if the store is silent. `needed` says whether it has been
+    /// silent for so long that the leader stands on their word now.
+    pub(super) fn shown(
+        &self,
+        now: Timestamp,
+        params: &Params,
+        basis: &ListBasis,
+        needed: bool,
+    ) -> Shown {
+        let lists = &mut self.lists.iter();
+        let list = lists.find(|list| list.number.is_some() && list.number == self.in_force);
+        match (list, self.wanted_voters(now, params, basis)) {
+            (Some(list), wanted) if wanted.is_ok() || list.others.is_empty() => Shown::Voters {
+                hosts: Arc::clone(&list.names),
+                needed,
+            },
+            (_, Err(why)) => Shown::Nobody(why),
+            (_, Ok(_)) => Shown::Nobody(NoVotersReason::NotYet),
+        }
+    }
+
+    /// Sends another list if that is due. `is_fenced` says whether the fence already enforces the short lease.
+    #[expect(
+        clippy::too_many_arguments,
+        reason = "a component is given all that it reads"
+    )]
+    pub(crate) fn write_list(
+        &mut self,
+        now: Timestamp,
+        own: &SessionId,
+        params: &Params,
+        basis: &ListBasis,
+        is_fenced: bool,
+        rng: &mut fastrand::Rng,
+        outbox: &mut Outbox,
+    ) {
+        let Some(index) = self.lock_index else {
+            return;
+        };
+        if self.writing.is_some() || self.may_be_deaf(now, params) {
+            return;
+        }
+        let usual = params.terms;
+        let direct = usual.direct();
+        let is_kept = is_fenced || !usual.keeps(Rule::LeaseFollowsList);
+        // The next process takes a long lease if it finds no list, and this one may still be on its way then.
+        let in_force = self.in_force;
+        let follows_list = in_force.is_some() || !usual.keeps(Rule::ShortListFollowsList);
+        let is_direct = self.wants_direct && is_kept && follows_list;
+        let becomes_direct = is_direct && !self.may_have_direct_list();
+        if now < self.change_at && !becomes_direct {
+            return;
+        }
+        let wanted = self.wanted_voters(now, params, basis).unwrap_or_default();
+        let is_guarded = !wanted.is_empty() || self.wants_lone_list(now, params, basis);
+        let lock_delay = if is_direct { direct } else { usual }.lock_delay();
+        let address = basis.address;
+        let is_as_wanted = |list: &SentList| {
+            list.number.is_some() == is_guarded
+                && list.has_exactly(&wanted)
+                && list.is_direct == is_direct
+                && list.address == address
+        };
+        // A list that was lost on its way counts until the lock changes, so it is written over as well.
+        let is_right = match self.wrote(in_force) {
+            true => self.lists.iter().all(is_as_wanted) && !self.must_write,
+            false => in_force.is_none() && !is_guarded,
+        };
+        if is_right {
+            return;
+        }
+        let mut others: Vec<Host> = wanted.iter().map(|voter| voter.host.clone()).collect();
+        others.sort();
+        // With the same number again, the lock would keep its index.
+        let drawn = NonZero::new(rng.u32(1..)).map(ListNumber);
+        if drawn == in_force {
+            return;
+        }
+        let number = drawn.filter(|_| is_guarded);
+        let host = |machine| Host {
+            value: params.value.clone(),
+            machine,
+            // No host has this address, so no clone takes itself for a leader that has none.
+            address: address.or(Some((Ipv4Addr::UNSPECIFIED, 0).into())),
+        };
+        let leader = params.options.machine.map(host);
+        let voters = number.map(|number| Voters {
+            number,
+            lock_delay,
+            is_direct,
+            unlisted_wait: usual.unlisted_wait(),
+            hosts: leader.into_iter().chain(others.iter().cloned()).collect(),
+        });
+        // From now on, this list may be in force.
+        self.lists.push(SentList {
+            number,
+            address,
+            names: others.iter().map(|host| host.value.clone()).collect(),
+            others,
+            is_direct,
+            index,
+        });
+        let change = Change::SetVoters {
+            session: own.clone(),
+            index,
+            voters,
+        };
+        let pending = outbox.call(now, CALL_TIMEOUT, Call::Change(change));
+        self.writing = Some((pending, index, number));
+        self.must_write = false;
+        self.change_at = now + LIST_PACE * params.pacing.voter_time_factor;
+    }
+
+    /// Handles an answer, if `op` is the id of the request that writes the list. The inner value is that request, if it
+    /// is the newest proof of the lock.
+    pub(super) fn completed(
+        &mut self,
+        now: Timestamp,
+        op: OpId,
+        result: &Result<Answer, Failure>,
+    ) -> Option<Option<Pending>> {
+        let writing = &mut self.writing;
+        let (sent, index, number) = writing.take_if(|(pending, ..)| pending.op == op)?;
+        // A list that was refused still counts until the next proof. The request may have been sent
+        // twice, through two endpoints, and refused only because it had been carried out already.
+        if result.is_err() || self.lock_index != Some(index) {
+            self.wants_proof |= result
+                .as_ref()
+                .is_err_and(|failure| failure.kind == FailureKind::Changed);
+            return Some(None);
+        }
+        // The lock has another index now, so all other lists are replaced or void.
+        self.lists
+            .retain(|list| number.is_some() && list.number == number);
+        self.enforce(now, number);
+        (self.lock_index, self.least_index) = (None, Some((index + 1, now)));
+        self.wants_proof = true;
+        Some(Some(sent))
     }
 
     /// Returns the hosts that should vouch for this leader, or why none can. The host of the store's
@@ -233,24 +388,15 @@ impl MachineContext {
     fn wanted_voters(
         &self,
         now: Timestamp,
-        own: &SessionId,
+        params: &Params,
+        basis: &ListBasis,
     ) -> Result<Vec<&KnownHost>, NoVotersReason> {
-        if self.params.options.machine.is_none() {
-            return Err(NoVotersReason::Off);
+        if let Some(obstacle) = &basis.obstacle {
+            return Err(obstacle.clone());
         }
-        if !self.problems.allows(Feature::Voters) || !self.has_candidates() {
-            return Err(NoVotersReason::NotAllowed);
-        }
-        let value = &self.params.value;
-        let others = self.group.others(own);
-        // A host that only hears nobody knows about lists, and a voter frees the lock for it.
-        let mut mute = others.filter(|other| other.machine.is_none());
-        if let Some(other) = mute.find(|other| other.value != *value) {
-            return Err(NoVotersReason::CannotVouch(other.value.clone()));
-        }
-        let silent_for = SILENT_FOR * self.params.pacing.voter_time_factor;
+        let silent_for = SILENT_FOR * params.pacing.voter_time_factor;
         let answering = |known: &&KnownHost| known.answered.is_some_and(|at| now < at + silent_for);
-        let mut voters: Vec<&KnownHost> = self.backing.known.iter().collect();
+        let mut voters: Vec<&KnownHost> = self.known.iter().collect();
         voters.retain(answering);
         // A list has one host of each name. Its twin waits as a host that is no voter.
         voters.dedup_by(|one, other| one.host.value == other.host.value);
@@ -267,133 +413,20 @@ impl MachineContext {
         }
     }
 
-    /// Returns who keeps this leader leading if the store is silent. `needed` says whether it has been
-    /// silent for so long that the leader stands on their word now.
-    pub(super) fn shown_backing(&self, now: Timestamp, own: &SessionId, needed: bool) -> Shown {
-        let backing = &self.backing;
-        let lists = &mut backing.lists.iter();
-        let list = lists.find(|list| list.number.is_some() && list.number == backing.in_force);
-        match (list, self.wanted_voters(now, own)) {
-            (Some(list), wanted) if wanted.is_ok() || list.others.is_empty() => Shown::Voters {
-                hosts: Arc::clone(&list.names),
-                needed,
-            },
-            (_, Err(why)) => Shown::Nobody(why),
-            (_, Ok(_)) => Shown::Nobody(NoVotersReason::NotYet),
-        }
+    /// Records that a heartbeat with a vouch request was due.
+    pub(crate) const fn record_heartbeat(&mut self, now: Timestamp) {
+        self.asked_at = Some(now);
     }
 
-    /// Writes another list if that is due. `answers` says whether the store has answered lately.
-    pub(super) fn write_voters(&mut self, now: Timestamp, own: &SessionId, answers: bool) {
-        let Some(index) = self.backing.lock_index else {
-            return;
-        };
-        if !answers || self.backing.writing.is_some() || self.may_be_deaf(now) {
-            return;
-        }
-        let usual = self.params.terms;
-        let direct = usual.direct();
-        let is_kept = self.vip.is_fenced(&direct) || !usual.keeps(Rule::LeaseFollowsList);
-        // The next process takes a long lease if it finds no list, and this one may still be on its way then.
-        let in_force = self.backing.in_force;
-        let follows_list = in_force.is_some() || !usual.keeps(Rule::ShortListFollowsList);
-        let is_direct = self.backing.wants_direct && is_kept && follows_list;
-        let becomes_direct = is_direct && !self.may_have_direct_list();
-        if now < self.backing.change_at && !becomes_direct {
-            return;
-        }
-        let wanted = self.wanted_voters(now, own).unwrap_or_default();
-        let is_guarded = !wanted.is_empty() || self.wants_lone_list(now, own);
-        let lock_delay = if is_direct { direct } else { usual }.lock_delay();
-        let address = self.identity.address();
-        let is_as_wanted = |list: &SentList| {
-            list.number.is_some() == is_guarded
-                && list.has_exactly(&wanted)
-                && list.is_direct == is_direct
-                && list.address == address
-        };
-        // A list that was lost on its way counts until the lock changes, so it is written over as well.
-        let is_right = match self.backing.wrote(in_force) {
-            true => self.backing.lists.iter().all(is_as_wanted) && !self.backing.must_write,
-            false => in_force.is_none() && !is_guarded,
-        };
-        if is_right {
-            return;
-        }
-        let mut others: Vec<Host> = wanted.iter().map(|voter| voter.host.clone()).collect();
-        others.sort();
-        // With the same number again, the lock would keep its index.
-        let drawn = NonZero::new(self.rng.u32(1..)).map(ListNumber);
-        if drawn == in_force {
-            return;
-        }
-        let number = drawn.filter(|_| is_guarded);
-        let host = |machine| Host {
-            value: self.params.value.clone(),
-            machine,
-            // No host has this address, so no clone takes itself for a leader that has none.
-            address: address.or(Some((Ipv4Addr::UNSPECIFIED, 0).into())),
-        };
-        let leader = self.params.options.machine.map(host);
-        let voters = number.map(|number| Voters {
-            number,
-            lock_delay,
-            is_direct,
-            unlisted_wait: usual.unlisted_wait(),
-            hosts: leader.into_iter().chain(others.iter().cloned()).collect(),
-        });
-        // From now on, this list may be in force.
-        self.backing.lists.push(SentList {
-            number,
-            address,
-            names: others.iter().map(|host| host.value.clone()).collect(),
-            others,
-            is_direct,
-            index,
-        });
-        let change = Change::SetVoters {
-            session: own.clone(),
-            index,
-            voters,
-        };
-        let pending = self.outbox.call(now, CALL_TIMEOUT, Call::Change(change));
-        self.backing.writing = Some((pending, index, number));
-        self.backing.must_write = false;
-        self.backing.change_at = now + LIST_PACE * self.params.pacing.voter_time_factor;
+    pub(crate) const fn asked_at(&self) -> Option<Timestamp> {
+        self.asked_at
     }
 
-    /// Handles an answer, if `op` is the id of the request that writes the list. The inner value is that request, if it
-    /// is the newest proof of the lock.
-    pub(super) fn voters_written(
-        &mut self,
-        now: Timestamp,
-        op: OpId,
-        result: &Result<Answer, Failure>,
-    ) -> Option<Option<Pending>> {
-        let writing = &mut self.backing.writing;
-        let (sent, index, number) = writing.take_if(|(pending, ..)| pending.op == op)?;
-        self.problems.record(StoreOperation::Locking, result);
-        // A list that was refused still counts until the next proof. The request may have been sent
-        // twice, through two endpoints, and refused only because it had been carried out already.
-        if let Err(failure) = result
-            && failure.is_final()
-        {
-            self.problems.disable(Feature::Voters, failure);
-        }
-        let backing = &mut self.backing;
-        if result.is_err() || backing.lock_index != Some(index) {
-            backing.wants_proof |= result
-                .as_ref()
-                .is_err_and(|failure| failure.kind == FailureKind::Changed);
-            return Some(None);
-        }
-        // The lock has another index now, so all other lists are replaced or void.
-        backing
-            .lists
-            .retain(|list| number.is_some() && list.number == number);
-        backing.enforce(now, number);
-        (backing.lock_index, backing.least_index) = (None, Some((index + 1, now)));
-        backing.wants_proof = true;
-        Some(Some(sent))
+    pub(crate) const fn record_proof_time(&mut self, took: Duration) {
+        self.proof_took = took;
+    }
+
+    pub(crate) const fn proof_took(&self) -> Duration {
+        self.proof_took
     }
 }

@@ -6,27 +6,32 @@
 
 pub(super) mod acquire_order;
 mod candidates;
+mod cut_off;
 mod fitness;
 mod guard;
 mod lock;
+mod peers;
 mod probes;
 mod store;
+mod voters;
 
 use core::time::Duration;
 
 use super::Params;
 use super::backing::VoterSupport;
+use super::connectivity::Connectivity;
 use super::departure::Departure;
 use super::first_leader::FirstLeader;
 use super::group::Group;
 use super::health::HostHealth;
+use super::heartbeats::HeartbeatSender;
 use super::history::History;
 use super::identity::Identity;
 use super::liveness::Liveness;
 use super::new_addresses::NewAddressWait;
 use super::old_holder::OldHolder;
 use super::outbox::Outbox;
-use super::peers::Peers;
+use super::peers::LeaderListener;
 use super::predecessor::{Leftover, OwnSessions};
 use super::question::LockDelays;
 use super::reachability::AddressReachability;
@@ -37,7 +42,6 @@ use super::times::WATCH_TIMEOUT;
 use super::troubles::StoreProblems;
 use super::vip::Vip;
 use super::vouching::Vouching;
-use crate::election::candidate::Contact;
 use crate::election::lock::LockProof;
 use crate::election::rules::Rule;
 use crate::election::time::Timestamp;
@@ -47,6 +51,9 @@ use crate::election::time::Timestamp;
 pub(super) struct MachineContext {
     pub(super) params: Params,
     pub(super) rng: fastrand::Rng,
+    pub(super) heartbeats: HeartbeatSender,
+    pub(super) listener: LeaderListener,
+    pub(super) connectivity: Connectivity,
     pub(super) identity: Identity,
     pub(super) new_addresses: NewAddressWait,
     pub(super) health: HostHealth,
@@ -60,12 +67,9 @@ pub(super) struct MachineContext {
     pub(super) outbox: Outbox,
     pub(super) first_leader: FirstLeader,
     pub(super) old_holder: OldHolder,
-    /// The last leader, if it waits to hear that this host leads.
-    pub(super) receipt_to: Option<Contact>,
     pub(super) history: History,
     pub(super) group: Group,
     pub(super) liveness: Liveness,
-    pub(super) peers: Peers,
     pub(super) reachability: AddressReachability,
     pub(super) backing: VoterSupport,
     pub(super) vouching: Vouching,
@@ -96,15 +100,16 @@ impl MachineContext {
             health: HostHealth::new(params.options.health.clone()),
             new_addresses: NewAddressWait::default(),
             identity: Identity::new(params.options.first_contact),
+            heartbeats: HeartbeatSender::new(now),
+            listener: LeaderListener::default(),
+            connectivity: Connectivity::new(now),
             params,
             rng: fastrand::Rng::with_seed(seed),
             first_leader: FirstLeader::default(),
             old_holder: OldHolder::default(),
-            receipt_to: None,
             history: History::default(),
             group: Group::default(),
             liveness: Liveness::default(),
-            peers: Peers::new(now),
             backing: VoterSupport::default(),
             vouching: Vouching::default(),
             carried: None,

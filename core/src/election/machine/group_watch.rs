@@ -115,7 +115,7 @@ impl GroupWatch {
     fn look_for_last_leader(&mut self, core: &MachineContext, now: Timestamp, key: &LockState) {
         let is_abandoned = matches!(key, LockState::Abandoned { .. });
         let is_news = !core::mem::replace(&mut self.is_abandoned, is_abandoned);
-        if is_abandoned && is_news && core.peers.lost_consul && self.index > 0 {
+        if is_abandoned && is_news && core.listener.has_lost_store() && self.index > 0 {
             (self.watch, self.index) = (Attempt::Due(now), 0);
         }
     }

@@ -41,7 +41,7 @@ fn dead_at(heard_at: Timestamp, patience: Duration, interval: Duration) -> Times
 /// What was heard of the leader that this host sees in the key.
 #[derive(Debug)]
 pub(super) struct HeartbeatMonitor {
-    pub(super) leader: Holder,
+    leader: Holder,
     /// Silence before this instant does not count.
     since: Timestamp,
     heartbeat: Option<Heartbeat>,
@@ -101,6 +101,10 @@ impl HeartbeatMonitor {
             is_listed: None,
             suspicion: None,
         }
+    }
+
+    pub(super) const fn leader(&self) -> &Holder {
+        &self.leader
     }
 
     pub(super) fn verdict(&self, now: Timestamp, interval: Duration) -> Verdict {

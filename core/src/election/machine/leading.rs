@@ -57,10 +57,10 @@ pub(super) struct Leading {
 
 impl Leading {
     pub(super) fn new(tenure: Tenure) -> Self {
-        let interval = tenure.lease.terms().confirm_interval();
+        let interval = tenure.lease().terms().confirm_interval();
         Self {
-            confirm: Series::due(tenure.proven_at + interval),
-            confirmed_since: tenure.proven_at,
+            confirm: Series::due(tenure.proven_at() + interval),
+            confirmed_since: tenure.proven_at(),
             late: 0,
             relaxed: false,
             may_be_deaf: false,
@@ -94,7 +94,7 @@ impl Leading {
             return Some((ending, plan));
         }
         self.restore = None;
-        self.moves.begin(now, self.tenure.since, ending, plan);
+        self.moves.begin(now, self.tenure.since(), ending, plan);
         None
     }
 
@@ -143,7 +143,7 @@ impl Leading {
             return Some((ending, HandoverPlan::default()));
         }
         if core.gives_way()
-            && self.tenure.proven_at >= self.confirmed_since + RECOVERY
+            && self.tenure.proven_at() >= self.confirmed_since + RECOVERY
             && !self.is_proof_old(now)
             && core.eligible(own, None).next().is_some()
         {
@@ -187,7 +187,7 @@ impl Leading {
         core: &'a MachineContext,
         own: &'a SessionId,
     ) -> impl Iterator<Item = (&'a Candidate, Timestamp)> {
-        let mut earliest = self.tenure.since + NEWS_DELAY;
+        let mut earliest = self.tenure.since() + NEWS_DELAY;
         if !core.health.is_failing() {
             earliest = earliest.max(self.moves.preemptible_from());
         }
@@ -207,7 +207,7 @@ impl Leading {
             .dropping
             .as_ref()
             .is_some_and(|(index, _)| *index >= request.index);
-        (request.index > self.tenure.taken_at? && !dropped).then_some(request)
+        (request.index > self.tenure.taken_at()? && !dropped).then_some(request)
     }
 
     /// Returns the switchover request that is not followed, when to delete it, and whether it is
@@ -217,12 +217,14 @@ impl Leading {
         core: &'a MachineContext,
         own: &SessionId,
     ) -> Option<(&'a Request, Timestamp, bool)> {
-        let (request, taken_at) = (core.group.request()?, self.tenure.taken_at?);
+        let (request, taken_at) = (core.group.request()?, self.tenure.taken_at()?);
         let known = |(index, _): &(u64, _)| *index >= request.index;
         // A request that waits for its turn, or for vip-manager, is followed.
         if core.departure.wants_permit()
             || self.moves.is_pending()
-            || core.is_unprepared_for(request)
+            || core
+                .backing
+                .is_unprepared_for(request, core.backed(), &core.params.terms)
             || self.dropping.as_ref().is_some_and(known)
         {
             return None;
@@ -233,7 +235,7 @@ impl Leading {
         if !old && named.any(|candidate| core.has_fallen_silent(candidate)) {
             return None;
         }
-        let at = self.tenure.since + if old { NEWS_DELAY } else { Duration::ZERO };
+        let at = self.tenure.since() + if old { NEWS_DELAY } else { Duration::ZERO };
         Some((request, at, old))
     }
 
@@ -286,10 +288,11 @@ impl Leading {
             self.unwanted(core, own)
                 .map(|(_, at, _)| (at, DeadlineReason::Retry)),
         );
-        into.push((self.tenure.lease.end(), DeadlineReason::LeaseEnd));
+        into.push((self.tenure.lease().end(), DeadlineReason::LeaseEnd));
         let (at, reason) = self.confirm.deadline(DeadlineReason::Confirm);
         into.push((self.shared_confirm_time(core, at), reason));
-        into.extend(core.voter_deadline().map(|at| (at, reason)));
+        let voter_due_at = core.backing.deadline(&core.params, core.identity.address());
+        into.extend(voter_due_at.map(|at| (at, reason)));
         if self.relaxed {
             into.extend(core.backed().map(|at| (self.missed_at(core, at), reason)));
         }
@@ -304,13 +307,19 @@ impl Leading {
         let warning = self
             .new_request(core)
             .filter(|request| request.is_warning());
-        core.heed_warning(now, warning.map(|request| request.index));
-        core.choose_terms(now, own, &self.tenure.lease);
+        core.backing.heed_warning(
+            now,
+            warning.map(|request| request.index),
+            &core.params.terms,
+        );
+        let basis = core.list_basis(own);
+        core.backing
+            .choose_terms(now, &core.params, &basis, &self.tenure.lease());
         if self.tenure.follow(core.tenure_terms()) {
             self.relaxed = false;
             self.confirm.hurry(now);
         }
-        let terms = *self.tenure.lease.terms();
+        let terms = *self.tenure.lease().terms();
         let often = terms.confirm_interval() * core.params.pacing.confirm_patience;
         let by_read = terms.keeps(Rule::ConfirmByConsistentRead);
         let (at, _) = self.confirm.deadline(DeadlineReason::Confirm);
@@ -320,7 +329,7 @@ impl Leading {
         if core.backing.wants_proof() {
             self.confirm_again(now);
         }
-        let may_be_deaf = core.may_be_deaf(now);
+        let may_be_deaf = core.backing.may_be_deaf(now, &core.params);
         if !core::mem::replace(&mut self.may_be_deaf, may_be_deaf) && may_be_deaf {
             self.confirm.hurry(now);
         }
@@ -331,7 +340,7 @@ impl Leading {
             self.confirm.hurry(now);
         }
         // While all voters answer, the lease needs no proof, and a slow store is asked no more often than a quick one.
-        let is_slow = core.backing.proof_took > often || self.is_proof_old(now);
+        let is_slow = core.backing.proof_took() > often || self.is_proof_old(now);
         let pace = match self.relaxed && is_slow {
             true => often.max(terms.relaxed_interval()),
             false => often,
@@ -352,11 +361,12 @@ impl Leading {
             // An overdue confirm counts like one that has failed.
             core.liveness.record_sign_of_life();
         }
-        let is_late = now >= self.tenure.proven_at + terms.confirm_interval() * 2;
-        core.rely_on_voters(now, is_late);
+        let is_late = now >= self.tenure.proven_at() + terms.confirm_interval() * 2;
+        core.heartbeats
+            .rely_on_voters(now, is_late, &core.params.pacing);
         // A restore that is carried out after a list would take its guard off.
-        if self.restore.is_none() {
-            core.write_voters(now, own, !self.is_proof_old(now));
+        if self.restore.is_none() && !self.is_proof_old(now) {
+            core.write_voters(now, own, &basis);
         }
         self.moves.send(core, now, own);
         self.drop_request(core, now, own);
@@ -412,11 +422,12 @@ impl Leading {
     ) -> Option<Next> {
         self.moves.completed(core, now, op, &result);
         if let Some(sent) = self.confirm.answered_by(op) {
-            if result.is_err() && sent.issued_at < self.tenure.proven_at {
+            if result.is_err() && sent.issued_at < self.tenure.proven_at() {
                 // A confirm that was sent later has already been answered.
                 return None;
             }
-            if matches!(&result, Ok(Answer::Lock(read)) if core.is_overtaken(sent, &read.state)) {
+            if matches!(&result, Ok(Answer::Lock(read)) if core.backing.is_overtaken(sent, &read.state, &core.params.terms))
+            {
                 return None;
             }
             core.problems.record(StoreOperation::Reading, &result);
@@ -447,7 +458,7 @@ impl Leading {
         own: &SessionId,
         result: Result<Answer, Failure>,
     ) -> Option<Next> {
-        let interval = self.tenure.lease.terms().confirm_interval();
+        let interval = self.tenure.lease().terms().confirm_interval();
         let again = core::mem::take(&mut self.again);
         let Ok(Answer::Lock(read)) = result else {
             if result.is_ok() && !core.params.terms.keeps(Rule::ConfirmByConsistentRead) {
@@ -464,24 +475,32 @@ impl Leading {
         };
         core.record_lock_state(now, &read);
         let state = &read.state;
-        if core.is_left_to_us(now, state) {
+        if core.backing.is_left_to_us(now, state, &core.params.value) {
             // Our session has ended, and nobody else has had the lock.
             return Some(Next::SessionGone);
         }
         let ending = match state {
             // A list of the previous process has arrived late, and may say a shorter lock-delay than any lease of ours.
-            LockState::Held { by, list, .. } if by == own && core.is_foreign_list(*list) => {
+            LockState::Held { by, list, .. }
+                if by == own && core.backing.is_foreign_list(*list, &core.params.terms) =>
+            {
                 return Some(Next::StandBy(Standby::in_doubt(now), Ending::LeaseExpired));
             }
             LockState::Held {
                 by, index, list, ..
             } if by == own => {
-                core.observe_lock(now, *index, *list);
-                core.backing.proof_took = now.since(sent.issued_at);
-                self.prolong(core, sent, now, again, core.read_gives_lease(*list));
+                core.backing.observe(now, *index, *list);
+                core.backing.record_proof_time(now.since(sent.issued_at));
+                self.prolong(
+                    core,
+                    sent,
+                    now,
+                    again,
+                    core.backing.read_gives_lease(*list, &core.params.terms),
+                );
                 core.liveness.record_sign_of_life();
-                core.peers.beat_now(now);
-                self.tenure.taken_at = self.tenure.taken_at.or(state.index());
+                core.heartbeats.beat_now(now);
+                self.tenure.record_index(*index);
                 let is_vacated = self.is_left_vacated(core, state);
                 match &self.restore {
                     None if self.moves.is_pending() => {}
@@ -517,25 +536,25 @@ impl Leading {
         if !core.params.pacing.aligns_confirms {
             return at;
         }
-        core.shared_instant(at, self.tenure.lease.terms().confirm_interval())
+        core.shared_instant(at, self.tenure.lease().terms().confirm_interval())
     }
 
     /// Returns whether the lease no longer rests on a proof of the store, although there should have
     /// been one.
     pub(super) fn stands_on_voters(&self, now: Timestamp) -> bool {
-        let terms = *self.tenure.lease.terms();
-        self.is_proof_old(now) && !Lease::new(terms, self.tenure.proven_at).is_live(now)
+        let terms = *self.tenure.lease().terms();
+        self.is_proof_old(now) && !Lease::new(terms, self.tenure.proven_at()).is_live(now)
     }
 
     /// Returns whether there should have been another proof of the store by now.
     pub(super) fn is_proof_old(&self, now: Timestamp) -> bool {
-        now >= self.tenure.proven_at + self.tenure.lease.terms().relaxed_interval() * 2
+        now >= self.tenure.proven_at() + self.tenure.lease().terms().relaxed_interval() * 2
     }
 
     /// Returns when a voter has missed a question, if the oldest answer is to one sent at `at`.
     fn missed_at(&self, core: &MachineContext, at: Timestamp) -> Timestamp {
-        let interval = self.tenure.lease.terms().confirm_interval();
-        at.max(self.tenure.proven_at) + interval.max(core.voter_patience())
+        let interval = self.tenure.lease().terms().confirm_interval();
+        at.max(self.tenure.proven_at()) + interval.max(core.params.voter_timeout())
     }
 
     /// Records a read that has shown the lock as ours. Unless it `gives_lease`, it only counts for the time that a
@@ -554,9 +573,9 @@ impl Leading {
         }
         match gives_lease {
             true => self.tenure.prove(core.tenure_terms(), sent.issued_at, now),
-            false => self.tenure.proven_at = self.tenure.proven_at.max(sent.issued_at),
+            false => self.tenure.record_read(sent.issued_at),
         }
-        let terms = *self.tenure.lease.terms();
+        let terms = *self.tenure.lease().terms();
         let is_backed = core
             .backed()
             .is_some_and(|at| now < self.missed_at(core, at));

@@ -119,7 +119,8 @@ impl Member {
         match &self.position {
             Position::Standby(_) if core.carried.is_some() => {}
             Position::Standby(standby) => {
-                core.listen_deadlines(into);
+                into.extend(core.listener.deadline());
+                into.extend(core.neighbours_due().map(|at| (at, DeadlineReason::CutOff)));
                 into.extend(
                     core.reachability
                         .deadline(standby.holder().as_ref(), &core.group),
@@ -143,11 +144,11 @@ impl Member {
         match (&mut self.position, own) {
             (Position::Leading(leading), Some(own)) => {
                 core.beat(now, own);
-                core.look_whether_reached(now, leading.tenure.since);
+                core.look_whether_reached(now, leading.tenure.since());
                 core.send_receipt(now, own);
                 leading.send(core, now, own);
                 core.ask_for_rival(now);
-                self.entry.delete_silent(core, now, leading.tenure.since);
+                self.entry.delete_silent(core, now, leading.tenure.since());
             }
             (Position::Leading(_), None) => {}
             (Position::Standby(standby), own) => {
@@ -165,9 +166,9 @@ impl Member {
                             &mut core.outbox,
                         );
                     }
-                    None => core.follow(standby.holder()),
+                    None => core.listener.follow(standby.holder()),
                 }
-                if core.peers.wants_proof() {
+                if core.listener.wants_proof() {
                     standby.look_again(now);
                 }
                 standby.send(core, now, own);
@@ -200,17 +201,17 @@ impl Member {
             standby.notice_successor(&session.id);
         }
         let registered = session.candidacy.registered;
-        let led_since = self.leading().map(|leading| leading.tenure.since);
+        let led_since = self.leading().map(|leading| leading.tenure.since());
         let resigning = |plan: HandoverPlan| {
             let (name, id) = (&session.name, &session.id);
             Resigning::holding_the_lock(name, id, registered, plan, led_since, now)
         };
         let give_up = |plan| State::Resigning(resigning(plan));
         match &mut self.position {
-            Position::Leading(leading) if !leading.tenure.lease.is_live(now) => {
+            Position::Leading(leading) if !leading.tenure.lease().is_live(now) => {
                 // The lock may well still be ours. If a proof shows that, this host leads again.
                 core.departure.record_reason(Ending::LeaseExpired);
-                core.peers.hold_off(now);
+                core.listener.hold_off(now);
                 self.position = Position::Standby(Standby::lapsed(core, now, leading.late));
                 self.next_state(core, now, session)
             }
@@ -230,7 +231,7 @@ impl Member {
                 };
                 if let Ending::Blocked(blocker) = &ending {
                     core.flaps
-                        .record_flap(now, leading.tenure.since, blocker.clone());
+                        .record_flap(now, leading.tenure.since(), blocker.clone());
                 }
                 // A host that was not fit may try again as soon as it is fit. By then, the others
                 // have had their turn.
@@ -318,7 +319,7 @@ impl Member {
             Next::StandBy(standby, ending) => {
                 core.look_why_deposed(now);
                 core.departure.record_reason(ending);
-                core.peers.hold_off(now);
+                core.listener.hold_off(now);
                 self.position = Position::Standby(standby);
                 // The session may have died together with the lock.
                 session?.renew_now(now);
@@ -348,12 +349,12 @@ impl Member {
         match core::mem::replace(&mut self.position, standby) {
             Position::Leading(leading)
                 if core.params.options.machine.is_some()
-                    && (!core.is_cut_off() || leading.is_proof_old(now)) =>
+                    && (!core.connectivity.is_cut_off() || leading.is_proof_old(now)) =>
             {
                 core.carry(now, &session.id, leading.tenure);
             }
             Position::Leading(_) => {
-                core.peers.hold_off(now);
+                core.listener.hold_off(now);
                 core.departure.record_reason(Ending::SessionGone);
             }
             standby @ Position::Standby(_) => {

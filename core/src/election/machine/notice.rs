@@ -10,8 +10,7 @@
 use core::time::Duration;
 
 use super::MachineContext;
-use crate::election::candidate::Contact;
-use crate::election::peer::{Datagram, Message};
+use crate::election::peer::Datagram;
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
@@ -54,60 +53,20 @@ impl Notice {
     pub(super) fn is_answered_by(&self, core: &MachineContext, said: &Datagram) -> bool {
         said.from == self.successor && core.says_given(said, &self.successor)
     }
-}
 
-impl MachineContext {
     /// Tells the next leader that the lock is now its own. Returns the notice if its receipt is waited for.
-    pub(super) fn notify_successor(
-        &mut self,
+    pub(super) fn send(
+        core: &mut MachineContext,
         now: Timestamp,
         own: &SessionId,
         to: &SessionId,
-    ) -> Option<Notice> {
-        self.params.options.peer_interval?;
-        let mut notice = Notice {
+    ) -> Option<Self> {
+        core.params.options.peer_interval?;
+        let mut notice = Self {
             successor: to.clone(),
             sent: 0,
             due: now,
         };
-        (notice.repeat(self, now, own) && self.params.pacing.waits_for_receipt).then_some(notice)
-    }
-
-    /// Returns whether the last leader says that it has given the lock to `own`. Its session never leads again,
-    /// so the same datagram means nothing once another leader is seen. What a large process knows of its leaders may be
-    /// seconds old, so there the notice of any candidate counts.
-    pub(super) fn accept_notice(&mut self, own: Option<&SessionId>, said: &Datagram) -> bool {
-        if !own.is_some_and(|own| self.says_given(said, own)) {
-            return false;
-        }
-        let sender = self.group.by_session(&said.from);
-        let sender = sender.filter(|_| self.params.pacing.waits_for_receipt);
-        self.receipt_to = sender.and_then(|sender| sender.contact).or(self.receipt_to);
-        sender.is_some() || self.listens_to() == Some(&said.from)
-    }
-
-    /// Tells the last leader that this host leads and has the address, if it waits for that.
-    pub(super) fn send_receipt(&mut self, now: Timestamp, own: &SessionId) {
-        let has_address = self.vip.order().is_none() || self.vip.is_held();
-        if let Some(contact) = self.receipt_to.take_if(|_| has_address) {
-            self.say_given(now, contact, own, own);
-        }
-    }
-
-    fn says_given(&self, said: &Datagram, to: &SessionId) -> bool {
-        let group = self.params.group;
-        said.message == Message::Given { group } && said.leader == *to
-    }
-
-    fn say_given(&mut self, now: Timestamp, contact: Contact, own: &SessionId, to: &SessionId) {
-        let datagram = Datagram {
-            from: own.clone(),
-            leader: to.clone(),
-            sequence: now.sequence(),
-            message: Message::Given {
-                group: self.params.group,
-            },
-        };
-        self.outbox.send(contact, datagram);
+        (notice.repeat(core, now, own) && core.params.pacing.waits_for_receipt).then_some(notice)
     }
 }

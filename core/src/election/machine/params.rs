@@ -5,6 +5,7 @@ use alloc::sync::Arc;
 use core::net::IpAddr;
 use core::time::Duration;
 
+use super::times::MISSED_BEATS;
 use crate::election::candidate::{AddressesId, Candidate, Contact};
 use crate::election::health::Health;
 use crate::election::lease::LeaseTerms;
@@ -120,6 +121,16 @@ impl Params {
         match self.options.witness {
             true => &[],
             false => &self.options.vips,
+        }
+    }
+
+    /// Returns for how long a voter may be silent. Half of a direct lease is left for the write.
+    pub(crate) fn voter_timeout(&self) -> Duration {
+        let interval = self.options.peer_interval.unwrap_or_default();
+        let terms = &self.terms;
+        match terms.may_be_direct() {
+            true => (interval * MISSED_BEATS).min(terms.direct().span() / 2),
+            false => interval * MISSED_BEATS,
         }
     }
 }

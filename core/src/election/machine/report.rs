@@ -23,14 +23,14 @@ impl Machine {
         let holder = holder.filter(|holder| Some(&holder.session) != self.session().as_ref());
         Status {
             phase: match (carried, &self.state) {
-                (Some(carried), _) => Phase::Leading(carried.tenure.lease),
+                (Some(carried), _) => Phase::Leading(carried.lease()),
                 (None, State::Adopting(_)) => Phase::Adopting,
                 (None, State::Clearing) => Phase::Clearing,
                 (None, State::Preflight(_)) => Phase::Preflight,
                 (None, State::Joining(_)) => Phase::Joining,
                 (None, State::InSession(_)) => match &self.member.position {
                     Position::Standby(_) => Phase::Standby,
-                    Position::Leading(leading) => Phase::Leading(leading.tenure.lease),
+                    Position::Leading(leading) => Phase::Leading(leading.tenure.lease()),
                 },
                 (None, State::Resigning(_)) => Phase::Resigning,
                 (None, State::Stopped(outcome)) => Phase::Stopped(outcome.clone()),
@@ -77,24 +77,28 @@ impl Machine {
             refused_request: notes.refused_request,
             refused_move: notes.refused_move,
             deposed: notes.deposed,
-            cut_off: self.core.is_cut_off(),
+            cut_off: self.core.connectivity.is_cut_off(),
             backing: notes.backing,
             silent_hosts: notes.silent_hosts,
-            caution: self.core.long_lease_reason().filter(|_| leads),
+            caution: self.core.backing.long_lease_reason().filter(|_| leads),
         }
     }
 
     pub(super) fn show_backing(&mut self, now: Timestamp) {
         let core = &self.core;
+        let show = |own, needed| {
+            core.backing
+                .shown(now, &core.params, &core.list_basis(own), needed)
+        };
         let shown = match (&core.carried, &self.state) {
-            (Some(carried), _) => Some(core.shown_backing(now, &carried.session, true)),
+            (Some(carried), _) => Some(show(carried.session(), true)),
             (None, State::InSession(session)) => self
                 .member
                 .leading()
-                .map(|leading| core.shown_backing(now, &session.id, leading.stands_on_voters(now))),
+                .map(|leading| show(&session.id, leading.stands_on_voters(now))),
             (None, _) => None,
         };
-        let leads_since = self.member.leading().map(|leading| leading.tenure.since);
+        let leads_since = self.member.leading().map(|leading| leading.tenure.since());
         let silent = core.silent_hosts(now, leads_since);
         let shown = shown.filter(|_| core.params.terms.is_managed());
         self.core.notes.record_voters(shown, silent);

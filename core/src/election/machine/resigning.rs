@@ -525,7 +525,7 @@ impl Resigning {
                 self.step = match &result {
                     Ok(_) => {
                         core.notes.record_handover(successor.value.clone());
-                        match core.notify_successor(now, &self.session, &successor.session) {
+                        match Notice::send(core, now, &self.session, &successor.session) {
                             Some(notice) => Step::Receipt(notice),
                             None => Step::Destroy(Attempt::Due(now + LOW_PRIORITY_DELAY)),
                         }

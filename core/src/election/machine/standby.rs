@@ -221,7 +221,7 @@ impl Standby {
 
     /// Returns the leader that this host vouches for although the leader's session has ended.
     pub(super) fn vouches_for(&self, core: &MachineContext, now: Timestamp) -> Option<String> {
-        let ((value, since), last) = (self.abandoned_by()?, core.vouching.last_at?);
+        let ((value, since), last) = (self.abandoned_by()?, core.vouching.last_at()?);
         (since < last && now < last + core.longest_wait()).then(|| value.to_owned())
     }
 
@@ -258,7 +258,8 @@ impl Standby {
     }
 
     fn know(&mut self, core: &mut MachineContext, now: Timestamp, state: LockState) {
-        let lets_others_go_first = core.flaps.hold_down().is_some() || core.is_cut_off();
+        let lets_others_go_first =
+            core.flaps.hold_down().is_some() || core.connectivity.is_cut_off();
         if matches!(state, LockState::Released { .. }) && lets_others_go_first {
             // This host could not hold the address lately, or nobody could reach it here.
             core.flaps.delay_campaign(now + DELAY_AFTER_SETBACK);

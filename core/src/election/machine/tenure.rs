@@ -1,26 +1,25 @@
-//! Pure: the time for which this host leads. It may outlast the session with which the lock was
-//! taken.
+//! Pure: one host's time as leader, which may outlast the session that took the lock.
+//!
+//! Invariant: the lease is extended only by a confirmation of the lock, or by the voters while it
+//! is still live.
 
 use core::time::Duration;
 
-use super::MachineContext;
-use super::first_leader::ending_beside;
 use crate::election::lease::{Lease, LeaseTerms};
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
-use crate::election::status::Ending;
 use crate::election::time::Timestamp;
 
 #[derive(Debug)]
 pub(super) struct Tenure {
-    pub(super) lease: Lease,
+    lease: Lease,
     /// Since when this host has led.
-    pub(super) since: Timestamp,
+    since: Timestamp,
     /// When the request was sent whose answer last proved that the lock is ours.
-    pub(super) proven_at: Timestamp,
+    proven_at: Timestamp,
     /// The index at which the lock was first seen as ours. An older switchover request was not
     /// meant for this leader.
-    pub(super) taken_at: Option<u64>,
+    taken_at: Option<u64>,
 }
 
 /// A leader whose session has ended, and that takes the lock again with another one. Meanwhile, it
@@ -28,10 +27,10 @@ pub(super) struct Tenure {
 #[derive(Debug)]
 pub(super) struct Carried {
     /// The session that has ended.
-    pub(super) session: SessionId,
-    pub(super) tenure: Tenure,
+    session: SessionId,
+    tenure: Tenure,
     /// Whether its voters answer. If not, they may have ended its session because nobody reaches the address.
-    pub(super) is_backed: bool,
+    is_backed: bool,
 }
 
 impl Tenure {
@@ -65,7 +64,7 @@ impl Tenure {
     ///
     /// A lease that has run out stays so: somebody may have led since, and the voters may vouch
     /// again because of that.
-    fn vouch(&mut self, now: Timestamp, backed: Timestamp) {
+    pub(crate) fn vouch(&mut self, now: Timestamp, backed: Timestamp) {
         let terms = *self.lease.terms();
         let lease = Lease::vouched(terms, backed, self.proven_at);
         // Each step makes the kernel prolong the address, so the steps are as long as those between
@@ -79,55 +78,65 @@ impl Tenure {
             self.lease = lease;
         }
     }
+
+    pub(crate) const fn lease(&self) -> Lease {
+        self.lease
+    }
+
+    pub(crate) const fn since(&self) -> Timestamp {
+        self.since
+    }
+
+    pub(crate) const fn proven_at(&self) -> Timestamp {
+        self.proven_at
+    }
+
+    pub(crate) const fn taken_at(&self) -> Option<u64> {
+        self.taken_at
+    }
+
+    /// Records a read, sent at `sent_at`, that has shown the lock as ours but gives no lease.
+    pub(crate) fn record_read(&mut self, sent_at: Timestamp) {
+        self.proven_at = self.proven_at.max(sent_at);
+    }
+
+    /// Records an index at which the lock is ours. Only the first one counts.
+    pub(crate) fn record_index(&mut self, index: u64) {
+        self.taken_at.get_or_insert(index);
+    }
 }
 
-impl MachineContext {
-    /// Lets the lease of a leader follow the answers of its voters.
-    pub(super) fn prolong_by_voters(&mut self, now: Timestamp, leading: Option<&mut Tenure>) {
-        let Some(backed) = self.backed() else { return };
-        let carried = self.carried.as_mut().map(|carried| &mut carried.tenure);
-        if let Some(tenure) = leading.or(carried) {
-            tenure.vouch(now, backed);
-            self.liveness.record_sign_of_life();
-        }
-    }
-
-    /// Goes on leading without a session, until the lock is taken again.
-    pub(super) fn carry(&mut self, now: Timestamp, session: &SessionId, tenure: Tenure) {
-        self.rely_on_voters(now, true);
-        self.carried = Some(Carried {
-            session: session.clone(),
+impl Carried {
+    pub(crate) const fn new(session: SessionId, tenure: Tenure) -> Self {
+        Self {
+            session,
             tenure,
             is_backed: false,
-        });
-    }
-
-    /// Gives up leading without a session, if this host does.
-    pub(super) fn drop_carried(&mut self, now: Timestamp, ending: Ending) {
-        if self.carried.take().is_some() {
-            self.departure.record_reason(ending);
-            self.peers.hold_off(now);
         }
     }
 
-    /// Ends the lead of a host without a session if its lease is over, or if something prevents it.
-    pub(super) fn check_carried(&mut self, now: Timestamp) {
-        let is_backed = !self.misses_voter(now);
-        let Some(carried) = &mut self.carried else {
-            return;
-        };
-        carried.is_backed = is_backed;
-        if !carried.tenure.lease.is_live(now) {
-            self.drop_carried(now, Ending::LeaseExpired);
-        } else if let Some(rival) = self.first_leader.rival() {
-            self.drop_carried(now, ending_beside(rival));
-        } else if self.departure.is_stopping() {
-            self.drop_carried(now, Ending::Stopping);
-        } else if let Some(blocker) = self.blocker().cloned() {
-            self.drop_carried(now, Ending::Blocked(blocker));
-        } else if let Some(ending) = self.health.illness(&self.params.terms) {
-            self.drop_carried(now, ending);
-        }
+    pub(crate) const fn session(&self) -> &SessionId {
+        &self.session
+    }
+
+    pub(crate) const fn lease(&self) -> Lease {
+        self.tenure.lease
+    }
+
+    pub(crate) const fn is_backed(&self) -> bool {
+        self.is_backed
+    }
+
+    pub(crate) const fn set_backed(&mut self, is_backed: bool) {
+        self.is_backed = is_backed;
+    }
+
+    pub(crate) const fn tenure_mut(&mut self) -> &mut Tenure {
+        &mut self.tenure
+    }
+
+    pub(crate) fn into_tenure(self) -> Tenure {
+        self.tenure
     }
 }
 

@@ -27,3 +27,6 @@ pub(super) const RECOVERY: Duration = Duration::from_secs(3);
 /// For how long a host with other VIPs than its group leaves a free lock to the others.
 /// It is bounded because two hosts that have seen different last leaders would wait for each other.
 pub(super) const GIVES_WAY_FOR: Duration = Duration::from_secs(10);
+
+/// After how many heartbeat intervals without a reply a voter is missed.
+pub(super) const MISSED_BEATS: u32 = 4;

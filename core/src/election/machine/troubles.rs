@@ -122,4 +122,17 @@ impl StoreProblems {
     pub(crate) const fn lost_features(&self) -> &BTreeMap<Feature, String> {
         &self.lost
     }
+
+    /// Disables a feature if its request was refused, so that repeating it is of no use.
+    pub(crate) fn disable_if_refused(
+        &mut self,
+        feature: Feature,
+        result: &Result<Answer, Failure>,
+    ) {
+        if let Err(failure) = result
+            && failure.is_final()
+        {
+            self.disable(feature, failure);
+        }
+    }
 }

@@ -1,8 +1,12 @@
-//! Pure: for whom this host vouches.
+//! Pure: this host as a voter: for which leader it vouches, and when it last promised not to take
+//! the lock.
 //!
 //! To refuse is always safe, and so is to vouch, as long as the promise is kept. But a host vouches for one tenure
 //! only. If two hosts ever believe that they lead, the earlier one thus loses its lease if it has a voter. And it
 //! carries a leader over a silent store, but not past a host that could do better.
+//!
+//! Invariant: the time of the last promise never moves back. A session whose tenure is over gets no
+//! promise until it is seen to hold the lock again.
 
 use alloc::collections::VecDeque;
 
@@ -15,19 +19,19 @@ use crate::election::voters::ListNumber;
 #[derive(Debug, Default)]
 pub(super) struct Vouching {
     /// When this host last vouched.
-    pub(super) last_at: Option<Timestamp>,
+    last_at: Option<Timestamp>,
     /// The sessions of the last tenure that was seen, and its list. A leader that takes its lock again has
     /// another session, and the same list.
-    pub(super) tenure: VecDeque<SessionId>,
+    tenure: VecDeque<SessionId>,
     list: Option<ListNumber>,
     /// Whether the lock was last seen in a state in which no leader may go on.
     is_vacant: bool,
     /// The sessions of tenures that are over.
-    pub(super) over: VecDeque<SessionId>,
+    over: VecDeque<SessionId>,
     /// A session that asks although another one was seen to hold the lock, and since when.
-    pub(super) stranger: Option<(SessionId, Timestamp)>,
+    stranger: Option<(SessionId, Timestamp)>,
     /// A session that holds the lock although its leader gives way, and until when it is not vouched for.
-    pub(super) suspended: Option<(SessionId, Timestamp)>,
+    suspended: Option<(SessionId, Timestamp)>,
 }
 
 impl Vouching {
@@ -47,7 +51,8 @@ impl Vouching {
     }
 
     /// Records that a session asks. If no leader may go on, this one stays refused until it is seen to hold the lock.
-    pub(super) fn hear(&mut self, leader: &SessionId) {
+    pub(super) fn hear(&mut self, now: Timestamp, leader: &SessionId) {
+        self.suspended.take_if(|(_, until)| now >= *until);
         if self.is_vacant {
             remember(&mut self.over, leader.clone());
         }
@@ -82,5 +87,34 @@ impl Vouching {
             LockState::Abandoned { list, value, .. } => list.is_none() || value == VACANT,
             LockState::Missing | LockState::Released { .. } | LockState::NotALock { .. } => true,
         };
+    }
+
+    pub(crate) const fn last_at(&self) -> Option<Timestamp> {
+        self.last_at
+    }
+
+    /// Returns whether a session belongs to the last tenure that was seen.
+    pub(crate) fn is_in_tenure(&self, session: &SessionId) -> bool {
+        self.tenure.contains(session)
+    }
+
+    /// Records that `leader` asks although another session holds the lock. Returns since when it has.
+    pub(crate) fn meet_stranger(&mut self, now: Timestamp, leader: &SessionId) -> Timestamp {
+        self.stranger.take_if(|(session, _)| session != leader);
+        self.stranger.get_or_insert_with(|| (leader.clone(), now)).1
+    }
+
+    /// Stops vouching for `leader` until it is seen to hold the lock.
+    pub(crate) fn dismiss(&mut self, leader: &SessionId) {
+        remember(&mut self.over, leader.clone());
+    }
+
+    /// Stops vouching for `leader` until `until`.
+    pub(crate) fn suspend(&mut self, leader: SessionId, until: Timestamp) {
+        self.suspended = Some((leader, until));
+    }
+
+    pub(crate) const fn is_suspended(&self) -> bool {
+        self.suspended.is_some()
     }
 }

@@ -9,10 +9,11 @@
 
 use core::time::Duration;
 
+use super::{ListBasis, VoterSupport};
 use crate::election::candidate::{QUORUM_ENDS, Request};
-use crate::election::machine::MachineContext;
+use crate::election::lease::LeaseTerms;
+use crate::election::machine::Params;
 use crate::election::rules::Rule;
-use crate::election::session::SessionId;
 use crate::election::status::NoVotersReason;
 use crate::election::time::Timestamp;
 
@@ -34,14 +35,14 @@ impl Request {
     }
 }
 
-impl MachineContext {
+impl VoterSupport {
     /// Takes note of the warning with this index, if there is one for this leader. This needs no deadline, because a leader
     /// is called for each heartbeat.
-    pub(crate) fn heed_warning(&mut self, now: Timestamp, index: Option<u64>) {
-        let last_answer = self.backing.newest_answer();
-        let index = index.filter(|_| self.keeps(Rule::WarningIsHeeded));
-        let expires = self.keeps(Rule::WarningExpires);
-        let warning = &mut self.backing.warning;
+    pub(crate) fn heed_warning(&mut self, now: Timestamp, index: Option<u64>, terms: &LeaseTerms) {
+        let last_answer = self.newest_answer();
+        let index = index.filter(|_| terms.keeps(Rule::WarningIsHeeded));
+        let expires = terms.keeps(Rule::WarningExpires);
+        let warning = &mut self.warning;
         if let Some(index) = index.filter(|index| warning.is_none_or(|last| last.index != *index)) {
             *warning = Some(Warning {
                 index,
@@ -56,29 +57,39 @@ impl MachineContext {
     }
 
     /// Returns whether this request is a warning, and the voters of this leader have not all vouched since.
-    pub(crate) fn is_unprepared_for(&self, request: &Request) -> bool {
-        let warning = self.backing.warning;
-        warning.is_some_and(|warning| {
-            warning.index == request.index && self.backed() <= Some(warning.at)
-        }) && self.keeps(Rule::WarningWaitsForList)
+    pub(crate) fn is_unprepared_for(
+        &self,
+        request: &Request,
+        backed: Option<Timestamp>,
+        terms: &LeaseTerms,
+    ) -> bool {
+        let warning = self.warning;
+        warning.is_some_and(|warning| warning.index == request.index && backed <= Some(warning.at))
+            && terms.keeps(Rule::WarningWaitsForList)
     }
 
     /// Without a contact, the next process on this host would not find itself on the list.
-    pub(super) fn wants_lone_list(&self, now: Timestamp, own: &SessionId) -> bool {
-        let counts = |warning: Warning| !warning.has_voter || !self.keeps(Rule::VoterEndsWarning);
-        (self.backing.warning.is_some_and(counts) || !self.keeps(Rule::LoneListNeedsWarning))
-            && self.keeps(Rule::WarnedLeaderListsItself)
-            && self.identity.contact().is_some()
+    pub(super) fn wants_lone_list(
+        &self,
+        now: Timestamp,
+        params: &Params,
+        basis: &ListBasis,
+    ) -> bool {
+        let terms = &params.terms;
+        let counts = |warning: Warning| !warning.has_voter || !terms.keeps(Rule::VoterEndsWarning);
+        (self.warning.is_some_and(counts) || !terms.keeps(Rule::LoneListNeedsWarning))
+            && terms.keeps(Rule::WarnedLeaderListsItself)
+            && basis.address.is_some()
             && matches!(
-                self.wanted_voters(now, own),
+                self.wanted_voters(now, params, basis),
                 Err(NoVotersReason::NobodyAnswers)
             )
     }
 
     /// Returns whether no list that may be in force names another host.
-    pub(crate) fn lists_nobody_else(&self) -> bool {
-        let mut lists = self.backing.lists.iter();
-        match self.keeps(Rule::LoneListIsConfirmed) {
+    pub(crate) fn lists_nobody_else(&self, terms: &LeaseTerms) -> bool {
+        let mut lists = self.lists.iter();
+        match terms.keeps(Rule::LoneListIsConfirmed) {
             true => lists.all(|list| list.others.is_empty()),
             false => lists.next_back().is_none_or(|list| list.others.is_empty()),
         }

@@ -5,10 +5,11 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::direct::MISSED_BEATS;
 use super::{SILENT_FOR, VoterSupport};
 use crate::election::candidate::{Candidate, Contact, Secret};
-use crate::election::machine::MachineContext;
+use crate::election::machine::Params;
+use crate::election::machine::group::Group;
+use crate::election::machine::times::MISSED_BEATS;
 use crate::election::rules::Rule;
 use crate::election::time::Timestamp;
 use crate::election::voters::{Host, MachineId, VoterKind};
@@ -63,57 +64,56 @@ impl KnownHost {
     }
 }
 
-impl MachineContext {
+impl VoterSupport {
     /// Returns whether this candidate has vouched, and then stopped. It is probably dead, which the store notices only
     /// seconds later.
-    pub(crate) fn has_fallen_silent(&self, candidate: &Candidate) -> bool {
-        let missed = self.params.options.peer_interval.unwrap_or_default() * MISSED_BEATS;
-        let missed = missed.max(self.params.pacing.least_voter_silence);
-        let last = self.backing.last_answer_of(&candidate.value);
+    pub(crate) fn has_fallen_silent(
+        &self,
+        candidate: &Candidate,
+        group: &Group,
+        params: &Params,
+        gives_way: bool,
+    ) -> bool {
+        let missed = params.options.peer_interval.unwrap_or_default() * MISSED_BEATS;
+        let missed = missed.max(params.pacing.least_voter_silence);
+        let last = self.last_answer_of(&candidate.value);
         // If no other host answers either, the silence says less. A large process takes note of few answers, voters refuse
         // a leader that gives way, and after a TTL a firewall is more likely than a death.
-        let expects_answers = self.params.pacing.allows_short_lease && !self.gives_way();
-        let is_recent = |at: &Timestamp| last > Some(at.before(self.params.terms.ttl()));
-        let asked_at = self
-            .backing
-            .asked_at
-            .filter(|at| expects_answers && is_recent(at));
-        let asked_at = asked_at.max(self.backing.newest_answer());
+        let expects_answers = params.pacing.allows_short_lease && !gives_way;
+        let is_recent = |at: &Timestamp| last > Some(at.before(params.terms.ttl()));
+        let asked_at = self.asked_at.filter(|at| expects_answers && is_recent(at));
+        let asked_at = asked_at.max(self.newest_answer());
         let silence = asked_at
             .zip(last)
             .map(|(asked_at, last)| asked_at.since(last));
-        last >= self.group.since_of(&candidate.session)
+        last >= group.since_of(&candidate.session)
             && silence.is_some_and(|silence| missed < silence && silence < PRESUMED_DEAD_FOR)
     }
 
-    /// Returns the hosts that reach the store and have long not been heard: for a host that has led since then, those that
-    /// do not answer it, and for a standby the leader.
+    /// Returns the hosts that reach the store, but have long not answered this host, which has led `since`.
     pub(crate) fn silent_hosts(
         &self,
         now: Timestamp,
-        leads_since: Option<Timestamp>,
+        since: Timestamp,
+        params: &Params,
     ) -> Vec<String> {
-        let silent_for = SILENT_FOR * self.params.pacing.voter_time_factor;
-        let Some(since) = leads_since else {
-            return Vec::from_iter(self.unheard_leader(now, silent_for).map(str::to_owned));
-        };
-        let asks = self.params.options.machine.is_some() && self.identity.contact().is_some();
+        let silent_for = SILENT_FOR * params.pacing.voter_time_factor;
         let is_silent = |known: &&KnownHost| {
             let last = known.answered.max(known.met_at).unwrap_or(since);
-            asks && known.is_ready && now >= last.max(since) + silent_for
+            known.is_ready && now >= last.max(since) + silent_for
         };
-        let silent = self.backing.known.iter().filter(is_silent);
+        let silent = self.known.iter().filter(is_silent);
         silent.map(|known| known.host.value.clone()).collect()
     }
 
     /// Updates how the other hosts are reached, after their entries have been read. A host without an entry is
     /// remembered for as long as it answers or is listed, unless it has come back under another name or address.
-    pub(crate) fn meet_voters(&mut self, now: Timestamp) {
-        let held = self.group.held_entries();
+    pub(crate) fn meet_voters(&mut self, now: Timestamp, group: &Group, params: &Params) {
+        let held = group.held_entries();
         let held = held
             .filter_map(|entry| KnownHost::new(&entry.value, entry.machine, entry.contact?, true));
         let mut entered: Vec<KnownHost> = held.collect();
-        for entered_member in self.group.members() {
+        for entered_member in group.members() {
             let member = KnownHost::new(
                 &entered_member.value,
                 entered_member.machine,
@@ -129,10 +129,10 @@ impl MachineContext {
             let member = member.filter(|member| !is_entered(member));
             entered.extend(member);
         }
-        entered.retain(|known| known.host.value != self.params.value);
-        let silent_for = SILENT_FOR * self.params.pacing.voter_time_factor;
-        let keeps_rule = self.params.terms.keeps(Rule::SecretHasOneHost);
-        let VoterSupport { known, lists, .. } = &mut self.backing;
+        entered.retain(|known| known.host.value != params.value);
+        let silent_for = SILENT_FOR * params.pacing.voter_time_factor;
+        let keeps_rule = params.terms.keeps(Rule::SecretHasOneHost);
+        let Self { known, lists, .. } = self;
         for old in known.drain(..) {
             let listed = lists.iter().any(|list| list.others.contains(&old.host));
             let answers = old.answered.is_some_and(|at| now < at + silent_for);
@@ -165,7 +165,7 @@ impl MachineContext {
     /// Records that the host with this secret has answered a question that was sent at `asked_at`. If it was renamed,
     /// it may have an entry under both names for a while.
     pub(crate) fn vouched(&mut self, asked_at: Timestamp, by: &Secret, voter: VoterKind) {
-        let known = self.backing.known.iter_mut();
+        let known = self.known.iter_mut();
         for known in known.filter(|known| known.contact.secret == *by) {
             known.answered = known.answered.max(Some(asked_at));
             known.voter = voter;

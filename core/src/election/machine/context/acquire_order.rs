@@ -42,17 +42,20 @@ impl MachineContext {
         free_at: Timestamp,
     ) -> Timestamp {
         // The entry of the session that has ended may be seen for a moment longer than its lock.
-        let tenure = &self.vouching.tenure;
-        let mut anew = self.group.fit().filter(|it| !tenure.contains(&it.session));
-        let back = anew.find(|it| it.value == left_by && !is_demoted(it.priority));
+
+        let mut anew = self
+            .group
+            .fit()
+            .filter(|entry| !self.vouching.is_in_tenure(&entry.session));
+        let back = anew.find(|entry| entry.value == left_by && !is_demoted(entry.priority));
         let Some(back) = back.filter(|_| left_by != self.params.value) else {
             return free_at;
         };
-        let has_paused = list.is_some() && self.peers.heard_no_question;
-        if self.peers.misses_heartbeats && !has_paused {
+        let has_paused = list.is_some() && self.listener.heard_no_question();
+        if self.listener.misses_heartbeats() && !has_paused {
             return free_at;
         }
-        let may_be_late = has_paused || self.peers.lost_consul;
+        let may_be_late = has_paused || self.listener.has_lost_store();
         let since = self.group.since_of(&back.session).filter(|_| may_be_late);
         let its_turn = since.map(|since| since.min(free_at) + self.wait_for(list));
         free_at.max(its_turn.unwrap_or(free_at)) + AFTER_ALL_RANKS / 2
@@ -69,7 +72,7 @@ impl MachineContext {
             return free_at;
         }
         let rank = self.group.better(own, self.priority());
-        let last = match self.flaps.hold_down().is_some() || self.is_cut_off() {
+        let last = match self.flaps.hold_down().is_some() || self.connectivity.is_cut_off() {
             _ if self.is_outvoted() => GIVES_WAY_FOR,
             true => DELAY_AFTER_SETBACK,
             false => Duration::ZERO,

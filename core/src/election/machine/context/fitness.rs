@@ -31,7 +31,8 @@ impl MachineContext {
     /// off should not be, so that nobody hands it the lock. It may still acquire a free lock,
     /// because it may be wrong about being cut off.
     pub(crate) fn stands(&self) -> bool {
-        let can_lead = self.may_lead() && self.flaps.hold_down().is_none() && !self.is_cut_off();
+        let can_lead =
+            self.may_lead() && self.flaps.hold_down().is_none() && !self.connectivity.is_cut_off();
         !self.departure.is_stopping() && (can_lead || self.params.options.witness)
     }
 
@@ -66,5 +67,13 @@ impl MachineContext {
         let new = self.new_addresses.blocker.as_ref();
         let new = new.map(|new| report.blocker.as_ref().unwrap_or(new));
         removed.or(new).filter(|_| !report.held)
+    }
+
+    /// Returns whether this host or another candidate could take over from `leader`.
+    pub(crate) fn knows_fit_host_except(&self, leader: &str) -> bool {
+        self.may_lead() && !self.sessions.is_lacking()
+            || self
+                .group
+                .has_candidate_except([leader, &self.params.value])
     }
 }

@@ -51,7 +51,7 @@ impl MachineContext {
         self.record_new_addresses(&read);
         self.group.update(now, read);
         self.review_group();
-        self.meet_voters(now);
+        self.backing.meet_voters(now, &self.group, &self.params);
         self.health
             .record_drain(self.group.is_drained(&self.params.value));
     }
@@ -70,7 +70,7 @@ impl MachineContext {
             longest_wait: self.longest_wait(),
             lacks_lock_delay: self.lock_delays.is_open(),
             list_index: self.group.voters().map(|read| read.index),
-            vouched_at: self.vouching.last_at,
+            vouched_at: self.vouching.last_at(),
         }
     }
 

@@ -37,7 +37,7 @@ impl Standby {
             let sent = self.earlier.remove(at);
             if result.is_err() {
                 core.problems.record(StoreOperation::Reading, &result);
-                core.peers.not_proven();
+                core.listener.not_proven();
                 return None;
             }
             self.under_way = Some((sent, Request::Proof));
@@ -73,7 +73,7 @@ impl Standby {
             }
             Request::TakeOver { holder, index, .. } => {
                 core.problems.record(StoreOperation::Locking, &result);
-                let silent_since = core.vouching.last_at.unwrap_or(sent.issued_at);
+                let silent_since = core.vouching.last_at().unwrap_or(sent.issued_at);
                 if result.is_ok() {
                     core.notes.record_deposed(holder, now.since(silent_since));
                 }
@@ -101,7 +101,7 @@ impl Standby {
         // What a watch has shown meanwhile was dropped, so the key is read again unless this answer tells.
         self.view = View::Unknown;
         let Ok(Answer::Lock(read)) = result else {
-            core.peers.not_proven();
+            core.listener.not_proven();
             self.not_before = now + self.backoff.next(&mut core.rng);
             return None;
         };
@@ -124,7 +124,7 @@ impl Standby {
             self.forget_ending(core);
         }
         let holds = own.is_some() && state.holder() == own;
-        let ours = holds || core.is_left_to_us(now, &state);
+        let ours = holds || core.backing.is_left_to_us(now, &state, &core.params.value);
         if has_gone_back || !ours {
             core.drop_carried(now, ending_of(&state));
         }
@@ -150,7 +150,7 @@ impl Standby {
             return self.holds(core, now, sent, &state);
         }
         if let LockState::Held { .. } = state {
-            core.peers.proven(sent.issued_at);
+            core.listener.proven(sent.issued_at);
             self.backoff.reset();
         }
         self.proven_at = Some(sent.issued_at);
@@ -177,7 +177,7 @@ impl Standby {
             }
             // The lease may have run out while this host was taking its lock again. Its list is still in force then.
             if !matches!(voters, VotersChange::Kept { .. }) {
-                core.forget_lists();
+                core.backing.forget_lists();
             }
             return self.lead(core, now, sent, None);
         };
@@ -227,12 +227,12 @@ impl Standby {
     ) -> Option<Next> {
         let (index, list) = (state.index()?, state.list());
         (self.may_hold, self.held) = (true, None);
-        core.observe_lock(now, index, list);
-        if core.read_gives_lease(list) {
+        core.backing.observe(now, index, list);
+        if core.backing.read_gives_lease(list, &core.params.terms) {
             return self.lead(core, now, sent, Some(index));
         }
         if let Some(carried) = core.carried.take() {
-            return Some(Next::Lead(Leading::new(carried.tenure)));
+            return Some(Next::Lead(Leading::new(carried.into_tenure())));
         }
         self.view = View::Ours(Claim::Write(index));
         None
@@ -247,12 +247,12 @@ impl Standby {
         sent: Pending,
         taken_at: Option<u64>,
     ) -> Option<Next> {
-        core.forget_lock_index();
-        if let Some(Carried { mut tenure, .. }) = core.carried.take() {
+        core.backing.forget_lock_index(&core.params.terms);
+        if let Some(mut tenure) = core.carried.take().map(Carried::into_tenure) {
             tenure.prove(core.tenure_terms(), sent.issued_at, now);
             return Some(Next::Lead(Leading::new(tenure)));
         }
-        core.forget_mode();
+        core.backing.forget_mode();
         let lease = Lease::from_confirm(core.tenure_terms(), sent.issued_at, now);
         if core.vip.can_add(now, &lease) {
             if self.has_to_ask(core) && self.cleared != Some(sent.op) {

@@ -22,7 +22,7 @@ impl Standby {
             beat_at: now,
         };
         Self {
-            lapse: core.may_have_direct_list().then_some(lapse),
+            lapse: core.backing.may_have_direct_list().then_some(lapse),
             late,
             ..Self::in_doubt(now)
         }

@@ -238,7 +238,9 @@ impl Standby {
                 list: Some(number),
                 ..
             }) if core.carried.is_some() => {
-                core.carried.as_ref().filter(|carried| carried.is_backed)?;
+                core.carried
+                    .as_ref()
+                    .filter(|carried| carried.is_backed())?;
                 let (number, index_of_list) = (*number, None);
                 let voters = VotersChange::Kept {
                     number,

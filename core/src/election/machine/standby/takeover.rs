@@ -61,7 +61,7 @@ impl HeldLock {
     /// Returns when the holder's lease is certainly over, unless it writes.
     fn lease_over_at(&self, core: &MachineContext) -> Option<Timestamp> {
         let keeps = |rule| core.params.terms.keeps(rule);
-        let vouched = core.vouching.last_at;
+        let vouched = core.vouching.last_at();
         let from = match (keeps(Rule::TakeoverWaitsForIndex), vouched) {
             (false, Some(vouched)) => vouched,
             (_, Some(vouched)) if keeps(Rule::TakeoverWaitsForVouch) => self.since.max(vouched),
@@ -109,7 +109,7 @@ impl Standby {
             return;
         }
         if before.is_some() && *is_marked {
-            core.peers.saw_write(now);
+            core.listener.saw_write(now);
         }
         self.held = Some(HeldLock {
             by: by.clone(),
@@ -169,7 +169,7 @@ impl Standby {
             return Some((at, DeadlineReason::Silence, Request::Proof));
         };
         // A leader that is heard without asking for a vouch has lost its lease, and is about to write.
-        let grace = match core.peers.heard_at() > core.vouching.last_at {
+        let grace = match core.listener.heard_at() > core.vouching.last_at() {
             true => held.lock_delay(core)?,
             false => listening(core),
         };

@@ -74,7 +74,7 @@ impl Standby {
         let proven = self.abandoned_since().unwrap_or(self.not_before);
         let vouched = core
             .vouching
-            .last_at
+            .last_at()
             .filter(|_| terms.keeps(Rule::VouchingIsWaitedOut));
         let as_voter = proven.max(vouched.unwrap_or(proven)) + core.wait_for(list);
         let unlisted = proven + core.unlisted_wait(list).unwrap_or_default();

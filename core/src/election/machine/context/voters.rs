@@ -1,0 +1,126 @@
+//! Pure: rules that connect a leader's voters with its lease, also while it has no session.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::MachineContext;
+use crate::election::candidate::Candidate;
+use crate::election::lease::LeaseTerms;
+use crate::election::machine::backing::{ListBasis, SILENT_FOR};
+use crate::election::machine::first_leader::ending_beside;
+use crate::election::machine::tenure::{Carried, Tenure};
+use crate::election::session::SessionId;
+use crate::election::status::{Ending, Feature, NoVotersReason};
+use crate::election::time::Timestamp;
+
+impl MachineContext {
+    pub(crate) fn list_basis(&self, own: &SessionId) -> ListBasis {
+        ListBasis {
+            obstacle: self.obstacle_to_voters(own),
+            address: self.identity.address(),
+        }
+    }
+
+    fn obstacle_to_voters(&self, own: &SessionId) -> Option<NoVotersReason> {
+        if self.params.options.machine.is_none() {
+            return Some(NoVotersReason::Off);
+        }
+        if !self.problems.allows(Feature::Voters) || !self.has_candidates() {
+            return Some(NoVotersReason::NotAllowed);
+        }
+        let value = &self.params.value;
+        let others = self.group.others(own);
+        // A host that only hears nobody knows about lists, and a voter frees the lock for it.
+        let mut mute = others.filter(|other| other.machine.is_none());
+        let other = mute.find(|other| other.value != *value)?;
+        Some(NoVotersReason::CannotVouch(other.value.clone()))
+    }
+
+    /// Returns since when all voters have vouched for this leader.
+    pub(crate) fn backed(&self) -> Option<Timestamp> {
+        self.backing
+            .backed(&self.params.terms, self.identity.address())
+    }
+
+    /// Returns the lease parameters of this host while it leads.
+    pub(crate) fn tenure_terms(&self) -> LeaseTerms {
+        self.backing.tenure_terms(self.params.terms)
+    }
+
+    /// Sends another voter list if that is due.
+    pub(crate) fn write_voters(&mut self, now: Timestamp, own: &SessionId, basis: &ListBasis) {
+        let is_fenced = self.vip.is_fenced(&self.params.terms.direct());
+        let (rng, outbox) = (&mut self.rng, &mut self.outbox);
+        self.backing
+            .write_list(now, own, &self.params, basis, is_fenced, rng, outbox);
+    }
+
+    /// Returns whether this candidate has vouched and then stopped, and so is probably dead.
+    pub(crate) fn has_fallen_silent(&self, candidate: &Candidate) -> bool {
+        self.backing
+            .has_fallen_silent(candidate, &self.group, &self.params, self.gives_way())
+    }
+
+    /// Returns the hosts that reach the store and have long not been heard: for a leader those that do
+    /// not answer it, and for a standby the leader.
+    pub(crate) fn silent_hosts(
+        &self,
+        now: Timestamp,
+        leads_since: Option<Timestamp>,
+    ) -> Vec<String> {
+        let asks = self.params.options.machine.is_some() && self.identity.contact().is_some();
+        let silent_for = SILENT_FOR * self.params.pacing.voter_time_factor;
+        match leads_since {
+            Some(since) if asks => self.backing.silent_hosts(now, since, &self.params),
+            Some(_) => Vec::new(),
+            None => Vec::from_iter(self.listener.unheard_leader(now, silent_for, &self.group)),
+        }
+    }
+
+    /// Lets the lease of a leader follow the answers of its voters.
+    pub(crate) fn prolong_by_voters(&mut self, now: Timestamp, leading: Option<&mut Tenure>) {
+        let Some(backed) = self.backed() else { return };
+        let carried = self.carried.as_mut().map(Carried::tenure_mut);
+        if let Some(tenure) = leading.or(carried) {
+            tenure.vouch(now, backed);
+            self.liveness.record_sign_of_life();
+        }
+    }
+
+    /// Goes on leading without a session, until the lock is taken again.
+    pub(crate) fn carry(&mut self, now: Timestamp, session: &SessionId, tenure: Tenure) {
+        self.heartbeats
+            .rely_on_voters(now, true, &self.params.pacing);
+        self.carried = Some(Carried::new(session.clone(), tenure));
+    }
+
+    /// Gives up leading without a session, if this host does.
+    pub(crate) fn drop_carried(&mut self, now: Timestamp, ending: Ending) {
+        if self.carried.take().is_some() {
+            self.departure.record_reason(ending);
+            self.listener.hold_off(now);
+        }
+    }
+
+    /// Ends the lead of a host without a session if its lease is over, or if something prevents it.
+    pub(crate) fn check_carried(&mut self, now: Timestamp) {
+        let is_backed = !self
+            .backing
+            .misses_voter(now, &self.params, self.identity.address());
+        let Some(carried) = &mut self.carried else {
+            return;
+        };
+        carried.set_backed(is_backed);
+        if !carried.lease().is_live(now) {
+            self.drop_carried(now, Ending::LeaseExpired);
+        } else if let Some(rival) = self.first_leader.rival() {
+            self.drop_carried(now, ending_beside(rival));
+        } else if self.departure.is_stopping() {
+            self.drop_carried(now, Ending::Stopping);
+        } else if let Some(blocker) = self.blocker().cloned() {
+            self.drop_carried(now, Ending::Blocked(blocker));
+        } else if let Some(ending) = self.health.illness(&self.params.terms) {
+            self.drop_carried(now, ending);
+        }
+    }
+}
