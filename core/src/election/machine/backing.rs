@@ -430,3 +430,31 @@ impl VoterSupport {
         self.proof_took
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::election::machine::tests::fixtures::*;
+    use crate::election::voters::VoterKind;
+
+    #[test]
+    fn leader_is_backed_by_oldest_reply_once_list_is_confirmed() {
+        let (params, own) = (web1(), SessionId::new("ours"));
+        let basis = ListBasis {
+            obstacle: None,
+            address: Some(contact(1).address),
+        };
+        let (mut support, mut outbox) = (VoterSupport::default(), Outbox::new(&terms()));
+        support.meet_voters(at(0), &group_of(vec![voter(2), voter(3)]), &params);
+        support.observe(at(0), 7, None);
+        support.vouched(at(10), &contact(2).secret, VoterKind::Prompt);
+        support.vouched(at(20), &contact(3).secret, VoterKind::Prompt);
+        let rng = &mut fastrand::Rng::with_seed(1);
+        support.write_list(at(30), &own, &params, &basis, false, rng, &mut outbox);
+        assert_eq!(support.backed(&terms(), basis.address), None);
+        support.completed(at(40), only_request(&outbox.take()), &Ok(Answer::Done));
+        assert_eq!(support.backed(&terms(), basis.address), Some(at(10)));
+        let moved = Some(contact(9).address);
+        assert_eq!(support.backed(&terms(), moved), None);
+    }
+}

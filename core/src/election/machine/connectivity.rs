@@ -149,3 +149,28 @@ impl Connectivity {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::election::machine::tests::fixtures::*;
+
+    #[test]
+    fn isolation_needs_heard_leader_and_outlasts_heartbeats() {
+        let mut connectivity = Connectivity::new(at(0));
+        connectivity.set_isolated(true, false);
+        assert!(!connectivity.is_cut_off());
+        connectivity.set_isolated(true, true);
+        connectivity.record_connected();
+        assert!(connectivity.is_cut_off());
+    }
+
+    #[test]
+    fn unanswered_standby_probes_again_until_neighbour_replies() {
+        let mut connectivity = Connectivity::new(at(0));
+        connectivity.record_neighbours(at(0), Neighbours::Nobody, false);
+        assert_eq!(connectivity.standby_deadline(false, false), Some(at(1000)));
+        connectivity.record_neighbours(at(1000), Neighbours::LeaderHost, false);
+        assert_eq!(connectivity.standby_deadline(false, false), None);
+    }
+}

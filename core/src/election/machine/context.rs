@@ -51,30 +51,40 @@ use crate::election::time::Timestamp;
 pub(super) struct MachineContext {
     pub(super) params: Params,
     pub(super) rng: fastrand::Rng,
-    pub(super) heartbeats: HeartbeatSender,
-    pub(super) listener: LeaderListener,
-    pub(super) connectivity: Connectivity,
-    pub(super) identity: Identity,
-    pub(super) new_addresses: NewAddressWait,
-    pub(super) health: HostHealth,
-    pub(super) lock_delays: LockDelays,
-    pub(super) flaps: FlapDamping,
-    pub(super) sessions: OwnSessions,
-    pub(super) departure: Departure,
-    pub(super) vip: Vip,
-    pub(super) notes: StatusNotes,
-    pub(super) problems: StoreProblems,
     pub(super) outbox: Outbox,
-    pub(super) first_leader: FirstLeader,
-    pub(super) old_holder: OldHolder,
-    pub(super) history: History,
+    pub(super) notes: StatusNotes,
+
+    // This host
+    pub(super) identity: Identity,
+    pub(super) health: HostHealth,
+    pub(super) departure: Departure,
+    pub(super) flaps: FlapDamping,
+    pub(super) vip: Vip,
+
+    // The store
     pub(super) group: Group,
+    pub(super) history: History,
+    pub(super) lock_delays: LockDelays,
+    pub(super) sessions: OwnSessions,
     pub(super) liveness: Liveness,
-    pub(super) reachability: AddressReachability,
+    pub(super) problems: StoreProblems,
+
+    // The voters
     pub(super) backing: VoterSupport,
     pub(super) vouching: Vouching,
     /// How this host leads without a session, if it does.
     pub(super) carried: Option<Carried>,
+
+    // The heartbeats
+    pub(super) heartbeats: HeartbeatSender,
+    pub(super) listener: LeaderListener,
+    pub(super) connectivity: Connectivity,
+
+    // The VIP probes
+    pub(super) first_leader: FirstLeader,
+    pub(super) old_holder: OldHolder,
+    pub(super) new_addresses: NewAddressWait,
+    pub(super) reachability: AddressReachability,
 }
 
 impl MachineContext {
@@ -86,33 +96,32 @@ impl MachineContext {
         leftover: Option<Leftover>,
     ) -> Self {
         let proven = params.proven.clone();
-
         let mut core = Self {
-            reachability: AddressReachability::after(&params.previous_session),
-            outbox: Outbox::new(&params.terms),
-            problems: StoreProblems::default(),
-            notes: StatusNotes::default(),
-            vip: Vip::new(params.terms.is_managed().then(|| params.first_order())),
-            departure: Departure::default(),
-            sessions: OwnSessions::new(leftover),
-            flaps: FlapDamping::new(now),
-            lock_delays: LockDelays::default(),
-            health: HostHealth::new(params.options.health.clone()),
-            new_addresses: NewAddressWait::default(),
-            identity: Identity::new(params.options.first_contact),
-            heartbeats: HeartbeatSender::new(now),
-            listener: LeaderListener::default(),
-            connectivity: Connectivity::new(now),
-            params,
             rng: fastrand::Rng::with_seed(seed),
-            first_leader: FirstLeader::default(),
-            old_holder: OldHolder::default(),
-            history: History::default(),
+            outbox: Outbox::new(&params.terms),
+            notes: StatusNotes::default(),
+            identity: Identity::new(params.options.first_contact),
+            health: HostHealth::new(params.options.health.clone()),
+            departure: Departure::default(),
+            flaps: FlapDamping::new(now),
+            vip: Vip::new(params.terms.is_managed().then(|| params.first_order())),
             group: Group::default(),
+            history: History::default(),
+            lock_delays: LockDelays::default(),
+            sessions: OwnSessions::new(leftover),
             liveness: Liveness::default(),
+            problems: StoreProblems::default(),
             backing: VoterSupport::default(),
             vouching: Vouching::default(),
             carried: None,
+            heartbeats: HeartbeatSender::new(now),
+            listener: LeaderListener::default(),
+            connectivity: Connectivity::new(now),
+            first_leader: FirstLeader::default(),
+            old_holder: OldHolder::default(),
+            new_addresses: NewAddressWait::default(),
+            reachability: AddressReachability::after(&params.previous_session),
+            params,
         };
         if let Some(LockProof { read, answered }) = proven {
             core.record_lock_state(answered, &read);

@@ -63,3 +63,21 @@ impl Departure {
         self.reason.as_ref()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_of_several_groups_needs_permit_unless_store_is_unreachable() {
+        let mut departure = Departure::default();
+        assert!(departure.take_permit(&Pacing::SINGLE, false).is_some());
+        assert!(departure.take_permit(&Pacing::SEVERAL, true).is_some());
+        assert!(departure.take_permit(&Pacing::SEVERAL, false).is_none());
+        assert!(departure.wants_permit());
+        departure.reconsider(true);
+        assert!(departure.take_permit(&Pacing::SEVERAL, false).is_some());
+        departure.reconsider(false);
+        assert!(departure.take_permit(&Pacing::SEVERAL, false).is_none());
+    }
+}

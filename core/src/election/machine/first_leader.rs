@@ -183,3 +183,37 @@ pub(super) fn ending_beside(rival: Occupant) -> Ending {
         "{rival} right after this host took it over; stop keepalived there, or what else adds the address"
     )))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::election::machine::tests::fixtures::*;
+
+    fn probe(wait: &mut FirstLeader, millis: u64, found: Option<Occupant>) {
+        assert!(
+            wait.poll(at(millis), failover_times(), true, false)
+                .is_some()
+        );
+        wait.probed(at(millis), failover_times(), found);
+    }
+
+    #[test]
+    fn vip_is_unused_after_silence_as_long_as_failover() {
+        let mut wait = FirstLeader::default();
+        probe(&mut wait, 0, None);
+        probe(&mut wait, 12_000, None);
+        assert_eq!(wait.unused_at(), None);
+        probe(&mut wait, 24_000, None);
+        assert_eq!(wait.unused_at(), Some(at(24_000)));
+        probe(&mut wait, 36_000, Some(OCCUPANT));
+        assert_eq!((wait.unused_at(), wait.occupant()), (None, Some(OCCUPANT)));
+    }
+
+    #[test]
+    fn pause_between_probes_restarts_silence() {
+        let mut wait = FirstLeader::default();
+        probe(&mut wait, 0, None);
+        probe(&mut wait, 60_000, None);
+        assert_eq!(wait.expected_unused_at(failover_times()), Some(at(84_000)));
+    }
+}

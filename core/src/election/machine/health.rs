@@ -102,3 +102,28 @@ impl HostHealth {
         keeps_rule.then(|| Ending::Unhealthy(reason.clone()))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn healthy_host_is_unknown_until_drain_is_read() {
+        let mut health = HostHealth::new(Health::Good);
+        assert_eq!(health.overall(true), Health::Unknown);
+        assert_eq!(health.overall(false), Health::Good);
+        health.record_drain(false);
+        assert_eq!(health.overall(true), Health::Good);
+        health.recheck_drain();
+        assert_eq!(health.overall(true), Health::Unknown);
+    }
+
+    #[test]
+    fn drain_outlasts_session() {
+        let mut health = HostHealth::new(Health::Good);
+        health.record_drain(true);
+        health.recheck_drain();
+        health.assume_not_drained();
+        assert!(health.is_drained(true));
+    }
+}

@@ -107,3 +107,20 @@ impl HeartbeatSender {
         self.receipt_to.take()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::election::machine::tests::fixtures::*;
+
+    #[test]
+    fn heartbeat_is_due_once_per_interval_or_on_demand() {
+        let (params, own) = (web1(), SessionId::new("ours"));
+        let mut sender = HeartbeatSender::new(at(0));
+        let interval = sender.poll(at(0), &own, &params).unwrap();
+        assert_eq!(sender.due_at(), at(0) + interval);
+        assert_eq!(sender.poll(at(1), &own, &params), None);
+        sender.beat_now(at(1));
+        assert_eq!(sender.poll(at(1), &own, &params), Some(interval));
+    }
+}

@@ -546,3 +546,44 @@ impl History {
         self.sessions.contains(session)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::election::machine::tests::fixtures::*;
+
+    fn basis() -> WaitBasis {
+        WaitBasis {
+            terms: terms(),
+            longest_wait: Duration::from_secs(3),
+            lacks_lock_delay: false,
+            list_index: None,
+            vouched_at: None,
+        }
+    }
+
+    #[test]
+    fn older_state_in_consistent_read_is_waited_out() {
+        let mut history = History::default();
+        assert_eq!(
+            history.record_lock_state(at(0), &held(9, "theirs"), basis()),
+            Sighting::Newer
+        );
+        assert_eq!(
+            history.record_proof(at(20), at(10), &released(5), basis()),
+            Sighting::Restored
+        );
+        assert_eq!(history.forgotten_until(), at(3020));
+    }
+
+    #[test]
+    fn read_overtaken_by_watch_is_no_restore() {
+        let mut history = History::default();
+        history.record_lock_state(at(15), &held(9, "theirs"), basis());
+        assert_eq!(
+            history.record_proof(at(20), at(10), &released(5), basis()),
+            Sighting::Ignored
+        );
+        assert!(!history.is_restored());
+    }
+}

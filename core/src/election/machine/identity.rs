@@ -79,3 +79,31 @@ impl Identity {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::election::candidate::Candidate;
+    use crate::election::machine::tests::fixtures::*;
+
+    #[test]
+    fn twin_is_other_machine_with_our_value_until_it_expires() {
+        let (group, history) = (Group::default(), History::default());
+        let mut identity = Identity::new(Some(contact(1)));
+        let mut twin_after = |millis, contact| {
+            let read = group_read(vec![Candidate {
+                contact: Some(contact),
+                ..voter(1)
+            }]);
+            identity.look_for_twin(at(millis), "web1", &read, &group, &history);
+            identity.twin()
+        };
+        let own_earlier_entry = Contact {
+            secret: contact(9).secret,
+            ..contact(1)
+        };
+        assert_eq!(twin_after(0, own_earlier_entry), None);
+        assert_eq!(twin_after(0, contact(2)), Some(contact(2).address));
+        assert_eq!(twin_after(30_000, contact(1)), None);
+    }
+}

@@ -136,3 +136,23 @@ impl Liveness {
         true
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::election::machine::tests::fixtures::*;
+
+    #[test]
+    fn check_is_passed_only_after_sign_of_life() {
+        let (mut liveness, mut outbox) = (Liveness::default(), Outbox::new(&terms()));
+        let ttl = Some(Duration::from_secs(2));
+        liveness.registered(at(0));
+        liveness.refresh(at(5000), false, ttl, &terms(), &mut outbox);
+        assert_eq!(outbox.take(), []);
+        liveness.record_sign_of_life();
+        liveness.refresh(at(5000), false, ttl, &terms(), &mut outbox);
+        let op = only_request(&outbox.take());
+        assert!(liveness.completed(op, &Err(failure(FailureKind::CheckMissing))));
+        assert!(!liveness.is_registered() && liveness.may_exist());
+    }
+}

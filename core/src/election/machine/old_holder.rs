@@ -225,3 +225,26 @@ impl OldHolder {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::election::machine::tests::fixtures::*;
+
+    #[test]
+    fn clearance_needs_recent_unanswered_probe() {
+        let mut holder = OldHolder::default();
+        let is_clear = |holder: &OldHolder| {
+            matches!(holder.clearance(at(30), Duration::ZERO), Clearance::Given)
+        };
+        holder.ask(at(0), None, false);
+        assert!(!is_clear(&holder));
+        holder.answered(at(0), Some(OCCUPANT));
+        assert!(!is_clear(&holder));
+        holder.ask(at(10), None, false);
+        holder.answered(at(10), None);
+        assert!(is_clear(&holder));
+        holder.forget_old_silence(at(1000), Duration::from_secs(3));
+        assert!(!is_clear(&holder));
+    }
+}

@@ -67,3 +67,20 @@ impl Outbox {
         OpId(self.last_op)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::election::machine::tests::fixtures::*;
+
+    #[test]
+    fn requests_and_records_get_distinct_ids() {
+        let mut outbox = Outbox::new(&terms());
+        let first = outbox.call(at(0), Duration::ZERO, Call::Read).op;
+        let record = outbox.remember(SessionRecord::Nothing);
+        assert_eq!(outbox.take().len(), 2);
+        let second = outbox.call(at(0), Duration::ZERO, Call::Read).op;
+        assert!(first < record && record < second);
+        assert_eq!(only_request(&outbox.take()), second);
+    }
+}

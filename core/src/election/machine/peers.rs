@@ -407,3 +407,52 @@ pub(super) enum KnownLeader {
     Nobody,
     Leader(Holder),
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::election::machine::tests::fixtures::*;
+
+    fn hearing(interval: Duration) -> LeaderListener {
+        let (mut listener, session) = (LeaderListener::default(), SessionId::new("theirs"));
+        let message = Message::Heartbeat {
+            patience: interval * 6,
+            question: 1,
+        };
+        let said = Datagram {
+            from: session.clone(),
+            leader: session.clone(),
+            sequence: 1,
+            message,
+        };
+        listener.record_heartbeat((at(0), contact(2).address), said);
+        assert!(listener.listen_to(
+            at(0),
+            Holder {
+                session,
+                value: "web2".into()
+            }
+        ));
+        listener.schedule(at(0), interval, true);
+        listener
+    }
+
+    #[test]
+    fn silence_counts_only_while_this_process_runs() {
+        let interval = Duration::from_millis(50);
+        let after =
+            |millis| hearing(interval).evaluate(at(millis), interval, false, true, &terms());
+        assert_eq!(after(200), Verdict::Ask { first: true });
+        assert_eq!(after(5000), Verdict::Wait(Some(at(5200))));
+    }
+
+    #[test]
+    fn depose_waits_for_consistent_read_and_hold_off() {
+        let mut listener = hearing(Duration::from_millis(50));
+        assert!(!listener.is_ready_to_depose(at(300), at(200)) && listener.wants_proof());
+        listener.proven(at(300));
+        assert!(listener.is_ready_to_depose(at(550), at(200)));
+        listener.hold_off(at(550));
+        assert!(!listener.is_ready_to_depose(at(10_000), at(200)));
+    }
+}

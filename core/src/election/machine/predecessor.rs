@@ -100,3 +100,33 @@ impl OwnSessions {
         self.predecessor.clone()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::election::machine::tests::fixtures::*;
+
+    #[test]
+    fn predecessor_is_searched_for_only_once() {
+        let earlier = Contact {
+            secret: contact(9).secret,
+            ..contact(1)
+        };
+        let entries = [Candidate {
+            contact: Some(earlier),
+            ..voter(1)
+        }];
+        let mut sessions = OwnSessions::new(None);
+        let found = sessions.find_predecessor(&web1(), entries.iter());
+        assert_eq!(found.as_ref(), Some(&entries[0].session));
+        assert_eq!(sessions.find_predecessor(&web1(), entries.iter()), None);
+    }
+
+    #[test]
+    fn used_name_is_not_repeated() {
+        let mut sessions = OwnSessions::new(None);
+        assert_eq!(sessions.next_name("key"), "key-0");
+        sessions.use_name();
+        assert_eq!(sessions.next_name("key"), "key-1");
+    }
+}

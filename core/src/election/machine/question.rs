@@ -107,3 +107,26 @@ impl LockDelays {
         terms.lock_delay().max(others) + WAIT_EXTRA
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::election::machine::tests::fixtures::*;
+
+    #[test]
+    fn holder_is_queried_once_and_longest_lock_delay_is_kept() {
+        let (mut delays, mut outbox) = (LockDelays::default(), Outbox::new(&terms()));
+        let (holder, long) = (SessionId::new("theirs"), Duration::from_secs(15));
+        delays.query(at(0), &holder);
+        delays.send(at(50), &mut outbox);
+        let (op, result) = (
+            only_request(&outbox.take()),
+            Ok(Answer::LockDelay(Some(long))),
+        );
+        assert!(delays.completed(at(60), op, &result, &mut fastrand::Rng::with_seed(1)));
+        delays.query(at(70), &holder);
+        assert!(!delays.is_open());
+        delays.record(Duration::from_secs(1));
+        assert_eq!(delays.longest_wait(&terms()), long + WAIT_EXTRA);
+    }
+}

@@ -278,3 +278,40 @@ impl AddressReachability {
         self.told.contains_key(standby)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::election::machine::tests::fixtures::*;
+
+    fn told_silent(mut reachability: AddressReachability) -> AddressReachability {
+        let (from, leader) = (voter(2).session, SessionId::new("ours"));
+        let said = Datagram {
+            from,
+            leader,
+            sequence: 1,
+            message: Message::Question,
+        };
+        reachability.begin_tenure();
+        reachability.record_told(at(0), said, Duration::from_secs(1));
+        reachability
+    }
+
+    #[test]
+    fn leader_gives_up_vip_that_answers_no_standby() {
+        let leader = told_silent(AddressReachability::after(&PreviousSession::Nothing));
+        assert!(!leader.should_give_up(at(6999)));
+        assert!(leader.should_give_up(at(7000)));
+    }
+
+    #[test]
+    fn vip_that_was_silent_at_previous_leader_stays() {
+        let mut standby = AddressReachability::after(&PreviousSession::Nothing);
+        standby.record_finding(
+            at(0),
+            voter(3).session,
+            Some(Reachability::SilentSince(at(0))),
+        );
+        assert!(!told_silent(standby).should_give_up(at(7000)));
+    }
+}

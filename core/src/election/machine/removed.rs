@@ -68,3 +68,23 @@ impl Tombstones {
         self.blocker.as_ref()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::election::machine::tests::fixtures::*;
+
+    #[test]
+    fn host_is_blocked_only_if_all_its_vips_are_removed() {
+        let (removed, other) = (OCCUPANT.address, IpAddr::from([192, 0, 2, 11]));
+        let mut read = group_read(Vec::new());
+        read.reports
+            .push((format!("{REMOVED}{removed}"), [].into()));
+        let partly = Tombstones::new(&read, &[removed, other]);
+        assert_eq!(
+            (partly.addresses(), partly.blocker()),
+            (&[removed][..], None)
+        );
+        assert!(Tombstones::new(&read, &[removed]).blocker().is_some());
+    }
+}

@@ -111,3 +111,27 @@ impl FlapDamping {
         last.map(|(_, until)| (*until, DeadlineReason::Retry))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::election::machine::tests::fixtures::*;
+
+    #[test]
+    fn hold_down_starts_with_second_flap_and_doubles_up_to_limit() {
+        let mut flaps = FlapDamping::new(at(0));
+        let hold_downs = [(); 9].map(|()| {
+            flaps.record_flap(at(0), at(0), Blocker::InterfaceDown);
+            flaps
+                .deadline()
+                .map(|(until, _)| until.since(at(0)).as_secs())
+        });
+        assert_eq!(hold_downs[0], None);
+        assert_eq!(
+            hold_downs[1..],
+            [10, 20, 40, 80, 160, 320, 600, 600].map(Some)
+        );
+        flaps.update(at(600_000));
+        assert_eq!(flaps.hold_down(), None);
+    }
+}

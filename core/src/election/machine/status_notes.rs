@@ -59,3 +59,19 @@ impl StatusNotes {
         self.0.deposed = Some((leader, silence));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn next_step_clears_events_and_keeps_counters() {
+        let mut notes = StatusNotes::default();
+        notes.record_handover("web2".into());
+        notes.record_overwrite();
+        assert!(notes.get().handed_to.is_some());
+        notes.begin_step();
+        assert!(notes.get().handed_to.is_none());
+        assert_eq!(notes.get().overwritten, 1);
+    }
+}

@@ -145,6 +145,7 @@ mod tests {
     use core::time::Duration;
 
     use super::*;
+    use crate::election::machine::tests::fixtures::*;
 
     #[test]
     fn a_lease_that_becomes_long_again_ends_before_a_host_that_is_no_voter_may_lead() {
@@ -158,5 +159,14 @@ mod tests {
         tenure.lease = Lease::vouched(long.direct(), limit, tenure.proven_at);
         tenure.follow(long);
         assert!(tenure.lease.end() < limit, "{:?}", tenure.lease.end());
+    }
+
+    #[test]
+    fn voters_extend_only_live_lease() {
+        let mut tenure = Tenure::new(Lease::new(terms(), at(0)), None);
+        tenure.vouch(at(1000), at(1000));
+        assert_eq!(tenure.lease().confirmed_at(), at(1000));
+        tenure.vouch(at(5000), at(5000));
+        assert_eq!(tenure.lease().confirmed_at(), at(1000));
     }
 }

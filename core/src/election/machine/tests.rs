@@ -10,6 +10,7 @@ mod direct;
 mod direct_takeover;
 mod drain;
 mod first_leader;
+pub(super) mod fixtures;
 mod giving_way;
 mod group_watch;
 mod large;

@@ -136,3 +136,34 @@ impl StoreProblems {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::election::machine::tests::fixtures::*;
+
+    #[test]
+    fn only_response_from_server_ends_outage() {
+        let mut problems = StoreProblems::default();
+        problems.record(
+            StoreOperation::Renewing,
+            &Err(failure(FailureKind::Unavailable)),
+        );
+        problems.record(StoreOperation::Watching, &Ok(Answer::Done));
+        assert!(problems.lacks_store());
+        problems.record(StoreOperation::Reading, &Ok(Answer::Done));
+        assert!(problems.worst().is_none());
+    }
+
+    #[test]
+    fn refused_feature_is_retried_but_stays_reported() {
+        let mut problems = StoreProblems::default();
+        problems.disable_if_refused(Feature::Voters, &Err(failure(FailureKind::Unavailable)));
+        assert!(problems.allows(Feature::Voters));
+        problems.disable_if_refused(Feature::Voters, &Err(failure(FailureKind::Denied)));
+        assert!(!problems.allows(Feature::Voters));
+        problems.enable_all();
+        assert!(problems.allows(Feature::Voters));
+        assert!(problems.lost_features().contains_key(&Feature::Voters));
+    }
+}

@@ -127,3 +127,41 @@ impl Vip {
         self.report().filter(|report| report.version >= version)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::election::machine::tests::fixtures::*;
+
+    fn off(version: u64) -> VipReport {
+        VipReport {
+            version,
+            held: false,
+            is_fenced: false,
+            is_bypassed: false,
+            blocker: None,
+        }
+    }
+
+    #[test]
+    fn outdated_report_does_not_show_vip_as_off() {
+        let first = VipOrder::first(VipTarget::Absent);
+        let mut vip = Vip::new(Some(first));
+        vip.record_report(off(first.version));
+        assert!(vip.is_off());
+        vip.set_target(VipTarget::HeldUntil(Lease::new(terms(), at(0))));
+        vip.set_target(VipTarget::HeldUntil(Lease::new(terms(), at(100))));
+        vip.set_target(VipTarget::Absent);
+        assert!(!vip.is_off());
+        vip.record_report(off(first.version + 2));
+        assert!(vip.is_off());
+    }
+
+    #[test]
+    fn removed_vip_is_not_kept_again() {
+        let mut vip = Vip::new(Some(VipOrder::first(VipTarget::Kept)));
+        vip.set_target(VipTarget::Absent);
+        vip.set_target(VipTarget::Kept);
+        assert_eq!(vip.order().unwrap().target, VipTarget::Absent);
+    }
+}

@@ -118,3 +118,29 @@ impl Vouching {
         self.suspended.is_some()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::election::machine::tests::fixtures::*;
+
+    #[test]
+    fn earlier_tenure_gets_no_promise() {
+        let (first, second) = (SessionId::new("first"), SessionId::new("second"));
+        let mut vouching = Vouching::default();
+        vouching.see(&held(5, "first").state);
+        assert!(vouching.is_for(&first));
+        vouching.see(&held(6, "second").state);
+        assert!(!vouching.is_for(&first) && vouching.is_for(&second));
+        vouching.see(&abandoned(7).state);
+        assert!(!vouching.is_for(&second));
+    }
+
+    #[test]
+    fn last_promise_never_moves_back() {
+        let mut vouching = Vouching::default();
+        vouching.promise(at(20));
+        vouching.promise(at(10));
+        assert_eq!(vouching.last_at(), Some(at(20)));
+    }
+}

@@ -6,7 +6,7 @@ use crate::election::call::{Failure, FailureKind};
 use crate::election::lock::{LockRead, LockState, NotALock};
 use crate::election::session::SessionId;
 
-pub(super) fn failure(kind: FailureKind) -> Failure {
+pub(crate) fn failure(kind: FailureKind) -> Failure {
     Failure {
         kind,
         message: format!("{kind:?}"),
@@ -26,12 +26,12 @@ pub(super) fn missing(index: u64) -> LockRead {
     read(index, state)
 }
 
-pub(super) fn released(index: u64) -> LockRead {
+pub(crate) fn released(index: u64) -> LockRead {
     let state = LockState::Released { index };
     read(index, state)
 }
 
-pub(super) fn abandoned(index: u64) -> LockRead {
+pub(crate) fn abandoned(index: u64) -> LockRead {
     let value = "web2".to_owned();
     let state = LockState::Abandoned {
         index,
@@ -41,7 +41,7 @@ pub(super) fn abandoned(index: u64) -> LockRead {
     read(index, state)
 }
 
-pub(super) fn held(index: u64, by: &str) -> LockRead {
+pub(crate) fn held(index: u64, by: &str) -> LockRead {
     let value = if by == "ours" { "web1" } else { "web2" }.to_owned();
     let state = LockState::Held {
         by: SessionId::new(by),

@@ -224,16 +224,8 @@ impl Bench {
     ) {
         let read = GroupRead {
             index,
-            candidates,
             request,
-            drained: Vec::new(),
-            voters: None,
-            witnesses: Vec::new(),
-            versions: Vec::new(),
-            reports: Vec::new(),
-            known: Vec::new(),
-            members: Vec::new(),
-            vips: Default::default(),
+            ..fixtures::group_read(candidates)
         };
         self.answer("WatchGroup", Ok(Answer::Group(read)));
     }
@@ -246,16 +238,8 @@ impl Bench {
     ) {
         let read = GroupRead {
             index,
-            candidates,
-            request: None,
             drained: drained.iter().map(ToString::to_string).collect(),
-            voters: None,
-            witnesses: Vec::new(),
-            versions: Vec::new(),
-            reports: Vec::new(),
-            known: Vec::new(),
-            members: Vec::new(),
-            vips: Default::default(),
+            ..fixtures::group_read(candidates)
         };
         self.answer("WatchGroup", Ok(Answer::Group(read)));
     }

@@ -185,7 +185,7 @@ fn a_host_that_nobody_answers_stays_cut_off_although_heartbeats_arrive() {
 #[test]
 fn a_leader_that_was_isolated_as_a_standby_goes_by_its_neighbours() {
     let mut bench = leader(all());
-    bench.machine.core.listener.is_isolated = true;
+    bench.machine.core.connectivity.set_isolated(true, true);
     confirmed_for(&mut bench, 2_000);
     assert!(bench.machine.status().cut_off && bench.asked_neighbours > 0);
     bench.step(Event::Neighbours(Neighbours::Others(bench.now)));

@@ -331,7 +331,7 @@ fn a_switchover_to_a_silent_standby_waits_until_that_answers() {
 #[test]
 fn beside_a_slow_store_a_leader_that_hears_nobody_writes_at_once() {
     let (mut bench, _) = direct_leader();
-    bench.machine.core.backing.proof_took = ms(450);
+    bench.machine.core.backing.record_proof_time(ms(450));
     silence(&mut bench, ms(600), &[]);
     assert_eq!(announced(&bench), Some(D));
 }
@@ -341,7 +341,8 @@ fn standbys_that_all_refuse_or_have_long_been_unheard_are_not_taken_for_dead() {
     for (health, time) in [(Health::Stale, ms(700)), (Health::Good, T + ms(200))] {
         let (bench, _) = backed_by(LeaseTerms::managed(D, T), VoterKind::Prompt);
         let mut core = bench.machine.core;
-        (core.health, core.backing.asked_at) = (health, Some(bench.now + time));
+        core.health.record_checks(bench.now, health);
+        core.backing.record_heartbeat(bench.now + time);
         assert!(!core.has_fallen_silent(&voter(2)));
     }
 }

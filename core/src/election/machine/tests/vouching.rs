@@ -18,7 +18,7 @@ use crate::election::voters::{
 const INTERVAL: Duration = Duration::from_millis(100);
 pub(super) const NUMBER: ListNumber = ListNumber(NonZero::<u32>::MIN);
 
-pub(super) fn contact(number: u8) -> Contact {
+pub(crate) fn contact(number: u8) -> Contact {
     Contact {
         address: SocketAddr::from(([10, 0, 0, number], 8547)),
         secret: Secret([number; 32]),
@@ -35,7 +35,7 @@ pub(super) fn vouching() -> Options {
 }
 
 /// A candidate that can vouch. Its number is also in its address and its secret.
-pub(super) fn voter(number: u8) -> Candidate {
+pub(crate) fn voter(number: u8) -> Candidate {
     let machine = Some(MachineId(number.into()));
     let contact = Some(Contact {
         address: SocketAddr::from((Ipv4Addr::LOCALHOST, number.into())),
