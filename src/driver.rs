@@ -88,6 +88,7 @@ pub fn run<S: Store, C: Clock, M: SessionRecorder, O: Peers>(
 ) -> impl Future<Output = Outcome> + Send + use<S, C, M, O> {
     params.options.probes &= probes.is_some();
     params.options.asks_before_adding &= probes.is_some();
+    params.options.new_address_check = probes.as_ref().map(|probes| probes.new_address_check());
     let Environment {
         store,
         clock,
@@ -102,9 +103,6 @@ pub fn run<S: Store, C: Clock, M: SessionRecorder, O: Peers>(
     let pacing = Arc::clone(&params.pacing);
     let (mut machine, actions) = Machine::start(params, clock.now(), seed);
     machine.note_lifetime(probes.as_ref().is_some_and(|it| it.has_chosen_lifetime()));
-    if let Some(probes) = &probes {
-        machine.wait_for_new_addresses(probes.new_address_check());
-    }
     let mut runner = ActionRunner::new(group, store, memory, peers, probes);
     runner.carry_out(&machine, actions);
     runner.write_note();

@@ -45,7 +45,6 @@ mod params;
 mod peers;
 mod planned_move;
 mod predecessor;
-mod preference;
 mod preflight;
 mod question;
 mod reachability;
@@ -78,6 +77,7 @@ pub use self::heartbeat_monitor::doubted_at;
 pub use self::heartbeats::LONGEST_SPARSE_BEAT;
 use self::joining::Joining;
 use self::member::{Member, Position};
+use self::new_addresses::ProbeReply;
 pub use self::old_holder::HOLDER_ANSWER_TIME;
 pub use self::params::{Options, Params};
 use self::preflight::Preflight;
@@ -433,7 +433,7 @@ impl Machine {
         self.core.departure.reconsider(has_permit);
         self.core.flaps.update(now);
         self.core.update_skipped_wait(now);
-        self.core.look_at_new_addresses(now);
+        self.core.update_new_addresses(now);
         self.core.reachability.forget_old_answers(now);
         self.core
             .old_holder
@@ -580,5 +580,32 @@ impl Machine {
         self.core
             .connectivity
             .set_isolated(is_isolated, is_leader_heard);
+    }
+
+    /// Returns when to probe the new VIPs, or `None` if no probe is needed or one is in flight.
+    pub fn next_new_address_probe(&self) -> Option<Timestamp> {
+        self.core.next_new_address_probe()
+    }
+
+    /// Returns whether the next probe alone can free a VIP, so that clients may be waiting for it.
+    pub fn is_new_address_probe_urgent(&self) -> bool {
+        self.core.new_addresses.is_probe_urgent()
+    }
+
+    /// Starts a probe of the new VIPs if one is due, and returns whether the caller must send it.
+    pub fn begin_new_address_probe(&mut self, now: Timestamp) -> bool {
+        let is_due = self.next_new_address_probe().is_some_and(|due| due <= now);
+        if is_due {
+            self.core.update_new_addresses(now);
+            self.core.new_addresses.begin_probe(now);
+        }
+        is_due
+    }
+
+    /// Records the replies to the probe in flight. The next step acts on them.
+    pub fn end_new_address_probe(&mut self, now: Timestamp, replies: &[ProbeReply]) {
+        self.core
+            .new_addresses
+            .probed(now, self.core.failover_times(), replies);
     }
 }

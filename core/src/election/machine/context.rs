@@ -11,6 +11,7 @@ mod fitness;
 mod guard;
 mod lock;
 mod peers;
+mod preference;
 mod probes;
 mod store;
 mod voters;
@@ -119,7 +120,7 @@ impl MachineContext {
             connectivity: Connectivity::new(now),
             first_leader: FirstLeader::default(),
             old_holder: OldHolder::default(),
-            new_addresses: NewAddressWait::default(),
+            new_addresses: NewAddressWait::new(params.options.new_address_check),
             reachability: AddressReachability::after(&params.previous_session),
             params,
         };

@@ -6,6 +6,9 @@
 //!
 //! A VIP that the leader's file lacks may be given away, so each tenure clears its record. It does
 //! so only once, because an operator may write a record to end the wait of a standby.
+//!
+//! Invariant: a new VIP stops being awaited only after an unanswered probe, or when a record or the
+//! leader shows that the group serves it.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -15,8 +18,8 @@ use alloc::vec::Vec;
 use core::net::IpAddr;
 use core::time::Duration;
 
+use super::failover_times::FailoverTimes;
 use super::removed::is_removed;
-use super::{Machine, MachineContext};
 use crate::election::candidate::GroupRead;
 use crate::election::status::Occupant;
 use crate::election::target::Blocker;
@@ -97,6 +100,8 @@ pub(super) struct NewAddressWait {
     /// `None` if no VIP counts as new.
     check: Option<NewAddressCheck>,
     new: NewAddresses,
+    /// The VIPs of this host that have no tombstone.
+    usable: Vec<IpAddr>,
     /// When the next probe is due; `None` before the first one.
     due: Option<Timestamp>,
     /// When the probe in flight was requested.
@@ -115,10 +120,150 @@ pub(super) struct NewAddressWait {
     /// Whether this tenure has chosen the records that it clears.
     has_chosen: bool,
     /// Set if this host has no VIP that it could add.
-    pub(super) blocker: Option<Blocker>,
+    blocker: Option<Blocker>,
 }
 
 impl NewAddressWait {
+    pub(crate) fn new(check: Option<NewAddressCheck>) -> Self {
+        Self {
+            check,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) const fn addresses(&self) -> &NewAddresses {
+        &self.new
+    }
+
+    /// Returns why this host cannot lead, if it has no VIP that it could add.
+    pub(crate) const fn blocker(&self) -> Option<&Blocker> {
+        self.blocker.as_ref()
+    }
+
+    /// Returns when to probe the new VIPs, or `None` if no probe is needed or one is in flight.
+    pub(crate) fn next_probe(&self) -> Option<Timestamp> {
+        (!self.new.all.is_empty() && self.asked_at.is_none())
+            .then(|| self.due.unwrap_or(Timestamp::ZERO))
+    }
+
+    /// Returns whether the next probe alone can free a VIP, so that clients may be waiting for it.
+    pub(crate) fn is_probe_urgent(&self) -> bool {
+        self.is_single_probe() && self.new.awaited.len() > self.taken.len()
+    }
+
+    pub(crate) const fn begin_probe(&mut self, now: Timestamp) {
+        self.asked_at = Some(now);
+    }
+
+    /// Takes the records from a read of the group. `own` are the VIPs of this host.
+    pub(super) fn record_read(&mut self, read: &GroupRead, own: &[IpAddr]) {
+        if self.check.is_none() || own.is_empty() {
+            return;
+        }
+        let others = records(read).filter(|(address, is_held)| *is_held && !own.contains(address));
+        let others = Vec::from_iter(others.map(|(address, _)| address));
+        self.new.unserved.retain(|address| others.contains(address));
+        self.recorded_for_others = Some(others);
+        // The first records are written one by one, and must not make the other VIPs look new.
+        if self.records.is_none() && !has_records(read) {
+            self.leader_vips.get_or_insert_default();
+        }
+        self.records = Some(records(read).collect());
+        self.usable = own
+            .iter()
+            .copied()
+            .filter(|vip| !is_removed(read, *vip))
+            .collect();
+        self.find_new_addresses();
+    }
+
+    /// Takes the VIPs that the entry of another host names, while that host has the lock.
+    pub(super) fn record_served_addresses(&mut self, vips: Arc<[IpAddr]>) {
+        let known = &mut self.leader_vips;
+        if known.as_ref() != Some(&vips) {
+            *known = Some(vips);
+            self.find_new_addresses();
+        }
+    }
+
+    /// Updates the self. This comes before any decision.
+    pub(super) fn update(
+        &mut self,
+        now: Timestamp,
+        times: FailoverTimes,
+        is_held: bool,
+        can_trust_silence: bool,
+    ) {
+        self.choose_unserved(is_held);
+        if self.new.all.is_empty() {
+            return;
+        }
+
+        // Nobody knows who would have answered in a time without questions.
+        let has_paused = self.asked_at.is_none()
+            && self
+                .due
+                .is_some_and(|due| now > due + times.probe_interval());
+        if has_paused || !can_trust_silence {
+            self.new.silent_since = None;
+            self.new.awaited.clone_from(&self.new.all);
+        }
+        let awaited = &self.new.awaited;
+        self.blocker = (awaited.len() == self.usable.len()).then(|| {
+            let all = Vec::from_iter(awaited.iter().map(ToString::to_string)).join(", ");
+            Blocker::Refused(match self.new.occupant {
+                Some(occupant) => format!(
+                    "{all} is new to the group, and {occupant}; free the address, or correct the file"
+                ),
+                None => format!(
+                    "{all} is new to the group, so this host first makes sure that no other machine has it"
+                ),
+            })
+        });
+    }
+
+    /// Records the replies to the probe in flight.
+    pub(crate) fn probed(&mut self, now: Timestamp, times: FailoverTimes, replies: &[ProbeReply]) {
+        let Some(asked_at) = self.asked_at.take() else {
+            return;
+        };
+        let mut is_silent = true;
+        for reply in replies {
+            let address = reply.occupant.address;
+            if !self.new.all.contains(&address) || self.is_from_leader(reply) {
+                continue;
+            }
+            if core::mem::take(&mut is_silent) {
+                self.new.occupant = Some(reply.occupant);
+            }
+            if !self.taken.contains(&address) {
+                self.taken.push(address);
+            }
+            // A host of the group usually answers because the VIP is moving from another group.
+            if reply.source == ReplySource::Unknown || !self.is_single_probe() {
+                self.answered.get_or_insert((now, now)).1 = now;
+            }
+        }
+        let (answered, is_single_probe) = (self.answered, self.is_single_probe());
+        let (needed, interval) = (times.silence_after(answered), times.probe_interval());
+        self.due = Some(now + interval);
+        let new = &mut self.new;
+        new.needed_silence = needed;
+        new.silent_since = is_silent.then(|| new.silent_since.unwrap_or(now));
+        if new
+            .silent_since
+            .is_some_and(|since| asked_at >= since + needed)
+        {
+            (new.occupant, new.awaited) = (None, Vec::new());
+            self.taken.clear();
+        } else if is_single_probe {
+            new.awaited.clone_from(&self.taken);
+        } else if !is_silent {
+            new.awaited.clone_from(&new.all);
+        }
+        self.update_contested();
+    }
+
     fn is_single_probe(&self) -> bool {
         self.check == Some(NewAddressCheck::SingleProbe)
     }
@@ -163,192 +308,49 @@ impl NewAddressWait {
         let lacks_record = |address: &IpAddr| records.is_some_and(|all| !all.contains_key(address));
         self.new.contested = self.taken.iter().copied().filter(lacks_record).collect();
     }
-}
-
-impl Machine {
-    /// Enables the wait for new VIPs. Call this before the first step; otherwise no VIP counts as
-    /// new.
-    pub fn wait_for_new_addresses(&mut self, check: NewAddressCheck) {
-        self.core.new_addresses.check = Some(check);
-    }
-
-    /// Returns the VIPs that are new to the group, and the state of their wait.
-    pub fn new_addresses(&self) -> &NewAddresses {
-        &self.core.new_addresses.new
-    }
-
-    /// Returns when to probe the new VIPs, or `None` if no probe is needed or one is in flight.
-    pub fn next_new_address_probe(&self) -> Option<Timestamp> {
-        let (core, wait) = (&self.core, &self.core.new_addresses);
-        (!wait.new.all.is_empty() && wait.asked_at.is_none() && core.silence_counts())
-            .then(|| wait.due.unwrap_or(Timestamp::ZERO))
-    }
-
-    /// Returns whether the next probe alone can free a VIP, so that clients may be waiting for it.
-    pub fn is_new_address_probe_urgent(&self) -> bool {
-        let wait = &self.core.new_addresses;
-        wait.is_single_probe() && wait.new.awaited.len() > wait.taken.len()
-    }
-
-    /// Starts a probe of the new VIPs if one is due, and returns whether the caller must send it.
-    pub fn begin_new_address_probe(&mut self, now: Timestamp) -> bool {
-        let is_due = self.next_new_address_probe().is_some_and(|due| due <= now);
-        if is_due {
-            self.core.look_at_new_addresses(now);
-            self.core.new_addresses.asked_at = Some(now);
-        }
-        is_due
-    }
-
-    /// Records the replies to the probe in flight. The next step acts on them.
-    pub fn end_new_address_probe(&mut self, now: Timestamp, replies: &[ProbeReply]) {
-        let core = &mut self.core;
-        let wait = &mut core.new_addresses;
-        let Some(asked_at) = wait.asked_at.take() else {
-            return;
-        };
-        let mut is_silent = true;
-        for reply in replies {
-            let address = reply.occupant.address;
-            if !wait.new.all.contains(&address) || wait.is_from_leader(reply) {
-                continue;
-            }
-            if core::mem::take(&mut is_silent) {
-                wait.new.occupant = Some(reply.occupant);
-            }
-            if !wait.taken.contains(&address) {
-                wait.taken.push(address);
-            }
-            // A host of the group usually answers because the VIP is moving from another group.
-            if reply.source == ReplySource::Unknown || !wait.is_single_probe() {
-                wait.answered.get_or_insert((now, now)).1 = now;
-            }
-        }
-        let (answered, is_single_probe) = (wait.answered, wait.is_single_probe());
-        let (needed, interval) = (
-            core.failover_times().silence_after(answered),
-            core.failover_times().probe_interval(),
-        );
-        let wait = &mut core.new_addresses;
-        wait.due = Some(now + interval);
-        let new = &mut wait.new;
-        new.needed_silence = needed;
-        new.silent_since = is_silent.then(|| new.silent_since.unwrap_or(now));
-        if new
-            .silent_since
-            .is_some_and(|since| asked_at >= since + needed)
-        {
-            (new.occupant, new.awaited) = (None, Vec::new());
-            wait.taken.clear();
-        } else if is_single_probe {
-            new.awaited.clone_from(&wait.taken);
-        } else if !is_silent {
-            new.awaited.clone_from(&new.all);
-        }
-        wait.update_contested();
-    }
-}
-
-impl MachineContext {
-    /// Takes the records from a read of the group. The tombstones must have been taken before.
-    pub(super) fn record_new_addresses(&mut self, read: &GroupRead) {
-        let own = self.params.addresses_to_hold();
-        if self.new_addresses.check.is_none() || own.is_empty() {
-            return;
-        }
-        let others = records(read).filter(|(address, is_held)| *is_held && !own.contains(address));
-        let others = Vec::from_iter(others.map(|(address, _)| address));
-        let wait = &mut self.new_addresses;
-        wait.new.unserved.retain(|address| others.contains(address));
-        wait.recorded_for_others = Some(others);
-        // The first records are written one by one, and must not make the other VIPs look new.
-        if wait.records.is_none() && !has_records(read) {
-            wait.leader_vips.get_or_insert_default();
-        }
-        wait.records = Some(records(read).collect());
-        self.find_new_addresses();
-    }
-
-    /// Takes the VIPs that the entry of another host names, while that host has the lock.
-    pub(super) fn record_served_addresses(&mut self, vips: Arc<[IpAddr]>) {
-        let known = &mut self.new_addresses.leader_vips;
-        if known.as_ref() != Some(&vips) {
-            *known = Some(vips);
-            self.find_new_addresses();
-        }
-    }
 
     fn find_new_addresses(&mut self) {
-        let (wait, removed) = (&self.new_addresses, &self.group.tombstones().addresses());
-        let Some(records) = &wait.records else {
+        let Some(records) = &self.records else {
             return;
         };
-        let is_new =
-            |address: &IpAddr| wait.is_new(records, *address) && !removed.contains(address);
-        let all = Vec::from_iter(
-            self.params
-                .addresses_to_hold()
-                .iter()
-                .copied()
-                .filter(is_new),
-        );
-        let wait = &mut self.new_addresses;
-        if all != wait.new.all {
-            wait.set_new(all);
+        let is_new = |address: &IpAddr| self.is_new(records, *address);
+        let all = Vec::from_iter(self.usable.iter().copied().filter(is_new));
+        if all != self.new.all {
+            self.set_new(all);
         }
-        wait.update_contested();
+        self.update_contested();
     }
 
-    /// A leader that cannot add its own addresses takes nothing back, so that the next one need not wait.
-    fn choose_unserved(&mut self) {
-        let report = self.vip.report();
-        let wait = &mut self.new_addresses;
-        if !report.is_some_and(|report| report.held) {
-            wait.has_chosen = false;
-            wait.new.unserved.clear();
-        } else if let (false, Some(others)) = (wait.has_chosen, &wait.recorded_for_others) {
-            wait.has_chosen = true;
-            wait.new.unserved.clone_from(others);
+    /// A leader that cannot add its own addresses takes nothing back, so that the next one need not self.
+    fn choose_unserved(&mut self, is_held: bool) {
+        if !is_held {
+            self.has_chosen = false;
+            self.new.unserved.clear();
+        } else if let (false, Some(others)) = (self.has_chosen, &self.recorded_for_others) {
+            self.has_chosen = true;
+            self.new.unserved.clone_from(others);
         }
     }
+}
 
-    /// Updates the wait. This comes before any decision.
-    pub(super) fn look_at_new_addresses(&mut self, now: Timestamp) {
-        self.choose_unserved();
-        if self.new_addresses.new.all.is_empty() {
-            return;
-        }
-        let (interval, counts) = (
-            self.failover_times().probe_interval(),
-            self.silence_counts(),
-        );
-        let others =
-            self.params.addresses_to_hold().len() - self.group.tombstones().addresses().len();
-        let wait = &mut self.new_addresses;
-        // Nobody knows who would have answered in a time without questions.
-        let has_paused =
-            wait.asked_at.is_none() && wait.due.is_some_and(|due| now > due + interval);
-        if has_paused || !counts {
-            wait.new.silent_since = None;
-            wait.new.awaited.clone_from(&wait.new.all);
-        }
-        let awaited = &wait.new.awaited;
-        wait.blocker = (awaited.len() == others).then(|| {
-            let all = Vec::from_iter(awaited.iter().map(ToString::to_string)).join(", ");
-            Blocker::Refused(match wait.new.occupant {
-                Some(occupant) => format!(
-                    "{all} is new to the group, and {occupant}; free the address, or correct the file"
-                ),
-                None => format!(
-                    "{all} is new to the group, so this host first makes sure that no other machine has it"
-                ),
-            })
-        });
-    }
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::election::machine::tests::fixtures::*;
 
-    /// A host without a carrier hears nobody. And while the store is silent, another group that has the address cannot fail over.
-    fn silence_counts(&self) -> bool {
-        let report = self.vip.report();
-        report.is_some_and(|report| report.blocker.is_none()) && !self.problems.lacks_store()
+    #[test]
+    fn vip_without_record_is_awaited_until_silence_has_lasted() {
+        let mut read = group_read(Vec::new());
+        read.reports.push((format!("{HELD}192.0.2.11"), [1].into()));
+        let mut wait = NewAddressWait::new(Some(NewAddressCheck::FullWait));
+        wait.record_read(&read, &[OCCUPANT.address]);
+        for (millis, is_blocked) in [(0, true), (12_000, true), (24_000, false)] {
+            wait.begin_probe(at(millis));
+            wait.probed(at(millis), failover_times(), &[]);
+            wait.update(at(millis), failover_times(), false, true);
+            assert_eq!(wait.blocker().is_some(), is_blocked, "{millis}");
+        }
+        wait.update(at(24_000), failover_times(), false, false);
+        assert_eq!(wait.addresses().awaited, [OCCUPANT.address]);
     }
 }

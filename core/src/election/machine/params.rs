@@ -5,6 +5,7 @@ use alloc::sync::Arc;
 use core::net::IpAddr;
 use core::time::Duration;
 
+use super::new_addresses::NewAddressCheck;
 use super::times::MISSED_BEATS;
 use crate::election::candidate::{AddressesId, Candidate, Contact};
 use crate::election::health::Health;
@@ -70,6 +71,8 @@ pub struct Options {
     pub probes: bool,
     /// Whether this host asks the network before it leads: see [`Action::AskForHolder`](super::Action::AskForHolder).
     pub asks_before_adding: bool,
+    /// What this host needs before it adds a VIP that is new to the group. With `None`, no VIP is new.
+    pub new_address_check: Option<NewAddressCheck>,
     /// Whether a leader hands over when its address answers no standby.
     pub gives_up_unanswered: bool,
     /// The health of this host, until an event changes it.
@@ -92,6 +95,7 @@ impl Default for Options {
             vips: Arc::default(),
             probes: false,
             asks_before_adding: false,
+            new_address_check: None,
             gives_up_unanswered: false,
             health: Health::Good,
         }

@@ -12,8 +12,6 @@ use super::setback::{FIRST_REST, LONGEST_REST};
 use super::vacating::Vacating;
 use super::{DeadlineReason, MachineContext};
 use crate::election::call::{Answer, Failure, OpId};
-use crate::election::health::Health;
-use crate::election::rules::Rule;
 use crate::election::session::SessionId;
 use crate::election::status::Ending;
 use crate::election::time::Timestamp;
@@ -153,30 +151,5 @@ impl PlannedMoves {
         self.preemption_pause = Some((now, pause));
         self.drain_retry_at = core.is_drained().then(|| now + DRAIN_RETRY_DELAY);
         self.pending.take().map(|refused| refused.ending)
-    }
-}
-
-impl MachineContext {
-    /// Returns whether vip-manager moves the VIP, and the driver can see whether it is here.
-    pub(super) const fn is_beside_manager(&self) -> bool {
-        self.params.options.probes && !self.params.terms.is_managed()
-    }
-
-    /// Returns whether a leader that would resign for `ending` stays while it still has the VIP.
-    ///
-    /// A leader that fails its check never stays, even if it is also drained or asked to switch over.
-    pub(super) fn may_refuse(&self, ending: &Ending) -> bool {
-        let is_planned = matches!(
-            ending,
-            Ending::Drained | Ending::Switchover(_) | Ending::Preempted(_)
-        );
-        let is_healthy = match self.health.checks() {
-            Health::Good | Health::Unknown | Health::Drained => true,
-            Health::Bad(_) | Health::Stale | Health::Failing { .. } => false,
-        };
-        is_planned
-            && is_healthy
-            && self.is_beside_manager()
-            && self.keeps(Rule::RemainingVipRefusesMove)
     }
 }

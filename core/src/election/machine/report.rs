@@ -4,6 +4,7 @@ use alloc::vec::Vec;
 use core::net::IpAddr;
 
 use super::member::Position;
+use super::new_addresses::NewAddresses;
 use super::standby::Standby;
 use super::{Machine, State};
 use crate::election::status::{Holder, Phase, Status};
@@ -120,5 +121,10 @@ impl Machine {
             rank += u32::from(other < own && leader.is_some_and(|leader| leader.value != other));
         }
         (rank, standbys)
+    }
+
+    /// Returns the VIPs that are new to the group, and the state of their wait.
+    pub fn new_addresses(&self) -> &NewAddresses {
+        self.core.new_addresses.addresses()
     }
 }

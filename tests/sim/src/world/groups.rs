@@ -113,10 +113,7 @@ impl World<'_> {
         let (mut machine, actions) = Machine::start(params, local, self.draw.u64(..));
         self.tally.gave(Given::NoteLifetime);
         machine.note_lifetime(plan.address_lifetime > 0);
-        if plan.shared_address.is_some() {
-            self.tally.gave(Given::WaitForNewAddresses);
-            machine.wait_for_new_addresses(self.new_address_check());
-        }
+
         let reconciler = Reconciler::new(Announcing::of(ADDRESS));
         let mut election = Election::new(
             id,
@@ -171,6 +168,7 @@ impl World<'_> {
             vips: plan.named_addresses().into(),
             probes: self.schedule.has_probes,
             asks_before_adding: !plan.ignores_voters,
+            new_address_check: plan.shared_address.map(|_| self.new_address_check()),
             candidates: plan.candidates,
             health: match plan.unknown || plan.has_check_id {
                 true => Health::Unknown,

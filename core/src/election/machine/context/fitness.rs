@@ -3,7 +3,7 @@
 use super::MachineContext;
 use crate::election::health::Health;
 use crate::election::rules::Rule;
-use crate::election::status::Feature;
+use crate::election::status::{Ending, Feature};
 use crate::election::target::Blocker;
 
 impl MachineContext {
@@ -64,7 +64,7 @@ impl MachineContext {
         let report = self.vip.report()?;
         let removed = self.group.tombstones().blocker();
         // A lost carrier says more than the wait that it has interrupted.
-        let new = self.new_addresses.blocker.as_ref();
+        let new = self.new_addresses.blocker();
         let new = new.map(|new| report.blocker.as_ref().unwrap_or(new));
         removed.or(new).filter(|_| !report.held)
     }
@@ -75,5 +75,28 @@ impl MachineContext {
             || self
                 .group
                 .has_candidate_except([leader, &self.params.value])
+    }
+
+    /// Returns whether vip-manager moves the VIP, and the driver can see whether it is here.
+    pub(crate) const fn is_beside_manager(&self) -> bool {
+        self.params.options.probes && !self.params.terms.is_managed()
+    }
+
+    /// Returns whether a leader that would resign for `ending` stays while it still has the VIP.
+    ///
+    /// A leader that fails its check never stays, even if it is also drained or asked to switch over.
+    pub(crate) fn may_refuse(&self, ending: &Ending) -> bool {
+        let is_planned = matches!(
+            ending,
+            Ending::Drained | Ending::Switchover(_) | Ending::Preempted(_)
+        );
+        let is_healthy = match self.health.checks() {
+            Health::Good | Health::Unknown | Health::Drained => true,
+            Health::Bad(_) | Health::Stale | Health::Failing { .. } => false,
+        };
+        is_planned
+            && is_healthy
+            && self.is_beside_manager()
+            && self.keeps(Rule::RemainingVipRefusesMove)
     }
 }

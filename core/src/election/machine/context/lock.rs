@@ -48,7 +48,8 @@ impl MachineContext {
         self.history.note_list(&read);
         self.group
             .record_tombstones(&read, self.params.addresses_to_hold());
-        self.record_new_addresses(&read);
+        self.new_addresses
+            .record_read(&read, self.params.addresses_to_hold());
         self.group.update(now, read);
         self.review_group();
         self.backing.meet_voters(now, &self.group, &self.params);
@@ -83,7 +84,8 @@ impl MachineContext {
             self.group.record_leader_vips(&holder, own_vips);
             self.group.record_leader_health(&holder, &self.params.value);
             if own_vips.is_none() && self.group.by_session(&holder).is_some() {
-                self.record_served_addresses(self.group.vips_of(&holder));
+                self.new_addresses
+                    .record_served_addresses(self.group.vips_of(&holder));
             }
         }
     }

@@ -172,4 +172,28 @@ impl MachineContext {
         let probe = self.old_holder.ask(now, here, self.fears_rival());
         self.outbox.push(probe);
     }
+
+    /// Updates the wait for new VIPs. This comes before any decision.
+    pub(crate) fn update_new_addresses(&mut self, now: Timestamp) {
+        let (times, is_held) = (self.failover_times(), self.vip.is_held());
+        self.new_addresses
+            .update(now, times, is_held, self.can_trust_silence());
+    }
+
+    pub(crate) fn next_new_address_probe(&self) -> Option<Timestamp> {
+        self.new_addresses
+            .next_probe()
+            .filter(|_| self.can_trust_silence())
+    }
+
+    /// Returns whether an unanswered probe is evidence that a VIP is free.
+    ///
+    /// It is not while the VIP task reports a blocker, since a host without carrier hears no
+    /// replies. Nor is it during a store outage, when a group that owns the VIP cannot fail over.
+    fn can_trust_silence(&self) -> bool {
+        self.vip
+            .report()
+            .is_some_and(|report| report.blocker.is_none())
+            && !self.problems.lacks_store()
+    }
 }

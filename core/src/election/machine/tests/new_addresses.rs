@@ -4,6 +4,7 @@ use super::agreement::{group, vips};
 use super::removed::{beside_a_free_lock, show_keys};
 use super::vouching::vouching;
 use super::*;
+use crate::election::machine::new_addresses::NewAddressWait;
 use crate::election::machine::new_addresses::{NewAddressCheck, ProbeReply, ReplySource};
 use crate::election::status::Occupant;
 
@@ -16,9 +17,7 @@ const SERVER: Occupant = Occupant {
 fn host(waits: bool, keys: &[(&str, &str)]) -> Bench {
     let mut bench = beside_a_free_lock();
     if waits {
-        bench
-            .machine
-            .wait_for_new_addresses(NewAddressCheck::FullWait);
+        bench.machine.core.new_addresses = NewAddressWait::new(Some(NewAddressCheck::FullWait));
     }
     let key = |(name, content): &(&str, &str)| ((*name).into(), content.as_bytes().into());
     show_keys(&mut bench, 6, keys.iter().map(key).collect());
@@ -163,9 +162,7 @@ fn plain_standby(leader: Option<&[u8]>, records: &[Record]) -> Bench {
         ..vouching()
     };
     let mut bench = Bench::with(options, vec![]);
-    bench
-        .machine
-        .wait_for_new_addresses(NewAddressCheck::SingleProbe);
+    bench.machine.core.new_addresses = NewAddressWait::new(Some(NewAddressCheck::SingleProbe));
     show_group(&mut bench, 7, leader, records);
     bench
 }

@@ -2,17 +2,17 @@
 //! such a check fails stays a candidate, below all others. Safety does not depend on it.
 
 use super::MachineContext;
-use super::group::check_skew::SHORTEST_WAIT;
 use crate::election::call::Successor;
 use crate::election::candidate::{Candidate, DEMOTION, is_demoted};
 use crate::election::health::Health;
+use crate::election::machine::group::check_skew::SHORTEST_WAIT;
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
 impl MachineContext {
     /// Returns the priority that this host's entry should say.
-    pub(super) const fn priority(&self) -> i32 {
+    pub(crate) const fn priority(&self) -> i32 {
         match self.health.is_failing() {
             true => self.params.options.priority.saturating_sub(DEMOTION),
             false => self.params.options.priority,
@@ -21,7 +21,7 @@ impl MachineContext {
 
     /// Returns from when on this candidate should lead instead of this host, if it should. An address that has answered
     /// nobody elsewhere does not go back.
-    pub(super) fn preferred_from(&self, candidate: &Candidate) -> Option<Timestamp> {
+    pub(crate) fn preferred_from(&self, candidate: &Candidate) -> Option<Timestamp> {
         let (options, since) = (
             &self.params.options,
             self.group.since_of(&candidate.session)?,
@@ -43,7 +43,7 @@ impl MachineContext {
     }
 
     /// Returns the successor of a leader that stays a candidate, unless that one would hand the lock straight back.
-    pub(super) fn lasting_successor(&self, own: &SessionId, to: Option<&str>) -> Option<Successor> {
+    pub(crate) fn lasting_successor(&self, own: &SessionId, to: Option<&str>) -> Option<Successor> {
         let next = self.successor(own, to)?;
         (self.health.is_failing() || self.passes(self.group.by_session(&next.session)?))
             .then_some(next)
