@@ -112,6 +112,26 @@ enum Step {
     Deregister(Attempt),
 }
 
+impl Step {
+    /// Returns the request of a step that consists of one.
+    const fn attempt(&self) -> Option<&Attempt> {
+        match self {
+            Self::Withdraw { attempt, .. }
+            | Self::Look { attempt, .. }
+            | Self::HandOver(_, attempt)
+            | Self::Release(attempt)
+            | Self::Retract(_, attempt)
+            | Self::Destroy(attempt)
+            | Self::Deregister(attempt) => Some(attempt),
+            Self::AddressOff { .. }
+            | Self::Spend(_)
+            | Self::Vacate(_)
+            | Self::Receipt(_)
+            | Self::Stuck => None,
+        }
+    }
+}
+
 impl Resigning {
     /// Gives up a session that may hold the lock. Starts with the address.
     pub(super) fn holding_the_lock(
@@ -451,157 +471,135 @@ impl Resigning {
         op: OpId,
         result: Result<Answer, Failure>,
     ) -> Option<State> {
-        if let Step::Vacate(vacating) = &mut self.step
-            && !vacating.completed(core, now, op, &result)
-        {
-            // The lock-delay gives vip-manager its time instead.
-            self.step = Step::Destroy(Attempt::Due(now));
+        let destroy = Step::Destroy(Attempt::Due(now));
+        if let Step::Vacate(vacating) = &mut self.step {
+            if !vacating.completed(core, now, op, &result) {
+                // The lock-delay gives vip-manager its time instead.
+                self.step = destroy;
+            }
+            return None;
         }
-        match &self.step {
+        self.step.attempt()?.answered_by(op)?;
+        let failure = result.as_ref().err().map(|failure| failure.kind);
+        self.step = match &self.step {
             Step::AddressOff { .. }
             | Step::Spend(_)
             | Step::Vacate(_)
             | Step::Receipt(_)
-            | Step::Stuck => None,
-            Step::Withdraw { name, attempt } => {
-                attempt.answered_by(op)?;
-                self.step = match result {
-                    Err(failure) if failure.kind == FailureKind::Unavailable => {
-                        Step::Destroy(Attempt::Due(now))
-                    }
-                    Ok(_) | Err(_) => Step::Look {
-                        name: name.clone(),
-                        attempt: Attempt::Due(now),
-                    },
-                };
-                None
+            | Step::Stuck => return None,
+            Step::Withdraw { .. } if failure == Some(FailureKind::Unavailable) => destroy,
+            Step::Withdraw { name, .. } => Step::Look {
+                name: name.clone(),
+                attempt: Attempt::Due(now),
+            },
+            Step::Look { name, .. } => {
+                let own_index = self.own_lock_index(core, &result);
+                self.heard_until = own_index.map(|_| now + MANY_TIMEOUT);
+                own_index.map_or(destroy, |_| Step::AddressOff {
+                    name: name.clone(),
+                    since: now,
+                })
             }
-            Step::Look { name, attempt } => {
-                attempt.answered_by(op)?;
-                let is_ours = matches!(
-                    &result,
-                    Ok(Answer::Lock(read)) if read.state.holder() == Some(&self.session) && !core.history.is_old(read)
-                );
-                self.heard_until = is_ours.then(|| now + MANY_TIMEOUT);
-                self.step = if is_ours {
-                    Step::AddressOff {
-                        name: name.clone(),
-                        since: now,
-                    }
-                } else {
-                    Step::Destroy(Attempt::Due(now))
-                };
-                None
-            }
-            Step::Retract(_, attempt) => {
-                attempt.answered_by(op)?;
-                self.step = match result {
-                    Ok(Answer::Lock(read))
-                        if read.state.holder() == Some(&self.session)
-                            && !core.history.is_old(&read) =>
-                    {
-                        Step::Retract(read.state.index(), Attempt::Due(now))
-                    }
-                    Err(_) if self.retractions > 1 => {
-                        self.retractions -= 1;
-                        Step::Retract(None, Attempt::Due(now))
-                    }
-                    Ok(_) | Err(_) => Step::Destroy(Attempt::Due(now)),
-                };
-                None
-            }
-            Step::Deregister(attempt) => {
-                attempt.answered_by(op)?;
-                // Consul removes the check by itself after a while.
-                Some(State::Stopped(Outcome::Stopped))
-            }
-            Step::HandOver(successor, attempt) => {
-                attempt.answered_by(op)?;
+            Step::Retract(..) => match self.own_lock_index(core, &result) {
+                Some(index) => Step::Retract(Some(index), Attempt::Due(now)),
+                None if failure.is_some() && self.retractions > 1 => {
+                    self.retractions -= 1;
+                    Step::Retract(None, Attempt::Due(now))
+                }
+                None => destroy,
+            },
+            Step::HandOver(..) | Step::Release(_) => {
                 core.problems.record(StoreOperation::Locking, &result);
                 self.has_given_away = result.is_ok();
                 if let Some(role) = self.lead_again(core, now, &result) {
                     return Some(role);
                 }
-                self.step = match &result {
-                    Ok(_) => {
-                        core.notes.record_handover(successor.value.clone());
-                        match Notice::send(core, now, &self.session, &successor.session) {
-                            Some(notice) => Step::Receipt(notice),
-                            None => Step::Destroy(Attempt::Due(now + LOW_PRIORITY_DELAY)),
-                        }
-                    }
-                    // The handover may have been carried out, or may still be.
-                    Err(failure) if failure.kind == FailureKind::Unavailable => {
-                        Step::Destroy(Attempt::Due(now))
-                    }
-                    Err(_) => Step::Release(Attempt::Due(now)),
-                };
-                None
+                self.after_giving_away(core, now, failure)
             }
-            Step::Release(attempt) => {
-                attempt.answered_by(op)?;
-                core.problems.record(StoreOperation::Locking, &result);
-                self.has_given_away = result.is_ok();
-                if let Some(role) = self.lead_again(core, now, &result) {
-                    return Some(role);
-                }
-                if self.registered
-                    && matches!(&result, Err(failure) if failure.kind == FailureKind::Denied)
-                {
-                    // We may have lost the rights to the candidate entry, but not those to the
-                    // lock.
-                    self.registered = false;
-                    self.step = Step::Release(Attempt::Due(now));
-                    return None;
-                }
-                // Whatever the answer was, the session is destroyed. If the release has failed,
-                // that gives the lock up as well, but the next leader must then wait for Consul's
-                // lock-delay.
-                let pause = if result.is_ok() {
-                    LOW_PRIORITY_DELAY
-                } else {
-                    Duration::ZERO
-                };
-                self.step = Step::Destroy(Attempt::Due(now + pause));
-                None
-            }
-            Step::Destroy(attempt) => {
-                attempt.answered_by(op)?;
+            Step::Destroy(_) => {
                 core.problems.record(StoreOperation::Leaving, &result);
-                let gone = match &result {
-                    Ok(_) => true,
-                    Err(failure) => failure.kind == FailureKind::SessionGone,
-                };
-                self.tries += 1;
-                if !gone {
-                    core.sessions.record_lack();
-                }
-                match (gone, core.departure.is_stopping()) {
-                    (true, true) => {
-                        core.outbox.remember(SessionRecord::Nothing);
-                        if core.liveness.may_exist() {
-                            self.step = Step::Deregister(Attempt::Due(now));
-                            return None;
-                        }
-                        Some(State::Stopped(Outcome::Stopped))
-                    }
-                    (true, false) if self.is_address_stuck => {
-                        core.sessions.record_lack();
-                        self.step = Step::Stuck;
-                        None
-                    }
-                    (true, false) => Some(State::Joining(Joining::new(core, now))),
-                    (false, true) if self.tries >= STOPPING_TRIES => {
-                        Some(State::Stopped(Outcome::SessionLeft))
-                    }
-                    (false, _) => {
-                        let retry = now + self.backoff.next(&mut core.rng);
-                        self.step = Step::Destroy(Attempt::Due(retry));
-                        None
-                    }
-                }
+                let is_gone = failure.is_none_or(|kind| kind == FailureKind::SessionGone);
+                return self.after_destroying(core, now, is_gone);
             }
+            // If this has failed, Consul removes the check by itself after a while.
+            Step::Deregister(_) => return Some(State::Stopped(Outcome::Stopped)),
+        };
+        None
+    }
+
+    /// Returns the index of the lock if a read shows that this session holds it.
+    fn own_lock_index(
+        &self,
+        core: &MachineContext,
+        result: &Result<Answer, Failure>,
+    ) -> Option<u64> {
+        let Ok(Answer::Lock(read)) = result else {
+            return None;
+        };
+        let is_ours = read.state.holder() == Some(&self.session) && !core.history.is_old(read);
+        read.state.index().filter(|_| is_ours)
+    }
+
+    /// Returns the step that follows the response to a handover or a release.
+    fn after_giving_away(
+        &mut self,
+        core: &mut MachineContext,
+        now: Timestamp,
+        failure: Option<FailureKind>,
+    ) -> Step {
+        let destroy_later = Step::Destroy(Attempt::Due(now + LOW_PRIORITY_DELAY));
+        match (&self.step, failure) {
+            (Step::HandOver(successor, _), None) => {
+                core.notes.record_handover(successor.value.clone());
+                Notice::send(core, now, &self.session, &successor.session)
+                    .map_or(destroy_later, Step::Receipt)
+            }
+            (_, None) => destroy_later,
+            // After `Unavailable`, the handover may have been carried out, or may still be.
+            (Step::HandOver(..), Some(kind)) if kind != FailureKind::Unavailable => {
+                Step::Release(Attempt::Due(now))
+            }
+            // We may have lost the rights to the candidate entry, but not those to the lock.
+            (_, Some(FailureKind::Denied)) if self.registered => {
+                self.registered = false;
+                Step::Release(Attempt::Due(now))
+            }
+            // The end of the session gives the lock up too, but the next leader must then wait out
+            // the lock-delay.
+            (_, Some(_)) => Step::Destroy(Attempt::Due(now)),
         }
+    }
+
+    /// Handles the response to the request that destroys the session.
+    fn after_destroying(
+        &mut self,
+        core: &mut MachineContext,
+        now: Timestamp,
+        is_gone: bool,
+    ) -> Option<State> {
+        self.tries += 1;
+        if !is_gone {
+            core.sessions.record_lack();
+        }
+        self.step = match (is_gone, core.departure.is_stopping()) {
+            (true, true) => {
+                core.outbox.remember(SessionRecord::Nothing);
+                if !core.liveness.may_exist() {
+                    return Some(State::Stopped(Outcome::Stopped));
+                }
+                Step::Deregister(Attempt::Due(now))
+            }
+            (true, false) if self.is_address_stuck => {
+                core.sessions.record_lack();
+                Step::Stuck
+            }
+            (true, false) => return Some(State::Joining(Joining::new(core, now))),
+            (false, true) if self.tries >= STOPPING_TRIES => {
+                return Some(State::Stopped(Outcome::SessionLeft));
+            }
+            (false, _) => Step::Destroy(Attempt::Due(now + self.backoff.next(&mut core.rng))),
+        };
+        None
     }
 }
 

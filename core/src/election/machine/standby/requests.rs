@@ -209,6 +209,29 @@ impl Standby {
         }
         let at = self.not_before;
         let retry = |request| Some((at, DeadlineReason::Retry, request));
+        match &self.view {
+            View::Unknown => urgent()
+                .filter(|(urgent_at, ..)| *urgent_at < at)
+                .or(retry(Request::Proof)),
+            View::Ours(Claim::Proof) => retry(Request::Proof),
+            View::Ours(Claim::Write(index)) => retry(Request::Reclaim {
+                session: own?.clone(),
+                index: *index,
+            }),
+            View::Known(LockState::Held { .. }) => self.takeover(core, own),
+            View::Known(lock) => self.wanted_for_free_lock(core, own, lock),
+        }
+    }
+
+    /// Returns the next request for a lock that no session holds, when to send it, and why then.
+    fn wanted_for_free_lock(
+        &self,
+        core: &MachineContext,
+        own: Option<&SessionId>,
+        lock: &LockState,
+    ) -> Option<(Timestamp, DeadlineReason, Request)> {
+        let at = self.not_before;
+        let retry = |request| Some((at, DeadlineReason::Retry, request));
         let can_hold = own.is_some() && core.may_lead();
         let acquire = |at, reason, index: &u64, voters| {
             let (session, index) = (own?.clone(), *index);
@@ -222,22 +245,13 @@ impl Standby {
                 },
             ))
         };
-        match &self.view {
-            View::Unknown => urgent()
-                .filter(|(urgent_at, ..)| *urgent_at < at)
-                .or(retry(Request::Proof)),
-            View::Ours(Claim::Proof) => retry(Request::Proof),
-            View::Ours(Claim::Write(index)) => retry(Request::Reclaim {
-                session: own?.clone(),
-                index: *index,
-            }),
-            View::Known(LockState::Held { .. }) => self.takeover(core, own),
+        match lock {
             // This host leads on without a session, and takes its lock again.
-            View::Known(LockState::Abandoned {
+            LockState::Abandoned {
                 index,
                 list: Some(number),
                 ..
-            }) if core.carried.is_some() => {
+            } if core.carried.is_some() => {
                 core.carried
                     .as_ref()
                     .filter(|carried| carried.is_backed())?;
@@ -248,10 +262,10 @@ impl Standby {
                 };
                 acquire(at, DeadlineReason::Retry, index, voters)
             }
-            View::Known(LockState::Missing) if own.is_some() && core.prepares_to_lead() => {
+            LockState::Missing if own.is_some() && core.prepares_to_lead() => {
                 retry(Request::Mark { index: None })
             }
-            View::Known(LockState::Released { index }) if can_hold => {
+            LockState::Released { index } if can_hold => {
                 let at = at
                     .max(core.flaps.campaign_after())
                     .max(core.history.forgotten_until());
@@ -265,12 +279,12 @@ impl Standby {
                 acquire(at, DeadlineReason::Retry, index, voters)
             }
             // Somebody has written over the lock.
-            View::Known(LockState::Abandoned {
+            LockState::Abandoned {
                 index, list: None, ..
-            }) if core.has_lost_guard() => retry(Request::Mark {
+            } if core.has_lost_guard() => retry(Request::Mark {
                 index: Some(*index),
             }),
-            View::Known(LockState::NotALock { index, .. })
+            LockState::NotALock { index, .. }
                 if core.history.was_lock(&core.params.terms) || core.has_lost_guard() =>
             {
                 retry(Request::Mark {
@@ -278,7 +292,7 @@ impl Standby {
                 })
             }
             // A voter that lets others go first frees the lock instead: they may not be on the list.
-            View::Known(LockState::Abandoned { index, list, value })
+            LockState::Abandoned { index, list, value }
                 if can_hold && !(core.is_outvoted() && core.voters_of(*list).is_some()) =>
             {
                 let free_at = self.waited_out(core, *list).max(core.unused_at()?);
@@ -289,7 +303,7 @@ impl Standby {
                 acquire(at, DeadlineReason::WaitedOut, index, voters)
             }
             // This host may have been the last leader itself.
-            View::Known(LockState::Abandoned { index, list, value })
+            LockState::Abandoned { index, list, value }
                 if core.voters_of(*list).is_some() && core.vip.is_off() =>
             {
                 // The voters that can lead go first.
@@ -298,12 +312,11 @@ impl Standby {
                 let free = Request::Free { index: *index };
                 Some((at.max(self.not_before), DeadlineReason::WaitedOut, free))
             }
-            View::Known(
-                LockState::Missing
-                | LockState::Released { .. }
-                | LockState::Abandoned { .. }
-                | LockState::NotALock { .. },
-            ) => None,
+            LockState::Missing
+            | LockState::Held { .. }
+            | LockState::Released { .. }
+            | LockState::Abandoned { .. }
+            | LockState::NotALock { .. } => None,
         }
     }
 }
