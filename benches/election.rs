@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use divan::Bencher;
-use vip_core::election::call::{Answer, OpId};
+use vip_core::election::call::{Answer, Call, OpId};
 use vip_core::election::lease::{Lease, LeaseTerms};
 use vip_core::election::machine::{Action, Event, Machine, Options, Params};
 use vip_core::election::note::PreviousSession;
@@ -40,9 +40,9 @@ fn key(index: u64, session: Option<&str>) -> Answer {
 }
 
 /// Returns the id of the call with this name, among the actions that the machine returned.
-fn op(actions: &[Action], name: &str) -> OpId {
+fn op(actions: &[Action], is_wanted: fn(&Call) -> bool) -> OpId {
     let named = actions.iter().find_map(|action| match action {
-        Action::Call { op, call, .. } => format!("{call:?}").contains(name).then_some(*op),
+        Action::Call { op, call, .. } => is_wanted(call).then_some(*op),
         Action::Remember { .. }
         | Action::Send { .. }
         | Action::Vouch { .. }
@@ -68,8 +68,8 @@ fn standby() -> (Machine, OpId) {
         options: Options::default(),
     };
     let (mut machine, actions) = Machine::start(params, NOW, 1);
-    let mut answer = |actions: &[Action], name, answer| {
-        let op = op(actions, name);
+    let mut answer = |actions: &[Action], is_wanted: fn(&Call) -> bool, answer| {
+        let op = op(actions, is_wanted);
         machine.step(
             NOW,
             Event::Completed {
@@ -78,14 +78,14 @@ fn standby() -> (Machine, OpId) {
             },
         )
     };
-    let actions = answer(&actions, "Read", key(5, Some("theirs")));
+    let actions = answer(&actions, |call| *call == Call::Read, key(5, Some("theirs")));
     let actions = answer(
         &actions,
-        "CreateSession",
+        |call| matches!(call, Call::CreateSession { .. }),
         Answer::Created(SessionId::new("ours")),
     );
-    let actions = answer(&actions, "Read", key(5, Some("theirs")));
-    (machine, op(&actions, "Watch"))
+    let actions = answer(&actions, |call| *call == Call::Read, key(5, Some("theirs")));
+    (machine, op(&actions, Call::is_watch))
 }
 
 /// From the answer of the watch to the call that acquires the lock.

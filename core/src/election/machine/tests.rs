@@ -27,6 +27,7 @@ mod properties;
 mod reachability;
 mod removed;
 mod restored;
+mod selector;
 mod setback;
 mod slow;
 mod stopping_voter;
@@ -40,6 +41,7 @@ use std::time::Duration;
 
 use self::answers::{abandoned, failure, held, missing, not_a_lock, overwritten, released};
 use self::bench::Bench;
+use self::selector::{Kind, Selector};
 use super::*;
 use crate::election::call::{Call, Change, FailureKind};
 use crate::election::candidate::Contact;
@@ -92,7 +94,7 @@ fn nothing_is_asked_of_consul_before_the_address_is_known_to_be_off() {
         "a leftover of an earlier process is still up"
     );
     bench.off();
-    assert!(bench.asks("Read"));
+    assert!(bench.asks(Kind::Read));
 }
 
 #[test]
@@ -110,8 +112,8 @@ fn a_key_that_is_no_lock_ends_the_machine_before_a_session_is_made() {
 fn a_lock_that_somebody_wrote_over_is_one_again_after_its_holder_is_gone() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(held(6, "theirs"));
-    bench.answer("Watch {", Ok(Answer::Lock(not_a_lock(9))));
-    assert!(bench.asks("MarkAbandoned"));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(not_a_lock(9))));
+    assert!(bench.asks(Kind::MarkAbandoned));
 }
 
 #[test]
@@ -120,12 +122,12 @@ fn the_lease_counts_from_the_request_not_from_the_answer() {
     bench.answer_read(released(6));
     let asked_at = bench.now;
     bench.pass(ms(400));
-    bench.answer("Acquire", Ok(Answer::Done));
+    bench.answer(Kind::Acquire, Ok(Answer::Done));
     assert_eq!(bench.lease().confirmed_at(), asked_at);
 
     bench.pass(ms(1));
     let asked_at = bench.now;
-    assert!(bench.asks("Read"), "a confirm is overdue");
+    assert!(bench.asks(Kind::Read), "a confirm is overdue");
     bench.pass(ms(300));
     bench.answer_read(held(7, "ours"));
     assert!(bench.lease().confirmed_at() <= asked_at);
@@ -136,7 +138,7 @@ fn an_acquire_that_is_answered_after_its_lease_makes_no_leader() {
     let mut bench = Bench::standby(LeaseTerms::managed(ms(1000), T));
     bench.answer_read(released(6));
     bench.pass(ms(941));
-    bench.answer("Acquire", Ok(Answer::Done));
+    bench.answer(Kind::Acquire, Ok(Answer::Done));
     assert!(!bench.leads());
     bench.pass(ms(100));
     bench.answer_read(held(7, "ours"));
@@ -165,7 +167,7 @@ fn a_leader_whose_lease_ran_out_leads_again_on_a_proof() {
     let mut bench = Bench::leader(LeaseTerms::managed(D, T));
     while bench.leads() {
         bench.pass(ms(100));
-        if let Some(op) = bench.remove("Read") {
+        if let Some(op) = bench.remove(Kind::Read) {
             let result = Err(failure(FailureKind::Unavailable));
             bench.step(Event::Completed { op, result });
         }
@@ -187,7 +189,7 @@ fn a_confirm_is_asked_for_three_times_within_the_kernels_lifetime() {
     let mut confirms = 0;
     for _ in 0..1000 {
         bench.pass(ms(1));
-        if bench.asks("Read") {
+        if bench.asks(Kind::Read) {
             confirms += 1;
             bench.answer_read(held(7, "ours"));
         }
@@ -200,7 +202,7 @@ fn the_lock_is_released_only_on_the_kernels_word_for_the_newest_order() {
     let mut bench = Bench::leader(LeaseTerms::managed(D, T));
     let stale = bench.machine.vip_order().unwrap().version;
     bench.step(Event::Stop);
-    assert!(!bench.asks("Release"));
+    assert!(!bench.asks(Kind::Release));
     let report = VipReport {
         version: stale,
         held: false,
@@ -210,15 +212,15 @@ fn the_lock_is_released_only_on_the_kernels_word_for_the_newest_order() {
     };
     bench.step(Event::Vip(report));
     assert!(
-        !bench.asks("Release"),
+        !bench.asks(Kind::Release),
         "an old report says nothing about the new order"
     );
     bench.on();
-    assert!(!bench.asks("Release"));
+    assert!(!bench.asks(Kind::Release));
     bench.off();
-    assert!(bench.asks("Release"));
-    bench.answer("Release", Ok(Answer::Done));
-    bench.answer("DestroySession", Ok(Answer::Done));
+    assert!(bench.asks(Kind::Release));
+    bench.answer(Kind::Release, Ok(Answer::Done));
+    bench.answer(Kind::DestroySession, Ok(Answer::Done));
     assert_eq!(
         bench.machine.status().phase,
         Phase::Stopped(Outcome::Stopped)
@@ -229,23 +231,23 @@ fn the_lock_is_released_only_on_the_kernels_word_for_the_newest_order() {
 fn a_released_key_is_taken_at_once_on_a_mere_hint() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(held(6, "theirs"));
-    bench.answer("Watch", Ok(Answer::Lock(released(7))));
-    assert!(bench.asks("Acquire"));
+    bench.answer(Kind::AnyWatch, Ok(Answer::Lock(released(7))));
+    assert!(bench.asks(Kind::Acquire));
 }
 
 #[test]
 fn an_unclean_ending_is_waited_out_from_the_answer_of_the_proof() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(held(6, "theirs"));
-    bench.answer("SessionLockDelay", Ok(Answer::LockDelay(Some(D))));
-    bench.answer("Watch", Ok(Answer::Lock(abandoned(7))));
-    assert!(!bench.asks("Acquire"), "a hint is no proof");
+    bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
+    bench.answer(Kind::AnyWatch, Ok(Answer::Lock(abandoned(7))));
+    assert!(!bench.asks(Kind::Acquire), "a hint is no proof");
     bench.pass(ms(500));
     bench.answer_read(abandoned(7));
     bench.pass(D + ms(9));
-    assert!(!bench.asks("Acquire"));
+    assert!(!bench.asks(Kind::Acquire));
     bench.pass(ms(1));
-    assert!(bench.asks("Acquire"));
+    assert!(bench.asks(Kind::Acquire));
 }
 
 #[test]
@@ -253,22 +255,22 @@ fn the_wait_starts_over_when_the_key_has_changed() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(abandoned(6));
     bench.pass(D - ms(100));
-    bench.answer("Watch", Ok(Answer::Lock(abandoned(8))));
+    bench.answer(Kind::AnyWatch, Ok(Answer::Lock(abandoned(8))));
     bench.answer_read(abandoned(8));
     bench.pass(D);
-    assert!(!bench.asks("Acquire"));
+    assert!(!bench.asks(Kind::Acquire));
     bench.pass(ms(10));
-    assert!(bench.asks("Acquire"));
+    assert!(bench.asks(Kind::Acquire));
 }
 
 #[test]
 fn writes_to_other_keys_do_not_keep_a_standby_from_looking() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(held(6, "theirs"));
-    bench.answer("Watch", Ok(Answer::Lock(missing(7))));
+    bench.answer(Kind::AnyWatch, Ok(Answer::Lock(missing(7))));
     for index in 8..20 {
         bench.pass(ms(200));
-        bench.answer("Watch", Ok(Answer::Lock(missing(index))));
+        bench.answer(Kind::AnyWatch, Ok(Answer::Lock(missing(index))));
     }
     let reads = bench
         .under_way
@@ -281,45 +283,54 @@ fn writes_to_other_keys_do_not_keep_a_standby_from_looking() {
     );
     bench.answer_read(missing(7));
     bench.answer_read(missing(20));
-    assert!(bench.asks("MarkAbandoned"));
+    assert!(bench.asks(Kind::MarkAbandoned));
 }
 
 #[test]
 fn a_lock_delay_that_was_asked_for_in_vain_is_asked_for_again() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(held(6, "theirs"));
-    bench.answer("SessionLockDelay", Err(failure(FailureKind::Unavailable)));
-    bench.answer("Watch", Ok(Answer::Lock(missing(7))));
+    bench.answer(
+        Kind::SessionLockDelay,
+        Err(failure(FailureKind::Unavailable)),
+    );
+    bench.answer(Kind::AnyWatch, Ok(Answer::Lock(missing(7))));
     bench.pass(ms(1000));
-    bench.answer("SessionLockDelay", Ok(Answer::LockDelay(Some(ms(8000)))));
+    bench.answer(
+        Kind::SessionLockDelay,
+        Ok(Answer::LockDelay(Some(ms(8000)))),
+    );
     bench.answer_read(missing(7));
-    bench.answer("MarkAbandoned", Ok(Answer::Done));
+    bench.answer(Kind::MarkAbandoned, Ok(Answer::Done));
     bench.answer_read(abandoned(8));
     bench.pass(ms(8000));
-    assert!(!bench.asks("Acquire"));
+    assert!(!bench.asks(Kind::Acquire));
 }
 
 #[test]
 fn the_wait_is_the_longer_of_both_lock_delays() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(held(6, "theirs"));
-    bench.answer("SessionLockDelay", Ok(Answer::LockDelay(Some(ms(8000)))));
-    bench.answer("Watch", Ok(Answer::Lock(missing(7))));
+    bench.answer(
+        Kind::SessionLockDelay,
+        Ok(Answer::LockDelay(Some(ms(8000)))),
+    );
+    bench.answer(Kind::AnyWatch, Ok(Answer::Lock(missing(7))));
     bench.answer_read(missing(7));
-    bench.answer("MarkAbandoned", Ok(Answer::Done));
+    bench.answer(Kind::MarkAbandoned, Ok(Answer::Done));
     bench.answer_read(abandoned(8));
     bench.pass(ms(8009));
-    assert!(!bench.asks("Acquire"));
+    assert!(!bench.asks(Kind::Acquire));
     bench.pass(ms(1));
-    assert!(bench.asks("Acquire"));
+    assert!(bench.asks(Kind::Acquire));
 }
 
 #[test]
 fn a_missing_key_gets_an_index_before_the_wait_begins() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(missing(6));
-    assert!(bench.asks("MarkAbandoned"));
-    bench.answer("MarkAbandoned", Err(failure(FailureKind::Changed)));
+    assert!(bench.asks(Kind::MarkAbandoned));
+    bench.answer(Kind::MarkAbandoned, Err(failure(FailureKind::Changed)));
     bench.answer_read(abandoned(7));
     bench.pass(D + ms(10));
     assert!(
@@ -334,13 +345,13 @@ fn a_missing_key_gets_an_index_before_the_wait_begins() {
 fn an_acquire_that_was_never_answered_is_looked_after() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(released(6));
-    bench.answer("Acquire", Err(failure(FailureKind::Unavailable)));
+    bench.answer(Kind::Acquire, Err(failure(FailureKind::Unavailable)));
     bench.pass(ms(100));
     bench.answer_read(released(6));
-    bench.remove("Acquire").expect("it is free still");
+    bench.remove(Kind::Acquire).expect("it is free still");
     bench.step(Event::Stop);
     assert!(
-        bench.asks("Release"),
+        bench.asks(Kind::Release),
         "either acquire may be carried out yet"
     );
 }
@@ -349,9 +360,9 @@ fn an_acquire_that_was_never_answered_is_looked_after() {
 fn a_late_acquire_is_found_by_the_watch() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(released(6));
-    bench.answer("Acquire", Err(failure(FailureKind::Unavailable)));
+    bench.answer(Kind::Acquire, Err(failure(FailureKind::Unavailable)));
     bench.pass(ms(100));
-    bench.answer("Watch", Ok(Answer::Lock(held(8, "ours"))));
+    bench.answer(Kind::AnyWatch, Ok(Answer::Lock(held(8, "ours"))));
     assert!(!bench.leads(), "a hint is no proof");
     bench.answer_read(held(8, "ours"));
     assert!(bench.leads());
@@ -361,7 +372,7 @@ fn a_late_acquire_is_found_by_the_watch() {
 fn an_answer_nobody_waits_for_changes_nothing() {
     let mut bench = Bench::leader(LeaseTerms::managed(D, T));
     bench.pass(ms(334));
-    let confirm = bench.remove("Read").unwrap();
+    let confirm = bench.remove(Kind::Read).unwrap();
     bench.step(Event::Completed {
         op: confirm,
         result: Err(failure(FailureKind::Unavailable)),
@@ -385,7 +396,7 @@ fn a_renewal_proves_nothing() {
     let mut bench = Bench::leader(LeaseTerms::managed(ms(9000), T));
     bench.pass(ms(3400));
     let lease = bench.lease();
-    bench.answer("RenewSession", Ok(Answer::Done));
+    bench.answer(Kind::RenewSession, Ok(Answer::Done));
     assert_eq!(bench.lease(), lease);
 }
 
@@ -393,10 +404,10 @@ fn a_renewal_proves_nothing() {
 fn a_session_gone_is_the_end_of_leading_at_once() {
     let mut bench = Bench::leader(LeaseTerms::managed(ms(9000), T));
     bench.pass(ms(3400));
-    bench.answer("RenewSession", Err(failure(FailureKind::SessionGone)));
+    bench.answer(Kind::RenewSession, Err(failure(FailureKind::SessionGone)));
     assert_eq!(bench.machine.status().phase, Phase::Resigning);
     assert!(
-        bench.asks("DestroySession"),
+        bench.asks(Kind::DestroySession),
         "should the news be false, it must not keep the lock"
     );
     assert_eq!(bench.machine.status().ending, Some(Ending::SessionGone));
@@ -407,15 +418,15 @@ fn a_session_gone_is_the_end_of_leading_at_once() {
 fn a_session_whose_creation_was_not_answered_is_looked_for_before_another_is_made() {
     let mut bench = Bench::start(LeaseTerms::companion(D, T));
     bench.answer_read(missing(5));
-    bench.answer("CreateSession", Err(failure(FailureKind::Unavailable)));
+    bench.answer(Kind::CreateSession, Err(failure(FailureKind::Unavailable)));
     bench.pass(ms(100));
-    assert!(bench.asks("FindSession") && !bench.asks("CreateSession"));
+    assert!(bench.asks(Kind::FindSession) && !bench.asks(Kind::CreateSession));
     bench.answer(
-        "FindSession",
+        Kind::FindSession,
         Ok(Answer::Found(Some(SessionId::new("ours")))),
     );
     assert_eq!(bench.machine.status().session, Some(SessionId::new("ours")));
-    assert!(bench.asks("RenewSession"), "nobody knows how old it is");
+    assert!(bench.asks(Kind::RenewSession), "nobody knows how old it is");
 }
 
 #[test]
@@ -423,11 +434,14 @@ fn a_missing_or_critical_check_is_waited_for() {
     let mut bench = Bench::start(LeaseTerms::companion(D, T));
     bench.answer_read(missing(5));
     for kind in [FailureKind::CheckMissing, FailureKind::CheckCritical] {
-        bench.answer("CreateSession", Err(failure(kind)));
+        bench.answer(Kind::CreateSession, Err(failure(kind)));
         assert_eq!(bench.machine.status().trouble.unwrap().kind, kind);
         bench.pass(ms(1000));
     }
-    bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("ours"))));
+    bench.answer(
+        Kind::CreateSession,
+        Ok(Answer::Created(SessionId::new("ours"))),
+    );
     assert_eq!(bench.machine.status().phase, Phase::Standby);
     assert_eq!(bench.machine.status().trouble, None);
 }
@@ -444,14 +458,14 @@ fn of_all_refusals_of_a_session_only_that_for_a_critical_check_is_a_sign_of_life
         params.options.liveness_ttl = Some(D);
         let mut bench = Bench::of(params);
         bench.answer_read(missing(5));
-        bench.answer("RegisterLivenessCheck", Ok(Answer::Done));
+        bench.answer(Kind::RegisterLivenessCheck, Ok(Answer::Done));
         let mut passes = 0;
         for _ in 0..10 {
-            if bench.asks("CreateSession") {
-                bench.answer("CreateSession", Err(failure(kind)));
+            if bench.asks(Kind::CreateSession) {
+                bench.answer(Kind::CreateSession, Err(failure(kind)));
             }
-            if bench.asks("PassLivenessCheck") {
-                bench.answer("PassLivenessCheck", Ok(Answer::Done));
+            if bench.asks(Kind::PassLivenessCheck) {
+                bench.answer(Kind::PassLivenessCheck, Ok(Answer::Done));
                 passes += 1;
             }
             bench.pass(ms(1000));
@@ -466,9 +480,9 @@ fn a_host_that_cannot_hold_the_address_does_not_campaign() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.blocked();
     bench.answer_read(released(6));
-    assert!(!bench.asks("Acquire"));
+    assert!(!bench.asks(Kind::Acquire));
     bench.off();
-    assert!(bench.asks("Acquire"));
+    assert!(bench.asks(Kind::Acquire));
 }
 
 #[test]
@@ -476,13 +490,16 @@ fn a_leader_that_cannot_hold_the_address_releases_and_lets_others_go_first() {
     let mut bench = Bench::leader(LeaseTerms::managed(D, T));
     bench.blocked();
     bench.off();
-    bench.answer("Release", Ok(Answer::Done));
-    bench.answer("DestroySession", Ok(Answer::Done));
-    bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("next"))));
+    bench.answer(Kind::Release, Ok(Answer::Done));
+    bench.answer(Kind::DestroySession, Ok(Answer::Done));
+    bench.answer(
+        Kind::CreateSession,
+        Ok(Answer::Created(SessionId::new("next"))),
+    );
     bench.answer_read(released(9));
-    assert!(!bench.asks("Acquire"));
+    assert!(!bench.asks(Kind::Acquire));
     bench.pass(ms(2000));
-    assert!(bench.asks("Acquire"));
+    assert!(bench.asks(Kind::Acquire));
 }
 
 /// This host has started since somebody wrote over the key. The session that held it was a
@@ -495,31 +512,31 @@ fn a_lock_that_was_written_over_before_is_known_by_its_holder() {
         if let LockState::Held { by, .. } = &mut key.state {
             *by = SessionId::new(holder);
         }
-        bench.answer("Watch {", Ok(Answer::Lock(key)));
-        bench.answer("Watch {", Ok(Answer::Lock(not_a_lock(10))));
-        assert_eq!(bench.asks("MarkAbandoned"), is_lock);
+        bench.answer(Kind::Watch, Ok(Answer::Lock(key)));
+        bench.answer(Kind::Watch, Ok(Answer::Lock(not_a_lock(10))));
+        assert_eq!(bench.asks(Kind::MarkAbandoned), is_lock);
     }
 }
 
 #[test]
 fn a_key_written_over_is_set_right_once() {
     let mut bench = Bench::leader(LeaseTerms::managed(D, T));
-    bench.answer("Watch", Ok(Answer::Lock(overwritten(9))));
+    bench.answer(Kind::AnyWatch, Ok(Answer::Lock(overwritten(9))));
     bench.answer_read(overwritten(9));
     assert!(bench.leads(), "the lock is still ours");
-    assert!(bench.asks("Restore"));
-    bench.answer("Restore", Ok(Answer::Done));
+    assert!(bench.asks(Kind::Restore));
+    bench.answer(Kind::Restore, Ok(Answer::Done));
     bench.pass(ms(334));
     bench.answer_read(held(10, "ours"));
     bench.pass(ms(330));
-    assert!(!bench.asks("Restore"));
+    assert!(!bench.asks(Kind::Restore));
     assert_eq!(bench.machine.status().overwritten, 1);
 }
 
 #[test]
 fn a_key_deleted_under_a_leader_ends_its_term_and_is_waited_out_even_by_itself() {
     let mut bench = Bench::leader(LeaseTerms::managed(D, T));
-    bench.answer("Watch", Ok(Answer::Lock(missing(9))));
+    bench.answer(Kind::AnyWatch, Ok(Answer::Lock(missing(9))));
     bench.answer_read(missing(9));
     assert!(!bench.leads());
     assert_eq!(bench.machine.status().ending, Some(Ending::KeyDeleted));
@@ -532,7 +549,7 @@ fn a_companion_leads_for_the_ttl_without_any_address() {
     assert_eq!(bench.machine.vip_order(), None);
     assert_eq!(bench.lease().end(), bench.now + (T - ms(150)));
     bench.step(Event::Stop);
-    assert!(bench.asks("Release"), "there is no address to wait for");
+    assert!(bench.asks(Kind::Release), "there is no address to wait for");
 }
 
 #[test]
@@ -540,7 +557,7 @@ fn a_stop_that_cannot_reach_consul_ends_by_itself() {
     let mut bench = Bench::standby(LeaseTerms::companion(D, T));
     bench.step(Event::Stop);
     for _ in 0..2 {
-        bench.answer("DestroySession", Err(failure(FailureKind::Unavailable)));
+        bench.answer(Kind::DestroySession, Err(failure(FailureKind::Unavailable)));
         bench.pass(ms(200));
     }
     assert_eq!(

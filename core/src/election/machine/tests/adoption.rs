@@ -9,8 +9,14 @@ fn a_session_of_the_process_before_is_found_proven_and_leads_on() {
     assert_eq!(target(&bench), VipTarget::Kept);
     bench.on();
     let found = Ok(Answer::Found(Some(SessionId::new("ours"))));
-    bench.answer("FindSession { name: \"before-0\"", found);
-    assert!(bench.asks("Renew") && !bench.leads());
+    bench.answer(
+        Call::FindSession {
+            name: "before-0".into(),
+            id: Some(SessionId::new("ours")),
+        },
+        found,
+    );
+    assert!(bench.asks(Kind::RenewSession) && !bench.leads());
     assert_eq!(target(&bench), VipTarget::Kept);
     bench.now = bench.now + ms(20);
     bench.answer_read(held(9, "ours"));
@@ -24,7 +30,10 @@ fn an_adopted_session_that_does_not_hold_the_lock_costs_the_address() {
     for answer in [held(9, "theirs"), missing(9), abandoned(9), released(9)] {
         let mut bench = Bench::after(LeaseTerms::managed(D, T), adoptable());
         bench.on();
-        bench.answer("Find", Ok(Answer::Found(Some(SessionId::new("ours")))));
+        bench.answer(
+            Kind::FindSession,
+            Ok(Answer::Found(Some(SessionId::new("ours")))),
+        );
         bench.answer_read(answer.clone());
         let target = bench.machine.vip_order().unwrap().target;
         assert_eq!(target, VipTarget::Absent, "{answer:?}");
@@ -36,11 +45,11 @@ fn a_recorded_session_that_is_another_one_is_left_alone() {
     for found in [None, Some(SessionId::new("somebody's"))] {
         let mut bench = Bench::after(LeaseTerms::managed(D, T), adoptable());
         bench.on();
-        bench.answer("Find", Ok(Answer::Found(found)));
+        bench.answer(Kind::FindSession, Ok(Answer::Found(found)));
         let target = bench.machine.vip_order().unwrap().target;
         assert_eq!(target, VipTarget::Absent);
         bench.off();
-        assert!(bench.asks("Read") && !bench.asks("Destroy"));
+        assert!(bench.asks(Kind::Read) && !bench.asks(Kind::DestroySession));
     }
 }
 
@@ -53,7 +62,7 @@ fn an_address_that_the_kernel_might_not_end_in_time_is_off_before_adopting() {
         let bench = Bench::after(terms, adoptable());
         let target = bench.machine.vip_order().unwrap().target;
         assert_eq!(target, VipTarget::Absent);
-        assert!(bench.asks("Find"));
+        assert!(bench.asks(Kind::FindSession));
     }
 }
 
@@ -67,12 +76,23 @@ fn a_leftover_is_destroyed_before_another_session_is_made() {
     let mut bench = Bench::after(LeaseTerms::managed(D, T), before);
     bench.off();
     bench.answer_read(missing(5));
-    assert!(bench.asks("FindSession { name: \"before-0\", id: Some(old)") && !bench.asks("Create"));
-    bench.answer("Find", Err(failure(FailureKind::Unavailable)));
+    assert!(
+        bench.asks(Call::FindSession {
+            name: "before-0".into(),
+            id: Some(SessionId::new("old"))
+        }) && !bench.asks(Kind::CreateSession)
+    );
+    bench.answer(Kind::FindSession, Err(failure(FailureKind::Unavailable)));
     bench.pass(ms(1000));
-    bench.answer("Find", Ok(Answer::Found(Some(SessionId::new("old")))));
-    bench.answer("DestroySession(old)", Ok(Answer::Done));
-    assert!(bench.asks("Create"));
+    bench.answer(
+        Kind::FindSession,
+        Ok(Answer::Found(Some(SessionId::new("old")))),
+    );
+    bench.answer(
+        Call::DestroySession(SessionId::new("old")),
+        Ok(Answer::Done),
+    );
+    assert!(bench.asks(Kind::CreateSession));
 }
 
 #[test]
@@ -80,9 +100,9 @@ fn a_session_is_remembered_before_it_is_asked_for_and_spent_before_its_release()
     let mut bench = Bench::leader(LeaseTerms::managed(D, T));
     bench.step(Event::Stop);
     bench.off();
-    assert!(bench.asks("Release"));
-    bench.answer("Release", Ok(Answer::Done));
-    bench.answer("Destroy", Ok(Answer::Done));
+    assert!(bench.asks(Kind::Release));
+    bench.answer(Kind::Release, Ok(Answer::Done));
+    bench.answer(Kind::DestroySession, Ok(Answer::Done));
     let name = || "vip-elector key-0".to_owned();
     let session = || SessionId::new("ours");
     assert_eq!(
@@ -108,6 +128,6 @@ fn where_spent_cannot_be_remembered_nothing_is_released_but_the_session_destroye
     bench.remembers = false;
     bench.step(Event::Stop);
     bench.off();
-    assert!(!bench.asks("Release"));
-    assert!(bench.asks("Destroy"));
+    assert!(!bench.asks(Kind::Release));
+    assert!(bench.asks(Kind::DestroySession));
 }

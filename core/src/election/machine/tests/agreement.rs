@@ -33,7 +33,7 @@ pub(super) fn group(index: u64, hosts: &[Host]) -> GroupRead {
 
 fn show(bench: &mut Bench, read: GroupRead) {
     bench.pass(ms(200));
-    bench.answer("WatchGroup", Ok(Answer::Group(read)));
+    bench.answer(Kind::WatchGroup, Ok(Answer::Group(read)));
 }
 
 /// Returns a standby with the addresses 1 and 2 that has seen its leader go, and these hosts stay.
@@ -49,8 +49,8 @@ fn after(leader: Option<&[u8]>, others: &[Host], lock: LockRead) -> Bench {
         show(&mut bench, group(7, &[("theirs", leader)]));
     }
     show(&mut bench, group(8, others));
-    bench.answer("Watch {", Ok(Answer::Lock(lock.clone())));
-    if bench.asks("Read") {
+    bench.answer(Kind::Watch, Ok(Answer::Lock(lock.clone())));
+    if bench.asks(Kind::Read) {
         bench.answer_read(lock);
     }
     bench
@@ -74,9 +74,9 @@ fn only_a_host_without_an_address_of_the_last_leader_lets_others_go_first() {
         for lock in [released(9), left(9, "web2", None)] {
             let mut bench = after(leader, others, lock);
             bench.pass(D + ms(10));
-            assert_eq!(!bench.asks("Acquire"), waits, "{leader:?} {others:?}");
+            assert_eq!(!bench.asks(Kind::Acquire), waits, "{leader:?} {others:?}");
             bench.pass(T);
-            assert!(bench.asks("Acquire"), "none of the others could");
+            assert!(bench.asks(Kind::Acquire), "none of the others could");
         }
     }
 }
@@ -86,9 +86,9 @@ fn it_leads_as_soon_as_the_last_of_the_others_has_gone() {
     let mut bench = after(Some(&[9]), &[("web3", &[9])], released(9));
     let said = bench.machine.status().mismatch.unwrap();
     assert_eq!((said.ours, said.theirs), (vips(&[1, 2]), vips(&[9])));
-    assert!(!bench.asks("Acquire"));
+    assert!(!bench.asks(Kind::Acquire));
     show(&mut bench, group(10, &[]));
-    assert!(bench.asks("Acquire"));
+    assert!(bench.asks(Kind::Acquire));
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn a_voter_learns_the_addresses_from_the_list_and_frees_the_lock_for_a_host_that
     read.vips.of_list = vips(&[9]);
     show(&mut bench, read);
     bench.pass(D + ms(400));
-    assert!(bench.asks("Free") && !bench.asks("Acquire"));
+    assert!(bench.asks(Kind::Free) && !bench.asks(Kind::Acquire));
 }
 
 #[test]

@@ -54,7 +54,7 @@ impl Site {
                 if let Call::Change(Change::SetVoters { voters, .. }) = call {
                     self.number = voters.as_ref().map(|list| list.number);
                     (self.index, self.list) = (self.index + 1, voters);
-                    self.bench.answer("SetVoters", Ok(Answer::Done));
+                    self.bench.answer(Kind::SetVoters, Ok(Answer::Done));
                 }
             }
             self.prove(hosts);
@@ -63,7 +63,7 @@ impl Site {
 
     fn prove(&mut self, hosts: &[u8]) {
         silence(&mut self.bench, ms(100), hosts);
-        if self.bench.asks("Read") {
+        if self.bench.asks(Kind::Read) {
             self.bench.answer_read(match self.number {
                 Some(number) => guarded(self.index, "ours", number),
                 None => held(self.index, "ours"),
@@ -81,7 +81,7 @@ impl Site {
 fn a_warned_leader_goes_on_alone_until_before_an_unlisted_host_may_lead() {
     let mut site = Site::alone();
     assert_eq!(site.listed(), ["web1"]);
-    assert!(site.bench.asks("DropSwitchover"));
+    assert!(site.bench.asks(Kind::DropSwitchover));
     site.bench.pass(UNLISTED_WAIT - ms(10_000));
     assert!(site.bench.leads());
     site.bench.pass(ms(4_000));
@@ -105,7 +105,7 @@ fn a_lone_list_counts_only_once_the_store_has_confirmed_it() {
     (0..20).for_each(|_| site.prove(&[]));
     assert_eq!(written(&site.bench).unwrap().1, ["web1"]);
     site.bench.pass(D);
-    assert!(!site.bench.leads() && !site.bench.asks("DropSwitchover"));
+    assert!(!site.bench.leads() && !site.bench.asks(Kind::DropSwitchover));
 }
 
 #[test]
@@ -113,9 +113,9 @@ fn beside_a_voter_the_warning_is_answered_once_the_list_lacks_the_host_that_stop
     let mut site = Site::backed();
     site.warn();
     site.run(ms(1_000), &[2]);
-    assert!(!site.bench.asks("DropSwitchover"));
+    assert!(!site.bench.asks(Kind::DropSwitchover));
     site.run(ms(2_000), &[2]);
-    assert!(site.bench.asks("DropSwitchover"));
+    assert!(site.bench.asks(Kind::DropSwitchover));
     assert_eq!(site.listed(), ["web1", "web2"]);
     site.run(ms(4_000), &[]);
     assert_eq!(site.list, None);
@@ -148,7 +148,7 @@ fn a_lone_leader_outlasts_its_session_but_not_its_service() {
     bench.pass(ms(1_500));
     bench.answer_read(left(index + 1, "web1", number));
     bench.pass(D * 2);
-    assert!(bench.leads() && bench.asks("DestroySession"));
+    assert!(bench.leads() && bench.asks(Kind::DestroySession));
     bench.step(Event::Health(Health::Bad("it is ill".to_owned())));
     assert!(!bench.leads());
 }
@@ -157,7 +157,7 @@ fn a_lone_leader_outlasts_its_session_but_not_its_service() {
 fn a_warning_is_deleted_again_if_the_store_has_not_answered() {
     let mut site = Site::alone();
     site.bench
-        .answer("DropSwitchover", Err(failure(FailureKind::Unavailable)));
+        .answer(Kind::DropSwitchover, Err(failure(FailureKind::Unavailable)));
     site.run(ms(2_000), &[]);
-    assert!(site.bench.asks("DropSwitchover"));
+    assert!(site.bench.asks(Kind::DropSwitchover));
 }

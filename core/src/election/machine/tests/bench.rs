@@ -67,10 +67,13 @@ impl Bench {
         let mut bench = Self::of(params);
         bench.off();
         bench.answer_read(held(5, "theirs"));
-        if bench.asks("RegisterLivenessCheck") {
-            bench.answer("RegisterLivenessCheck", Ok(Answer::Done));
+        if bench.asks(Kind::RegisterLivenessCheck) {
+            bench.answer(Kind::RegisterLivenessCheck, Ok(Answer::Done));
         }
-        bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("ours"))));
+        bench.answer(
+            Kind::CreateSession,
+            Ok(Answer::Created(SessionId::new("ours"))),
+        );
         bench.answer_read(held(5, "theirs"));
         bench.answer_group(6, candidates, None);
         bench
@@ -91,8 +94,8 @@ impl Bench {
 
     /// Lets a standby take the lock that its leader has released.
     pub(super) fn elected(mut self) -> Self {
-        self.answer("Watch {", Ok(Answer::Lock(released(7))));
-        self.answer("Acquire", Ok(Answer::Done));
+        self.answer(Kind::Watch, Ok(Answer::Lock(released(7))));
+        self.answer(Kind::Acquire, Ok(Answer::Done));
         self.on();
         assert!(self.leads());
         self
@@ -123,7 +126,10 @@ impl Bench {
         let mut bench = Self::start(terms);
         bench.off();
         bench.answer_read(held(5, "theirs"));
-        bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("ours"))));
+        bench.answer(
+            Kind::CreateSession,
+            Ok(Answer::Created(SessionId::new("ours"))),
+        );
         bench
     }
 
@@ -131,7 +137,7 @@ impl Bench {
     pub(super) fn leader(terms: LeaseTerms) -> Self {
         let mut bench = Self::standby(terms);
         bench.answer_read(released(6));
-        bench.answer("Acquire", Ok(Answer::Done));
+        bench.answer(Kind::Acquire, Ok(Answer::Done));
         assert!(bench.leads());
         bench.on();
         bench
@@ -148,10 +154,9 @@ impl Bench {
         *terms = rule.map_or(*terms, |rule| terms.breaking(rule));
     }
 
-    /// Forgets the requests whose name starts with `name`, as if their answers were lost.
-    pub(super) fn lose(&mut self, name: &str) {
-        self.under_way
-            .retain(|(_, call)| !call_name(call).starts_with(name));
+    /// Forgets the selected requests, as if their answers were lost.
+    pub(super) fn lose(&mut self, request: impl Selector) {
+        self.under_way.retain(|(_, call)| !request.selects(call));
     }
 
     /// Passes an event on. A datagram that says that it comes at the end of time comes now.
@@ -203,17 +208,18 @@ impl Bench {
         self.step(Event::DeadlineReached);
     }
 
-    /// Answers the request under way whose name starts with `name`, or that is sent within 50 ms.
-    pub(super) fn answer(&mut self, name: &str, result: Result<Answer, Failure>) {
-        if !self.asks(name) {
+    /// Answers the selected request, which is in flight or is sent within 50 ms.
+    pub(super) fn answer(&mut self, request: impl Selector, result: Result<Answer, Failure>) {
+        if !self.asks(request.clone()) {
             self.pass(ms(50));
         }
-        let op = self.remove(name).expect(name);
+        let op = self.remove(request.clone());
+        let op = op.unwrap_or_else(|| panic!("no {request:?} among {:?}", self.under_way));
         self.step(Event::Completed { op, result });
     }
 
     pub(super) fn answer_read(&mut self, key: LockRead) {
-        self.answer("Read", Ok(Answer::Lock(key)));
+        self.answer(Kind::Read, Ok(Answer::Lock(key)));
     }
 
     pub(super) fn answer_group(
@@ -227,7 +233,7 @@ impl Bench {
             request,
             ..fixtures::group_read(candidates)
         };
-        self.answer("WatchGroup", Ok(Answer::Group(read)));
+        self.answer(Kind::WatchGroup, Ok(Answer::Group(read)));
     }
 
     pub(super) fn answer_drained(
@@ -241,21 +247,19 @@ impl Bench {
             drained: drained.iter().map(ToString::to_string).collect(),
             ..fixtures::group_read(candidates)
         };
-        self.answer("WatchGroup", Ok(Answer::Group(read)));
+        self.answer(Kind::WatchGroup, Ok(Answer::Group(read)));
     }
 
-    pub(super) fn remove(&mut self, name: &str) -> Option<OpId> {
+    pub(super) fn remove(&mut self, request: impl Selector) -> Option<OpId> {
         let at = self
             .under_way
             .iter()
-            .position(|(_, call)| call_name(call).starts_with(name))?;
+            .position(|(_, call)| request.selects(call))?;
         Some(self.under_way.remove(at).0)
     }
 
-    pub(super) fn asks(&self, name: &str) -> bool {
-        self.under_way
-            .iter()
-            .any(|(_, call)| call_name(call).starts_with(name))
+    pub(super) fn asks(&self, request: impl Selector) -> bool {
+        self.under_way.iter().any(|(_, call)| request.selects(call))
     }
 
     pub(super) fn report(&mut self, held: bool, blocker: Option<Blocker>) {
@@ -293,12 +297,4 @@ impl Bench {
         }
         panic!("not leading: {status:?}");
     }
-}
-
-/// A call as its variant is written, a change without what wraps it.
-fn call_name(call: &Call) -> String {
-    if let Call::Change(change) = call {
-        return format!("{change:?}");
-    }
-    format!("{call:?}")
 }

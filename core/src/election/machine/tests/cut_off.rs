@@ -12,7 +12,7 @@ fn leader(candidates: Vec<Candidate>) -> Bench {
         ..vouching()
     };
     let mut bench = Bench::leading(options, candidates);
-    bench.answer("RegisterCandidate", Ok(Answer::Done));
+    bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
     bench
 }
 
@@ -40,8 +40,8 @@ fn a_leader_that_nobody_answers_leads_on_but_is_no_candidate() {
         bench.step(Event::Neighbours(found));
         confirmed_for(&mut bench, 500);
         assert!(bench.leads());
-        assert_eq!(bench.asks("UnregisterCandidate"), is_cut_off);
-        bench.answer("RenewSession", Err(failure(FailureKind::SessionGone)));
+        assert_eq!(bench.asks(Kind::UnregisterCandidate), is_cut_off);
+        bench.answer(Kind::RenewSession, Err(failure(FailureKind::SessionGone)));
         assert_eq!(
             bench.leads(),
             !is_cut_off,
@@ -73,7 +73,7 @@ fn standby(is_leader_cut_off: bool) -> Bench {
             ..voter(2)
         }),
     }
-    bench.answer("WatchGroup", Ok(Answer::Group(read)));
+    bench.answer(Kind::WatchGroup, Ok(Answer::Group(read)));
     bench
 }
 
@@ -86,11 +86,11 @@ fn deposes(bench: &mut Bench, hears: bool, found: impl Fn(Timestamp) -> Neighbou
         if std::mem::take(&mut bench.asked_neighbours) > 0 {
             bench.step(Event::Neighbours(found(bench.now)));
         }
-        if bench.asks("Read") {
+        if bench.asks(Kind::Read) {
             bench.answer_read(held(5, "theirs"));
         }
     }
-    bench.asks("Depose")
+    bench.asks(Kind::Depose)
 }
 
 #[test]
@@ -125,10 +125,13 @@ fn heartbeats_on_another_network_do_not_keep_a_leader_whose_address_is_silent() 
 fn a_late_answer_leaves_a_leader_without_a_session_no_deadline_that_it_cannot_meet() {
     let mut bench = leader(all());
     confirmed_for(&mut bench, 5_200);
-    bench.answer("RenewSession", Err(failure(FailureKind::SessionGone)));
+    bench.answer(Kind::RenewSession, Err(failure(FailureKind::SessionGone)));
     bench.step(Event::Neighbours(Neighbours::Nobody));
-    bench.answer("DestroySession", Ok(Answer::Done));
-    bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("next"))));
+    bench.answer(Kind::DestroySession, Ok(Answer::Done));
+    bench.answer(
+        Kind::CreateSession,
+        Ok(Answer::Created(SessionId::new("next"))),
+    );
     bench.now = bench.now + ms(1_100);
     bench.step(Event::DeadlineReached);
     assert!(bench.leads() && bench.machine.deadline().unwrap().0 > bench.now);
@@ -146,11 +149,14 @@ fn a_leader_that_is_deposed_before_it_has_looked_does_so_then() {
 #[test]
 fn an_entry_that_was_written_in_spite_of_an_error_is_deleted_too() {
     let mut bench = Bench::with(vouching(), Vec::new());
-    bench.answer("RegisterCandidate", Err(failure(FailureKind::Unavailable)));
+    bench.answer(
+        Kind::RegisterCandidate,
+        Err(failure(FailureKind::Unavailable)),
+    );
     bench.step(Event::Neighbours(Neighbours::Nobody));
     bench.pass(ms(1_000));
     bench.answer_group(9, all(), None);
-    assert!(bench.asks("UnregisterCandidate"));
+    assert!(bench.asks(Kind::UnregisterCandidate));
 }
 
 #[test]

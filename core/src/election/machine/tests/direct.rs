@@ -65,7 +65,7 @@ fn a_kernel_that_keeps_to_a_longer_lease_is_not_enough() {
     }
     bench.answer_read(held(8, "ours"));
     let (number, _) = written(&bench).unwrap();
-    bench.answer("SetVoters", Ok(Answer::Done));
+    bench.answer(Kind::SetVoters, Ok(Answer::Done));
     bench.answer_read(guarded(9, "ours", number));
     silence(&mut bench, ms(200), &[2, 3]);
     assert_eq!(bench.lease().terms().lock_delay(), DIRECT_LOCK_DELAY);
@@ -99,7 +99,7 @@ fn calm_at(bench: &mut Bench, read: LockRead, time: Duration, hosts: &[u8]) {
     let end = bench.now + time;
     while bench.now < end {
         silence(bench, ms(100), hosts);
-        while bench.asks("Read") {
+        while bench.asks(Kind::Read) {
             bench.answer_read(read.clone());
         }
     }
@@ -113,8 +113,8 @@ fn seen(bench: &Bench) -> (Duration, Option<LongLeaseReason>) {
 /// Lets the store carry out the list that is on its way, and show it at this index. Returns its number.
 fn confirm_list(bench: &mut Bench, index: u64) -> ListNumber {
     let (number, _) = written(bench).expect("a list");
-    bench.answer("SetVoters", Ok(Answer::Done));
-    while !bench.asks("Read") {
+    bench.answer(Kind::SetVoters, Ok(Answer::Done));
+    while !bench.asks(Kind::Read) {
         silence(bench, ms(100), &[2, 3]);
     }
     bench.answer_read(guarded(index, "ours", number));
@@ -144,7 +144,7 @@ fn a_read_beside_a_direct_list_gives_no_lease() {
     let end = bench.lease().end();
     while bench.now < end.before(ms(20)) {
         bench.pass(ms(10));
-        while bench.asks("Read") {
+        while bench.asks(Kind::Read) {
             bench.answer_read(guarded(10, "ours", number));
         }
     }
@@ -161,8 +161,8 @@ fn one_write_gives_a_leader_that_misses_a_voter_its_long_lease() {
         (DIRECT_LOCK_DELAY, Some(LongLeaseReason::MissedVoter))
     );
     let (long, _) = written(&bench).unwrap();
-    bench.lose("Read");
-    bench.answer("SetVoters", Ok(Answer::Done));
+    bench.lose(Kind::Read);
+    bench.answer(Kind::SetVoters, Ok(Answer::Done));
     assert!(bench.lease().left(bench.now) > D - ms(300));
     // The list is direct again after a second with all answers.
     for (time, lock_delay) in [(ms(700), D), (ms(500), DIRECT_LOCK_DELAY)] {
@@ -176,9 +176,9 @@ fn a_leader_writes_for_each_host_that_falls_silent() {
     let (mut bench, _) = direct_leader();
     silence(&mut bench, ms(400), &[2]);
     let (long, _) = written(&bench).unwrap();
-    bench.answer("SetVoters", Ok(Answer::Done));
+    bench.answer(Kind::SetVoters, Ok(Answer::Done));
     calm_at(&mut bench, guarded(11, "ours", long), ms(500), &[2]);
-    assert!(!bench.asks("SetVoters"));
+    assert!(!bench.asks(Kind::SetVoters));
     calm_at(&mut bench, guarded(11, "ours", long), ms(500), &[]);
     assert_eq!(announced(&bench), Some(D));
 }
@@ -197,7 +197,7 @@ fn the_status_names_a_candidate_that_does_not_answer() {
 fn a_lease_that_has_run_out_comes_back_only_by_a_write() {
     let (mut bench, number) = direct_leader();
     bench.pass(bench.lease().left(bench.now));
-    for request in ["Read", "SetVoters"] {
+    for request in [Kind::Read, Kind::SetVoters] {
         bench.lose(request);
     }
     bench.sent.clear();
@@ -207,7 +207,7 @@ fn a_lease_that_has_run_out_comes_back_only_by_a_write() {
     assert!(!bench.sent.is_empty() && bench.sent.iter().all(asks_nothing));
     bench.answer_read(guarded(10, "ours", number));
     assert!(!bench.leads());
-    bench.answer("SetVoters", Ok(Answer::Done));
+    bench.answer(Kind::SetVoters, Ok(Answer::Done));
     assert_eq!(bench.lease().terms().lock_delay(), D);
 }
 
@@ -215,11 +215,11 @@ fn a_lease_that_has_run_out_comes_back_only_by_a_write() {
 #[test]
 fn a_list_that_was_lost_and_is_no_longer_wanted_is_made_void() {
     let (mut bench, number) = announcing();
-    bench.answer("SetVoters", Err(failure(FailureKind::Unavailable)));
+    bench.answer(Kind::SetVoters, Err(failure(FailureKind::Unavailable)));
     calm(&mut bench, number, ms(500), &[2]);
     assert_eq!(announced(&bench), Some(D));
     assert_eq!(bench.lease().terms().lock_delay(), DIRECT_LOCK_DELAY);
-    bench.answer("SetVoters", Ok(Answer::Done));
+    bench.answer(Kind::SetVoters, Ok(Answer::Done));
     assert_eq!(bench.lease().terms().lock_delay(), D);
 }
 
@@ -232,9 +232,9 @@ fn a_leader_proves_its_first_list_at_once() {
     }
     bench.answer_read(held(8, "ours"));
     assert_eq!(announced(&bench), Some(D));
-    assert!(!bench.asks("Read"));
-    bench.answer("SetVoters", Ok(Answer::Done));
-    assert!(bench.asks("Read"));
+    assert!(!bench.asks(Kind::Read));
+    bench.answer(Kind::SetVoters, Ok(Answer::Done));
+    assert!(bench.asks(Kind::Read));
 }
 
 #[test]
@@ -255,7 +255,7 @@ fn a_voter_that_is_listed_before_the_fence_stands_does_not_delay_the_direct_list
     let mut bench = leading_beside_voters(terms());
     silence(&mut bench, ms(400), &[2]);
     bench.answer_read(held(8, "ours"));
-    bench.lose("Read");
+    bench.lose(Kind::Read);
     bench.step(vouches(3, bench.now));
     confirm_list(&mut bench, 9);
     assert_eq!(announced(&bench), Some(D));
@@ -267,7 +267,7 @@ fn a_voter_that_is_listed_before_the_fence_stands_does_not_delay_the_direct_list
 #[test]
 fn a_direct_list_that_fails_is_not_sent_again_at_once() {
     let (mut bench, number) = announcing();
-    bench.answer("SetVoters", Err(failure(FailureKind::Unavailable)));
+    bench.answer(Kind::SetVoters, Err(failure(FailureKind::Unavailable)));
     calm(&mut bench, number, ms(300), &[2, 3]);
     fenced(&mut bench);
     assert_eq!(announced(&bench), None);
@@ -277,7 +277,7 @@ fn a_direct_list_that_fails_is_not_sent_again_at_once() {
 #[test]
 fn the_lease_stays_short_for_as_long_as_a_list_may_say_so() {
     let (mut bench, number) = announcing();
-    bench.answer("SetVoters", Err(failure(FailureKind::Unavailable)));
+    bench.answer(Kind::SetVoters, Err(failure(FailureKind::Unavailable)));
     // Nobody can vouch any more.
     let old = super::takeover::candidate("old", 0);
     bench.answer_group(50, vec![super::takeover::ours(), old], None);
@@ -314,7 +314,7 @@ fn a_leader_that_stops_beside_silent_standbys_releases_the_lock() {
     calm(&mut bench, number, ms(700), &[]);
     bench.step(Event::Stop);
     bench.off();
-    assert!(bench.asks("Release") && !bench.asks("HandOver"));
+    assert!(bench.asks(Kind::Release) && !bench.asks(Kind::HandOver));
 }
 
 #[test]
@@ -323,7 +323,7 @@ fn a_switchover_to_a_silent_standby_waits_until_that_answers() {
     calm(&mut bench, number, ms(700), &[3]);
     let to = Some("web2".to_owned());
     bench.answer_group(20, all(), Some(Request { index: 20, to }));
-    assert!(bench.leads() && !bench.asks("DropSwitchover"));
+    assert!(bench.leads() && !bench.asks(Kind::DropSwitchover));
     bench.step(vouches(2, bench.now));
     assert!(!bench.leads());
 }

@@ -18,8 +18,8 @@ fn voter_among(hosts: &[(&str, u64)], is_direct: bool, drained: Vec<String>) -> 
     read.drained = drained;
     read.candidates[1].session = SessionId::new("theirs");
     read.voters.as_mut().unwrap().voters.is_direct = is_direct;
-    bench.answer("WatchGroup", Ok(Answer::Group(read)));
-    bench.answer("Watch {", Ok(Answer::Lock(guarded(7, "theirs", NUMBER))));
+    bench.answer(Kind::WatchGroup, Ok(Answer::Group(read)));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(guarded(7, "theirs", NUMBER))));
     bench.pass(ms(100));
     bench.step(heartbeat(bench.now.sequence()));
     bench
@@ -29,10 +29,10 @@ fn voter_among(hosts: &[(&str, u64)], is_direct: bool, drained: Vec<String>) -> 
 fn takes_over_after(bench: &mut Bench, index: u64) -> Option<u64> {
     (1..300).map(|step| step * 10).find(|_| {
         bench.pass(ms(10));
-        while bench.asks("Read") {
+        while bench.asks(Kind::Read) {
             bench.answer_read(guarded(index, "theirs", NUMBER));
         }
-        bench.asks("TakeOver")
+        bench.asks(Kind::TakeOver)
     })
 }
 
@@ -40,8 +40,8 @@ fn takes_over_after(bench: &mut Bench, index: u64) -> Option<u64> {
 fn it_takes_over_one_lock_delay_after_its_last_vouch_and_ends_no_session() {
     let mut bench = voter(true);
     assert_eq!(takes_over_after(&mut bench, 7), Some(860));
-    assert!(!bench.asks("Depose"));
-    bench.answer("TakeOver", Ok(Answer::Done));
+    assert!(!bench.asks(Kind::Depose));
+    bench.answer(Kind::TakeOver, Ok(Answer::Done));
     assert!(bench.leads());
 }
 
@@ -61,7 +61,7 @@ fn it_ends_no_session_when_it_sees_the_list_go_before_it_sees_the_new_holder() {
     for step in 0..80 {
         bench.pass(ms(10));
         bench.step(Event::Neighbours(Neighbours::Others(bench.now)));
-        while bench.asks("Read") {
+        while bench.asks(Kind::Read) {
             bench.answer_read(guarded(7, "theirs", NUMBER));
         }
         if step == 70 {
@@ -69,21 +69,21 @@ fn it_ends_no_session_when_it_sees_the_list_go_before_it_sees_the_new_holder() {
         }
     }
     bench.pass(ms(100));
-    assert!(!bench.asks("Depose"));
+    assert!(!bench.asks(Kind::Depose));
 }
 
 #[test]
 fn it_ends_no_session_when_a_watch_shows_its_takeover_before_the_answer_does() {
     let mut bench = voter(true);
-    while !bench.asks("TakeOver") {
+    while !bench.asks(Kind::TakeOver) {
         bench.pass(ms(10));
         bench.step(Event::Neighbours(Neighbours::Others(bench.now)));
-        while bench.asks("Read") {
+        while bench.asks(Kind::Read) {
             bench.answer_read(guarded(7, "theirs", NUMBER));
         }
     }
-    bench.answer("Watch {", Ok(Answer::Lock(held(8, "ours"))));
-    assert!(!bench.asks("Depose"));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(held(8, "ours"))));
+    assert!(!bench.asks(Kind::Depose));
 }
 
 #[test]
@@ -112,8 +112,8 @@ fn after_a_silence_of_everybody_a_leader_that_is_heard_has_a_lock_delay_to_write
     for (is_heard, expected) in [(false, 200), (true, 850)] {
         let mut bench = voter(true);
         bench.pass(ms(2_000));
-        bench.lose("Read");
-        while !bench.asks("Read") {
+        bench.lose(Kind::Read);
+        while !bench.asks(Kind::Read) {
             bench.pass(ms(10));
         }
         bench.answer_read(guarded(7, "theirs", NUMBER));
@@ -144,8 +144,8 @@ fn a_last_leader_that_is_back_goes_first_and_one_that_is_dead_holds_up_nobody() 
             read.candidates = candidates;
             Ok(Answer::Group(read))
         };
-        bench.answer("WatchGroup", group(8, vec![ours()]));
-        bench.answer("Watch {", Ok(Answer::Lock(left(8, "web2", Some(NUMBER)))));
+        bench.answer(Kind::WatchGroup, group(8, vec![ours()]));
+        bench.answer(Kind::Watch, Ok(Answer::Lock(left(8, "web2", Some(NUMBER)))));
         bench.answer_read(left(8, "web2", Some(NUMBER)));
         if is_heard {
             bench.step(heartbeat(0));
@@ -153,9 +153,9 @@ fn a_last_leader_that_is_back_goes_first_and_one_that_is_dead_holds_up_nobody() 
         let asks_after = (1..300).map(|step| step * 10).find(|passed| {
             bench.pass(ms(10));
             if is_back && *passed == 500 {
-                bench.answer("WatchGroup", group(9, all()));
+                bench.answer(Kind::WatchGroup, group(9, all()));
             }
-            bench.asks("Acquire")
+            bench.asks(Kind::Acquire)
         });
         assert_eq!(asks_after, Some(expected), "{is_heard}, {is_back}");
     }
@@ -182,8 +182,8 @@ fn a_last_leader_that_is_still_not_heard_gets_no_head_start() {
         for _ in 0..8 {
             bench.pass(ms(50));
         }
-        if !bench.asks("Read") {
-            bench.answer("Watch {", Ok(Answer::Lock(left(8, "web2", Some(NUMBER)))));
+        if !bench.asks(Kind::Read) {
+            bench.answer(Kind::Watch, Ok(Answer::Lock(left(8, "web2", Some(NUMBER)))));
         }
         bench.answer_read(left(8, "web2", Some(NUMBER)));
         if is_heard_again {
@@ -191,8 +191,8 @@ fn a_last_leader_that_is_still_not_heard_gets_no_head_start() {
         }
         let mut back = listing(9, NUMBER, &[("web2", 2), ("web1", 1)], DELAY);
         back.candidates = all();
-        bench.answer("WatchGroup", Ok(Answer::Group(back)));
+        bench.answer(Kind::WatchGroup, Ok(Answer::Group(back)));
         bench.pass(DELAY + ms(50));
-        assert_eq!(bench.asks("Acquire"), !has_head_start);
+        assert_eq!(bench.asks(Kind::Acquire), !has_head_start);
     }
 }

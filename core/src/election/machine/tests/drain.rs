@@ -12,7 +12,10 @@ fn before_the_first_look() -> Bench {
     });
     bench.off();
     bench.answer_read(released(5));
-    bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("ours"))));
+    bench.answer(
+        Kind::CreateSession,
+        Ok(Answer::Created(SessionId::new("ours"))),
+    );
     bench.answer_read(released(5));
     bench
 }
@@ -35,13 +38,16 @@ fn a_drained_leader_hands_over_and_says_why() {
 /// other candidate.
 fn drained_alone() -> Bench {
     let mut bench = Bench::leading(options(), vec![ours()]);
-    bench.answer("RegisterCandidate", Ok(Answer::Done));
+    bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
     bench.pass(ms(200));
     bench.answer_drained(8, vec![ours()], &["web1"]);
     bench.off();
-    bench.answer("Release", Ok(Answer::Done));
-    bench.answer("DestroySession", Ok(Answer::Done));
-    bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("next"))));
+    bench.answer(Kind::Release, Ok(Answer::Done));
+    bench.answer(Kind::DestroySession, Ok(Answer::Done));
+    bench.answer(
+        Kind::CreateSession,
+        Ok(Answer::Created(SessionId::new("next"))),
+    );
     bench.answer_read(released(20));
     bench
 }
@@ -51,10 +57,10 @@ fn a_drained_leader_gives_the_lock_up_where_nobody_else_is() {
     let mut bench = drained_alone();
     bench.answer_drained(21, vec![], &["web1"]);
     bench.pass(Duration::from_secs(60));
-    assert!(!bench.asks("Acquire") && !bench.asks("RegisterCandidate"));
+    assert!(!bench.asks(Kind::Acquire) && !bench.asks(Kind::RegisterCandidate));
     bench.answer_drained(22, vec![], &[]);
     assert!(
-        bench.asks("Acquire") && bench.asks("RegisterCandidate"),
+        bench.asks(Kind::Acquire) && bench.asks(Kind::RegisterCandidate),
         "resumed"
     );
     assert!(!bench.machine.status().drained);
@@ -64,37 +70,37 @@ fn a_drained_leader_gives_the_lock_up_where_nobody_else_is() {
 fn who_is_resumed_at_once_leads_at_once_where_nobody_else_is() {
     let mut bench = drained_alone();
     bench.answer_drained(21, vec![], &[]);
-    assert!(bench.asks("Acquire"));
+    assert!(bench.asks(Kind::Acquire));
 }
 
 #[test]
 fn a_drained_standby_leaves_the_candidates_and_comes_back() {
     let mut bench = Bench::with(options(), vec![]);
-    bench.answer("RegisterCandidate", Ok(Answer::Done));
+    bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
     bench.pass(ms(200));
     bench.answer_drained(7, others(), &["web1"]);
-    bench.answer("UnregisterCandidate", Ok(Answer::Done));
+    bench.answer(Kind::UnregisterCandidate, Ok(Answer::Done));
     let status = bench.machine.status();
     assert_eq!(status.health, Health::Bad("drained".into()));
     assert!(status.drained && !status.candidate);
     bench.pass(ms(200));
     bench.answer_drained(9, others(), &[]);
-    assert!(bench.asks("RegisterCandidate"));
+    assert!(bench.asks(Kind::RegisterCandidate));
 }
 
 #[test]
 fn nobody_asks_for_a_free_lock_before_it_has_looked() {
     let mut bench = before_the_first_look();
-    assert!(bench.asks("WatchGroup { index: 0"));
+    assert!(bench.asks(Call::WatchGroup { index: 0 }));
     bench.pass(ms(500));
-    assert!(!bench.asks("Acquire") && !bench.asks("RegisterCandidate"));
+    assert!(!bench.asks(Kind::Acquire) && !bench.asks(Kind::RegisterCandidate));
     assert_eq!(bench.machine.status().health, Health::Unknown);
     let mut drained = before_the_first_look();
     drained.answer_drained(6, vec![], &["web1"]);
     drained.pass(Duration::from_secs(60));
-    assert!(!drained.asks("Acquire") && !drained.asks("RegisterCandidate"));
+    assert!(!drained.asks(Kind::Acquire) && !drained.asks(Kind::RegisterCandidate));
     bench.answer_drained(6, vec![], &["web2"]);
-    assert!(bench.asks("Acquire") && bench.asks("RegisterCandidate"));
+    assert!(bench.asks(Kind::Acquire) && bench.asks(Kind::RegisterCandidate));
 }
 
 #[test]
@@ -102,38 +108,41 @@ fn a_session_that_is_new_looks_again_before_it_asks() {
     let mut bench = Bench::leading(options(), others());
     bench.step(Event::Health(Health::Bad("no answer".into())));
     bench.off();
-    bench.answer("HandOver", Ok(Answer::Done));
-    bench.answer("DestroySession", Ok(Answer::Done));
+    bench.answer(Kind::HandOver, Ok(Answer::Done));
+    bench.answer(Kind::DestroySession, Ok(Answer::Done));
     bench.step(Event::Health(Health::Good));
-    bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("next"))));
+    bench.answer(
+        Kind::CreateSession,
+        Ok(Answer::Created(SessionId::new("next"))),
+    );
     bench.answer_read(released(20));
     bench.pass(Duration::from_secs(5));
     assert!(
-        !bench.asks("Acquire"),
+        !bench.asks(Kind::Acquire),
         "drained meanwhile, for all it knows"
     );
     bench.answer_drained(21, vec![], &[]);
-    assert!(bench.asks("Acquire"));
+    assert!(bench.asks(Kind::Acquire));
 }
 
 #[test]
 fn a_look_that_fails_again_and_again_keeps_nobody_from_leading() {
     let mut bench = before_the_first_look();
     for tries in 1..=3 {
-        assert!(!bench.asks("Acquire"), "before try {tries}");
-        while !bench.asks("WatchGroup") {
+        assert!(!bench.asks(Kind::Acquire), "before try {tries}");
+        while !bench.asks(Kind::WatchGroup) {
             bench.pass(ms(100));
         }
-        bench.answer("WatchGroup", Err(failure(FailureKind::Unavailable)));
+        bench.answer(Kind::WatchGroup, Err(failure(FailureKind::Unavailable)));
     }
-    assert!(bench.asks("Acquire"));
+    assert!(bench.asks(Kind::Acquire));
 }
 
 #[test]
 fn without_the_right_to_look_nobody_is_drained() {
     let mut bench = before_the_first_look();
-    bench.answer("WatchGroup", Err(failure(FailureKind::Denied)));
-    assert!(bench.asks("Acquire"));
+    bench.answer(Kind::WatchGroup, Err(failure(FailureKind::Denied)));
+    assert!(bench.asks(Kind::Acquire));
     assert!(!bench.machine.status().drained);
 }
 
@@ -145,7 +154,10 @@ fn a_leader_that_was_taken_up_leads_on_until_it_has_looked() {
         ..params(LeaseTerms::managed(D, T))
     });
     bench.on();
-    bench.answer("Find", Ok(Answer::Found(Some(SessionId::new("ours")))));
+    bench.answer(
+        Kind::FindSession,
+        Ok(Answer::Found(Some(SessionId::new("ours")))),
+    );
     bench.answer_read(held(9, "ours"));
     assert!(bench.leads());
     bench.answer_drained(10, others(), &["web1"]);
@@ -195,7 +207,7 @@ fn a_switchover_to_a_drained_host_is_refused_with_the_reason() {
         vips: Default::default(),
         voters: None,
     };
-    bench.answer("WatchGroup", Ok(Answer::Group(read)));
+    bench.answer(Kind::WatchGroup, Ok(Answer::Group(read)));
     assert!(bench.leads());
     let refused = bench.machine.status().refused_request;
     assert_eq!(refused.as_deref(), Some("web3 is drained"));

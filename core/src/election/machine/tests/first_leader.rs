@@ -4,6 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use super::vouching::left;
 use super::*;
+use crate::election::call::VotersChange;
 use crate::election::candidate::Request;
 use crate::election::lock::{FORCED, VACANT};
 use crate::election::status::Occupant;
@@ -25,9 +26,12 @@ fn seeing_with(lock: LockRead, liveness_ttl: Option<Duration>) -> Bench {
     bench.off();
     bench.answer_read(lock.clone());
     if liveness_ttl.is_some() {
-        bench.answer("RegisterLivenessCheck", Ok(Answer::Done));
+        bench.answer(Kind::RegisterLivenessCheck, Ok(Answer::Done));
     }
-    bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("ours"))));
+    bench.answer(
+        Kind::CreateSession,
+        Ok(Answer::Created(SessionId::new("ours"))),
+    );
     bench.answer_read(lock);
     bench
 }
@@ -48,12 +52,12 @@ fn asks_within(bench: &mut Bench, millis: u64, answers: bool) -> bool {
             Some(_) => bench.step(Event::Probed(found)),
             None => {}
         }
-        if bench.leads() && bench.asks("Read") {
+        if bench.leads() && bench.asks(Kind::Read) {
             bench.answer_read(held(7, "ours"));
         }
         bench.pass(ms(10));
     }
-    bench.asks("Acquire")
+    bench.asks(Kind::Acquire)
 }
 
 #[test]
@@ -99,9 +103,9 @@ fn a_time_in_which_this_host_was_frozen_is_no_silence() {
 fn a_time_without_the_store_is_no_silence() {
     let mut bench = first();
     assert!(!asks_within(&mut bench, 5_000, true));
-    bench.answer("RenewSession", Err(failure(FailureKind::Unavailable)));
+    bench.answer(Kind::RenewSession, Err(failure(FailureKind::Unavailable)));
     assert!(!asks_within(&mut bench, 60_000, false));
-    bench.answer("RenewSession", Ok(Answer::Done));
+    bench.answer(Kind::RenewSession, Ok(Answer::Done));
     assert!(!asks_within(&mut bench, 25_000, false));
     assert!(asks_within(&mut bench, 7_000, false));
 }
@@ -110,9 +114,9 @@ fn a_time_without_the_store_is_no_silence() {
 fn an_outage_between_two_questions_begins_the_silence_anew() {
     let mut bench = first();
     assert!(!asks_within(&mut bench, 5_000, false));
-    bench.answer("RenewSession", Err(failure(FailureKind::Unavailable)));
+    bench.answer(Kind::RenewSession, Err(failure(FailureKind::Unavailable)));
     assert!(!asks_within(&mut bench, 4_000, false));
-    bench.answer("RenewSession", Ok(Answer::Done));
+    bench.answer(Kind::RenewSession, Ok(Answer::Done));
     assert!(!asks_within(&mut bench, 6_900, false));
     assert!(asks_within(&mut bench, 200, false));
 }
@@ -124,11 +128,17 @@ fn a_liveness_check_that_the_store_refuses_shortens_no_wait() {
     let mut bench = Bench::of(params);
     bench.off();
     bench.answer_read(left(5, VACANT, None));
-    bench.answer("RegisterLivenessCheck", Err(failure(FailureKind::Denied)));
-    bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("ours"))));
+    bench.answer(
+        Kind::RegisterLivenessCheck,
+        Err(failure(FailureKind::Denied)),
+    );
+    bench.answer(
+        Kind::CreateSession,
+        Ok(Answer::Created(SessionId::new("ours"))),
+    );
     bench.answer_read(left(5, VACANT, None));
     bench.pass(ms(10));
-    while bench.asks("Read") {
+    while bench.asks(Kind::Read) {
         bench.answer_read(left(5, VACANT, None));
     }
     assert!(!asks_within(&mut bench, 23_900, false));
@@ -138,12 +148,12 @@ fn a_liveness_check_that_the_store_refuses_shortens_no_wait() {
 #[test]
 fn nobody_is_asked_after_any_trace_of_a_leader() {
     let mut deleted = seeing(held(4, "theirs"));
-    deleted.answer("Watch {", Ok(Answer::Lock(left(5, VACANT, None))));
+    deleted.answer(Kind::Watch, Ok(Answer::Lock(left(5, VACANT, None))));
     deleted.answer_read(left(5, VACANT, None));
     let others = [released(5), left(5, "web2", None), left(5, FORCED, None)].map(seeing);
     for mut bench in others.into_iter().chain([deleted]) {
         bench.pass(D + ms(10));
-        assert!(bench.asks("Acquire") && bench.probe.is_none());
+        assert!(bench.asks(Kind::Acquire) && bench.probe.is_none());
     }
 }
 
@@ -154,7 +164,10 @@ fn beside_keepalived(to: Option<&str>) -> Bench {
     let mut bench = Bench::of(params);
     bench.report(false, Some(Blocker::Foreign));
     bench.answer_read(left(5, VACANT, None));
-    bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("ours"))));
+    bench.answer(
+        Kind::CreateSession,
+        Ok(Answer::Created(SessionId::new("ours"))),
+    );
     bench.answer_read(left(5, VACANT, None));
     let to = to.map(str::to_owned);
     bench.answer_group(6, vec![], Some(Request { index: 6, to }));
@@ -174,7 +187,7 @@ fn only_a_host_that_was_named_waits_while_another_program_has_the_address_on_it(
         assert!(!asks_within(&mut bench, millis, answers));
         assert_eq!(bench.machine.status().is_prepared, is_prepared);
         bench.off();
-        assert_eq!(bench.asks("Acquire"), is_prepared);
+        assert_eq!(bench.asks(Kind::Acquire), is_prepared);
     }
 }
 
@@ -182,7 +195,7 @@ fn only_a_host_that_was_named_waits_while_another_program_has_the_address_on_it(
 fn a_host_that_is_prepared_waits_out_a_key_that_was_made_anew() {
     let mut bench = beside_keepalived(Some("web1"));
     assert!(!asks_within(&mut bench, 25_000, false));
-    bench.answer("Watch {", Ok(Answer::Lock(left(9, VACANT, None))));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(left(9, VACANT, None))));
     bench.answer_read(left(9, VACANT, None));
     assert!(!bench.machine.status().is_prepared);
     bench.off();
@@ -202,7 +215,7 @@ fn prepared() -> Bench {
 fn leading_within(mut bench: Bench, millis: u64) -> Bench {
     bench.off();
     assert!((0..millis / 10).any(|_| asks_within(&mut bench, 10, false)));
-    bench.answer("Acquire", Ok(Answer::Done));
+    bench.answer(Kind::Acquire, Ok(Answer::Done));
     bench.on();
     assert!(bench.leads());
     bench
@@ -214,15 +227,18 @@ fn retracting() -> Bench {
     asks_within(&mut bench, 500, false);
     bench.under_way.clear();
     bench.step(Event::Probed(Some(RIVAL)));
-    assert!(bench.asks("DropSwitchover") && !bench.asks("Read"));
+    assert!(bench.asks(Kind::DropSwitchover) && !bench.asks(Kind::Read));
     bench.off();
     bench.answer_read(held(7, "ours"));
     bench
 }
 
 fn rejoin(bench: &mut Bench, lock: LockRead) {
-    bench.answer("DestroySession", Ok(Answer::Done));
-    bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("next"))));
+    bench.answer(Kind::DestroySession, Ok(Answer::Done));
+    bench.answer(
+        Kind::CreateSession,
+        Ok(Answer::Created(SessionId::new("next"))),
+    );
     bench.answer_read(lock);
     bench.answer_group(10, vec![], None);
 }
@@ -250,10 +266,13 @@ fn only_a_leader_whose_skipped_wait_would_still_run_gives_way() {
 #[test]
 fn a_leader_that_has_given_way_waits_as_a_first_leader() {
     let mut bench = retracting();
-    bench.answer("MarkAbandoned", Err(failure(FailureKind::Changed)));
+    bench.answer(Kind::MarkAbandoned, Err(failure(FailureKind::Changed)));
     bench.answer_read(held(8, "ours"));
     bench.answer(
-        "MarkAbandoned { index: Some(8), voters: Deleted",
+        Call::Change(Change::MarkAbandoned {
+            index: Some(8),
+            voters: VotersChange::Deleted,
+        }),
         Ok(Answer::Done),
     );
     rejoin(&mut bench, left(9, VACANT, None));
@@ -265,7 +284,7 @@ fn a_leader_that_has_given_way_waits_as_a_first_leader() {
 #[test]
 fn a_leader_that_cannot_take_its_tenure_back_still_heeds_a_stranger() {
     let mut bench = retracting();
-    bench.answer("MarkAbandoned", Err(failure(FailureKind::Changed)));
+    bench.answer(Kind::MarkAbandoned, Err(failure(FailureKind::Changed)));
     bench.answer_read(released(9));
     rejoin(&mut bench, released(9));
     assert!(!asks_within(&mut bench, 60_000, true));
@@ -277,7 +296,7 @@ fn a_switchover_ends_when_the_address_has_gone_to_another_machine() {
     let mut bench = prepared();
     bench.off();
     assert!(!asks_within(&mut bench, 10, true));
-    assert!(bench.asks("DropSwitchover"));
+    assert!(bench.asks(Kind::DropSwitchover));
     assert!(!asks_within(&mut bench, 23_900, false));
     assert!(asks_within(&mut bench, 13_000, false));
 }
@@ -294,8 +313,8 @@ fn a_switchover_that_was_withdrawn_shortens_no_wait() {
 fn only_the_named_first_leader_can_take_its_trace_back() {
     for (named, waits) in [("web2", true), ("web3", false)] {
         let mut bench = beside_keepalived(Some(named));
-        bench.answer("Watch {", Ok(Answer::Lock(held(7, "theirs"))));
-        bench.answer("Watch {", Ok(Answer::Lock(left(9, VACANT, None))));
+        bench.answer(Kind::Watch, Ok(Answer::Lock(held(7, "theirs"))));
+        bench.answer(Kind::Watch, Ok(Answer::Lock(left(9, VACANT, None))));
         bench.answer_read(left(9, VACANT, None));
         bench.off();
         assert_eq!(asks_within(&mut bench, 23_900, false), !waits);
@@ -308,10 +327,10 @@ fn a_standby_heeds_a_stranger_while_the_first_leader_may_have_given_way_to_it() 
         let mut bench = beside_keepalived(Some("web2"));
         bench.machine.core.params.options.asks_before_adding = true;
         bench.machine.core.old_holder.meet([10, 0, 0, 2].into());
-        bench.answer("Watch {", Ok(Answer::Lock(held(7, "theirs"))));
+        bench.answer(Kind::Watch, Ok(Answer::Lock(held(7, "theirs"))));
         bench.machine.core.old_holder.hear_leader();
         bench.pass(Duration::from_secs(seconds));
-        bench.answer("Watch {", Ok(Answer::Lock(left(9, "web2", None))));
+        bench.answer(Kind::Watch, Ok(Answer::Lock(left(9, "web2", None))));
         bench.answer_read(left(9, "web2", None));
         bench.off();
         assert_eq!(asks_within(&mut bench, 20_000, true), !heeds, "{seconds}");

@@ -61,11 +61,11 @@ fn a_leader_of_unknown_health_says_so_and_leads_until_somebody_can_take_over() {
             .iter()
             .any(|said| matches!(said.message, Message::GivingWay { .. }))
     );
-    bench.lose("Read");
+    bench.lose(Kind::Read);
     let leads_after = [2, 4].map(|seconds| {
         for _ in 0..seconds * 10 {
             silence(&mut bench, ms(100), &[2, 3]);
-            if bench.asks("Read") {
+            if bench.asks(Kind::Read) {
                 bench.answer_read(guarded(9, "ours", list));
             }
         }
@@ -85,7 +85,7 @@ fn a_voter_drops_a_leader_that_gives_way_only_if_a_well_host_can_take_the_lock()
             candidates: vec![ours()],
             ..listing(7, NUMBER, &BOTH, D)
         };
-        bench.answer("WatchGroup", Ok(Answer::Group(alone)));
+        bench.answer(Kind::WatchGroup, Ok(Answer::Group(alone)));
         if !is_well {
             bench.step(Event::Health(Health::Bad("replica".into())));
         }
@@ -94,7 +94,7 @@ fn a_voter_drops_a_leader_that_gives_way_only_if_a_well_host_can_take_the_lock()
             bench.pass(ms(1_000));
         }
         hear_giving_way(&mut bench);
-        if store_answers && bench.asks("Read") {
+        if store_answers && bench.asks(Kind::Read) {
             bench.answer_read(left(8, "web2", Some(NUMBER)));
         }
         hear_giving_way(&mut bench);
@@ -109,9 +109,9 @@ fn a_voter_vouches_for_nobody_else_once_it_has_seen_another_holder() {
         (guarded(9, "again", NUMBER), true),
     ] {
         let mut bench = Bench::with(vouching(), all());
-        bench.answer("Watch {", Ok(Answer::Lock(guarded(7, "theirs", NUMBER))));
+        bench.answer(Kind::Watch, Ok(Answer::Lock(guarded(7, "theirs", NUMBER))));
         assert!(vouches_for_theirs(&mut bench));
-        bench.answer("Watch {", Ok(Answer::Lock(next)));
+        bench.answer(Kind::Watch, Ok(Answer::Lock(next)));
         assert_eq!(vouches_for_theirs(&mut bench), is_same_tenure);
     }
 }
@@ -125,7 +125,10 @@ fn a_leader_that_was_never_seen_is_vouched_for_until_a_proof_shows_another_one()
     bench.off();
     assert!(vouches_for_theirs(&mut bench));
     bench.answer_read(held(5, "other"));
-    bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("ours"))));
+    bench.answer(
+        Kind::CreateSession,
+        Ok(Answer::Created(SessionId::new("ours"))),
+    );
     bench.answer_read(held(5, "other"));
     bench.pass(ms(100));
     assert!(
@@ -153,13 +156,13 @@ fn nobody_is_vouched_for_after_the_first_look_has_shown_a_lock_without_its_guard
 #[test]
 fn nobody_is_vouched_for_after_a_restore_has_given_the_lock_back_to_this_host() {
     let mut bench = Bench::with(vouching(), all());
-    bench.answer("Watch {", Ok(Answer::Lock(guarded(7, "theirs", NUMBER))));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(guarded(7, "theirs", NUMBER))));
     assert!(vouches_for_theirs(&mut bench));
     bench.pass(ms(100));
-    bench.answer("SessionLockDelay", Ok(Answer::LockDelay(Some(D))));
+    bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
     let list = listing(7, NUMBER, &BOTH, D);
-    bench.answer("WatchGroup", Ok(Answer::Group(list)));
-    bench.answer("Watch {", Ok(Answer::Lock(held(3, "ours"))));
+    bench.answer(Kind::WatchGroup, Ok(Answer::Group(list)));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(held(3, "ours"))));
     // The first read was under way before the watch was answered, and so proves nothing.
     bench.answer_read(held(3, "ours"));
     bench.answer_read(held(3, "ours"));
@@ -170,9 +173,9 @@ fn nobody_is_vouched_for_after_a_restore_has_given_the_lock_back_to_this_host() 
 #[test]
 fn nobody_is_vouched_for_after_the_key_was_seen_missing() {
     let mut bench = after_a_loss(&BOTH);
-    bench.answer("Watch {", Ok(Answer::Lock(missing(9))));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(missing(9))));
     bench.answer_read(missing(9));
-    bench.answer("MarkAbandoned", Err(failure(FailureKind::Unavailable)));
+    bench.answer(Kind::MarkAbandoned, Err(failure(FailureKind::Unavailable)));
     assert!(!vouches_for_theirs(&mut bench));
 }
 
@@ -187,7 +190,10 @@ fn who_was_refused_beside_a_vacant_lock_is_refused_beside_the_next_holder() {
         bench.off();
         bench.answer_read(left(8, VACANT, None));
         assert!(!vouches_for_theirs(&mut bench));
-        bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("ours"))));
+        bench.answer(
+            Kind::CreateSession,
+            Ok(Answer::Created(SessionId::new("ours"))),
+        );
         bench.answer_read(held(9, holder));
         bench.pass(ms(100));
         assert_eq!(vouches_for_theirs(&mut bench), vouches, "{holder}");
@@ -203,9 +209,9 @@ fn a_promise_counts_from_no_earlier_than_its_question_came() {
     }
     bench.step(late);
     bench.pass(D + ms(500));
-    assert!(!bench.asks("Acquire"));
+    assert!(!bench.asks(Kind::Acquire));
     bench.pass(ms(100));
-    assert!(bench.asks("Acquire"));
+    assert!(bench.asks(Kind::Acquire));
 }
 
 #[test]
@@ -229,7 +235,7 @@ fn after_finding(mut bench: Bench, found: Reachability, is_missed: bool) -> Benc
     bench.step(Event::Reachability { leader, found });
     for _ in 0..20 {
         bench.step(heartbeat(bench.now.sequence()));
-        if bench.asks("Read") {
+        if bench.asks(Kind::Read) {
             bench.answer_read(left(8, "web2", Some(NUMBER)));
         }
         bench.pass(ms(250));

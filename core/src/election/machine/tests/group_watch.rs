@@ -3,12 +3,12 @@
 use super::vouching::after_a_loss;
 use super::*;
 
-const ANEW: &str = "WatchGroup { index: 0 }";
+const ANEW: Call = Call::WatchGroup { index: 0 };
 
 #[test]
 fn a_list_is_read_anew_once_when_its_lock_was_deleted() {
     let mut bench = after_a_loss(&[("web2", 2), ("web1", 1)]);
-    bench.answer("Watch {", Ok(Answer::Lock(missing(9))));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(missing(9))));
     assert!(bench.asks(ANEW));
     bench.lose(ANEW);
     bench.answer_read(missing(10));

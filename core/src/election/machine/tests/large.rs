@@ -22,7 +22,7 @@ fn standby(candidates: Vec<Candidate>) -> Bench {
 }
 
 fn registered(mut bench: Bench) -> Bench {
-    bench.answer("RegisterCandidate", Ok(Answer::Done));
+    bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
     bench
 }
 
@@ -48,7 +48,7 @@ fn handed_over() -> Bench {
     bench.step(Event::Stop);
     bench.step(Event::Turn);
     bench.off();
-    bench.answer("HandOver", Ok(Answer::Done));
+    bench.answer(Kind::HandOver, Ok(Answer::Done));
     bench
 }
 
@@ -58,10 +58,24 @@ fn a_leader_that_waits_for_its_turn_leaves_its_entry_to_the_handover() {
         let mut bench = registered(standby(others()).elected());
         bench.step(reason);
         bench.pass(ms(300));
-        assert!(bench.leads() && !bench.asks("UnregisterCandidate"));
+        assert!(bench.leads() && !bench.asks(Kind::UnregisterCandidate));
         bench.step(Event::Turn);
         bench.off();
-        assert!(format!("{:?}", bench.under_way).contains("registered: true"));
+        let deletes_entry = |(_, call): &(OpId, Call)| {
+            matches!(
+                call,
+                Call::Change(
+                    Change::HandOver {
+                        registered: true,
+                        ..
+                    } | Change::Release {
+                        registered: true,
+                        ..
+                    }
+                )
+            )
+        };
+        assert!(bench.under_way.iter().any(deletes_entry));
     }
 }
 
@@ -72,7 +86,7 @@ fn a_turn_lasts_until_the_successor_says_that_it_leads() {
     bench.pass(ms(100));
     assert!(bench.machine.uses_turn());
     hear_given(&mut bench, "of web3", "of web3");
-    assert!(!bench.machine.uses_turn() && bench.asks("DestroySession"));
+    assert!(!bench.machine.uses_turn() && bench.asks(Kind::DestroySession));
 }
 
 #[test]
@@ -80,14 +94,14 @@ fn a_successor_that_says_nothing_is_told_again_and_not_waited_for_long() {
     let mut bench = handed_over();
     bench.pass(ms(600));
     assert_eq!(said_given(&bench), ["of web3"; 3]);
-    assert!(!bench.machine.uses_turn() && bench.asks("DestroySession"));
+    assert!(!bench.machine.uses_turn() && bench.asks(Kind::DestroySession));
 }
 
 #[test]
 fn a_successor_sends_one_receipt_when_it_has_the_address_even_to_a_leader_that_it_has_not_seen() {
     let mut bench = standby(others());
     hear_given(&mut bench, "of a stranger", "ours");
-    assert!(!bench.asks("Read"));
+    assert!(!bench.asks(Kind::Read));
     hear_given(&mut bench, "of web2", "ours");
     assert!(!bench.leads() && said_given(&bench).is_empty());
     bench.answer_read(held(9, "ours"));
@@ -102,13 +116,13 @@ fn a_standby_that_stops_takes_no_lock_and_waits_for_its_turn_unless_the_store_is
     for has_turn in [true, false] {
         let mut bench = registered(standby(others()));
         bench.step(Event::Stop);
-        bench.answer("Watch {", Ok(Answer::Lock(released(7))));
-        assert!(!bench.asks("UnregisterCandidate") && !bench.asks("Acquire"));
+        bench.answer(Kind::Watch, Ok(Answer::Lock(released(7))));
+        assert!(!bench.asks(Kind::UnregisterCandidate) && !bench.asks(Kind::Acquire));
         match has_turn {
             true => bench.step(Event::Turn),
             false => bench.pass(T),
         }
-        assert!(bench.asks("UnregisterCandidate"));
+        assert!(bench.asks(Kind::UnregisterCandidate));
     }
 }
 
@@ -120,11 +134,11 @@ fn one_of_several_that_stops_waits_for_a_slow_store_to_say_whether_it_was_given_
     let newest_timeout = |bench: &Bench| *bench.timeouts.values().last().unwrap();
     bench.step(Event::Stop);
     assert!(newest_timeout(&bench) >= slowest);
-    bench.answer("UnregisterCandidate", Ok(Answer::Done));
+    bench.answer(Kind::UnregisterCandidate, Ok(Answer::Done));
     assert!(newest_timeout(&bench) >= slowest);
     bench.answer_read(held(9, "ours"));
     bench.off();
-    assert!(bench.asks("HandOver"));
+    assert!(bench.asks(Kind::HandOver));
 }
 
 fn vacant() -> LockRead {
@@ -143,7 +157,7 @@ fn vacant() -> LockRead {
 fn turn(mut bench: Bench) -> Duration {
     let free_at = bench.now + D;
     for _ in 0..1_000 {
-        if !bench.asks("Acquire") {
+        if !bench.asks(Kind::Acquire) {
             bench.pass(ms(10));
         }
     }
@@ -158,11 +172,14 @@ fn turn_at_the_start(candidates: Vec<Candidate>) -> Duration {
     });
     bench.off();
     bench.answer_read(vacant());
-    if bench.asks("RegisterLivenessCheck") {
-        bench.answer("RegisterLivenessCheck", Ok(Answer::Done));
+    if bench.asks(Kind::RegisterLivenessCheck) {
+        bench.answer(Kind::RegisterLivenessCheck, Ok(Answer::Done));
     }
-    bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("ours"))));
-    if bench.asks("Read") {
+    bench.answer(
+        Kind::CreateSession,
+        Ok(Answer::Created(SessionId::new("ours"))),
+    );
+    if bench.asks(Kind::Read) {
         bench.answer_read(vacant());
     }
     bench.answer_group(8, candidates, None);
@@ -182,7 +199,7 @@ fn a_new_lock_is_asked_for_in_turns_and_last_by_who_has_not_seen_the_candidates(
 #[test]
 fn the_lock_of_a_lost_leader_does_not_wait_until_the_candidates_are_seen() {
     let mut bench = registered(standby(Vec::new()));
-    bench.answer("Watch {", Ok(Answer::Lock(vacant())));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(vacant())));
     bench.answer_read(vacant());
     assert_eq!(turn(bench), ms(10));
 }
@@ -195,11 +212,11 @@ fn groups_that_have_joined_at_different_times_renew_at_the_same_instant() {
         bench.now = bench.now + T / 3 + ms(late);
         for _ in 0..2 {
             for _ in 0..1000 {
-                if !bench.asks("RenewSession") {
+                if !bench.asks(Kind::RenewSession) {
                     bench.pass(ms(10));
                 }
             }
-            bench.answer("RenewSession", Ok(Answer::Done));
+            bench.answer(Kind::RenewSession, Ok(Answer::Done));
         }
         bench.now
     };

@@ -16,7 +16,7 @@ fn until_written(bench: &mut Bench, read: &LockRead, hosts: &[u8]) -> ListNumber
             return number;
         }
         silence(bench, ms(100), hosts);
-        if bench.asks("Read") {
+        if bench.asks(Kind::Read) {
             bench.answer_read(read.clone());
         }
     }
@@ -28,12 +28,12 @@ fn an_overtaken_proof_makes_a_leader_forget_no_list() {
     let lock_delay = |broken| {
         let mut bench = leading_beside_voters(terms());
         bench.break_rule(broken);
-        while !bench.asks("Read") {
+        while !bench.asks(Kind::Read) {
             silence(&mut bench, ms(100), &[2, 3]);
         }
-        let op = bench.remove("Read").unwrap();
+        let op = bench.remove(Kind::Read).unwrap();
         let first = until_written(&mut bench, &held(8, "ours"), &[2, 3]);
-        bench.answer("SetVoters", Ok(Answer::Done));
+        bench.answer(Kind::SetVoters, Ok(Answer::Done));
         bench.answer_read(guarded(9, "ours", first));
         fenced(&mut bench);
         assert_eq!(announced(&bench), Some(DIRECT_LOCK_DELAY));
@@ -55,7 +55,7 @@ fn a_short_list_is_written_only_over_another_list() {
         bench.break_rule(broken);
         bench.step(vouches(2, bench.now));
         until_written(&mut bench, &held(8, "ours"), &[2, 3]);
-        bench.answer("SetVoters", Err(failure(FailureKind::Unavailable)));
+        bench.answer(Kind::SetVoters, Err(failure(FailureKind::Unavailable)));
         fenced(&mut bench);
         until_written(&mut bench, &held(8, "ours"), &[2, 3]);
         announced(&bench).unwrap()
@@ -74,14 +74,17 @@ fn a_lock_that_is_taken_again_after_the_lease_has_run_out_keeps_its_short_lease(
     assert_eq!(announced(&bench), Some(DIRECT_LOCK_DELAY));
     let (short, _) = written(&bench).unwrap();
     end_session(&mut bench, short);
-    bench.lose("Read");
-    bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("new"))));
+    bench.lose(Kind::Read);
+    bench.answer(
+        Kind::CreateSession,
+        Ok(Answer::Created(SessionId::new("new"))),
+    );
     // The lease counts from before the acquire, and runs out first.
     bench.pass(ms(100));
     bench.answer_read(left(10, "web1", Some(short)));
     bench.pass(bench.lease().left(bench.now));
     assert!(!bench.leads());
-    bench.answer("Acquire", Ok(Answer::Done));
+    bench.answer(Kind::Acquire, Ok(Answer::Done));
     assert_eq!(bench.lease().terms().lock_delay(), DIRECT_LOCK_DELAY);
     assert_eq!(
         bench.machine.vip_order().unwrap().target,

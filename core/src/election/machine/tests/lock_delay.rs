@@ -13,10 +13,10 @@ fn it_says_until_when_it_waits_and_that_consul_refuses() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(held(6, "theirs"));
     assert_eq!(said(&bench), None);
-    bench.answer("Watch", Ok(Answer::Lock(missing(7))));
+    bench.answer(Kind::AnyWatch, Ok(Answer::Lock(missing(7))));
     bench.answer_read(missing(7));
     assert_eq!(said(&bench), None, "marked first");
-    bench.answer("MarkAbandoned", Ok(Answer::Done));
+    bench.answer(Kind::MarkAbandoned, Ok(Answer::Done));
     bench.answer_read(abandoned(8));
     let Some(LockDelay::Until(until)) = said(&bench) else {
         panic!("{:?}", said(&bench));
@@ -24,14 +24,14 @@ fn it_says_until_when_it_waits_and_that_consul_refuses() {
     let left = until.since(bench.now);
     bench.pass(left - ms(1));
     assert_eq!(said(&bench), Some(LockDelay::Until(until)));
-    assert!(!bench.asks("Acquire"), "it asks no sooner than it said");
+    assert!(!bench.asks(Kind::Acquire), "it asks no sooner than it said");
     bench.pass(ms(1));
-    assert!(bench.asks("Acquire"));
+    assert!(bench.asks(Kind::Acquire));
     assert_eq!(said(&bench), None);
 
     // Consul's own lock-delay has started later, or is longer.
     for _ in 0..3 {
-        bench.answer("Acquire", Err(failure(FailureKind::LockDelayed)));
+        bench.answer(Kind::Acquire, Err(failure(FailureKind::LockDelayed)));
         assert_eq!(said(&bench), Some(LockDelay::Refused));
         bench.pass(ms(200));
         assert_eq!(
@@ -40,7 +40,7 @@ fn it_says_until_when_it_waits_and_that_consul_refuses() {
             "while it asks again"
         );
     }
-    bench.answer("Acquire", Ok(Answer::Done));
+    bench.answer(Kind::Acquire, Ok(Answer::Done));
     assert_eq!(said(&bench), None);
 }
 
@@ -53,32 +53,35 @@ fn after_proof(terms: LeaseTerms) -> (Bench, Timestamp) {
         ..params(terms)
     });
     bench.off();
-    bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("ours"))));
+    bench.answer(
+        Kind::CreateSession,
+        Ok(Answer::Created(SessionId::new("ours"))),
+    );
     (bench, answered)
 }
 
 #[test]
 fn a_wait_counts_from_what_was_proven_before_the_group_ran() {
     let (mut bench, answered) = after_proof(LeaseTerms::managed(D, T));
-    assert!(!bench.asks("Read"), "it need not look again");
+    assert!(!bench.asks(Kind::Read), "it need not look again");
     let left = (answered + D).since(bench.now);
     assert!(left < D && left > ms(500), "{left:?}");
     bench.pass(left);
-    assert!(!bench.asks("Acquire"));
+    assert!(!bench.asks(Kind::Acquire));
     bench.pass(ms(20));
-    assert!(bench.asks("Acquire"));
+    assert!(bench.asks(Kind::Acquire));
 }
 
 #[test]
 fn an_earlier_proof_says_nothing_about_what_has_happened_since() {
     let (mut bench, _) = after_proof(LeaseTerms::managed(D, T));
     // Another host has led meanwhile.
-    bench.answer("Watch {", Ok(Answer::Lock(abandoned(9))));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(abandoned(9))));
     bench.answer_read(abandoned(9));
     bench.pass(D);
-    assert!(!bench.asks("Acquire"));
+    assert!(!bench.asks(Kind::Acquire));
     bench.pass(ms(20));
-    assert!(bench.asks("Acquire"));
+    assert!(bench.asks(Kind::Acquire));
 }
 
 #[test]

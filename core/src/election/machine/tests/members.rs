@@ -44,21 +44,21 @@ fn show(bench: &mut Bench, index: u64, candidates: Vec<Candidate>, members: Vec<
         voters: None,
         ..listing(index, NUMBER, &[], D)
     };
-    bench.answer("WatchGroup", Ok(Answer::Group(read)));
+    bench.answer(Kind::WatchGroup, Ok(Answer::Group(read)));
 }
 
 fn show_lock(bench: &mut Bench, read: LockRead) {
-    bench.answer("Watch {", Ok(Answer::Lock(read.clone())));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(read.clone())));
     bench.answer_read(read);
 }
 
 /// Ends the session of a standby, and answers its request for another one.
 fn change_session(bench: &mut Bench, created: Result<Answer, Failure>) {
     bench.pass(T / 2);
-    bench.answer("RenewSession", Err(failure(FailureKind::SessionGone)));
-    bench.answer("DestroySession", Ok(Answer::Done));
-    bench.lose("Watch");
-    bench.answer("CreateSession", created);
+    bench.answer(Kind::RenewSession, Err(failure(FailureKind::SessionGone)));
+    bench.answer(Kind::DestroySession, Ok(Answer::Done));
+    bench.lose(Kind::AnyWatch);
+    bench.answer(Kind::CreateSession, created);
 }
 
 #[test]
@@ -67,27 +67,30 @@ fn a_voter_without_a_session_is_a_member_and_frees_the_lock() {
     change_session(&mut bench, Err(failure(FailureKind::CheckCritical)));
     bench.answer_read(guarded(7, "theirs", NUMBER));
     show_voters(&mut bench, 7, NUMBER, &WITH_US);
-    assert!(bench.asks("RegisterMember"));
+    assert!(bench.asks(Kind::RegisterMember));
     show_lock(&mut bench, left(8, "web2", Some(NUMBER)));
     bench.pass(D);
-    assert!(!bench.asks("Free"));
+    assert!(!bench.asks(Kind::Free));
     bench.pass(ms(400));
-    assert!(bench.asks("Free"));
+    assert!(bench.asks(Kind::Free));
 }
 
 #[test]
 fn the_last_leader_frees_the_lock_when_its_address_is_off() {
     let (mut bench, list) = backed();
     end_session(&mut bench, list);
-    bench.lose("Read");
-    bench.lose("Watch");
-    bench.answer("CreateSession", Err(failure(FailureKind::CheckCritical)));
+    bench.lose(Kind::Read);
+    bench.lose(Kind::AnyWatch);
+    bench.answer(
+        Kind::CreateSession,
+        Err(failure(FailureKind::CheckCritical)),
+    );
     bench.answer_read(left(10, "web1", Some(list)));
     show_voters(&mut bench, 9, list, &WITH_US);
     bench.pass(D * 2);
-    assert!(!bench.asks("Free"));
+    assert!(!bench.asks(Kind::Free));
     bench.off();
-    assert!(bench.asks("Free"));
+    assert!(bench.asks(Kind::Free));
 }
 
 #[test]
@@ -106,11 +109,11 @@ fn who_is_no_voter_waits_for_as_long_as_the_list_says() {
     let until = bench.now + UNLISTED_WAIT * 2;
     let mut read = listing(9, NUMBER, &WITHOUT_US, D);
     read.voters.as_mut().unwrap().voters.unlisted_wait = UNLISTED_WAIT * 2;
-    bench.answer("WatchGroup", Ok(Answer::Group(read)));
+    bench.answer(Kind::WatchGroup, Ok(Answer::Group(read)));
     bench.pass(until.since(bench.now) - ms(100));
-    assert!(!bench.asks("Acquire"));
+    assert!(!bench.asks(Kind::Acquire));
     bench.pass(ms(200));
-    assert!(bench.asks("Acquire"));
+    assert!(bench.asks(Kind::Acquire));
 }
 
 #[test]
@@ -119,20 +122,20 @@ fn a_forced_failover_is_followed_by_the_long_lock_delay() {
     show(&mut bench, 9, all(), Vec::new());
     show_lock(&mut bench, left(9, FORCED, None));
     bench.pass(D);
-    assert!(!bench.asks("Acquire"));
+    assert!(!bench.asks(Kind::Acquire));
     bench.pass(ms(100));
-    assert!(bench.asks("Acquire"));
+    assert!(bench.asks(Kind::Acquire));
 }
 
 #[test]
 fn a_host_that_was_listed_in_the_leaders_last_moment_is_a_voter() {
     let earlier = ListNumber(NonZero::new(8).unwrap());
     let mut bench = standby_at(1);
-    bench.answer("Watch {", Ok(Answer::Lock(guarded(7, "theirs", earlier))));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(guarded(7, "theirs", earlier))));
     show_voters(&mut bench, 8, NUMBER, &WITH_US);
     show_lock(&mut bench, left(9, "web2", Some(NUMBER)));
     bench.pass(D + ms(100));
-    assert!(bench.asks("Acquire"));
+    assert!(bench.asks(Kind::Acquire));
 }
 
 #[test]
@@ -147,7 +150,7 @@ fn a_clone_of_a_voter_is_no_voter() {
         show_voters(&mut bench, 7, NUMBER, &WITH_US);
         show_lock(&mut bench, left(8, "web2", Some(NUMBER)));
         bench.pass(D * 2);
-        assert_eq!(bench.asks("Acquire"), asks, "{at} {broken:?}");
+        assert_eq!(bench.asks(Kind::Acquire), asks, "{at} {broken:?}");
     }
 }
 
@@ -171,17 +174,17 @@ fn both_twins_notice_the_other_one_until_it_has_gone() {
 #[test]
 fn a_host_has_a_member_entry_only_while_it_is_no_candidate() {
     let mut bench = standby_at(1);
-    bench.answer("RegisterCandidate", Ok(Answer::Done));
-    assert!(!bench.asks("RegisterMember"));
+    bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
+    assert!(!bench.asks(Kind::RegisterMember));
     bench.step(Event::Health(Health::Bad("replica".into())));
-    bench.answer("UnregisterCandidate", Ok(Answer::Done));
-    bench.answer("RegisterMember", Ok(Answer::Done));
+    bench.answer(Kind::UnregisterCandidate, Ok(Answer::Done));
+    bench.answer(Kind::RegisterMember, Ok(Answer::Done));
     show(&mut bench, 7, vec![voter(2)], vec![member("web1", 1)]);
     bench.pass(T);
-    assert!(!bench.asks("RegisterMember") && !bench.asks("UnregisterMember"));
+    assert!(!bench.asks(Kind::RegisterMember) && !bench.asks(Kind::UnregisterMember));
     bench.step(Event::Health(Health::Good));
-    bench.answer("RegisterCandidate", Ok(Answer::Done));
-    assert!(bench.asks("UnregisterMember"));
+    bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
+    assert!(bench.asks(Kind::UnregisterMember));
 }
 
 /// The host of the store's own leader is listed, too: the member may not be able to free the lock for it.
@@ -213,11 +216,11 @@ fn a_leader_deletes_the_entry_of_a_member_that_has_gone() {
     let deletes = [590, 20].map(|seconds| {
         for _ in 0..seconds {
             silence(&mut bench, ms(1_000), &[2, 3]);
-            while bench.asks("Read") {
+            while bench.asks(Kind::Read) {
                 bench.answer_read(guarded(9, "ours", list));
             }
         }
-        bench.asks("UnregisterMember")
+        bench.asks(Kind::UnregisterMember)
     });
     assert_eq!(deletes, [false, true]);
 }
@@ -248,10 +251,10 @@ fn list_entry_without_address_makes_no_host_a_voter() {
     for host in &mut read.voters.as_mut().unwrap().voters.hosts {
         host.address = None;
     }
-    bench.answer("WatchGroup", Ok(Answer::Group(read)));
+    bench.answer(Kind::WatchGroup, Ok(Answer::Group(read)));
     show_lock(&mut bench, left(8, "web2", Some(NUMBER)));
     bench.pass(D * 2);
-    assert!(!bench.asks("Acquire"));
+    assert!(!bench.asks(Kind::Acquire));
 }
 
 #[test]
@@ -273,25 +276,25 @@ fn a_leader_that_has_left_its_listed_address_relies_on_nobody() {
 fn a_member_without_a_session_looks_again_after_a_refusal() {
     let mut bench = standby_at(1);
     change_session(&mut bench, Err(failure(FailureKind::CheckCritical)));
-    bench.answer("WatchGroup", Err(failure(FailureKind::Denied)));
+    bench.answer(Kind::WatchGroup, Err(failure(FailureKind::Denied)));
     bench.pass(ms(200));
-    assert!(bench.asks("WatchGroup"));
+    assert!(bench.asks(Kind::WatchGroup));
 }
 
 #[test]
 fn a_host_deletes_the_entry_with_its_earlier_name() {
     let mut bench = standby_at(1);
     show(&mut bench, 7, all(), vec![member("before", 1)]);
-    assert!(bench.asks("UnregisterMember"));
+    assert!(bench.asks(Kind::UnregisterMember));
 }
 
 #[test]
 fn a_host_that_is_about_to_stop_vouches_and_is_no_candidate() {
     let mut bench = standby_at(1);
-    bench.answer("RegisterCandidate", Ok(Answer::Done));
+    bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
     bench.step(Event::Withdraw);
-    bench.answer("UnregisterCandidate", Ok(Answer::Done));
+    bench.answer(Kind::UnregisterCandidate, Ok(Answer::Done));
     bench.step(super::vouching::heartbeat(7));
     assert_eq!(bench.vouched, [7]);
-    assert!(!bench.asks("RegisterMember"));
+    assert!(!bench.asks(Kind::RegisterMember));
 }

@@ -69,7 +69,7 @@ fn only_what_a_record_lacks_is_new() {
     ] {
         let bench = host(waits, keys);
         assert_eq!(awaited(&bench), new, "{keys:?}");
-        assert_eq!(bench.asks("Acquire"), new < 2, "{keys:?}");
+        assert_eq!(bench.asks(Kind::Acquire), new < 2, "{keys:?}");
     }
 }
 
@@ -117,7 +117,7 @@ fn a_tenure_takes_back_once_what_its_file_lacks() {
         7,
         keys(&[("held/10.0.0.8", "y"), ("held/10.0.0.9", "y")]),
     );
-    bench.answer("Acquire", Ok(Answer::Done));
+    bench.answer(Kind::Acquire, Ok(Answer::Done));
     assert_eq!(unserved(&bench), 0, "its own addresses are not up yet");
     bench.on();
     assert_eq!(unserved(&bench), 2);
@@ -177,7 +177,7 @@ fn show_group(bench: &mut Bench, index: u64, leader: Option<&[u8]>, records: &[R
     };
     read.reports = records.iter().map(key).collect();
     bench.pass(ms(200));
-    bench.answer("WatchGroup", Ok(Answer::Group(read)));
+    bench.answer(Kind::WatchGroup, Ok(Answer::Group(read)));
 }
 
 #[test]

@@ -35,9 +35,9 @@ fn answer(bench: &mut Bench, is_held: bool) {
 fn takes_after(bench: &mut Bench, lock: &LockRead, is_held: impl Fn(u128) -> bool) -> Option<u128> {
     let start = bench.now;
     while let passed @ ..10_000 = bench.now.since(start).as_millis() {
-        if bench.asks("TakeOver") || bench.asks("Acquire") {
+        if bench.asks(Kind::TakeOver) || bench.asks(Kind::Acquire) {
             return Some(passed);
-        } else if bench.asks("Read") {
+        } else if bench.asks(Kind::Read) {
             bench.answer_read(lock.clone());
         } else if bench.probe.is_some() {
             answer(bench, is_held(passed));
@@ -55,7 +55,7 @@ fn a_leader_that_answers_until_its_lease_ends_delays_no_takeover() {
         takes_after(&mut bench, &guarded(7, "theirs", NUMBER), |at| at < 800),
         Some(860)
     );
-    bench.answer("TakeOver", Ok(Answer::Done));
+    bench.answer(Kind::TakeOver, Ok(Answer::Done));
     assert!(bench.leads());
 }
 
@@ -104,7 +104,7 @@ fn strangers_count_until_the_group_was_seen_at_work_or_an_operator_has_forced_it
         let mut bench = asking(Bench::with(options(), others()));
         bench.pass(Duration::from_secs(watched));
         bench.answer_group(7, Vec::new(), None);
-        bench.answer("Watch {", Ok(Answer::Lock(left(8, value, None))));
+        bench.answer(Kind::Watch, Ok(Answer::Lock(left(8, value, None))));
         bench.answer_read(left(8, value, None));
         bench.pass(D);
         let hosts = knows.then(|| vec![Ipv4Addr::LOCALHOST.into()]);
@@ -126,15 +126,15 @@ fn a_silence_from_before_a_pause_counts_for_nothing() {
         asked_at,
         found: None,
     });
-    assert!(!bench.asks("Acquire"));
+    assert!(!bench.asks(Kind::Acquire));
     answer(&mut bench, false);
-    assert!(bench.asks("Acquire"));
+    assert!(bench.asks(Kind::Acquire));
 }
 
 #[test]
 fn nobody_is_asked_after_a_handover() {
     let mut bench = voter();
-    bench.answer("Watch {", Ok(Answer::Lock(held(8, "ours"))));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(held(8, "ours"))));
     bench.answer_read(held(8, "ours"));
     assert!(bench.leads() && bench.probe.is_none());
 }
@@ -144,7 +144,7 @@ fn lapsed() -> Bench {
     let mut bench = asking(Bench::leading(options(), others()));
     bench.pass(D);
     bench.off();
-    while bench.asks("Read") {
+    while bench.asks(Kind::Read) {
         bench.answer_read(held(8, "ours"));
     }
     assert!(!bench.leads());
@@ -168,11 +168,11 @@ fn a_proof_that_overtakes_the_one_after_the_question_needs_no_other_question() {
         let mut bench = asking(direct::direct_leader().0);
         bench.pass(bench.lease().left(bench.now));
         bench.off();
-        while bench.asks("Read") {
+        while bench.asks(Kind::Read) {
             bench.answer_read(held(10, "ours"));
         }
         answer(&mut bench, false);
-        let first = bench.remove("Read").unwrap();
+        let first = bench.remove(Kind::Read).unwrap();
         bench.now = bench.now + ms(pause);
         bench.pass(ms(1));
         if is_first_lost {
@@ -188,9 +188,9 @@ fn a_proof_that_overtakes_the_one_after_the_question_needs_no_other_question() {
 fn a_host_that_waits_with_the_lock_hands_it_to_nobody() {
     let mut bench = lapsed();
     answer(&mut bench, true);
-    assert!(!bench.asks("Read"));
+    assert!(!bench.asks(Kind::Read));
     bench.step(Event::Stop);
-    assert!(bench.asks("Release"));
+    assert!(bench.asks(Kind::Release));
 }
 
 #[test]
@@ -201,7 +201,7 @@ fn a_leader_whose_own_probe_has_found_a_machine_hands_the_lock_to_nobody() {
         Some(Blocker::Refused("another machine answers".into())),
     );
     bench.off();
-    assert!(bench.asks("Release"));
+    assert!(bench.asks(Kind::Release));
 }
 
 #[test]
@@ -226,7 +226,7 @@ fn beside_a_foreign_address_every_reason_to_resign_ends_in_a_release() {
         }),
     ];
     for (name, resign) in reasons {
-        for (is_bypassed, request) in [(false, "HandOver"), (true, "Release")] {
+        for (is_bypassed, request) in [(false, Kind::HandOver), (true, Kind::Release)] {
             let preempt_after = Some(ms(300));
             let mut bench = Bench::leading(
                 Options {
@@ -244,7 +244,7 @@ fn beside_a_foreign_address_every_reason_to_resign_ends_in_a_release() {
                 is_bypassed,
                 blocker: None,
             }));
-            assert!(bench.asks(request), "{name}: no {request}");
+            assert!(bench.asks(request), "{name}: no {request:?}");
         }
     }
 }
@@ -253,7 +253,7 @@ fn beside_a_foreign_address_every_reason_to_resign_ends_in_a_release() {
 fn a_host_that_has_stopped_asking_names_no_holder() {
     let mut bench = new_process();
     takes_after(&mut bench, &abandoned(6), |_| true);
-    bench.answer("RenewSession", Err(failure(FailureKind::SessionGone)));
+    bench.answer(Kind::RenewSession, Err(failure(FailureKind::SessionGone)));
     bench.pass(T);
     assert_eq!(bench.machine.status().old_holder, None);
 }

@@ -50,11 +50,11 @@ fn heartbeat(sequence: u64) -> Event {
 fn a_standby_that_may_not_be_a_candidate_any_more_waits_for_no_heartbeat() {
     let mut bench = Bench::with(listening(), others());
     bench.step(heartbeat(1));
-    bench.answer("WatchGroup", Err(failure(FailureKind::Denied)));
+    bench.answer(Kind::WatchGroup, Err(failure(FailureKind::Denied)));
     bench.pass(ms(400));
     let (at, reason) = bench.machine.deadline().unwrap();
     assert!(at > bench.now, "{reason:?} is due for ever");
-    assert!(!bench.asks("Depose"), "it is not sent any");
+    assert!(!bench.asks(Kind::Depose), "it is not sent any");
 }
 
 /// A new leader's first heartbeat arrives before Consul shows that it leads. If it dies at once,
@@ -75,7 +75,7 @@ fn a_leader_is_missed_that_was_heard_before_it_was_seen() {
             },
         },
     });
-    bench.answer("Watch {", Ok(Answer::Lock(held(7, "of web2"))));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(held(7, "of web2"))));
     bench.sent.clear();
     bench.pass(ms(100));
     let asked = bench.sent.iter().map(|said| (&said.leader, said.message));
@@ -86,7 +86,7 @@ fn a_leader_is_missed_that_was_heard_before_it_was_seen() {
 #[test]
 fn a_leader_that_may_not_be_a_candidate_any_more_is_heard_all_the_same() {
     let mut bench = Bench::leading(listening(), others());
-    bench.answer("WatchGroup", Err(failure(FailureKind::Denied)));
+    bench.answer(Kind::WatchGroup, Err(failure(FailureKind::Denied)));
     bench.sent.clear();
     bench.pass(ms(300));
     assert_eq!(bench.sent.len(), 6);
@@ -97,16 +97,13 @@ fn a_leader_is_heard_by_the_others_at_every_interval() {
     let mut bench = Bench::leading(listening(), others());
     bench.sent.clear();
     bench.pass(ms(300));
-    let beats = |name: &str| {
-        let (to, leader) = (SessionId::new("ours"), SessionId::new("ours"));
-        bench
-            .sent
-            .iter()
-            .filter(|said| said.from == to && said.leader == leader)
-            .filter(|said| format!("{:?}", said.message).starts_with(name))
-            .count()
-    };
-    assert_eq!(beats("Heartbeat"), 6, "three to each of two");
+    let ours = SessionId::new("ours");
+    let own = bench
+        .sent
+        .iter()
+        .filter(|said| said.from == ours && said.leader == ours);
+    let beats = own.filter(|said| matches!(said.message, Message::Heartbeat { .. }));
+    assert_eq!(beats.count(), 6, "three to each of two");
 }
 
 #[test]
@@ -162,34 +159,34 @@ fn a_leader_that_another_candidate_misses_too_is_deposed() {
     bench.answer_read(held(6, "theirs"));
     bench.step(answered(&bench, ms(100)));
     bench.pass(ms(199));
-    assert!(!bench.asks("Depose"));
+    assert!(!bench.asks(Kind::Depose));
     bench.pass(ms(1));
-    assert!(bench.asks("Depose(theirs)"));
-    bench.answer("Depose", Ok(Answer::Done));
+    assert!(bench.asks(Call::Depose(SessionId::new("theirs"))));
+    bench.answer(Kind::Depose, Ok(Answer::Done));
     assert!(bench.machine.status().deposed.is_some());
-    assert!(bench.asks("Read"), "it looks at once");
+    assert!(bench.asks(Kind::Read), "it looks at once");
 }
 
 #[test]
 fn who_hears_nobody_at_all_deposes_nobody() {
     let mut bench = in_doubt();
     for _ in 0..20 {
-        if bench.asks("Read") {
+        if bench.asks(Kind::Read) {
             bench.answer_read(held(6, "theirs"));
         }
         bench.pass(ms(250));
-        assert!(!bench.asks("Depose"), "it is the one that is cut off");
+        assert!(!bench.asks(Kind::Depose), "it is the one that is cut off");
     }
     assert!(bench.asked_neighbours > 5, "it goes on asking");
     // This host is connected again, and the leader is dead.
     for _ in 0..10 {
         bench.step(Event::Neighbours(Neighbours::Others(bench.now)));
-        if bench.asks("Read") {
+        if bench.asks(Kind::Read) {
             bench.answer_read(held(6, "theirs"));
         }
         bench.pass(ms(100));
     }
-    assert!(bench.asks("Depose"));
+    assert!(bench.asks(Kind::Depose));
 }
 
 #[test]
@@ -207,26 +204,26 @@ fn where_nobody_else_stands_a_neighbour_that_answers_is_enough() {
             bench.step(Event::Neighbours(Neighbours::Others(at)));
         }
         bench.pass(ms(49));
-        assert!(!bench.asks("Depose"));
+        assert!(!bench.asks(Kind::Depose));
         bench.pass(ms(1));
-        assert_eq!(bench.asks("Depose"), connected);
+        assert_eq!(bench.asks(Kind::Depose), connected);
     }
 }
 
 #[test]
 fn who_is_cut_off_is_no_candidate_until_somebody_answers() {
     let mut bench = in_doubt();
-    bench.answer("RegisterCandidate", Ok(Answer::Done));
+    bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
     bench.step(Event::Neighbours(Neighbours::LeaderHost));
-    assert!(!bench.asks("UnregisterCandidate"));
+    assert!(!bench.asks(Kind::UnregisterCandidate));
     bench.step(Event::Neighbours(Neighbours::Nobody));
-    bench.answer("UnregisterCandidate", Ok(Answer::Done));
+    bench.answer(Kind::UnregisterCandidate, Ok(Answer::Done));
     assert!(bench.machine.status().cut_off);
     let asked = bench.asked_neighbours;
     bench.pass(ms(1_000));
     assert_eq!(bench.asked_neighbours, asked + 1, "it looks again");
     bench.step(Event::Neighbours(Neighbours::Others(bench.now)));
-    assert!(bench.asks("RegisterCandidate"));
+    assert!(bench.asks(Kind::RegisterCandidate));
 }
 
 #[test]
@@ -253,12 +250,12 @@ fn who_is_cut_off_takes_a_lock_that_is_free_after_everybody_else() {
         let mut bench = in_doubt();
         bench.answer_read(held(6, "theirs"));
         bench.step(Event::Neighbours(neighbours));
-        bench.answer("Watch {", Ok(Answer::Lock(abandoned(7))));
+        bench.answer(Kind::Watch, Ok(Answer::Lock(abandoned(7))));
         bench.answer_read(abandoned(7));
         bench.pass(D + ms(500));
-        assert_eq!(bench.asks("Acquire"), !last);
+        assert_eq!(bench.asks(Kind::Acquire), !last);
         bench.pass(ms(2_000));
-        assert!(bench.asks("Acquire"), "it may be wrong");
+        assert!(bench.asks(Kind::Acquire), "it may be wrong");
     }
 }
 
@@ -268,11 +265,11 @@ fn who_is_cut_off_lets_the_others_have_a_lock_that_was_released() {
         let mut bench = in_doubt();
         bench.answer_read(held(6, "theirs"));
         bench.step(Event::Neighbours(neighbours));
-        bench.answer("Watch {", Ok(Answer::Lock(released(7))));
+        bench.answer(Kind::Watch, Ok(Answer::Lock(released(7))));
         bench.pass(ms(1_900));
-        assert_eq!(bench.asks("Acquire"), !last);
+        assert_eq!(bench.asks(Kind::Acquire), !last);
         bench.pass(ms(200));
-        assert!(bench.asks("Acquire"), "it may be wrong");
+        assert!(bench.asks(Kind::Acquire), "it may be wrong");
     }
 }
 
@@ -285,10 +282,10 @@ fn who_is_connected_again_gives_the_leader_two_heartbeats() {
     bench.pass(ms(150));
     bench.step(Event::Neighbours(Neighbours::Others(bench.now)));
     bench.pass(ms(199));
-    assert!(!bench.asks("Depose"));
+    assert!(!bench.asks(Kind::Depose));
     bench.step(heartbeat(2));
     bench.pass(ms(99));
-    assert!(!bench.asks("Depose"));
+    assert!(!bench.asks(Kind::Depose));
 }
 
 #[test]
@@ -300,7 +297,7 @@ fn an_answer_from_before_this_silence_shows_nothing() {
     bench.answer_read(held(6, "theirs"));
     bench.step(Event::Neighbours(Neighbours::Others(before)));
     bench.pass(ms(200));
-    assert!(!bench.asks("Depose"));
+    assert!(!bench.asks(Kind::Depose));
 }
 
 #[test]
@@ -311,17 +308,17 @@ fn a_leader_that_another_candidate_hears_is_left_alone() {
     assert_eq!(bench.sent.len(), 4, "each is asked twice");
     bench.step(answered(&bench, ms(10)));
     bench.pass(ms(190));
-    assert!(!bench.asks("Depose"));
-    if bench.asks("Read") {
+    assert!(!bench.asks(Kind::Depose));
+    if bench.asks(Kind::Read) {
         bench.answer_read(held(6, "theirs"));
     }
     bench.step(answered(&bench, ms(300)));
     bench.pass(ms(300));
-    if bench.asks("Read") {
+    if bench.asks(Kind::Read) {
         bench.answer_read(held(6, "theirs"));
         bench.pass(ms(250));
     }
-    assert!(bench.asks("Depose"), "nobody says so any more");
+    assert!(bench.asks(Kind::Depose), "nobody says so any more");
 }
 
 #[test]
@@ -337,23 +334,23 @@ fn an_answer_to_another_question_is_none() {
         bench.step(said("of web2", 1, message));
     }
     bench.pass(ms(250));
-    assert!(!bench.asks("Depose"));
+    assert!(!bench.asks(Kind::Depose));
 }
 
 #[test]
 fn who_has_moved_is_told_so_before_it_misses_anybody() {
     let mut bench = in_doubt();
     bench.answer_read(held(6, "theirs"));
-    bench.answer("RegisterCandidate", Ok(Answer::Done));
+    bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
     bench.step(answered(&bench, ms(100)));
     bench.step(Event::Moved(None));
     assert!(
-        bench.asks("RegisterCandidate"),
+        bench.asks(Kind::RegisterCandidate),
         "the others must know where it is"
     );
     bench.pass(Duration::from_secs(5));
     assert!(
-        !bench.asks("Depose"),
+        !bench.asks(Kind::Depose),
         "the leader speaks to the old address"
     );
     bench.step(heartbeat(2));
@@ -366,7 +363,7 @@ fn when_consul_answers_again_the_others_are_asked_anew() {
     for is_back in [true, false] {
         let mut bench = in_doubt();
         bench.step(answered(&bench, ms(100)));
-        bench.answer("Read", Err(failure(FailureKind::Unavailable)));
+        bench.answer(Kind::Read, Err(failure(FailureKind::Unavailable)));
         bench.pass(ms(700));
         bench.sent.clear();
         bench.answer_read(held(6, "theirs"));
@@ -376,12 +373,12 @@ fn when_consul_answers_again_the_others_are_asked_anew() {
         bench.step(answered(&bench, ms(800)));
         bench.pass(ms(190));
         let why = "what kept consul away may have kept the leader away";
-        assert!(!bench.asks("Depose"), "{why}");
+        assert!(!bench.asks(Kind::Depose), "{why}");
         if is_back {
             bench.step(heartbeat(2));
         }
         bench.pass(ms(20));
-        assert_eq!(bench.asks("Depose"), !is_back);
+        assert_eq!(bench.asks(Kind::Depose), !is_back);
     }
 }
 
@@ -389,13 +386,13 @@ fn when_consul_answers_again_the_others_are_asked_anew() {
 fn who_never_heard_the_leader_or_was_not_there_suspects_nobody() {
     let mut bench = Bench::with(listening(), others());
     bench.pass(Duration::from_secs(60));
-    assert!(!bench.asks("Depose") && bench.sent.is_empty());
+    assert!(!bench.asks(Kind::Depose) && bench.sent.is_empty());
 
     bench.step(heartbeat(1));
     // The process is frozen: it misses all deadlines on the way.
     bench.now = bench.now + Duration::from_secs(30);
     bench.step(Event::DeadlineReached);
-    assert!(!bench.asks("Depose") && bench.sent.is_empty());
+    assert!(!bench.asks(Kind::Depose) && bench.sent.is_empty());
     bench.step(heartbeat(2));
     bench.pass(ms(99));
     assert!(bench.sent.is_empty());
@@ -413,7 +410,7 @@ fn an_old_heartbeat_sent_again_keeps_no_leader_alive() {
     bench.answer_read(held(6, "theirs"));
     bench.step(answered(&bench, ms(200)));
     bench.pass(ms(100));
-    assert!(bench.asks("Depose"));
+    assert!(bench.asks(Kind::Depose));
 }
 
 #[test]
@@ -439,7 +436,7 @@ fn a_candidate_answers_whoever_misses_the_leader_that_it_hears() {
 fn who_has_ended_a_session_suspects_nobody_for_a_while() {
     let mut bench = Bench::with(listening(), others());
     let misses = |bench: &mut Bench, sequence| {
-        if bench.asks("Read") {
+        if bench.asks(Kind::Read) {
             bench.answer_read(held(12, "theirs"));
         }
         bench.step(heartbeat(sequence));
@@ -447,10 +444,10 @@ fn who_has_ended_a_session_suspects_nobody_for_a_while() {
         bench.answer_read(held(12, "theirs"));
         bench.step(answered(bench, ms(100)));
         bench.pass(ms(200));
-        bench.asks("Depose")
+        bench.asks(Kind::Depose)
     };
     assert!(misses(&mut bench, 1));
-    bench.answer("Depose", Ok(Answer::Done));
+    bench.answer(Kind::Depose, Ok(Answer::Done));
     bench.answer_read(held(12, "theirs"));
     for second in 0..9 {
         assert!(!misses(&mut bench, 2 + second), "after {second} s");
@@ -466,21 +463,21 @@ fn who_is_cut_off_from_consul_ends_no_session() {
     bench.step(heartbeat(1));
     for _ in 0..20 {
         bench.pass(ms(500));
-        if bench.asks("Read") {
-            bench.answer("Read", Err(failure(FailureKind::Unavailable)));
+        if bench.asks(Kind::Read) {
+            bench.answer(Kind::Read, Err(failure(FailureKind::Unavailable)));
         }
-        assert!(!bench.asks("Depose"));
+        assert!(!bench.asks(Kind::Depose));
     }
     // Consul answers again. The leader leads, but is still not heard.
     bench.pass(ms(5_000));
     for _ in 0..10 {
-        if bench.asks("Read") {
+        if bench.asks(Kind::Read) {
             bench.answer_read(held(6, "theirs"));
         }
         bench.step(Event::Neighbours(Neighbours::Others(bench.now)));
         bench.pass(ms(100));
     }
-    assert!(bench.asks("Depose"));
+    assert!(bench.asks(Kind::Depose));
 }
 
 #[test]
@@ -528,14 +525,14 @@ fn who_is_given_the_lock_looks_at_once_and_leads_on_that_proof_alone() {
         given("of web2", "ours", 1),
     ] {
         bench.step(said.clone());
-        assert!(!bench.asks("Read"), "{said:?}");
+        assert!(!bench.asks(Kind::Read), "{said:?}");
     }
     bench.step(given("theirs", "ours", 1));
     assert!(!bench.leads());
     bench.answer_read(held(9, "ours"));
     assert!(bench.leads());
     bench.step(given("theirs", "ours", 1));
-    assert!(!bench.asks("Read"), "it was heard before");
+    assert!(!bench.asks(Kind::Read), "it was heard before");
 }
 
 #[test]
@@ -544,7 +541,7 @@ fn a_leader_tells_whom_it_has_given_the_lock_to() {
     bench.step(Event::Stop);
     bench.off();
     bench.sent.clear();
-    bench.answer("HandOver", Ok(Answer::Done));
+    bench.answer(Kind::HandOver, Ok(Answer::Done));
     let said: Vec<_> = bench
         .sent
         .iter()

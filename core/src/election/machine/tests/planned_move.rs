@@ -57,14 +57,14 @@ impl Leader {
                 let (stays_for, is_seen) = self.vip;
                 self.bench.step(Event::Looked { stays_for, is_seen });
             }
-            for (write, is_leaving) in [("Vacate", true), ("Restore", false)] {
+            for (write, is_leaving) in [(Kind::Vacate, true), (Kind::Restore, false)] {
                 if self.bench.asks(write) {
                     (self.index, self.is_leaving) = (self.index + 1, is_leaving);
                     self.vacated_at.extend(is_leaving.then_some(self.bench.now));
                     self.bench.answer(write, Ok(Answer::Done));
                 }
             }
-            if self.bench.asks("Read") {
+            if self.bench.asks(Kind::Read) {
                 let mut read = held(self.index, "ours");
                 if let LockState::Held { is_leaving, .. } = &mut read.state {
                     *is_leaving = self.is_leaving;
@@ -84,9 +84,9 @@ impl Leader {
 fn switchover_is_refused_while_vip_stays() {
     let mut leader = Leader::switching_over();
     leader.run(1_900);
-    assert!(leader.is_leaving && !leader.bench.asks("DropSwitchover"));
+    assert!(leader.is_leaving && !leader.bench.asks(Kind::DropSwitchover));
     leader.run(300);
-    assert!(!leader.is_leaving && leader.bench.asks("DropSwitchover"));
+    assert!(!leader.is_leaving && leader.bench.asks(Kind::DropSwitchover));
     leader.run(30_000);
     assert!(leader.bench.leads());
     assert_eq!(leader.vacated_at.len(), 1);
@@ -120,7 +120,7 @@ fn failed_write_is_retried_without_giving_up_lock() {
     let (stays_for, is_seen) = leader.vip;
     leader.bench.step(Event::Looked { stays_for, is_seen });
     let lost = Err(failure(FailureKind::Unavailable));
-    leader.bench.answer("Vacate", lost);
+    leader.bench.answer(Kind::Vacate, lost);
     leader.run(1_500);
     assert!(leader.bench.leads() && leader.is_leaving);
 }
@@ -165,7 +165,7 @@ fn stop_and_failed_check_are_never_refused() {
             leader.bench.step(event.clone());
             assert!(!leader.bench.leads());
             leader.run(2_200);
-            assert!(leader.bench.asks("Release"), "{event:?}");
+            assert!(leader.bench.asks(Kind::Release), "{event:?}");
         }
     }
 }

@@ -50,16 +50,19 @@ fn sessions_of_a_clone_a_neighbour_and_this_process_are_left_alone() {
         entry("web2", contact(1, 0), "neighbour"),
         entry("web1", contact(1, 1), "shared"),
     ] {
-        assert!(!seeing(entry.clone()).asks("DestroySession"), "{entry:?}");
+        assert!(
+            !seeing(entry.clone()).asks(Kind::DestroySession),
+            "{entry:?}"
+        );
     }
 }
 
 #[test]
 fn it_is_ended_again_while_it_holds_the_entry() {
     let mut bench = seeing(entry("web1", contact(1, 0), "old"));
-    bench.answer("DestroySession", Err(failure(FailureKind::Unavailable)));
-    bench.answer("RegisterCandidate", Err(failure(FailureKind::Held)));
-    assert!(bench.asks("DestroySession"));
+    bench.answer(Kind::DestroySession, Err(failure(FailureKind::Unavailable)));
+    bench.answer(Kind::RegisterCandidate, Err(failure(FailureKind::Held)));
+    assert!(bench.asks(Kind::DestroySession));
 }
 
 #[test]
@@ -70,7 +73,7 @@ fn a_process_that_has_found_a_note_goes_by_that() {
     params.previous_session = adoptable();
     bench.pass(ms(20));
     bench.answer_group(7, vec![entry("web1", contact(1, 0), "old")], None);
-    assert!(!bench.asks("DestroySession"));
+    assert!(!bench.asks(Kind::DestroySession));
 }
 
 #[test]
@@ -78,5 +81,5 @@ fn an_entry_that_comes_later_is_not_of_the_process_before() {
     let mut bench = seeing(entry("web2", contact(2, 0), "theirs"));
     bench.pass(ms(20));
     bench.answer_group(7, vec![entry("web1", contact(1, 0), "twin")], None);
-    assert!(!bench.asks("DestroySession"));
+    assert!(!bench.asks(Kind::DestroySession));
 }

@@ -26,14 +26,14 @@ fn preempting() -> Options {
 fn the_entry_follows_the_check_even_if_a_write_is_late() {
     let mut bench = Bench::with(options(), vec![]);
     fail(&mut bench);
-    bench.answer("RegisterCandidate", Ok(Answer::Done));
-    bench.answer("RegisterDemoted", Ok(Answer::Done));
-    assert!(bench.machine.status().candidate && !bench.asks("RegisterDemoted"));
+    bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
+    bench.answer(Kind::RegisterDemoted, Ok(Answer::Done));
+    assert!(bench.machine.status().candidate && !bench.asks(Kind::RegisterDemoted));
     bench.pass(ms(500));
     bench.answer_group(20, vec![ours()], None);
-    bench.answer("RegisterDemoted", Ok(Answer::Done));
+    bench.answer(Kind::RegisterDemoted, Ok(Answer::Done));
     bench.step(Event::Health(Health::Good));
-    assert!(bench.asks("RegisterCandidate"));
+    assert!(bench.asks(Kind::RegisterCandidate));
 }
 
 #[test]
@@ -84,7 +84,7 @@ fn only_a_failing_leader_follows_a_switchover_to_a_failing_host() {
             }),
         );
         assert_eq!(
-            (bench.leads(), bench.asks("DropSwitchover")),
+            (bench.leads(), bench.asks(Kind::DropSwitchover)),
             (!fails, !fails)
         );
     }
@@ -94,10 +94,10 @@ fn only_a_failing_leader_follows_a_switchover_to_a_failing_host() {
 fn a_failing_host_asks_for_a_free_lock_after_those_that_pass() {
     let mut bench = Bench::with(options(), beside(-1000));
     fail(&mut bench);
-    bench.answer("Watch {", Ok(Answer::Lock(released(7))));
-    assert!(!bench.asks("Acquire"));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(released(7))));
+    assert!(!bench.asks(Kind::Acquire));
     bench.pass(ms(30));
-    assert!(bench.asks("Acquire"));
+    assert!(bench.asks(Kind::Acquire));
 }
 
 #[test]

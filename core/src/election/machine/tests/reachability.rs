@@ -202,7 +202,7 @@ fn the_address_goes_to_a_host_that_has_got_no_answer_itself() {
 fn takes_over(found: Reachability, options: Options) -> Bench {
     let mut bench = Bench::with(options, others());
     finds(&mut bench, "theirs", Some(found));
-    bench.answer("Watch {", Ok(Answer::Lock(held(7, "ours"))));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(held(7, "ours"))));
     bench.answer_read(held(7, "ours"));
     bench.on();
     assert!(bench.leads());
@@ -273,7 +273,10 @@ fn a_leader_that_goes_on_with_the_session_of_its_last_process_does_not_know_why_
         ..params(LeaseTerms::managed(D, T))
     });
     bench.on();
-    bench.answer("Find", Ok(Answer::Found(Some(SessionId::new("ours")))));
+    bench.answer(
+        Kind::FindSession,
+        Ok(Answer::Found(Some(SessionId::new("ours")))),
+    );
     bench.answer_read(held(5, "ours"));
     bench.answer_group(6, others(), None);
     bench.on();

@@ -18,18 +18,21 @@ pub(super) fn beside_a_free_lock() -> Bench {
     let mut bench = host(PreviousSession::Nothing);
     bench.off();
     bench.answer_read(released(5));
-    bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("ours"))));
+    bench.answer(
+        Kind::CreateSession,
+        Ok(Answer::Created(SessionId::new("ours"))),
+    );
     bench.answer_read(released(5));
     bench
 }
 
 fn answer_next_look(bench: &mut Bench, answer: Result<Answer, Failure>) {
     for _ in 0..100 {
-        if !bench.asks("WatchGroup") {
+        if !bench.asks(Kind::WatchGroup) {
             bench.pass(ms(100));
         }
     }
-    bench.answer("WatchGroup", answer);
+    bench.answer(Kind::WatchGroup, answer);
 }
 
 fn show_marks(bench: &mut Bench, index: u64, last_bytes: &[u8]) {
@@ -51,9 +54,9 @@ pub(super) fn show_keys(bench: &mut Bench, index: u64, reports: Vec<(String, Arc
 fn a_host_asks_for_the_lock_only_while_one_of_its_addresses_is_left() {
     let mut bench = beside_a_free_lock();
     show_marks(&mut bench, 6, &[1, 2]);
-    assert!(!bench.asks("Acquire") && !bench.asks("RegisterCandidate"));
+    assert!(!bench.asks(Kind::Acquire) && !bench.asks(Kind::RegisterCandidate));
     show_marks(&mut bench, 7, &[2, 3]);
-    assert!(bench.asks("Acquire") && bench.asks("RegisterCandidate"));
+    assert!(bench.asks(Kind::Acquire) && bench.asks(Kind::RegisterCandidate));
 }
 
 #[test]
@@ -61,17 +64,20 @@ fn a_new_process_waits_for_the_marks_unless_it_may_not_read_them() {
     let mut bench = beside_a_free_lock();
     for _ in 0..4 {
         answer_next_look(&mut bench, Err(failure(FailureKind::Unavailable)));
-        assert!(!bench.asks("Acquire"));
+        assert!(!bench.asks(Kind::Acquire));
     }
     answer_next_look(&mut bench, Err(failure(FailureKind::Denied)));
-    assert!(bench.asks("Acquire"));
+    assert!(bench.asks(Kind::Acquire));
 }
 
 #[test]
 fn a_restarted_leader_leads_for_as_long_as_a_removed_address_is_up() {
     let mut bench = host(adoptable());
     bench.on();
-    bench.answer("Find", Ok(Answer::Found(Some(SessionId::new("ours")))));
+    bench.answer(
+        Kind::FindSession,
+        Ok(Answer::Found(Some(SessionId::new("ours")))),
+    );
     bench.answer_read(held(9, "ours"));
     assert!(bench.leads());
     show_marks(&mut bench, 10, &[1, 2]);

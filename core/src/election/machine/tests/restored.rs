@@ -16,16 +16,16 @@ fn standby() -> Bench {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(abandoned(6));
     bench.pass(D + ms(10));
-    bench.answer("Acquire", Err(failure(FailureKind::Held)));
+    bench.answer(Kind::Acquire, Err(failure(FailureKind::Held)));
     bench.answer_read(held(9, "theirs"));
-    bench.answer("SessionLockDelay", Ok(Answer::LockDelay(Some(D))));
+    bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
     bench.pass(D);
     bench
 }
 
 /// A watch shows an older state of the key than before, and so does the proof that follows.
 fn restored(bench: &mut Bench, key: LockRead) {
-    bench.answer("Watch {", Ok(Answer::Lock(key.clone())));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(key.clone())));
     bench.answer_read(key);
 }
 
@@ -34,9 +34,9 @@ fn a_wait_that_was_over_does_not_count_for_an_ending_that_comes_back() {
     let mut bench = standby();
     restored(&mut bench, abandoned(6));
     bench.pass(D + ms(9));
-    assert!(!bench.asks("Acquire"));
+    assert!(!bench.asks(Kind::Acquire));
     bench.pass(ms(1));
-    assert!(bench.asks("Acquire"));
+    assert!(bench.asks(Kind::Acquire));
 }
 
 #[test]
@@ -44,10 +44,10 @@ fn nor_where_the_next_leader_was_known_by_a_refusal_alone() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(abandoned(6));
     bench.pass(D + ms(10));
-    bench.answer("Acquire", Err(failure(FailureKind::Held)));
+    bench.answer(Kind::Acquire, Err(failure(FailureKind::Held)));
     bench.answer_read(abandoned(6));
     bench.pass(D);
-    assert!(!bench.asks("Acquire"));
+    assert!(!bench.asks(Kind::Acquire));
 }
 
 #[test]
@@ -55,9 +55,9 @@ fn a_clean_ending_that_comes_back_is_waited_out() {
     let mut bench = standby();
     restored(&mut bench, released(6));
     bench.pass(D + ms(9));
-    assert!(!bench.asks("Acquire"));
+    assert!(!bench.asks(Kind::Acquire));
     bench.pass(ms(1));
-    assert!(bench.asks("Acquire"));
+    assert!(bench.asks(Kind::Acquire));
 }
 
 #[test]
@@ -65,7 +65,7 @@ fn a_lock_that_is_ours_once_more_is_waited_out_and_proven() {
     let mut bench = standby();
     restored(&mut bench, held(6, "ours"));
     bench.pass(D + ms(9));
-    assert!(!bench.leads() && !bench.asks("Read"));
+    assert!(!bench.leads() && !bench.asks(Kind::Read));
     bench.pass(ms(1));
     bench.answer_read(held(6, "ours"));
     assert!(bench.leads());
@@ -76,12 +76,15 @@ fn a_leader_that_is_forgotten_before_its_lock_delay_was_known_is_given_the_longe
     for key in [released(6), abandoned(5)] {
         let mut bench = Bench::standby(LeaseTerms::managed(D, T));
         bench.answer_read(held(9, "theirs"));
-        bench.answer("SessionLockDelay", Err(failure(FailureKind::Unavailable)));
+        bench.answer(
+            Kind::SessionLockDelay,
+            Err(failure(FailureKind::Unavailable)),
+        );
         restored(&mut bench, key);
         bench.pass(MAX_LOCK_DELAY + ms(9));
-        assert!(!bench.asks("Acquire"));
+        assert!(!bench.asks(Kind::Acquire));
         bench.pass(ms(1));
-        assert!(bench.asks("Acquire"));
+        assert!(bench.asks(Kind::Acquire));
     }
 }
 
@@ -89,9 +92,9 @@ fn a_leader_that_is_forgotten_before_its_lock_delay_was_known_is_given_the_longe
 #[test]
 fn an_acquire_that_is_carried_out_on_a_restored_state_is_waited_out() {
     let answers: [fn(&mut Bench); 2] = [
-        |bench| bench.answer("Acquire", Ok(Answer::Done)),
+        |bench| bench.answer(Kind::Acquire, Ok(Answer::Done)),
         |bench| {
-            bench.answer("Acquire", Err(failure(FailureKind::Unavailable)));
+            bench.answer(Kind::Acquire, Err(failure(FailureKind::Unavailable)));
             bench.pass(ms(100));
             bench.answer_read(held(12, "ours"));
         },
@@ -100,8 +103,8 @@ fn an_acquire_that_is_carried_out_on_a_restored_state_is_waited_out() {
         let mut bench = Bench::standby(LeaseTerms::managed(D, T));
         bench.answer_read(abandoned(6));
         bench.pass(D + ms(10));
-        assert!(bench.asks("Acquire"));
-        bench.answer("Watch {", Ok(Answer::Lock(held(9, "theirs"))));
+        assert!(bench.asks(Kind::Acquire));
+        bench.answer(Kind::Watch, Ok(Answer::Lock(held(9, "theirs"))));
         answer(&mut bench);
         bench.pass(D - ms(50));
         assert!(!bench.leads());
@@ -117,16 +120,19 @@ fn a_session_of_ours_that_comes_back_with_the_lock_is_ended() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(held(9, "theirs"));
     bench.pass(T);
-    bench.answer("RenewSession", Err(failure(FailureKind::SessionGone)));
-    bench.answer("DestroySession", Ok(Answer::Done));
+    bench.answer(Kind::RenewSession, Err(failure(FailureKind::SessionGone)));
+    bench.answer(Kind::DestroySession, Ok(Answer::Done));
     // The watch of the session that is gone is never answered.
     bench
         .under_way
         .retain(|(_, call)| *call != Call::Watch { index: 9 });
-    bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("next"))));
+    bench.answer(
+        Kind::CreateSession,
+        Ok(Answer::Created(SessionId::new("next"))),
+    );
     bench.answer_read(held(9, "theirs"));
     restored(&mut bench, held(5, "ours"));
-    assert!(bench.asks("DestroySession"));
+    assert!(bench.asks(Kind::DestroySession));
 }
 
 /// The next session has to write this host's candidate entry, and could only do so after the TTL.
@@ -134,16 +140,19 @@ fn a_session_of_ours_that_comes_back_with_the_lock_is_ended() {
 fn a_session_of_ours_that_comes_back_with_our_candidate_entry_is_ended() {
     let mut bench = Bench::with(options(), others());
     bench.pass(T);
-    bench.answer("RenewSession", Err(failure(FailureKind::SessionGone)));
+    bench.answer(Kind::RenewSession, Err(failure(FailureKind::SessionGone)));
     // What the session that is gone has asked for is never answered.
     bench
         .under_way
         .retain(|(_, call)| matches!(call, Call::DestroySession(_)));
-    bench.answer("DestroySession", Ok(Answer::Done));
-    bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("next"))));
+    bench.answer(Kind::DestroySession, Ok(Answer::Done));
+    bench.answer(
+        Kind::CreateSession,
+        Ok(Answer::Created(SessionId::new("next"))),
+    );
     bench.answer_group(5, vec![ours()], None);
-    bench.answer("RegisterCandidate", Err(failure(FailureKind::Held)));
-    assert!(bench.asks("DestroySession"));
+    bench.answer(Kind::RegisterCandidate, Err(failure(FailureKind::Held)));
+    assert!(bench.asks(Kind::DestroySession));
 }
 
 /// The entry says that it is this host's, although this process has never used that session.
@@ -171,8 +180,8 @@ fn so_is_one_of_an_earlier_process() {
         let mut bench = Bench::with(options, others());
         restored(&mut bench, held(3, "earlier"));
         bench.answer_group(7, vec![earlier], None);
-        bench.answer("RegisterCandidate", Err(failure(FailureKind::Held)));
-        assert_eq!(bench.asks("DestroySession"), is_ended);
+        bench.answer(Kind::RegisterCandidate, Err(failure(FailureKind::Held)));
+        assert_eq!(bench.asks(Kind::DestroySession), is_ended);
     }
 }
 
@@ -181,23 +190,26 @@ fn so_is_one_of_an_earlier_process() {
 fn the_wait_ends_when_another_host_leads() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(held(9, "theirs"));
-    bench.answer("SessionLockDelay", Err(failure(FailureKind::Unavailable)));
+    bench.answer(
+        Kind::SessionLockDelay,
+        Err(failure(FailureKind::Unavailable)),
+    );
     restored(&mut bench, released(5));
     bench.pass(D + ms(10));
-    assert!(!bench.asks("Acquire"));
-    bench.answer("Watch {", Ok(Answer::Lock(held(20, "next"))));
+    assert!(!bench.asks(Kind::Acquire));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(held(20, "next"))));
     bench.answer_read(held(20, "next"));
-    bench.answer("Watch {", Ok(Answer::Lock(released(21))));
-    assert!(bench.asks("Acquire"));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(released(21))));
+    assert!(bench.asks(Kind::Acquire));
 }
 
 #[test]
 fn a_proof_that_was_under_way_is_asked_for_again() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(held(9, "theirs"));
-    bench.answer("Watch {", Ok(Answer::Lock(missing(12))));
-    assert!(bench.asks("Read"));
-    bench.answer("WatchThroughLeader", Ok(Answer::Lock(released(6))));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(missing(12))));
+    assert!(bench.asks(Kind::Read));
+    bench.answer(Kind::WatchThroughLeader, Ok(Answer::Lock(released(6))));
     bench.answer_read(held(9, "theirs"));
     bench.answer_read(released(6));
 }
@@ -207,23 +219,23 @@ fn a_proof_that_was_under_way_is_asked_for_again() {
 #[test]
 fn a_lock_that_comes_back_at_the_index_that_was_seen_last_is_found() {
     let mut bench = Bench::leading(options(), others());
-    bench.answer("Watch {", Ok(Answer::Lock(held(41, "ours"))));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(held(41, "ours"))));
     bench.pass(ms(400));
     bench.answer_read(held(28, "theirs"));
     assert!(!bench.leads());
     bench.pass(Duration::from_secs(1));
-    assert!(!bench.asks("Read"));
-    bench.answer("Watch {", Ok(Answer::Lock(held(41, "ours"))));
-    assert!(bench.asks("Read"));
+    assert!(!bench.asks(Kind::Read));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(held(41, "ours"))));
+    assert!(bench.asks(Kind::Read));
 }
 
 /// A lagging server shows an old state, but no proof does.
 #[test]
 fn an_old_watch_holds_nobody_up() {
     let mut bench = standby();
-    bench.answer("Watch {", Ok(Answer::Lock(abandoned(6))));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(abandoned(6))));
     bench.answer_read(released(10));
-    assert!(bench.asks("Acquire"));
+    assert!(bench.asks(Kind::Acquire));
 }
 
 /// A key that was created at index 3.
@@ -234,14 +246,14 @@ fn created_anew(read: LockRead) -> LockRead {
 /// Another host leads after Consul has lost everything, and counts from zero.
 fn begun_anew() -> Bench {
     let mut bench = standby();
-    bench.answer("Watch {", Ok(Answer::Lock(missing(2))));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(missing(2))));
     bench.answer_read(missing(2));
-    bench.answer("MarkAbandoned", Err(failure(FailureKind::Changed)));
+    bench.answer(Kind::MarkAbandoned, Err(failure(FailureKind::Changed)));
     bench.answer_read(created_anew(abandoned(3)));
     bench.pass(D + ms(10));
-    bench.answer("Acquire", Err(failure(FailureKind::Held)));
+    bench.answer(Kind::Acquire, Err(failure(FailureKind::Held)));
     bench.answer_read(created_anew(held(4, "next")));
-    bench.answer("SessionLockDelay", Ok(Answer::LockDelay(Some(D))));
+    bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
     bench
 }
 
@@ -249,8 +261,8 @@ fn begun_anew() -> Bench {
 fn after_everything_was_lost_a_planned_move_needs_no_wait() {
     let mut bench = begun_anew();
     let released = created_anew(released(5));
-    bench.answer("Watch {", Ok(Answer::Lock(released)));
-    assert!(bench.asks("Acquire"));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(released)));
+    assert!(bench.asks(Kind::Acquire));
 }
 
 /// The leader has put back a key that somebody wrote over, which takes the guard off. Its list stays, unless it deletes that.
@@ -258,10 +270,10 @@ fn after_everything_was_lost_a_planned_move_needs_no_wait() {
 fn a_list_counts_without_its_guard_when_everything_is_lost() {
     for (is_deleted, wait) in [(false, UNLISTED_WAIT), (true, D)] {
         let mut bench = Bench::with(vouching(), all());
-        bench.answer("SessionLockDelay", Ok(Answer::LockDelay(Some(D))));
+        bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
         show_voters(&mut bench, 20, NUMBER, &[("web2", 2), ("web3", 3)]);
-        bench.answer("Watch {", Ok(Answer::Lock(guarded(20, "theirs", NUMBER))));
-        bench.answer("Watch {", Ok(Answer::Lock(held(22, "theirs"))));
+        bench.answer(Kind::Watch, Ok(Answer::Lock(guarded(20, "theirs", NUMBER))));
+        bench.answer(Kind::Watch, Ok(Answer::Lock(held(22, "theirs"))));
         if is_deleted {
             bench.answer_group(22, all(), None);
         }
@@ -271,9 +283,9 @@ fn a_list_counts_without_its_guard_when_everything_is_lost() {
         }
         restored(&mut bench, created_anew(abandoned(3)));
         bench.pass(wait - ms(100));
-        assert!(!bench.asks("Acquire"), "{is_deleted}");
+        assert!(!bench.asks(Kind::Acquire), "{is_deleted}");
         bench.pass(ms(700));
-        assert!(bench.asks("Acquire"), "{is_deleted}");
+        assert!(bench.asks(Kind::Acquire), "{is_deleted}");
     }
 }
 
@@ -286,24 +298,24 @@ fn again(read: LockRead) -> LockRead {
 fn counted_again() -> Bench {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(again(released(899)));
-    bench.answer("Acquire", Err(failure(FailureKind::Held)));
+    bench.answer(Kind::Acquire, Err(failure(FailureKind::Held)));
     bench.answer_read(again(held(900, "theirs")));
-    bench.answer("SessionLockDelay", Ok(Answer::LockDelay(Some(D))));
+    bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
     restored(&mut bench, again(released(6)));
     bench.pass(D + ms(9));
-    assert!(!bench.asks("Acquire"));
+    assert!(!bench.asks(Kind::Acquire));
     bench.pass(ms(1));
-    bench.answer("Acquire", Err(failure(FailureKind::Held)));
+    bench.answer(Kind::Acquire, Err(failure(FailureKind::Held)));
     bench.answer_read(again(held(7, "next")));
-    bench.answer("SessionLockDelay", Ok(Answer::LockDelay(Some(D))));
+    bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
     bench
 }
 
 #[test]
 fn where_indexes_are_used_again_a_restore_is_waited_out_once() {
     let mut bench = counted_again();
-    bench.answer("Watch {", Ok(Answer::Lock(again(released(8)))));
-    assert!(bench.asks("Acquire"));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(again(released(8)))));
+    assert!(bench.asks(Kind::Acquire));
 }
 
 #[test]
@@ -311,9 +323,9 @@ fn so_is_a_second_one_that_brings_back_what_the_first_has_undone() {
     let mut bench = counted_again();
     restored(&mut bench, again(released(899)));
     bench.pass(D + ms(9));
-    assert!(!bench.asks("Acquire"));
+    assert!(!bench.asks(Kind::Acquire));
     bench.pass(ms(1));
-    assert!(bench.asks("Acquire"));
+    assert!(bench.asks(Kind::Acquire));
 }
 
 /// This host has missed the restore, and the tenure that has taken the same indexes since.
@@ -329,14 +341,14 @@ fn another_ending_at_the_same_index_is_waited_out_anew() {
     };
     let mut other = again(abandoned(7));
     other.state = state;
-    bench.answer("Watch {", Ok(Answer::Lock(other.clone())));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(other.clone())));
     bench.pass(ms(110));
-    assert!(!bench.asks("Acquire"));
+    assert!(!bench.asks(Kind::Acquire));
     bench.answer_read(other);
     bench.pass(D + ms(9));
-    assert!(!bench.asks("Acquire"));
+    assert!(!bench.asks(Kind::Acquire));
     bench.pass(ms(1));
-    assert!(bench.asks("Acquire"));
+    assert!(bench.asks(Kind::Acquire));
 }
 
 /// A key that is deleted by hand uncovers an older one of this host, whose index is a little higher.
@@ -344,7 +356,7 @@ fn another_ending_at_the_same_index_is_waited_out_anew() {
 fn only_a_lock_that_was_taken_after_the_restore_ends_the_wait() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(again(held(20, "theirs")));
-    bench.answer("SessionLockDelay", Ok(Answer::LockDelay(Some(D))));
+    bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
     let at = |index, read| LockRead {
         index,
         ..again(read)
@@ -369,9 +381,9 @@ fn a_snapshot_of_the_consul_before_that_is_waited_out() {
         };
         restored(&mut bench, released);
         bench.pass(D + ms(9));
-        assert!(!bench.asks("Acquire"));
+        assert!(!bench.asks(Kind::Acquire));
         bench.pass(ms(1));
-        assert!(bench.asks("Acquire"));
+        assert!(bench.asks(Kind::Acquire));
     }
 }
 
@@ -380,16 +392,16 @@ fn a_snapshot_of_the_consul_before_that_is_waited_out() {
 fn a_lock_that_is_freed_after_a_restore_is_still_waited_out() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(held(20, "theirs"));
-    bench.answer("SessionLockDelay", Ok(Answer::LockDelay(Some(D))));
+    bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
     for read in [held(8, "earlier"), released(30)] {
         bench.pass(ms(200));
-        bench.answer("Watch {", Ok(Answer::Lock(read.clone())));
+        bench.answer(Kind::Watch, Ok(Answer::Lock(read.clone())));
         bench.answer_read(read);
     }
     bench.pass(D - ms(300));
-    assert!(!bench.asks("Acquire"));
+    assert!(!bench.asks(Kind::Acquire));
     bench.pass(ms(400));
-    assert!(bench.asks("Acquire"));
+    assert!(bench.asks(Kind::Acquire));
 }
 
 #[test]
@@ -398,14 +410,14 @@ fn a_tenure_that_has_left_the_lock_as_it_was_is_waited_out() {
         let mut bench = Bench::standby(LeaseTerms::managed(D, T));
         bench.answer_read(abandoned(6));
         let shown = |index, read| Ok(Answer::Lock(LockRead { index, ..read }));
-        bench.answer("Watch {", shown(7, held(6, "theirs")));
-        bench.answer("SessionLockDelay", Ok(Answer::LockDelay(Some(D))));
+        bench.answer(Kind::Watch, shown(7, held(6, "theirs")));
+        bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
         bench.pass(D);
-        bench.answer("Watch {", shown(8, free(6)));
+        bench.answer(Kind::Watch, shown(8, free(6)));
         bench.pass(D + ms(9));
-        assert!(!bench.asks("Acquire"));
+        assert!(!bench.asks(Kind::Acquire));
         bench.pass(ms(1));
-        assert!(bench.asks("Acquire"));
+        assert!(bench.asks(Kind::Acquire));
     }
 }
 
@@ -427,13 +439,13 @@ fn nor_does_that_of_another_host() {
     restored(&mut bench, abandoned(6));
     for state in [held(12, "theirs"), released(13)] {
         bench.pass(ms(200));
-        bench.answer("Watch {", Ok(Answer::Lock(state.clone())));
-        assert!(!bench.asks("Acquire"));
+        bench.answer(Kind::Watch, Ok(Answer::Lock(state.clone())));
+        assert!(!bench.asks(Kind::Acquire));
         bench.answer_read(state);
     }
-    assert!(!bench.asks("Acquire"));
+    assert!(!bench.asks(Kind::Acquire));
     bench.pass(D);
-    assert!(bench.asks("Acquire"));
+    assert!(bench.asks(Kind::Acquire));
 }
 
 #[test]
@@ -441,17 +453,17 @@ fn who_stops_during_that_wait_does_not_say_that_no_address_is_up() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(abandoned(6));
     bench.pass(D + ms(10));
-    bench.answer("Watch {", Ok(Answer::Lock(held(9, "theirs"))));
-    bench.answer("Acquire", Ok(Answer::Done));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(held(9, "theirs"))));
+    bench.answer(Kind::Acquire, Ok(Answer::Done));
     bench.step(Event::Stop);
     bench.off();
-    assert!(!bench.asks("Release") && bench.asks("Destroy"));
+    assert!(!bench.asks(Kind::Release) && bench.asks(Kind::DestroySession));
 }
 
 #[test]
 fn a_voter_whose_late_acquire_is_carried_out_keeps_its_promise() {
     let mut bench = after_a_loss(&[("web2", 2), ("web1", 1)]);
-    bench.answer("SessionLockDelay", Ok(Answer::LockDelay(Some(D))));
+    bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
     for index in [21, 8] {
         bench.pass(ms(200));
         restored(&mut bench, left(index, "web2", Some(NUMBER)));
@@ -473,21 +485,24 @@ fn a_voter_whose_late_acquire_is_carried_out_keeps_its_promise() {
 fn the_wait_after_a_late_acquire_also_ends_when_another_host_leads() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(released(6));
-    bench.answer("Acquire", Err(failure(FailureKind::Unavailable)));
+    bench.answer(Kind::Acquire, Err(failure(FailureKind::Unavailable)));
     bench.pass(ms(100));
     bench.answer_read(held(9, "theirs"));
     restored(&mut bench, held(12, "ours"));
-    bench.answer("DestroySession", Ok(Answer::Done));
+    bench.answer(Kind::DestroySession, Ok(Answer::Done));
     bench
         .under_way
         .retain(|(_, call)| !matches!(call, Call::Watch { .. }));
-    bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("next"))));
+    bench.answer(
+        Kind::CreateSession,
+        Ok(Answer::Created(SessionId::new("next"))),
+    );
     bench.answer_read(abandoned(13));
     bench.pass(D * 2);
-    assert!(!bench.asks("Acquire"));
+    assert!(!bench.asks(Kind::Acquire));
     restored(&mut bench, held(20, "third"));
-    bench.answer("Watch {", Ok(Answer::Lock(released(21))));
-    assert!(bench.asks("Acquire"));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(released(21))));
+    assert!(bench.asks(Kind::Acquire));
 }
 
 #[test]
@@ -498,7 +513,7 @@ fn a_leader_that_has_seen_its_successor_releases_nothing_when_it_stops() {
     bench.off();
     assert!(!bench.leads());
     bench.step(Event::Stop);
-    assert!(!bench.asks("Release") && bench.asks("DestroySession"));
+    assert!(!bench.asks(Kind::Release) && bench.asks(Kind::DestroySession));
 }
 
 #[test]
@@ -508,21 +523,24 @@ fn nor_when_a_watch_has_hinted_that_the_lock_is_its_own_again() {
     bench.answer_read(held(9, "theirs"));
     bench.off();
     bench.pass(D);
-    bench.answer("Watch {", Ok(Answer::Lock(held(6, "ours"))));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(held(6, "ours"))));
     bench.step(Event::Stop);
-    assert!(!bench.asks("Release") && bench.asks("DestroySession"));
+    assert!(!bench.asks(Kind::Release) && bench.asks(Kind::DestroySession));
 }
 
 #[test]
 fn a_candidate_that_stops_releases_no_lock_that_a_restore_has_given_it() {
     for (index, releases) in [(6, false), (10, true)] {
         let mut bench = Bench::with(options(), others());
-        bench.answer("RegisterCandidate", Ok(Answer::Done));
-        bench.answer("Watch {", Ok(Answer::Lock(held(9, "theirs"))));
+        bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
+        bench.answer(Kind::Watch, Ok(Answer::Lock(held(9, "theirs"))));
         bench.under_way.clear();
         bench.step(Event::Stop);
-        bench.answer("UnregisterCandidate", Ok(Answer::Done));
+        bench.answer(Kind::UnregisterCandidate, Ok(Answer::Done));
         bench.answer_read(held(index, "ours"));
-        assert_eq!(bench.asks("Release") || bench.asks("HandOver"), releases);
+        assert_eq!(
+            bench.asks(Kind::Release) || bench.asks(Kind::HandOver),
+            releases
+        );
     }
 }

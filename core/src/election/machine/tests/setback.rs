@@ -7,7 +7,7 @@ use super::*;
 fn leads(bench: &mut Bench) {
     bench.pass(ms(20));
     let index = bench.now.since_boot().as_millis() as u64;
-    bench.answer("Watch {", Ok(Answer::Lock(held(index, "ours"))));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(held(index, "ours"))));
     bench.answer_read(held(index, "ours"));
     assert!(bench.leads());
 }
@@ -18,12 +18,15 @@ fn gives_back(bench: &mut Bench) {
         let refused = Blocker::Refused("permission denied".to_owned());
         bench.report(false, Some(refused));
     }
-    bench.answer("Release", Ok(Answer::Done));
-    bench.answer("DestroySession", Ok(Answer::Done));
+    bench.answer(Kind::Release, Ok(Answer::Done));
+    bench.answer(Kind::DestroySession, Ok(Answer::Done));
     // The requests of the old session are not answered any more.
     let creates = |call: &Call| matches!(call, Call::CreateSession { .. });
     bench.under_way.retain(|(_, call)| creates(call));
-    bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("ours"))));
+    bench.answer(
+        Kind::CreateSession,
+        Ok(Answer::Created(SessionId::new("ours"))),
+    );
     let index = bench.now.since_boot().as_millis() as u64;
     bench.answer_read(held(index, "of web2"));
     // The report that the address is blocked stays until the next one.
@@ -39,12 +42,12 @@ fn fails(bench: &mut Bench) {
 /// Returns after how many seconds this host is a candidate again.
 fn stands_after(bench: &mut Bench) -> u64 {
     let since = bench.now;
-    while !bench.asks("RegisterCandidate") {
+    while !bench.asks(Kind::RegisterCandidate) {
         let status = bench.machine.status();
         assert!(status.blocker.is_some(), "it says why: {status:?}");
         bench.pass(ms(500));
     }
-    bench.answer("RegisterCandidate", Ok(Answer::Done));
+    bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
     assert_eq!(bench.machine.status().blocker, None);
     bench.now.since(since).as_secs()
 }
@@ -87,11 +90,11 @@ fn a_lock_that_nobody_has_is_tried_for_all_the_same_after_the_others() {
     fails(&mut bench);
     assert!(bench.machine.status().blocker.is_some());
     bench.pass(ms(3000));
-    bench.answer("Watch {", Ok(Answer::Lock(released(9_000_000))));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(released(9_000_000))));
     bench.pass(ms(1900));
-    assert!(!bench.asks("Acquire"), "others first");
+    assert!(!bench.asks(Kind::Acquire), "others first");
     bench.pass(ms(200));
-    assert!(bench.asks("Acquire"));
+    assert!(bench.asks(Kind::Acquire));
 }
 
 /// Returns a leader that has given up 3 s ago, and whose kernel has not removed the address.
@@ -99,26 +102,26 @@ fn stuck(terms: LeaseTerms) -> Bench {
     let mut bench = Bench::leading_by(terms, options(), vec![candidate("web2", 0)]);
     bench.report(true, Some(Blocker::Refused("busy".to_owned())));
     bench.pass(ms(2_900));
-    assert!(!bench.leads() && !bench.asks("DestroySession"));
+    assert!(!bench.leads() && !bench.asks(Kind::DestroySession));
     bench.pass(ms(100));
-    assert!(!bench.asks("Release") && !bench.asks("HandOver"));
+    assert!(!bench.asks(Kind::Release) && !bench.asks(Kind::HandOver));
     bench
 }
 
 #[test]
 fn a_mute_address_that_stays_costs_the_session_until_it_is_off() {
     let mut bench = stuck(LeaseTerms::managed(D, T).with_fence());
-    bench.answer("DestroySession", Ok(Answer::Done));
+    bench.answer(Kind::DestroySession, Ok(Answer::Done));
     bench.pass(T);
-    assert!(!bench.asks("CreateSession") && bench.machine.takes_part());
+    assert!(!bench.asks(Kind::CreateSession) && bench.machine.takes_part());
     bench.off();
-    assert!(bench.asks("CreateSession") && !bench.asks("Release"));
+    assert!(bench.asks(Kind::CreateSession) && !bench.asks(Kind::Release));
 }
 
 #[test]
 fn a_mute_address_that_stays_holds_up_no_stop() {
     let mut bench = stuck(LeaseTerms::managed(D, T).with_fence());
-    bench.answer("DestroySession", Ok(Answer::Done));
+    bench.answer(Kind::DestroySession, Ok(Answer::Done));
     bench.step(Event::Stop);
     assert!(matches!(bench.machine.status().phase, Phase::Stopped(_)));
 }
@@ -127,5 +130,5 @@ fn a_mute_address_that_stays_holds_up_no_stop() {
 fn no_session_is_ended_beside_an_address_that_still_answers() {
     let mut bench = stuck(LeaseTerms::managed(D, T));
     bench.pass(T);
-    assert!(!bench.asks("DestroySession"));
+    assert!(!bench.asks(Kind::DestroySession));
 }

@@ -107,7 +107,7 @@ fn a_lost_confirm_does_not_hold_up_the_next() {
     bench.pass(ms(100));
     bench.answer_read(held(9, "ours"));
     assert_eq!(bench.lease().confirmed_at(), newest);
-    let op = bench.remove("Read").unwrap();
+    let op = bench.remove(Kind::Read).unwrap();
     let result = Err(failure(FailureKind::Unavailable));
     bench.step(Event::Completed { op, result });
     assert_eq!(bench.machine.status().trouble, None);
@@ -125,15 +125,18 @@ fn a_session_lives_by_renewals_that_are_always_late() {
     });
     bench.off();
     bench.answer_read(held(5, "theirs"));
-    bench.answer("RegisterLivenessCheck", Ok(Answer::Done));
-    bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("ours"))));
+    bench.answer(Kind::RegisterLivenessCheck, Ok(Answer::Done));
+    bench.answer(
+        Kind::CreateSession,
+        Ok(Answer::Created(SessionId::new("ours"))),
+    );
     bench.answer_read(held(5, "theirs"));
     let mut slow = Slow::new(bench, ms(1500));
     let mut fed = 0;
     for _ in 0..200 {
         slow.pass(ms(100));
-        if slow.bench.asks("PassLivenessCheck") {
-            slow.bench.answer("PassLivenessCheck", Ok(Answer::Done));
+        if slow.bench.asks(Kind::PassLivenessCheck) {
+            slow.bench.answer(Kind::PassLivenessCheck, Ok(Answer::Done));
             fed += 1;
         }
     }
@@ -154,21 +157,21 @@ fn who_hears_too_late_for_its_lease_gives_the_lock_to_somebody_else() {
     let others = takeover::others();
     for (candidates, gives_up) in [(others, true), (vec![takeover::ours()], false)] {
         let mut bench = Bench::with(options(), candidates);
-        bench.answer("Watch {", Ok(Answer::Lock(held(9, "ours"))));
+        bench.answer(Kind::Watch, Ok(Answer::Lock(held(9, "ours"))));
         let mut slow = Slow::new(bench, ms(800));
         slow.bench.machine.core.params.words = &StoreWords {
             store: "etcd",
             ..StoreWords::CONSUL
         };
         slow.pass(ms(700));
-        assert!(slow.bench.asks("Read"));
+        assert!(slow.bench.asks(Kind::Read));
         slow.pass(ms(4000));
         let status = slow.bench.machine.status();
         assert!(!slow.bench.leads());
         if gives_up {
             let slow_consul = Some(Ending::Blocked(Blocker::SlowConsul));
             assert_eq!(status.ending, slow_consul);
-            assert!(slow.bench.asks("HandOver"));
+            assert!(slow.bench.asks(Kind::HandOver));
         } else {
             assert_eq!(status.phase, Phase::Standby, "nobody else would have it");
             let trouble = status.trouble.unwrap().message;
@@ -197,7 +200,7 @@ fn a_late_grant_counts_only_behind_a_fence_that_works() {
         bench.answer_read(released(6));
         let asked_at = bench.now;
         bench.pass(ms(1000));
-        bench.answer("Acquire", Ok(Answer::Done));
+        bench.answer(Kind::Acquire, Ok(Answer::Done));
         assert_eq!(bench.leads(), leads, "{terms:?}, {works}");
         if leads {
             assert_eq!(bench.lease().confirmed_at(), asked_at);

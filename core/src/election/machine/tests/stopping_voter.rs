@@ -40,7 +40,7 @@ fn hear_from(bench: &mut Bench, session: &str, patience: Duration) {
 fn hearing(voter: (&str, u64), patience: Duration) -> Bench {
     let mut bench = standby();
     let read = listing(7, NUMBER, &[LEADER, voter], D);
-    bench.answer("WatchGroup", Ok(Answer::Group(read)));
+    bench.answer(Kind::WatchGroup, Ok(Answer::Group(read)));
     hear(&mut bench, patience);
     bench
 }
@@ -71,7 +71,7 @@ fn a_leader_vouches_for_its_successor_unless_it_stops() {
         let mut bench = Bench::leading(vouching(), all());
         bench.step(reason);
         bench.off();
-        bench.answer("HandOver", Ok(Answer::Done));
+        bench.answer(Kind::HandOver, Ok(Answer::Done));
         hear_from(&mut bench, "next", ms(600));
         assert_eq!(bench.vouched.len(), vouches);
     }
@@ -92,7 +92,7 @@ fn a_voter_that_is_no_candidate_goes_by_the_list() {
         let mut bench = standby();
         let mut read = listing(7, NUMBER, &[LEADER, OURS], lock_delay);
         read.candidates.retain(|it| it.session != ours().session);
-        bench.answer("WatchGroup", Ok(Answer::Group(read)));
+        bench.answer(Kind::WatchGroup, Ok(Answer::Group(read)));
         hear(&mut bench, ms(400));
         assert_eq!(bench.machine.backs_quick_leader(), backs);
     }

@@ -7,14 +7,14 @@ use super::*;
 type Make = fn() -> Bench;
 type Do = fn(&mut Bench);
 
-fn completed(bench: &mut Bench, name: &str, result: Result<Answer, Failure>) {
-    if let Some(op) = bench.remove(name) {
+fn completed(bench: &mut Bench, request: Kind, result: Result<Answer, Failure>) {
+    if let Some(op) = bench.remove(request) {
         bench.step(Event::Completed { op, result });
     }
 }
 
 fn group(bench: &mut Bench, drained: &[&str]) {
-    if bench.asks("WatchGroup") {
+    if bench.asks(Kind::WatchGroup) {
         bench.answer_drained(9, takeover::others(), drained);
     }
 }
@@ -28,7 +28,10 @@ const STATES: &[(&str, Make)] = &[
     ("adopted, looking", || {
         let mut bench = Bench::after(terms(), adoptable());
         bench.on();
-        bench.answer("Find", Ok(Answer::Found(Some(SessionId::new("ours")))));
+        bench.answer(
+            Kind::FindSession,
+            Ok(Answer::Found(Some(SessionId::new("ours")))),
+        );
         bench
     }),
     ("joining, leftover", || {
@@ -58,7 +61,7 @@ const STATES: &[(&str, Make)] = &[
         let mut bench = Bench::start(terms());
         bench.off();
         bench.answer_read(missing(5));
-        bench.answer("CreateSession", Err(failure(FailureKind::Unavailable)));
+        bench.answer(Kind::CreateSession, Err(failure(FailureKind::Unavailable)));
         bench.pass(ms(100));
         bench
     }),
@@ -102,7 +105,10 @@ const STATES: &[(&str, Make)] = &[
         });
         bench.off();
         bench.answer_read(released(5));
-        bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("ours"))));
+        bench.answer(
+            Kind::CreateSession,
+            Ok(Answer::Created(SessionId::new("ours"))),
+        );
         bench.answer_read(released(5));
         bench
     }),
@@ -140,7 +146,7 @@ const STATES: &[(&str, Make)] = &[
         let mut bench = Bench::leader(terms());
         bench.step(Event::Stop);
         bench.off();
-        bench.answer("Release", Ok(Answer::Done));
+        bench.answer(Kind::Release, Ok(Answer::Done));
         bench.pass(ms(50));
         bench
     }),
@@ -148,7 +154,7 @@ const STATES: &[(&str, Make)] = &[
         let mut bench = Bench::leader(terms());
         bench.blocked();
         bench.off();
-        bench.answer("Release", Ok(Answer::Done));
+        bench.answer(Kind::Release, Ok(Answer::Done));
         bench.pass(ms(50));
         bench
     }),
@@ -167,101 +173,133 @@ const EVENTS: &[(&str, Do)] = &[
     ("address blocked", Bench::blocked),
     ("4 s pass", |b| b.pass(ms(4000))),
     ("read: missing", |b| {
-        completed(b, "Read", Ok(Answer::Lock(missing(9))))
+        completed(b, Kind::Read, Ok(Answer::Lock(missing(9))))
     }),
     ("read: held by us", |b| {
-        completed(b, "Read", Ok(Answer::Lock(held(9, "ours"))))
+        completed(b, Kind::Read, Ok(Answer::Lock(held(9, "ours"))))
     }),
     ("read: held by another", |b| {
-        completed(b, "Read", Ok(Answer::Lock(held(9, "theirs"))))
+        completed(b, Kind::Read, Ok(Answer::Lock(held(9, "theirs"))))
     }),
     ("read: released", |b| {
-        completed(b, "Read", Ok(Answer::Lock(released(9))))
+        completed(b, Kind::Read, Ok(Answer::Lock(released(9))))
     }),
     ("read: abandoned", |b| {
-        completed(b, "Read", Ok(Answer::Lock(abandoned(9))))
+        completed(b, Kind::Read, Ok(Answer::Lock(abandoned(9))))
     }),
     ("read: not a lock", |b| {
-        completed(b, "Read", Ok(Answer::Lock(not_a_lock(9))))
+        completed(b, Kind::Read, Ok(Answer::Lock(not_a_lock(9))))
     }),
     ("read: unavailable", |b| {
-        completed(b, "Read", Err(failure(FailureKind::Unavailable)))
+        completed(b, Kind::Read, Err(failure(FailureKind::Unavailable)))
     }),
     ("watch: missing", |b| {
-        completed(b, "Watch", Ok(Answer::Lock(missing(9))))
+        completed(b, Kind::AnyWatch, Ok(Answer::Lock(missing(9))))
     }),
     ("watch: held by us", |b| {
-        completed(b, "Watch", Ok(Answer::Lock(held(9, "ours"))))
+        completed(b, Kind::AnyWatch, Ok(Answer::Lock(held(9, "ours"))))
     }),
     ("watch: held by another", |b| {
-        completed(b, "Watch", Ok(Answer::Lock(held(9, "theirs"))))
+        completed(b, Kind::AnyWatch, Ok(Answer::Lock(held(9, "theirs"))))
     }),
     ("watch: released", |b| {
-        completed(b, "Watch", Ok(Answer::Lock(released(9))))
+        completed(b, Kind::AnyWatch, Ok(Answer::Lock(released(9))))
     }),
     ("watch: abandoned", |b| {
-        completed(b, "Watch", Ok(Answer::Lock(abandoned(9))))
+        completed(b, Kind::AnyWatch, Ok(Answer::Lock(abandoned(9))))
     }),
     ("watch: unavailable", |b| {
-        completed(b, "Watch", Err(failure(FailureKind::Unavailable)))
+        completed(b, Kind::AnyWatch, Err(failure(FailureKind::Unavailable)))
     }),
     ("created", |b| {
-        completed(b, "Create", Ok(Answer::Created(SessionId::new("next"))))
+        completed(
+            b,
+            Kind::CreateSession,
+            Ok(Answer::Created(SessionId::new("next"))),
+        )
     }),
     ("create: unavailable", |b| {
-        completed(b, "Create", Err(failure(FailureKind::Unavailable)))
+        completed(
+            b,
+            Kind::CreateSession,
+            Err(failure(FailureKind::Unavailable)),
+        )
     }),
     ("create: check critical", |b| {
-        completed(b, "Create", Err(failure(FailureKind::CheckCritical)));
+        completed(
+            b,
+            Kind::CreateSession,
+            Err(failure(FailureKind::CheckCritical)),
+        );
     }),
     ("found", |b| {
-        completed(b, "Find", Ok(Answer::Found(Some(SessionId::new("next")))))
+        completed(
+            b,
+            Kind::FindSession,
+            Ok(Answer::Found(Some(SessionId::new("next")))),
+        )
     }),
     ("found, ours", |b| {
-        completed(b, "Find", Ok(Answer::Found(Some(SessionId::new("ours")))))
+        completed(
+            b,
+            Kind::FindSession,
+            Ok(Answer::Found(Some(SessionId::new("ours")))),
+        )
     }),
     ("find: unavailable", |b| {
-        completed(b, "Find", Err(failure(FailureKind::Unavailable)))
+        completed(b, Kind::FindSession, Err(failure(FailureKind::Unavailable)))
     }),
     ("find: denied", |b| {
-        completed(b, "Find", Err(failure(FailureKind::Denied)))
+        completed(b, Kind::FindSession, Err(failure(FailureKind::Denied)))
     }),
     ("not found", |b| {
-        completed(b, "Find", Ok(Answer::Found(None)))
+        completed(b, Kind::FindSession, Ok(Answer::Found(None)))
     }),
-    ("acquired", |b| completed(b, "Acquire", Ok(Answer::Done))),
+    ("acquired", |b| {
+        completed(b, Kind::Acquire, Ok(Answer::Done))
+    }),
     ("acquire: held", |b| {
-        completed(b, "Acquire", Err(failure(FailureKind::Held)))
+        completed(b, Kind::Acquire, Err(failure(FailureKind::Held)))
     }),
     ("acquire: lock-delay", |b| {
-        completed(b, "Acquire", Err(failure(FailureKind::LockDelayed)))
+        completed(b, Kind::Acquire, Err(failure(FailureKind::LockDelayed)))
     }),
     ("acquire: changed", |b| {
-        completed(b, "Acquire", Err(failure(FailureKind::Changed)))
+        completed(b, Kind::Acquire, Err(failure(FailureKind::Changed)))
     }),
     ("acquire: session gone", |b| {
-        completed(b, "Acquire", Err(failure(FailureKind::SessionGone)));
+        completed(b, Kind::Acquire, Err(failure(FailureKind::SessionGone)));
     }),
     ("acquire: unavailable", |b| {
-        completed(b, "Acquire", Err(failure(FailureKind::Unavailable)))
+        completed(b, Kind::Acquire, Err(failure(FailureKind::Unavailable)))
     }),
-    ("marked", |b| completed(b, "Mark", Ok(Answer::Done))),
-    ("released", |b| completed(b, "Release", Ok(Answer::Done))),
+    ("marked", |b| {
+        completed(b, Kind::MarkAbandoned, Ok(Answer::Done))
+    }),
+    ("released", |b| {
+        completed(b, Kind::Release, Ok(Answer::Done))
+    }),
     ("release: unavailable", |b| {
-        completed(b, "Release", Err(failure(FailureKind::Unavailable)))
+        completed(b, Kind::Release, Err(failure(FailureKind::Unavailable)))
     }),
     ("group: nobody is drained", |b| group(b, &[])),
     ("group: another is drained", |b| group(b, &["web2"])),
     ("group: this host is drained", |b| group(b, &["web1"])),
     ("group: unavailable", |b| {
-        completed(b, "WatchGroup", Err(failure(FailureKind::Unavailable)))
+        completed(b, Kind::WatchGroup, Err(failure(FailureKind::Unavailable)))
     }),
     ("group: denied", |b| {
-        completed(b, "WatchGroup", Err(failure(FailureKind::Denied)))
+        completed(b, Kind::WatchGroup, Err(failure(FailureKind::Denied)))
     }),
-    ("destroyed", |b| completed(b, "Destroy", Ok(Answer::Done))),
+    ("destroyed", |b| {
+        completed(b, Kind::DestroySession, Ok(Answer::Done))
+    }),
     ("destroy: unavailable", |b| {
-        completed(b, "Destroy", Err(failure(FailureKind::Unavailable)))
+        completed(
+            b,
+            Kind::DestroySession,
+            Err(failure(FailureKind::Unavailable)),
+        )
     }),
 ];
 

@@ -43,7 +43,7 @@ pub(super) fn others() -> Vec<Candidate> {
 pub(super) fn confirmed_for(bench: &mut Bench, millis: u64) {
     for _ in 0..millis / 10 {
         bench.pass(ms(10));
-        if bench.asks("Read") {
+        if bench.asks(Kind::Read) {
             bench.answer_read(held(9, "ours"));
         }
     }
@@ -62,41 +62,41 @@ pub(super) fn successor(bench: &Bench) -> Option<String> {
 #[test]
 fn a_healthy_host_is_a_candidate_and_one_that_is_not_leaves() {
     let mut bench = Bench::with(options(), vec![]);
-    bench.answer("RegisterCandidate", Ok(Answer::Done));
+    bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
     assert!(bench.machine.status().candidate);
     bench.step(Event::Health(Health::Bad("disk full".into())));
-    bench.answer("UnregisterCandidate", Ok(Answer::Done));
+    bench.answer(Kind::UnregisterCandidate, Ok(Answer::Done));
     assert!(!bench.machine.status().candidate);
     bench.step(Event::Health(Health::Good));
-    assert!(bench.asks("RegisterCandidate"));
+    assert!(bench.asks(Kind::RegisterCandidate));
 }
 
 #[test]
 fn an_entry_that_somebody_deleted_is_written_again() {
     let mut bench = Bench::with(options(), vec![]);
-    bench.answer("RegisterCandidate", Ok(Answer::Done));
+    bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
     bench.pass(ms(200));
     bench.answer_group(8, vec![ours()], None);
-    assert!(!bench.asks("RegisterCandidate"));
+    assert!(!bench.asks(Kind::RegisterCandidate));
     bench.answer_group(9, vec![candidate("web2", 0)], None);
     bench.pass(ms(100));
-    assert!(bench.asks("RegisterCandidate"));
+    assert!(bench.asks(Kind::RegisterCandidate));
 }
 
 #[test]
 fn without_the_right_to_it_everything_else_goes_on() {
     let mut bench = Bench::with(options(), vec![]);
-    bench.answer("RegisterCandidate", Err(failure(FailureKind::Denied)));
+    bench.answer(Kind::RegisterCandidate, Err(failure(FailureKind::Denied)));
     let lost = bench.machine.status().lost;
     assert!(lost.contains_key(&Feature::Candidates), "{lost:?}");
-    bench.answer("Watch {", Ok(Answer::Lock(released(7))));
-    bench.answer("Acquire", Ok(Answer::Done));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(released(7))));
+    bench.answer(Kind::Acquire, Ok(Answer::Done));
     bench.on();
     bench.step(Event::Stop);
     bench.off();
-    assert!(bench.asks("Release"));
+    assert!(bench.asks(Kind::Release));
     bench.pass(T);
-    assert!(!bench.asks("RegisterCandidate"));
+    assert!(!bench.asks(Kind::RegisterCandidate));
 }
 
 #[test]
@@ -105,11 +105,11 @@ fn a_candidate_that_is_never_listed_does_not_write_all_the_time() {
     let mut writes = 0;
     for index in 10..1000 {
         bench.pass(ms(20));
-        if bench.asks("RegisterCandidate") {
-            bench.answer("RegisterCandidate", Ok(Answer::Done));
+        if bench.asks(Kind::RegisterCandidate) {
+            bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
             writes += 1;
         }
-        if bench.asks("WatchGroup") {
+        if bench.asks(Kind::WatchGroup) {
             bench.answer_group(index, vec![candidate("web2", 0)], None);
         }
     }
@@ -119,18 +119,18 @@ fn a_candidate_that_is_never_listed_does_not_write_all_the_time() {
 #[test]
 fn a_host_that_the_others_have_no_room_for_says_so_and_stands_when_one_has_gone() {
     let mut bench = Bench::with(options(), vec![]);
-    bench.answer("RegisterCandidate", Ok(Answer::Done));
+    bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
     let many = |number| -> Vec<_> {
         let names = (0..number).map(|number| format!("web{number:03}"));
         names.map(|name| candidate(&name, 0)).collect()
     };
     bench.pass(ms(200));
     bench.answer_group(10, many(GroupRead::MAX_CANDIDATES), None);
-    bench.answer("UnregisterCandidate", Ok(Answer::Done));
+    bench.answer(Kind::UnregisterCandidate, Ok(Answer::Done));
     for index in 11..100 {
         bench.pass(ms(200));
         bench.answer_group(index, many(GroupRead::MAX_CANDIDATES), None);
-        assert!(!bench.asks("RegisterCandidate"), "{index}");
+        assert!(!bench.asks(Kind::RegisterCandidate), "{index}");
     }
     let status = bench.machine.status();
     let why = status
@@ -144,7 +144,7 @@ fn a_host_that_the_others_have_no_room_for_says_so_and_stands_when_one_has_gone(
 
     bench.pass(ms(200));
     bench.answer_group(100, many(GroupRead::MAX_CANDIDATES - 1), None);
-    bench.answer("RegisterCandidate", Ok(Answer::Done));
+    bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
     let status = bench.machine.status();
     assert!(status.candidate && status.trouble.is_none(), "{status:?}");
 }
@@ -165,10 +165,10 @@ fn a_leader_hands_over_to_the_best_candidate_when_its_address_is_off() {
     assert_eq!(successor(&bench), None);
     bench.off();
     assert_eq!(successor(&bench).as_deref(), Some("web3"));
-    bench.answer("HandOver", Ok(Answer::Done));
+    bench.answer(Kind::HandOver, Ok(Answer::Done));
     assert_eq!(bench.machine.status().handed_to.as_deref(), Some("web3"));
-    assert!(!bench.asks("Release"));
-    bench.answer("DestroySession", Ok(Answer::Done));
+    assert!(!bench.asks(Kind::Release));
+    bench.answer(Kind::DestroySession, Ok(Answer::Done));
     assert_eq!(
         bench.machine.status().phase,
         Phase::Stopped(Outcome::Stopped)
@@ -185,14 +185,14 @@ fn a_handover_that_is_refused_is_a_release_and_one_that_may_be_under_way_is_neit
         let mut bench = Bench::leading(options(), others());
         bench.step(Event::Stop);
         bench.off();
-        bench.answer("HandOver", Err(failure(kind)));
-        assert!(bench.asks("Release"), "{kind:?}");
+        bench.answer(Kind::HandOver, Err(failure(kind)));
+        assert!(bench.asks(Kind::Release), "{kind:?}");
     }
     let mut bench = Bench::leading(options(), others());
     bench.step(Event::Stop);
     bench.off();
-    bench.answer("HandOver", Err(failure(FailureKind::Unavailable)));
-    assert!(!bench.asks("Release") && bench.asks("DestroySession"));
+    bench.answer(Kind::HandOver, Err(failure(FailureKind::Unavailable)));
+    assert!(!bench.asks(Kind::Release) && bench.asks(Kind::DestroySession));
 }
 
 #[test]
@@ -200,19 +200,22 @@ fn a_host_that_is_not_healthy_hands_over_and_does_not_ask_for_the_lock() {
     let mut bench = Bench::leading(options(), others());
     bench.step(Event::Health(Health::Bad("no answer".into())));
     bench.off();
-    bench.answer("HandOver", Ok(Answer::Done));
+    bench.answer(Kind::HandOver, Ok(Answer::Done));
     assert_eq!(
         bench.machine.status().ending,
         Some(Ending::Unhealthy("no answer".into()))
     );
-    bench.answer("DestroySession", Ok(Answer::Done));
-    bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("next"))));
+    bench.answer(Kind::DestroySession, Ok(Answer::Done));
+    bench.answer(
+        Kind::CreateSession,
+        Ok(Answer::Created(SessionId::new("next"))),
+    );
     bench.answer_read(released(20));
     bench.answer_group(21, vec![], None);
     bench.pass(Duration::from_secs(60));
-    assert!(!bench.asks("Acquire"), "not fit to lead");
+    assert!(!bench.asks(Kind::Acquire), "not fit to lead");
     bench.step(Event::Health(Health::Good));
-    assert!(bench.asks("Acquire"));
+    assert!(bench.asks(Kind::Acquire));
 }
 
 #[test]
@@ -222,10 +225,10 @@ fn what_is_not_yet_known_of_health_makes_no_leader_and_ends_none() {
         ..options()
     };
     let mut bench = Bench::with(unknown, vec![]);
-    bench.answer("Watch {", Ok(Answer::Lock(released(7))));
-    assert!(!bench.asks("Acquire") && !bench.asks("RegisterCandidate"));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(released(7))));
+    assert!(!bench.asks(Kind::Acquire) && !bench.asks(Kind::RegisterCandidate));
     bench.step(Event::Health(Health::Good));
-    bench.answer("Acquire", Ok(Answer::Done));
+    bench.answer(Kind::Acquire, Ok(Answer::Done));
     bench.on();
     bench.step(Event::Health(Health::Unknown));
     assert!(bench.leads());
@@ -235,7 +238,7 @@ fn what_is_not_yet_known_of_health_makes_no_leader_and_ends_none() {
 fn a_successor_proves_the_lock_once_and_leads() {
     let mut bench = Bench::with(options(), vec![]);
     bench.pass(ms(50));
-    bench.answer("Watch {", Ok(Answer::Lock(held(9, "ours"))));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(held(9, "ours"))));
     assert!(!bench.leads(), "a watch is no proof");
     bench.answer_read(held(9, "ours"));
     assert!(bench.leads());
@@ -255,17 +258,17 @@ fn a_switchover_that_was_asked_of_this_leader_is_followed() {
     bench.answer_group(32, others(), request(29, Some("web2")));
     bench.pass(ms(100));
     assert!(
-        !bench.asks("DropSwitchover"),
+        !bench.asks(Kind::DropSwitchover),
         "the handover to us may have deleted it"
     );
     bench.pass(ms(900));
     assert!(bench.leads(), "it was not asked of us");
-    bench.answer("DropSwitchover", Ok(Answer::Done));
+    bench.answer(Kind::DropSwitchover, Ok(Answer::Done));
     bench.answer_group(34, others(), request(33, Some("web9")));
     assert!(bench.leads());
     let refused = bench.machine.status().refused_request;
     assert_eq!(refused.as_deref(), Some("web9 is no standby"));
-    bench.answer("DropSwitchover", Ok(Answer::Done));
+    bench.answer(Kind::DropSwitchover, Ok(Answer::Done));
     bench.answer_group(36, others(), request(35, Some("web2")));
     bench.off();
     assert_eq!(successor(&bench).as_deref(), Some("web2"));
@@ -289,7 +292,7 @@ fn a_switchover_waits_for_the_turn_of_its_group() {
     let (index, to) = (35, Some("web2".to_owned()));
     bench.answer_group(36, others(), Some(Request { index, to }));
     assert!(bench.machine.wants_turn() && bench.leads());
-    assert!(!bench.asks("DropSwitchover"));
+    assert!(!bench.asks(Kind::DropSwitchover));
     let (at, _) = bench.machine.deadline().unwrap();
     assert!(at > bench.now, "it would look again and again");
     bench.step(Event::Turn);
@@ -395,10 +398,10 @@ fn a_host_that_has_handed_over_several_times_is_a_successor_like_others() {
 fn after_an_unclean_ending_the_better_ones_go_first() {
     let acquires_after = |candidates| {
         let mut bench = Bench::with(options(), candidates);
-        bench.answer("Watch {", Ok(Answer::Lock(abandoned(8))));
+        bench.answer(Kind::Watch, Ok(Answer::Lock(abandoned(8))));
         bench.answer_read(abandoned(8));
         let since = bench.now;
-        while !bench.asks("Acquire") {
+        while !bench.asks(Kind::Acquire) {
             bench.pass(ms(1));
         }
         bench.now.since(since)
@@ -420,25 +423,34 @@ fn the_liveness_check_is_there_before_the_session_and_passed_by_proofs_alone() {
     };
     let mut bench = Bench::with(alive.clone(), vec![]);
     bench.pass(ms(1001));
-    assert!(!bench.asks("PassLivenessCheck"), "no renewal was answered");
-    bench.answer("RenewSession", Ok(Answer::Done));
-    bench.answer("PassLivenessCheck", Ok(Answer::Done));
+    assert!(
+        !bench.asks(Kind::PassLivenessCheck),
+        "no renewal was answered"
+    );
+    bench.answer(Kind::RenewSession, Ok(Answer::Done));
+    bench.answer(Kind::PassLivenessCheck, Ok(Answer::Done));
     bench.pass(ms(1100));
-    bench.answer("RenewSession", Ok(Answer::Done));
-    bench.answer("PassLivenessCheck", Err(failure(FailureKind::CheckMissing)));
+    bench.answer(Kind::RenewSession, Ok(Answer::Done));
+    bench.answer(
+        Kind::PassLivenessCheck,
+        Err(failure(FailureKind::CheckMissing)),
+    );
     bench.pass(ms(1100));
-    bench.answer("RenewSession", Ok(Answer::Done));
-    bench.answer("RegisterLivenessCheck", Ok(Answer::Done));
+    bench.answer(Kind::RenewSession, Ok(Answer::Done));
+    bench.answer(Kind::RegisterLivenessCheck, Ok(Answer::Done));
 
     let mut leader = Bench::leading(alive, vec![]);
     leader.pass(ms(400));
     leader.answer_read(held(9, "ours"));
-    leader.answer("RegisterLivenessCheck { leads: true", Ok(Answer::Done));
+    leader.answer(
+        Call::RegisterLivenessCheck { leads: true },
+        Ok(Answer::Done),
+    );
     leader.step(Event::Stop);
     leader.off();
-    leader.answer("Release", Ok(Answer::Done));
-    leader.answer("DestroySession", Ok(Answer::Done));
-    leader.answer("DeregisterLivenessCheck", Ok(Answer::Done));
+    leader.answer(Kind::Release, Ok(Answer::Done));
+    leader.answer(Kind::DestroySession, Ok(Answer::Done));
+    leader.answer(Kind::DeregisterLivenessCheck, Ok(Answer::Done));
     assert_eq!(
         leader.machine.status().phase,
         Phase::Stopped(Outcome::Stopped)
@@ -456,8 +468,14 @@ fn a_session_is_made_without_a_liveness_check_that_is_denied() {
     });
     bench.off();
     bench.answer_read(held(5, "theirs"));
-    bench.answer("RegisterLivenessCheck", Err(failure(FailureKind::Denied)));
-    assert!(bench.asks("CreateSession { name: \"vip-elector key-0\", liveness: false"));
+    bench.answer(
+        Kind::RegisterLivenessCheck,
+        Err(failure(FailureKind::Denied)),
+    );
+    assert!(bench.asks(Call::CreateSession {
+        name: "vip-elector key-0".into(),
+        liveness: false
+    }));
 }
 
 /// This lets the reads of many groups travel together.
@@ -471,13 +489,13 @@ fn one_of_several_groups_confirms_at_instants_that_all_have_in_common() {
     for late in [0, 7, 61, 139] {
         let mut bench = Bench::paced_with(many.clone(), options(), vec![]);
         bench.pass(ms(late));
-        bench.answer("Watch {", Ok(Answer::Lock(released(7))));
-        bench.answer("Acquire", Ok(Answer::Done));
+        bench.answer(Kind::Watch, Ok(Answer::Lock(released(7))));
+        bench.answer(Kind::Acquire, Ok(Answer::Done));
         bench.on();
         let mut confirmed_at = bench.now;
         for _ in 0..3 {
             let asked = bench.now;
-            while !bench.asks("Read") {
+            while !bench.asks(Kind::Read) {
                 bench.pass(ms(1));
                 assert!(
                     bench.now.since(asked) <= interval + ms(1),
@@ -498,14 +516,14 @@ fn one_of_several_groups_confirms_at_instants_that_all_have_in_common() {
 #[test]
 fn a_candidate_that_stops_while_it_is_given_the_lock_gives_it_back() {
     let mut bench = Bench::with(options(), others());
-    bench.answer("RegisterCandidate", Ok(Answer::Done));
+    bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
     bench.step(Event::Stop);
-    assert!(!bench.asks("DestroySession"));
-    bench.answer("UnregisterCandidate", Ok(Answer::Done));
+    assert!(!bench.asks(Kind::DestroySession));
+    bench.answer(Kind::UnregisterCandidate, Ok(Answer::Done));
     bench.answer_read(held(9, "ours"));
-    bench.answer("HandOver", Err(failure(FailureKind::Changed)));
-    bench.answer("Release", Ok(Answer::Done));
-    bench.answer("DestroySession", Ok(Answer::Done));
+    bench.answer(Kind::HandOver, Err(failure(FailureKind::Changed)));
+    bench.answer(Kind::Release, Ok(Answer::Done));
+    bench.answer(Kind::DestroySession, Ok(Answer::Done));
 }
 
 #[test]
@@ -515,12 +533,12 @@ fn a_candidate_that_stops_otherwise_just_ends_its_session() {
         Err(failure(FailureKind::Unavailable)),
     ] {
         let mut bench = Bench::with(options(), others());
-        bench.answer("RegisterCandidate", Ok(Answer::Done));
+        bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
         bench.step(Event::Stop);
-        bench.answer("UnregisterCandidate", Ok(Answer::Done));
-        bench.answer("Read", read);
-        assert!(!bench.asks("Release") && !bench.asks("HandOver"));
-        bench.answer("DestroySession", Ok(Answer::Done));
+        bench.answer(Kind::UnregisterCandidate, Ok(Answer::Done));
+        bench.answer(Kind::Read, read);
+        assert!(!bench.asks(Kind::Release) && !bench.asks(Kind::HandOver));
+        bench.answer(Kind::DestroySession, Ok(Answer::Done));
     }
 }
 
@@ -545,10 +563,10 @@ fn who_stops_before_it_has_a_session_takes_its_service_along() {
         });
         bench.off();
         bench.answer_read(held(5, "theirs"));
-        bench.answer("RegisterLivenessCheck", Ok(Answer::Done));
-        bench.answer("CreateSession", Err(failure(refused)));
+        bench.answer(Kind::RegisterLivenessCheck, Ok(Answer::Done));
+        bench.answer(Kind::CreateSession, Err(failure(refused)));
         bench.step(Event::Stop);
-        bench.answer("DeregisterLivenessCheck", answer);
+        bench.answer(Kind::DeregisterLivenessCheck, answer);
         assert_eq!(
             bench.machine.status().phase,
             Phase::Stopped(Outcome::Stopped)

@@ -30,18 +30,18 @@ fn look(bench: &mut Bench, is_here: bool) {
 fn the_successor_gets_the_key_when_the_address_is_gone() {
     let mut bench = stopped();
     look(&mut bench, true);
-    bench.answer("Vacate", Ok(Answer::Done));
+    bench.answer(Kind::Vacate, Ok(Answer::Done));
     look(&mut bench, true);
-    assert!(!bench.asks("HandOver"));
+    assert!(!bench.asks(Kind::HandOver));
     look(&mut bench, false);
-    assert!(bench.asks("HandOver"));
+    assert!(bench.asks(Kind::HandOver));
 }
 
 #[test]
 fn a_host_without_the_address_hands_over_in_one_step() {
     let mut bench = stopped();
     look(&mut bench, false);
-    assert!(bench.asks("HandOver") && !bench.asks("Vacate"));
+    assert!(bench.asks(Kind::HandOver) && !bench.asks(Kind::Vacate));
 }
 
 #[test]
@@ -49,19 +49,23 @@ fn the_session_is_kept_alive_until_vip_manager_has_had_its_time() {
     let mut bench = stopped();
     look(&mut bench, true);
     bench.pass(ms(500));
-    bench.answer("Vacate", Ok(Answer::Done));
+    bench.answer(Kind::Vacate, Ok(Answer::Done));
     let mut passed = 0;
     for _ in 0..400 {
-        assert!(!bench.asks("HandOver") && !bench.asks("Release"));
-        passed += u32::from(bench.asks("PassLivenessCheck"));
-        for call in ["PassLivenessCheck", "RegisterLivenessCheck", "RenewSession"] {
+        assert!(!bench.asks(Kind::HandOver) && !bench.asks(Kind::Release));
+        passed += u32::from(bench.asks(Kind::PassLivenessCheck));
+        for call in [
+            Kind::PassLivenessCheck,
+            Kind::RegisterLivenessCheck,
+            Kind::RenewSession,
+        ] {
             if bench.asks(call) {
                 bench.answer(call, Ok(Answer::Done));
             }
         }
         look(&mut bench, true);
     }
-    assert!(bench.asks("Release"));
+    assert!(bench.asks(Kind::Release));
     assert!(bench.machine.status().is_address_left);
     assert!(
         passed >= 8 && bench.sent.len() >= 200,
@@ -74,6 +78,6 @@ fn the_session_is_kept_alive_until_vip_manager_has_had_its_time() {
 fn a_key_that_may_still_name_this_host_is_left_to_the_lock_delay() {
     let mut bench = stopped();
     look(&mut bench, true);
-    bench.answer("Vacate", Err(failure(FailureKind::Unavailable)));
-    assert!(bench.asks("DestroySession") && !bench.asks("HandOver"));
+    bench.answer(Kind::Vacate, Err(failure(FailureKind::Unavailable)));
+    assert!(bench.asks(Kind::DestroySession) && !bench.asks(Kind::HandOver));
 }

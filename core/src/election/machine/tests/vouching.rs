@@ -137,7 +137,7 @@ pub(super) fn with_voters(mut bench: Bench, voter: VoterKind) -> (Bench, ListNum
     bench.pass(ms(100));
     let (number, hosts) = written(&bench).expect("a list");
     assert_eq!(hosts, ["web1", "web2", "web3"]);
-    bench.answer("SetVoters", Ok(Answer::Done));
+    bench.answer(Kind::SetVoters, Ok(Answer::Done));
     until_asked(&mut bench);
     bench.answer_read(guarded(9, "ours", number));
     (bench, number)
@@ -164,7 +164,7 @@ fn of_answers_that_come_together_each_counts_that_is_not_forged() {
 /// Lets time pass until the next proof is asked for.
 pub(super) fn until_asked(bench: &mut Bench) {
     for _ in 0..40 {
-        if !bench.asks("Read") {
+        if !bench.asks(Kind::Read) {
             bench.pass(ms(10));
         }
     }
@@ -186,7 +186,7 @@ pub(super) fn silence(bench: &mut Bench, time: Duration, hosts: &[u8]) {
 pub(super) fn end_session(bench: &mut Bench, list: ListNumber) {
     silence(bench, ms(1_500), &[2, 3]);
     bench.answer_read(left(10, "web1", Some(list)));
-    bench.answer("DestroySession", Ok(Answer::Done));
+    bench.answer(Kind::DestroySession, Ok(Answer::Done));
 }
 
 #[test]
@@ -233,7 +233,10 @@ fn a_leader_takes_its_lock_again_and_the_address_stays() {
     let (mut bench, list) = backed();
     let version = bench.machine.vip_order().unwrap().version;
     end_session(&mut bench, list);
-    bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("new"))));
+    bench.answer(
+        Kind::CreateSession,
+        Ok(Answer::Created(SessionId::new("new"))),
+    );
     silence(&mut bench, D, &[2, 3]);
     bench.answer_read(left(10, "web1", Some(list)));
     let kept = VotersChange::Kept {
@@ -244,7 +247,7 @@ fn a_leader_takes_its_lock_again_and_the_address_stays() {
         matches!(call, Call::Change(Change::Acquire { voters, index: 10, .. }) if *voters == kept)
     });
     assert!(again, "{:?}", bench.under_way);
-    bench.answer("Acquire", Ok(Answer::Done));
+    bench.answer(Kind::Acquire, Ok(Answer::Done));
     assert!(bench.leads());
     assert_eq!(bench.machine.vip_order().unwrap().version, version);
 }
@@ -260,7 +263,7 @@ fn a_leader_whose_check_fails_gives_the_address_up() {
         let (mut bench, list) = backed();
         end_session(&mut bench, list);
         assert!(bench.leads());
-        bench.answer("CreateSession", Err(failure(kind)));
+        bench.answer(Kind::CreateSession, Err(failure(kind)));
         assert_eq!(bench.leads(), leads, "{kind:?}");
     }
 }
@@ -275,7 +278,10 @@ fn a_lock_that_somebody_else_had_is_not_taken_again() {
     ] {
         let (mut bench, list) = backed();
         end_session(&mut bench, list);
-        bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("new"))));
+        bench.answer(
+            Kind::CreateSession,
+            Ok(Answer::Created(SessionId::new("new"))),
+        );
         bench.answer_read(read.clone());
         assert!(!bench.leads(), "{read:?}");
     }
@@ -292,7 +298,7 @@ fn a_list_that_another_process_wrote_is_replaced_before_it_counts() {
     bench.answer_read(guarded(8, "ours", NUMBER));
     silence(&mut bench, ms(200), &[2, 3]);
     assert!(!bench.leads());
-    bench.answer("SetVoters", Ok(Answer::Done));
+    bench.answer(Kind::SetVoters, Ok(Answer::Done));
     assert!(bench.leads());
 }
 
@@ -366,7 +372,7 @@ pub(super) fn after_a_loss(hosts: &[(&str, u64)]) -> Bench {
     let mut bench = Bench::with(vouching(), all());
     show_voters(&mut bench, 7, NUMBER, hosts);
     let lost = left(8, "web2", Some(NUMBER));
-    bench.answer("Watch {", Ok(Answer::Lock(lost.clone())));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(lost.clone())));
     bench.answer_read(lost);
     bench
 }
@@ -379,7 +385,7 @@ pub(super) fn show_voters(
     hosts: &[(&str, u64)],
 ) {
     let read = listing(index, number, hosts, D);
-    bench.answer("WatchGroup", Ok(Answer::Group(read)));
+    bench.answer(Kind::WatchGroup, Ok(Answer::Group(read)));
 }
 
 pub(super) fn listing(
@@ -445,9 +451,9 @@ fn who_has_vouched_waits_for_a_lock_delay() {
     bench.step(heartbeat(77));
     assert_eq!(bench.vouched, [77]);
     bench.pass(ms(2_900));
-    assert!(!bench.asks("Acquire"));
+    assert!(!bench.asks(Kind::Acquire));
     bench.pass(ms(200));
-    assert!(bench.asks("Acquire"));
+    assert!(bench.asks(Kind::Acquire));
 }
 
 #[test]
@@ -485,9 +491,9 @@ fn who_is_no_voter_waits_until_the_leader_has_certainly_given_up() {
     for others in [[("web2", 2), ("web3", 3)], [("web2", 2), ("web1", 9)]] {
         let mut bench = after_a_loss(&others);
         bench.pass(UNLISTED_WAIT - ms(500));
-        assert!(!bench.asks("Acquire"));
+        assert!(!bench.asks(Kind::Acquire));
         bench.pass(ms(600));
-        assert!(bench.asks("Acquire"));
+        assert!(bench.asks(Kind::Acquire));
     }
 }
 
@@ -500,23 +506,23 @@ fn who_is_on_a_restored_list_only_is_no_voter() {
         ([("web2", 2), ("web1", 1)], D),
     ] {
         let mut bench = after_a_loss(&[("web2", 2), ("web1", 1)]);
-        bench.answer("SessionLockDelay", Ok(Answer::LockDelay(Some(D))));
+        bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
         show_voters(&mut bench, 20, newer, &hosts);
         let lost = left(21, "web2", Some(newer));
-        bench.answer("Watch {", Ok(Answer::Lock(lost.clone())));
+        bench.answer(Kind::Watch, Ok(Answer::Lock(lost.clone())));
         bench.answer_read(lost);
         bench.pass(ms(1_000));
         let restored = left(8, "web2", Some(NUMBER));
-        bench.answer("Watch {", Ok(Answer::Lock(restored.clone())));
+        bench.answer(Kind::Watch, Ok(Answer::Lock(restored.clone())));
         bench.answer_read(restored);
         let on_both = [("web2", 2), ("web1", 1)];
         show_voters(&mut bench, 7, NUMBER, &on_both);
         bench.pass(ms(100));
         show_voters(&mut bench, 7, NUMBER, &on_both);
         bench.pass(wait - ms(600));
-        assert!(!bench.asks("Acquire"), "{hosts:?}");
+        assert!(!bench.asks(Kind::Acquire), "{hosts:?}");
         bench.pass(ms(700));
-        assert!(bench.asks("Acquire"), "{hosts:?}");
+        assert!(bench.asks(Kind::Acquire), "{hosts:?}");
     }
 }
 
@@ -524,23 +530,23 @@ fn who_is_on_a_restored_list_only_is_no_voter() {
 #[test]
 fn a_deleted_key_does_not_end_the_wait_of_a_host_that_was_no_voter() {
     let mut bench = Bench::with(vouching(), all());
-    bench.answer("Watch {", Ok(Answer::Lock(guarded(21, "theirs", NUMBER))));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(guarded(21, "theirs", NUMBER))));
     let shows = |bench: &mut Bench, read: LockRead| {
-        bench.answer("Watch {", Ok(Answer::Lock(read.clone())));
+        bench.answer(Kind::Watch, Ok(Answer::Lock(read.clone())));
         bench.answer_read(read);
     };
     shows(&mut bench, abandoned(8));
     bench.pass(ms(300));
     shows(&mut bench, missing(30));
-    bench.answer("MarkAbandoned", Ok(Answer::Done));
+    bench.answer(Kind::MarkAbandoned, Ok(Answer::Done));
     bench.answer_read(LockRead {
         created: 31,
         ..abandoned(31)
     });
     bench.pass(UNLISTED_WAIT - ms(600));
-    assert!(!bench.asks("Acquire"));
+    assert!(!bench.asks(Kind::Acquire));
     bench.pass(ms(700));
-    assert!(bench.asks("Acquire"));
+    assert!(bench.asks(Kind::Acquire));
 }
 
 /// The store was restored, and the key was changed after that. So its state is newer than any before,
@@ -551,22 +557,22 @@ fn who_was_no_voter_of_the_last_leader_is_none_by_an_earlier_list() {
     let mut bench = Bench::with(vouching(), all());
     show_voters(&mut bench, 20, newer, &[("web2", 2), ("web3", 3)]);
     let held = guarded(21, "theirs", newer);
-    bench.answer("Watch {", Ok(Answer::Lock(held)));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(held)));
     let lost = left(33, "web2", Some(NUMBER));
-    bench.answer("Watch {", Ok(Answer::Lock(lost.clone())));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(lost.clone())));
     bench.answer_read(lost);
     let snapshot = listing(7, NUMBER, &[("web2", 2), ("web1", 1)], D);
     bench.answer(
-        "WatchGroup",
+        Kind::WatchGroup,
         Ok(Answer::Group(GroupRead {
             index: 33,
             ..snapshot
         })),
     );
     bench.pass(UNLISTED_WAIT - ms(500));
-    assert!(!bench.asks("Acquire"));
+    assert!(!bench.asks(Kind::Acquire));
     bench.pass(ms(600));
-    assert!(bench.asks("Acquire"));
+    assert!(bench.asks(Kind::Acquire));
 }
 
 #[test]
@@ -574,10 +580,10 @@ fn a_voter_that_cannot_lead_frees_the_lock_for_the_others() {
     let mut bench = after_a_loss(&[("web2", 2), ("web1", 1)]);
     bench.step(Event::Health(Health::Bad("disk full".into())));
     bench.pass(D);
-    assert!(!bench.asks("Free"), "those that can lead go first");
+    assert!(!bench.asks(Kind::Free), "those that can lead go first");
     bench.pass(ms(400));
-    assert!(bench.asks("Free"));
-    assert!(!bench.asks("Acquire"));
+    assert!(bench.asks(Kind::Free));
+    assert!(!bench.asks(Kind::Acquire));
 }
 
 #[test]
@@ -587,7 +593,7 @@ fn nobody_vouches_for_ever_for_a_leader_that_has_lost_the_store() {
     for _ in 0..160 {
         question += 1;
         bench.step(heartbeat(question));
-        if bench.asks("Read") {
+        if bench.asks(Kind::Read) {
             bench.answer_read(left(8, "web2", Some(NUMBER)));
         }
         bench.pass(ms(1_000));
@@ -597,14 +603,14 @@ fn nobody_vouches_for_ever_for_a_leader_that_has_lost_the_store() {
         "{:?}",
         bench.vouched
     );
-    assert!(bench.asks("Acquire"));
+    assert!(bench.asks(Kind::Acquire));
 }
 
 #[test]
 fn a_lock_that_has_lost_its_guard_gets_it_back_before_anybody_waits() {
     for read in [missing(9), left(9, "by hand", None)] {
         let mut bench = after_a_loss(&[("web2", 2), ("web3", 3)]);
-        bench.answer("Watch {", Ok(Answer::Lock(read.clone())));
+        bench.answer(Kind::Watch, Ok(Answer::Lock(read.clone())));
         bench.answer_read(read.clone());
         let guards = bench.under_way.iter().any(|(_, call)| {
             matches!(
@@ -628,14 +634,14 @@ fn a_lock_that_has_lost_its_guard_gets_it_back_before_anybody_waits() {
 fn a_leader_is_listened_to_after_its_session_has_ended_and_ours_too() {
     let mut bench = Bench::with(vouching(), all());
     let theirs = SessionId::new("theirs");
-    bench.answer("Watch {", Ok(Answer::Lock(guarded(7, "theirs", NUMBER))));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(guarded(7, "theirs", NUMBER))));
     assert_eq!(bench.machine.listens_to(), Some(&theirs));
     bench.pass(ms(100));
-    bench.answer("Watch {", Ok(Answer::Lock(left(8, "web1", Some(NUMBER)))));
+    bench.answer(Kind::Watch, Ok(Answer::Lock(left(8, "web1", Some(NUMBER)))));
     bench.answer_read(left(8, "web1", Some(NUMBER)));
     assert_eq!(bench.machine.listens_to(), Some(&theirs));
     bench.pass(T / 2);
-    bench.answer("RenewSession", Err(failure(FailureKind::SessionGone)));
+    bench.answer(Kind::RenewSession, Err(failure(FailureKind::SessionGone)));
     assert_eq!(bench.machine.listens_to(), Some(&theirs));
 }
 

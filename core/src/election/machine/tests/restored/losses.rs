@@ -7,9 +7,9 @@ use super::*;
 #[test]
 fn a_loss_that_only_a_confirm_has_shown_is_remembered() {
     let losses = [
-        (abandoned(42), "Acquire"),
-        (missing(42), "MarkAbandoned"),
-        (abandoned(28), "Acquire"),
+        (abandoned(42), Kind::Acquire),
+        (missing(42), Kind::MarkAbandoned),
+        (abandoned(28), Kind::Acquire),
     ];
     let leads_at_once = losses.map(|(loss, request)| {
         let mut bench = Bench::leader(LeaseTerms::managed(D, T));
@@ -35,15 +35,15 @@ fn a_state_of_a_deleted_key_is_old_even_if_it_was_never_seen() {
     let asks = [on_consul, on_etcd].map(|[seen, deleted, unseen]| {
         let mut bench = Bench::standby(LeaseTerms::managed(D, T));
         bench.answer_read(seen);
-        bench.answer("SessionLockDelay", Ok(Answer::LockDelay(Some(D))));
+        bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
         restored(&mut bench, deleted);
         bench.pass(D + ms(500));
-        bench.answer("MarkAbandoned", Err(failure(FailureKind::Unavailable)));
+        bench.answer(Kind::MarkAbandoned, Err(failure(FailureKind::Unavailable)));
         bench.pass(ms(200));
         bench.answer_read(unseen);
         [D, ms(10)].map(|time| {
             bench.pass(time);
-            bench.asks("Acquire")
+            bench.asks(Kind::Acquire)
         })
     });
     assert_eq!(asks, [[false, true]; 2]);
@@ -54,16 +54,16 @@ fn the_states_of_a_deleted_key_stay_old_when_the_next_key_is_there() {
     let leads = [released(10), held(10, "ours")].map(|unseen| {
         let mut bench = Bench::standby(LeaseTerms::managed(D, T));
         bench.answer_read(held(9, "theirs"));
-        bench.answer("SessionLockDelay", Ok(Answer::LockDelay(Some(D))));
+        bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
         restored(&mut bench, missing(12));
-        bench.answer("MarkAbandoned", Ok(Answer::Done));
+        bench.answer(Kind::MarkAbandoned, Ok(Answer::Done));
         bench.answer_read(LockRead {
             created: 13,
             ..abandoned(13)
         });
         bench.pass(ms(500));
         restored(&mut bench, unseen);
-        bench.leads() || bench.asks("Acquire")
+        bench.leads() || bench.asks(Kind::Acquire)
     });
     assert_eq!(leads, [false; 2]);
 }
@@ -73,14 +73,14 @@ fn a_restore_is_noticed_by_a_read_that_was_sent_before_the_next_key_was_seen() {
     let leads = [held(20, "ours"), overwritten(20)].map(|back| {
         let mut bench = Bench::standby(LeaseTerms::managed(D, T));
         bench.answer_read(held(9, "theirs"));
-        bench.answer("SessionLockDelay", Ok(Answer::LockDelay(Some(D))));
-        bench.answer("Watch {", Ok(Answer::Lock(missing(12))));
+        bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
+        bench.answer(Kind::Watch, Ok(Answer::Lock(missing(12))));
         bench.pass(ms(200));
         let next = LockRead {
             created: 13,
             ..held(14, "next")
         };
-        bench.answer("Watch {", Ok(Answer::Lock(next)));
+        bench.answer(Kind::Watch, Ok(Answer::Lock(next)));
         bench.answer_read(back);
         bench.leads()
     });
