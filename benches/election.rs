@@ -14,7 +14,7 @@ use vip_core::election::target::{VipOrder, VipTarget};
 use vip_core::election::time::Timestamp;
 use vip_core::election::words::StoreWords;
 use vip_core::vip::announce::Announcing;
-use vip_core::vip::reconcile::{Observed, ObservedLink, Reconciler};
+use vip_core::vip::reconcile::{Observed, ObservedLink, OwnAddress, Reconciler};
 use vip_store::consul::kv::{Entry, KeyRead};
 use vip_store::consul::lock::LOCK_FLAG;
 
@@ -124,7 +124,7 @@ fn lease_to_add(bencher: Bencher) {
     bencher
         .with_inputs(|| {
             let mut reconciler = Reconciler::new(Announcing::of([192, 0, 2, 1].into()));
-            reconciler.looked(seen.clone());
+            reconciler.looked(NOW, seen.clone(), OwnAddress::default());
             reconciler
         })
         .bench_values(|mut reconciler| reconciler.next(NOW, &order));

@@ -22,7 +22,7 @@ use vip_core::election::call::FailureKind;
 use vip_core::election::health::Health;
 use vip_core::election::machine::new_addresses::ProbeReply;
 use vip_core::election::machine::removed::removed_addresses;
-use vip_core::election::machine::{Action, DeadlineReason, Event, Machine, Params};
+use vip_core::election::machine::{Action, DeadlineReason, Event, Machine, Observation, Params};
 use vip_core::election::pacing::Pacing;
 use vip_core::election::peer::Reachability;
 use vip_core::election::session::SessionId;
@@ -233,11 +233,12 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             // The machine learns of a promise in its name before it decides anything.
             if self.runner.peers.take_proxy_back() {
                 let at = self.runner.peers.vouched_at();
-                self.machine
-                    .has_vouched(at.unwrap_or_else(|| self.clock.now()));
+                let at = at.unwrap_or_else(|| self.clock.now());
+                self.machine.observe(Observation::Vouched { at });
             }
             if is_reported && self.runner.peers.has_listened_since(asleep_at) {
-                self.machine.was_running(self.clock.now());
+                let until = self.clock.now();
+                self.machine.observe(Observation::Listened { until });
             }
             self.turn(deadline.map(|(at, _)| at), event);
         }
@@ -435,16 +436,19 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             self.found_without_store = found;
             return Event::DeadlineReached;
         }
-        self.machine.set_isolated(self.runner.peers.is_isolated());
-        self.machine
-            .set_address_missed(self.runner.peers.misses_address());
-        Event::Reachability { leader, found }
+        Event::Reachability {
+            leader,
+            found,
+            is_isolated: self.runner.peers.is_isolated(),
+            is_missed: self.runner.peers.misses_address(),
+        }
     }
 
     /// Passes an event to the machine, and carries out what it wants, also of the address. It also gets the
     /// results of calls that need no request.
     fn step(&mut self, now: Timestamp, event: Event) -> Effect {
-        self.machine.note_fence(self.fence_works());
+        let works = self.fence_works();
+        self.machine.observe(Observation::Fence { works });
         let actions = self.machine.step(now, event);
         let mut is_quiet = actions
             .iter()

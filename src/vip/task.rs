@@ -273,7 +273,7 @@ impl<K: Kernel> ManagedAddress<K> {
                         self.failed_looks = 0;
                         self.journal.looked(&seen);
                         let own = self.kernel.own_address();
-                        self.reconciler.looked_with(clock.now(), seen, own);
+                        self.reconciler.looked(clock.now(), seen, own);
                     }
                     Err(error) => {
                         self.failed_looks += 1;

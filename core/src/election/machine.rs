@@ -72,7 +72,7 @@ use core::time::Duration;
 
 use self::adopting::Adopting;
 use self::context::MachineContext;
-pub use self::exchange::{Action, DeadlineReason, Event};
+pub use self::exchange::{Action, DeadlineReason, Event, Observation};
 pub use self::heartbeat_monitor::doubted_at;
 pub use self::heartbeats::LONGEST_SPARSE_BEAT;
 use self::joining::Joining;
@@ -204,8 +204,19 @@ impl Machine {
                     leading.looked(&mut self.core, now, stays_for, is_seen);
                 }
             }
-            Event::Reachability { leader, found } => {
-                self.core.reachability.record_finding(now, leader, found);
+            Event::Reachability {
+                leader,
+                found,
+                is_isolated,
+                is_missed,
+            } => {
+                let is_leader_heard = self.core.listener.is_leader_heard();
+                self.core
+                    .connectivity
+                    .set_isolated(is_isolated, is_leader_heard);
+                self.core
+                    .reachability
+                    .record_finding(now, leader, found, is_missed);
             }
             Event::Moved(contact) => {
                 self.core.moved(now, contact);
@@ -224,6 +235,15 @@ impl Machine {
         self.settle(now, has_permit);
 
         self.core.outbox.take()
+    }
+
+    /// Records a fact for the next step. Unlike a step, this decides nothing and sends nothing.
+    pub fn observe(&mut self, observation: Observation) {
+        match observation {
+            Observation::Fence { works } => self.core.vip.set_fence_works(works),
+            Observation::Vouched { at } => self.core.vouching.promise(at),
+            Observation::Listened { until } => self.core.listener.was_running(until),
+        }
     }
 
     /// Returns whether this host would give way to a machine that claims the address. The caller reports one as [`Event::Probed`].
@@ -245,22 +265,16 @@ impl Machine {
         self.deadlines().into_iter().min()
     }
 
-    /// Does the same for a caller that makes sure itself that the leader is not silent, and calls
-    /// [`was_running`](Self::was_running) before the next step.
+    /// Does the same for a caller that makes sure itself that the leader is not silent, and reports
+    /// [`Observation::Listened`] before the next step.
     pub fn deadline_while_heard(&self) -> Option<(Timestamp, DeadlineReason)> {
         let mut deadlines = self.deadlines();
         deadlines.retain(|(_, reason)| *reason != DeadlineReason::Silence);
         deadlines.into_iter().min()
     }
 
-    /// Records that this process has run all the time since the last step. Only then does the silence of a
-    /// leader mean anything.
-    pub fn was_running(&mut self, now: Timestamp) {
-        self.core.listener.was_running(now);
-    }
-
     /// Returns whether the leader's heartbeats would change nothing until the next step, except that this host
-    /// vouches. The caller may then do that instead, and calls [`has_vouched`](Self::has_vouched) before that step.
+    /// vouches. The caller may then do that instead, and reports [`Observation::Vouched`] before that step.
     pub fn only_vouches(&self) -> bool {
         self.is_voter()
             && self.sees_leader()
@@ -279,11 +293,6 @@ impl Machine {
         let stands_by =
             self.takes_part() && (self.core.listener.listens_to().is_some() || self.sees_leader());
         self.is_voter() && stands_by && is_quick
-    }
-
-    /// Records that the caller has vouched in the name of this machine, at the latest `now`.
-    pub fn has_vouched(&mut self, now: Timestamp) {
-        self.core.vouching.promise(now);
     }
 
     fn deadlines(&self) -> Vec<(Timestamp, DeadlineReason)> {
@@ -558,28 +567,6 @@ impl Machine {
             State::InSession(session) => self.member.next_state(core, now, session),
             State::Resigning(resigning) => resigning.next_state(core, now),
         }
-    }
-
-    /// Records whether the kernel can currently mute a VIP. Until the first call, the machine
-    /// assumes that it cannot.
-    pub fn note_fence(&mut self, works: bool) {
-        self.core.vip.set_fence_works(works);
-    }
-
-    /// Records for the next finding whether the leader's address has missed its last question while another machine
-    /// answers. That is too little for an alarm, and enough to have the leader look at its own port. Beside a finding
-    /// of silence, it shows that this port is dead.
-    pub const fn set_address_missed(&mut self, is_missed: bool) {
-        self.core.reachability.set_missed(is_missed);
-    }
-
-    /// Records for the next step whether neither the leader's address nor any other machine answers this standby. It is no
-    /// candidate then, and lets others take a free lock first. It still vouches, and no lease or wait depends on this.
-    pub fn set_isolated(&mut self, is_isolated: bool) {
-        let is_leader_heard = self.core.listener.is_leader_heard();
-        self.core
-            .connectivity
-            .set_isolated(is_isolated, is_leader_heard);
     }
 
     /// Returns when to probe the new VIPs, or `None` if no probe is needed or one is in flight.

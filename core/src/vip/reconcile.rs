@@ -226,8 +226,13 @@ impl Reconciler {
             .is_some_and(|given_lifetime| given_lifetime.ends.is_none_or(lasts))
     }
 
-    /// Records what a look at the kernel has shown.
-    pub fn looked(&mut self, seen: Observed) {
+    /// Records the kernel state read at `now`, together with the state of the host's own address.
+    pub fn looked(&mut self, now: Timestamp, seen: Observed, own: OwnAddress) {
+        let is_lent = self.given_lifetime.is_some();
+        if self.put_back.record(now, own, is_lent, seen.is_held()) {
+            // NetworkManager removes our address first, and the host's own some milliseconds later.
+            self.not_before = now + RETRY_PAUSE;
+        }
         let before = self.duplicates.replace(seen.duplicates);
         let taken_off =
             self.given_lifetime.is_some() && before.is_some_and(|before| before != seen.duplicates);

@@ -5,66 +5,39 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use vip_core::election::machine::Event;
+use vip_core::election::machine::{Event, Observation};
 
 use crate::digest::Digest;
 
-/// An event of the machine, or one of its other methods that the simulation calls.
-#[derive(Clone, Copy, Debug)]
-#[expect(missing_docs, reason = "each has the name of its event or method")]
-pub enum Given {
-    DeadlineReached,
-    Completed,
-    Vip,
-    Remembered,
-    Heard,
-    Vouched,
-    Neighbours,
-    Probed,
-    HolderAnswer,
-    Looked,
-    Reachability,
-    Moved,
-    Health,
-    Withdraw,
-    Stop,
-    Turn,
-    NoteFence,
-    NoteLifetime,
-    SetIsolated,
-    SetAddressMissed,
-    WaitForNewAddresses,
-    BeginNewAddressProbe,
-    EndNewAddressProbe,
+macro_rules! inputs {
+    ($($name:ident),*) => {
+        /// A variant of [`Event`] or [`Observation`]. The election has no other inputs.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[expect(missing_docs, reason = "each is named after its event or observation")]
+        pub enum Given {
+            $($name),*
+        }
+
+        impl Given {
+            /// All inputs.
+            pub const ALL: &[Self] = &[$(Self::$name),*];
+        }
+    };
+}
+
+inputs! {
+    DeadlineReached, Completed, Vip, Remembered, Heard, Vouched, Neighbours, Probed, HolderAnswer,
+    Looked, Reachability, Moved, Health, Withdraw, Stop, Turn, Fence, DelegatedVouch, Listened
 }
 
 impl Given {
-    /// All of them, each with its name in the machine.
-    pub const ALL: [(Self, &str); 23] = [
-        (Self::DeadlineReached, "DeadlineReached"),
-        (Self::Completed, "Completed"),
-        (Self::Vip, "Vip"),
-        (Self::Remembered, "Remembered"),
-        (Self::Heard, "Heard"),
-        (Self::Vouched, "Vouched"),
-        (Self::Neighbours, "Neighbours"),
-        (Self::Probed, "Probed"),
-        (Self::HolderAnswer, "HolderAnswer"),
-        (Self::Looked, "Looked"),
-        (Self::Reachability, "Reachability"),
-        (Self::Moved, "Moved"),
-        (Self::Health, "Health"),
-        (Self::Withdraw, "Withdraw"),
-        (Self::Stop, "Stop"),
-        (Self::Turn, "Turn"),
-        (Self::NoteFence, "note_fence"),
-        (Self::NoteLifetime, "note_lifetime"),
-        (Self::SetIsolated, "set_isolated"),
-        (Self::SetAddressMissed, "set_address_missed"),
-        (Self::WaitForNewAddresses, "wait_for_new_addresses"),
-        (Self::BeginNewAddressProbe, "begin_new_address_probe"),
-        (Self::EndNewAddressProbe, "end_new_address_probe"),
-    ];
+    pub(crate) const fn of_observation(observation: Observation) -> Self {
+        match observation {
+            Observation::Fence { .. } => Self::Fence,
+            Observation::Vouched { .. } => Self::DelegatedVouch,
+            Observation::Listened { .. } => Self::Listened,
+        }
+    }
 
     pub(crate) const fn of(event: &Event) -> Self {
         match event {

@@ -76,6 +76,12 @@ pub enum Event {
         leader: SessionId,
         /// `None` if this host cannot tell.
         found: Option<Reachability>,
+        /// Whether neither the leader's VIP nor any other machine answers. This host is then no
+        /// candidate, and lets others take a free lock first. It still vouches.
+        is_isolated: bool,
+        /// Whether the VIP has missed its last probe while another machine answers. That has the leader
+        /// check its own port. Together with a finding of silence, it shows that the port is dead.
+        is_missed: bool,
     },
     /// From now on, this host receives datagrams at another address, or at none.
     Moved(Option<Contact>),
@@ -87,6 +93,18 @@ pub enum Event {
     Stop,
     /// The machine may give up the lock, if it still wants that.
     Turn,
+}
+
+/// A fact that the driver reports with [`Machine::observe`](super::Machine::observe) before a step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Observation {
+    /// Whether the kernel can mute a VIP. Until the first report, the machine assumes that it cannot.
+    Fence { works: bool },
+    /// The process's socket has vouched in the name of this group, at the latest at this instant.
+    Vouched { at: Timestamp },
+    /// The process has received heartbeats all the time since the last step. Only then does the
+    /// leader's silence mean anything.
+    Listened { until: Timestamp },
 }
 
 /// Something that the driver must do.

@@ -101,9 +101,11 @@ impl AddressReachability {
         now: Timestamp,
         leader: SessionId,
         found: Option<Reachability>,
+        is_missed: bool,
     ) {
+        self.is_missed = is_missed;
         let last = self.found.as_ref();
-        self.is_miss_confirmed &= last.is_some_and(|(of, _)| *of == leader);
+        self.is_miss_confirmed &= is_missed && last.is_some_and(|(of, _)| *of == leader);
         self.found = found.map(|found| (leader, found));
         self.tell_at = now;
     }
@@ -262,12 +264,6 @@ impl AddressReachability {
         is_it.then_some(*found == Reachability::Answers)
     }
 
-    /// Records for the next finding whether the leader's VIP has missed its last probe.
-    pub(crate) const fn set_missed(&mut self, is_missed: bool) {
-        self.is_missed = is_missed;
-        self.is_miss_confirmed &= is_missed;
-    }
-
     /// Returns whether this leader's VIP has answered no standby for so long that it may move.
     pub(crate) fn should_give_up(&self, now: Timestamp) -> bool {
         let is_long = |since| now >= since + GIVES_UP_AFTER && now >= self.told_since + HEARING;
@@ -311,6 +307,7 @@ mod tests {
             at(0),
             voter(3).session,
             Some(Reachability::SilentSince(at(0))),
+            false,
         );
         assert!(!told_silent(standby).should_give_up(at(7000)));
     }

@@ -7,7 +7,7 @@
 
 use core::time::Duration;
 
-use super::{BLIND_LOOKS, Observed, REFUSED_PAUSE, RETRY_PAUSE, Reconciler};
+use super::{BLIND_LOOKS, REFUSED_PAUSE, RETRY_PAUSE};
 use crate::election::time::Timestamp;
 
 /// Why the host is reported as unable while it waits.
@@ -43,24 +43,6 @@ pub(super) struct PutBack {
     pub(super) is_up: bool,
 }
 
-impl Reconciler {
-    /// Records the kernel state read at `now`, together with the state of the host's own address.
-    pub fn looked_with(&mut self, now: Timestamp, seen: Observed, own: OwnAddress) {
-        let (is_lent, state) = (self.given_lifetime.is_some(), &mut self.put_back);
-        if own.is_there {
-            state.lost_at = None;
-        } else if state.own.is_there && is_lent {
-            state.lost_at = Some(now);
-        }
-        if own.is_there && is_lent && state.is_up && !seen.is_held() {
-            // NetworkManager removes our address first, and the host's own some milliseconds later.
-            self.not_before = now + RETRY_PAUSE;
-        }
-        (state.own, state.is_up) = (own, seen.is_held());
-        self.looked(seen);
-    }
-}
-
 impl PutBack {
     /// Returns whether the address is off and has to wait. The wait ends by itself: the interface may be meant to
     /// stay without an address of its own, and no other host may be able to lead.
@@ -78,5 +60,24 @@ impl PutBack {
             Wait::Tolerated => now + RETRY_PAUSE,
             Wait::Blocked => now + BLIND_LOOKS,
         })
+    }
+
+    /// Records a read of the kernel. `is_lent` says that our VIP is meant to be up. Returns whether
+    /// another program has just removed the VIP, while the host's own address is still there.
+    pub(super) fn record(
+        &mut self,
+        now: Timestamp,
+        own: OwnAddress,
+        is_lent: bool,
+        is_up: bool,
+    ) -> bool {
+        if own.is_there {
+            self.lost_at = None;
+        } else if self.own.is_there && is_lent {
+            self.lost_at = Some(now);
+        }
+        let was_removed = own.is_there && is_lent && self.is_up && !is_up;
+        (self.own, self.is_up) = (own, is_up);
+        was_removed
     }
 }

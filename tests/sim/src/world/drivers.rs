@@ -4,7 +4,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use vip_core::election::machine::{Action, Event as Input};
+use vip_core::election::machine::{Action, Event as Input, Observation};
 use vip_core::election::peer::VoterAnswer;
 use vip_core::election::status::{Outcome, Phase};
 use vip_core::election::target::{VipOrder, VipTarget};
@@ -103,8 +103,9 @@ impl World<'_> {
                 election.reclaim.see(&input);
             }
             self.tally.gave(Given::of(&input));
-            self.tally.gave(Given::NoteFence);
-            election.machine.note_fence(fence_works);
+            let fence = Observation::Fence { works: fence_works };
+            self.tally.gave(Given::of_observation(fence));
+            election.machine.observe(fence);
             let actions = election.machine.step(at, input);
             election.deadline = election.machine.deadline().map(|(at, _)| at);
             if is_answer {

@@ -26,7 +26,6 @@ use crate::kernel::Setup;
 use crate::process::STOP_TIMEOUT;
 use crate::rules::ModelRule;
 use crate::schedule::HostPlan;
-use crate::tally::Given;
 use crate::trace::Who;
 
 pub(super) const ADDRESS: IpAddr = group::virtual_ip(1);
@@ -111,7 +110,6 @@ impl World<'_> {
             .is_some_and(|proof| !is_unused(&proof.read.state));
         let (first, local) = (params.first_order(), self.hosts[host].clock.read(self.now));
         let (mut machine, actions) = Machine::start(params, local, self.draw.u64(..));
-        self.tally.gave(Given::NoteLifetime);
         machine.note_lifetime(plan.address_lifetime > 0);
 
         let reconciler = Reconciler::new(Announcing::of(ADDRESS));

@@ -14,7 +14,6 @@ use crate::group::Seat;
 use crate::invariants::Promise;
 use crate::request::KEY;
 use crate::rules::ModelRule;
-use crate::tally::Given;
 
 /// How long a standby waits for an answer.
 const ANSWER_TIME: Duration = Duration::from_millis(300);
@@ -83,18 +82,18 @@ impl World<'_> {
         std::mem::take(&mut election.has_finding).then_some(())?;
         let watch = &election.leader_watch;
         let (leader, found) = watch.finding()?.clone();
-        election
-            .machine
-            .set_isolated(watch.is_isolated() && tells_isolation);
-        election.machine.set_address_missed(watch.is_missed());
-        self.tally.gave(Given::SetIsolated);
-        self.tally.gave(Given::SetAddressMissed);
+
         if watch.is_isolated() {
             self.tally.saw("standbys that found their port dead");
         } else if watch.is_missed() {
             self.tally.saw("addresses that missed a question");
         }
-        Some(Input::Reachability { leader, found })
+        Some(Input::Reachability {
+            leader,
+            found,
+            is_isolated: watch.is_isolated() && tells_isolation,
+            is_missed: watch.is_missed(),
+        })
     }
 
     /// If nothing has happened but that its port has died, a standby that hears a healthy leader is no candidate.

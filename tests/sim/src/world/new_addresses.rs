@@ -21,7 +21,6 @@ use crate::invariants::Promise;
 use crate::replica::Command;
 use crate::request::KEY;
 use crate::rules::ModelRule;
-use crate::tally::Given;
 
 impl World<'_> {
     /// A reload starts the group anew, and leaves the old address as a stop does.
@@ -68,14 +67,12 @@ impl World<'_> {
                     },
                 }
             });
-            self.tally.gave(Given::EndNewAddressProbe);
             election
                 .machine
                 .end_new_address_probe(local, found.as_slice());
             return true;
         }
         if election.machine.begin_new_address_probe(local) {
-            self.tally.gave(Given::BeginNewAddressProbe);
             if election.machine.is_new_address_probe_urgent() {
                 self.tally.saw("single probes of new addresses");
             }

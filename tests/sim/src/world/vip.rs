@@ -9,7 +9,7 @@ use std::time::Duration;
 use vip_core::election::target::VipReport;
 use vip_core::election::time::Timestamp;
 use vip_core::sharing::LocalGroupId;
-use vip_core::vip::reconcile::{Next, Step};
+use vip_core::vip::reconcile::{Next, OwnAddress, Step};
 
 use super::{Event, World};
 use crate::election::{Election, Stage};
@@ -82,7 +82,7 @@ impl World<'_> {
                 task.turns = 0;
                 task.reconciler.begin();
             }
-            Stage::Looking(seen) => task.reconciler.looked(seen),
+            Stage::Looking(seen) => task.reconciler.looked(local, seen, OwnAddress::default()),
             Stage::Acting(step, result) => {
                 task.reconciler.done(local, &task.using, step, result);
             }

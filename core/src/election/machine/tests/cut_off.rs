@@ -117,7 +117,12 @@ fn heartbeats_on_another_network_do_not_keep_a_leader_whose_address_is_silent() 
         SessionId::new("theirs"),
         Some(Reachability::SilentSince(bench.now)),
     );
-    bench.step(Event::Reachability { leader, found });
+    bench.step(Event::Reachability {
+        leader,
+        found,
+        is_isolated: false,
+        is_missed: false,
+    });
     assert!(deposes(&mut bench, true, Neighbours::Others));
 }
 
@@ -162,11 +167,11 @@ fn an_entry_that_was_written_in_spite_of_an_error_is_deleted_too() {
 #[test]
 fn a_standby_that_reaches_nobody_is_cut_off_although_it_hears_the_leader() {
     let mut bench = standby(false);
-    bench.machine.set_isolated(true);
+    bench.step(isolation(true));
     assert!(!bench.machine.status().cut_off, "that leader may be dead");
     for is_isolated in [true, false] {
         bench.step(heartbeat(bench.now.sequence()));
-        bench.machine.set_isolated(is_isolated);
+        bench.step(isolation(is_isolated));
         assert!(!deposes(&mut bench, true, |_| Neighbours::Nobody));
         assert_eq!(bench.machine.status().cut_off, is_isolated);
     }
@@ -181,7 +186,12 @@ fn a_host_that_nobody_answers_stays_cut_off_although_heartbeats_arrive() {
         assert!(!deposes(&mut bench, true, |_| found));
         assert_eq!(bench.machine.status().cut_off, stays, "{found:?}");
         let (leader, found) = (SessionId::new("theirs"), Some(Reachability::Answers));
-        bench.step(Event::Reachability { leader, found });
+        bench.step(Event::Reachability {
+            leader,
+            found,
+            is_isolated: false,
+            is_missed: false,
+        });
         bench.pass(ms(50));
         bench.step(heartbeat(bench.now.sequence()));
         assert!(!bench.machine.status().cut_off, "the address answers");
@@ -220,9 +230,14 @@ fn one_missed_question_replaces_only_a_leader_that_reaches_nobody_itself() {
     for (is_missed, is_leader_cut_off) in [(true, true), (true, false), (false, true)] {
         let mut bench = standby(is_leader_cut_off);
         assert!(!deposes(&mut bench, true, Neighbours::Others));
-        bench.machine.set_address_missed(is_missed);
+
         let (leader, found) = (SessionId::new("theirs"), Some(Reachability::Answers));
-        bench.step(Event::Reachability { leader, found });
+        bench.step(Event::Reachability {
+            leader,
+            found,
+            is_isolated: false,
+            is_missed,
+        });
         assert_eq!(
             deposes(&mut bench, true, Neighbours::Others),
             is_missed && is_leader_cut_off
@@ -233,5 +248,14 @@ fn one_missed_question_replaces_only_a_leader_that_reaches_nobody_itself() {
             is_missed && is_leader_cut_off,
             "preemption"
         );
+    }
+}
+
+fn isolation(is_isolated: bool) -> Event {
+    Event::Reachability {
+        leader: SessionId::new("theirs"),
+        found: None,
+        is_isolated,
+        is_missed: false,
     }
 }

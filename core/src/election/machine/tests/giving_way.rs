@@ -231,8 +231,13 @@ fn a_group_that_has_let_go_says_so_to_those_who_hear_the_other_groups_of_its_ses
 /// Lets a host hear a leader without a session for 5 s, after this finding about its address.
 fn after_finding(mut bench: Bench, found: Reachability, is_missed: bool) -> Bench {
     let (leader, found) = (SessionId::new("theirs"), Some(found));
-    bench.machine.set_address_missed(is_missed);
-    bench.step(Event::Reachability { leader, found });
+
+    bench.step(Event::Reachability {
+        leader,
+        found,
+        is_isolated: false,
+        is_missed,
+    });
     for _ in 0..20 {
         bench.step(heartbeat(bench.now.sequence()));
         if bench.asks(Kind::Read) {

@@ -68,7 +68,12 @@ fn said(bench: &Bench, leader: &str) -> Vec<u64> {
 
 fn finds(bench: &mut Bench, leader: &str, found: Option<Reachability>) {
     let leader = SessionId::new(leader);
-    bench.step(Event::Reachability { leader, found });
+    bench.step(Event::Reachability {
+        leader,
+        found,
+        is_isolated: false,
+        is_missed: false,
+    });
 }
 
 fn with_leader() -> Vec<crate::election::candidate::Candidate> {

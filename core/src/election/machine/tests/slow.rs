@@ -196,7 +196,7 @@ fn a_late_grant_counts_only_behind_a_fence_that_works() {
         (plain, true, false),
     ] {
         let mut bench = Bench::standby(terms);
-        bench.machine.note_fence(works);
+        bench.machine.observe(Observation::Fence { works });
         bench.answer_read(released(6));
         let asked_at = bench.now;
         bench.pass(ms(1000));
@@ -218,7 +218,7 @@ fn a_late_grant_counts_only_behind_a_fence_that_works() {
 fn who_cannot_follow_a_late_grant_up_gives_the_lock_to_somebody_else() {
     let terms = LeaseTerms::managed(D, T).with_fence();
     let mut bench = Bench::leading_by(terms, options(), takeover::others());
-    bench.machine.note_fence(true);
+    bench.machine.observe(Observation::Fence { works: true });
     // The first lease ends without an answer.
     let mut slow = Slow::new(bench, D);
     slow.pass(D);

@@ -132,7 +132,7 @@ impl World {
                         is_there: self.has_own_address,
                         carrier_delay: ms(300),
                     };
-                    self.reconciler.looked_with(self.now, seen, own);
+                    self.reconciler.looked(self.now, seen, own);
                 }
                 Next::Do(step) => {
                     self.steps.push(step);

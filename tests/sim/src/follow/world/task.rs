@@ -7,7 +7,7 @@ use std::time::Duration;
 use vip_core::election::target::{VipOrder, VipReport};
 use vip_core::election::time::Timestamp;
 use vip_core::follow::{self, Position};
-use vip_core::vip::reconcile::{Next, Step};
+use vip_core::vip::reconcile::{Next, OwnAddress, Step};
 
 use super::{Event, World};
 use crate::follow::Violation;
@@ -53,7 +53,7 @@ impl World<'_> {
             let it = &mut self.hosts[host];
             let reconciler = &mut it.process.as_mut()?.reconciler;
             match reconciler.next(now, &order) {
-                Next::Look => reconciler.looked(it.kernel.observe()),
+                Next::Look => reconciler.looked(now, it.kernel.observe(), OwnAddress::default()),
                 Next::Do(Step::Remove { .. })
                     if self.must_stay() && host == self.cluster.leader =>
                 {
