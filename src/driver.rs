@@ -101,8 +101,8 @@ pub fn run<S: Store, C: Clock, M: SessionRecorder, O: Peers>(
         turns,
     } = world;
     let pacing = Arc::clone(&params.pacing);
-    let (mut machine, actions) = Machine::start(params, clock.now(), seed);
-    machine.note_lifetime(probes.as_ref().is_some_and(|it| it.has_chosen_lifetime()));
+    let (machine, actions) = Machine::start(params, clock.now(), seed);
+
     let mut runner = ActionRunner::new(group, store, memory, peers, probes);
     runner.carry_out(&machine, actions);
     runner.write_note();

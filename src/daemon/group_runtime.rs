@@ -90,6 +90,7 @@ impl GroupRuntime {
         let options = Options {
             first_contact,
             health: health.borrow_and_update().clone(),
+            has_long_lifetime: addresses.lifetime.is_some(),
             ..plan.options
         };
         let params = Params {
@@ -118,7 +119,6 @@ impl GroupRuntime {
             marks_changed: Arc::default(),
             new_address_check,
             host_macs: Arc::default(),
-            has_chosen_lifetime: addresses.lifetime.is_some(),
             answers: peers.as_ref().and_then(GroupPeers::leader_watch),
         });
         let left_out = LeftOut {

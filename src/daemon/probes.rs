@@ -37,7 +37,6 @@ pub(super) struct GroupProbes {
     pub(super) new_address_check: NewAddressCheck,
     /// The MAC addresses that the group's other hosts had reported when a leader was last known.
     pub(super) host_macs: Arc<Mutex<BTreeMap<[u8; 6], ReplySource>>>,
-    pub(super) has_chosen_lifetime: bool,
     /// `None` where this host does not ask for the addresses of its leader.
     pub(super) answers: Option<Arc<Mutex<LeaderWatch>>>,
 }
@@ -97,10 +96,6 @@ impl Probes for GroupProbes {
 
     fn new_address_check(&self) -> NewAddressCheck {
         self.new_address_check
-    }
-
-    fn has_chosen_lifetime(&self) -> bool {
-        self.has_chosen_lifetime
     }
 
     fn probe(&self, addresses: &[IpAddr], is_urgent: bool) -> BoxFuture<'static, Vec<ProbeReply>> {

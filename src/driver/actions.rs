@@ -60,9 +60,6 @@ pub trait Probes: Send {
     /// Returns how a VIP that is new to the group is found free.
     fn new_address_check(&self) -> NewAddressCheck;
 
-    /// Returns whether `address-lifetime` is set.
-    fn has_chosen_lifetime(&self) -> bool;
-
     /// Probes these VIPs, and returns one reply for each VIP that another machine uses.
     fn probe(&self, addresses: &[IpAddr], is_urgent: bool) -> BoxFuture<'static, Vec<ProbeReply>>;
 

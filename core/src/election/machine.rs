@@ -498,13 +498,7 @@ impl Machine {
                 | State::Stopped(_),
             ) => VipTarget::Absent,
         };
-        // While the VIP is here, the kernel drops the reply to a ping for it.
-        let must_probe = target == VipTarget::Kept && self.core.old_holder.is_lifetime_long;
-        self.core.vip.set_target(if must_probe {
-            VipTarget::Absent
-        } else {
-            target
-        });
+        self.core.vip.set_target(target);
     }
 
     const fn is_voter(&self) -> bool {

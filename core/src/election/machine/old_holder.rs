@@ -14,8 +14,8 @@ use alloc::vec::Vec;
 use core::net::IpAddr;
 use core::time::Duration;
 
+use super::Action;
 use super::group::Group;
-use super::{Action, Machine};
 use crate::election::candidate::GroupRead;
 use crate::election::lock::{FORCED, LockState};
 use crate::election::status::Occupant;
@@ -52,17 +52,6 @@ pub(super) struct OldHolder {
     silent_since: Option<Timestamp>,
     /// The last host that has answered, until somebody leads.
     found: Option<Occupant>,
-    /// Whether the previous process's address may have stayed on the interface, mute, through another host's tenure.
-    pub(super) is_lifetime_long: bool,
-}
-
-impl Machine {
-    /// Records whether `address-lifetime` is set. If so, a VIP left by the previous process is
-    /// removed, and the network is probed before the VIP is added again. Call this before the first
-    /// step.
-    pub fn note_lifetime(&mut self, is_chosen: bool) {
-        self.core.old_holder.is_lifetime_long = is_chosen;
-    }
 }
 
 /// What has to happen before a request that makes this host lead.

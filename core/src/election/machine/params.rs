@@ -73,6 +73,10 @@ pub struct Options {
     pub asks_before_adding: bool,
     /// What this host needs before it adds a VIP that is new to the group. With `None`, no VIP is new.
     pub new_address_check: Option<NewAddressCheck>,
+    /// Whether `address-lifetime` is set. The previous process's VIP may then have stayed on the
+    /// interface, muted, through another host's tenure. So the VIP is removed, and probed before it
+    /// is added again: while it is there, the kernel drops the reply to a ping for it.
+    pub has_long_lifetime: bool,
     /// Whether a leader hands over when its address answers no standby.
     pub gives_up_unanswered: bool,
     /// The health of this host, until an event changes it.
@@ -96,6 +100,7 @@ impl Default for Options {
             probes: false,
             asks_before_adding: false,
             new_address_check: None,
+            has_long_lifetime: false,
             gives_up_unanswered: false,
             health: Health::Good,
         }
@@ -106,7 +111,8 @@ impl Params {
     /// Returns the order for the address that holds until the machine gives another one.
     pub fn first_order(&self) -> VipOrder {
         let kept = matches!(self.previous_session, PreviousSession::Adoptable { .. })
-            && self.terms.kernel_suffices();
+            && self.terms.kernel_suffices()
+            && !self.options.has_long_lifetime;
         VipOrder::first(if kept {
             VipTarget::Kept
         } else {

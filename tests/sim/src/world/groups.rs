@@ -109,8 +109,7 @@ impl World<'_> {
             .as_ref()
             .is_some_and(|proof| !is_unused(&proof.read.state));
         let (first, local) = (params.first_order(), self.hosts[host].clock.read(self.now));
-        let (mut machine, actions) = Machine::start(params, local, self.draw.u64(..));
-        machine.note_lifetime(plan.address_lifetime > 0);
+        let (machine, actions) = Machine::start(params, local, self.draw.u64(..));
 
         let reconciler = Reconciler::new(Announcing::of(ADDRESS));
         let mut election = Election::new(
@@ -167,6 +166,7 @@ impl World<'_> {
             probes: self.schedule.has_probes,
             asks_before_adding: !plan.ignores_voters,
             new_address_check: plan.shared_address.map(|_| self.new_address_check()),
+            has_long_lifetime: plan.address_lifetime > 0,
             candidates: plan.candidates,
             health: match plan.unknown || plan.has_check_id {
                 true => Health::Unknown,

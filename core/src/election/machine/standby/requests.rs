@@ -185,7 +185,7 @@ impl Standby {
 
     /// Returns whether the address has stayed here while the session or the process has changed.
     fn has_address(&self, core: &MachineContext) -> bool {
-        let is_kept = self.adopted && !core.old_holder.is_lifetime_long;
+        let is_kept = self.adopted && !core.params.options.has_long_lifetime;
         core.carried.is_some() || is_kept && core.vip.is_held()
     }
 
