@@ -51,18 +51,12 @@ pub(crate) struct Environment {
     pub(crate) snapshot_tx: watch::Sender<Snapshot>,
 }
 
-/// What a request has found beside its event.
-enum Detail {
-    ReadFailed(Failure),
-    FailsafeActive { sent: Timestamp },
-}
-
 struct Driver {
     machine: Machine,
     world: Environment,
     reporter: Reporter,
     /// The requests under way.
-    requests: FuturesUnordered<BoxFuture<'static, (Event, Option<Detail>)>>,
+    requests: FuturesUnordered<BoxFuture<'static, (Event, Option<Failure>)>>,
     greet_at: Timestamp,
     /// What the machine was last told.
     told_cluster: Option<Arc<Cluster>>,
@@ -114,7 +108,6 @@ impl Driver {
     /// Returns `None` for a datagram that means nothing to the machine.
     async fn next_event(&mut self, wake_at: Timestamp) -> Option<Event> {
         let Self {
-            machine,
             world,
             reporter,
             requests,
@@ -135,18 +128,11 @@ impl Driver {
                 return Some(Event::Stop);
             }
             report = next_report(world.link.as_mut()) => {
-                let (version, held) = (report.version, report.held);
-                machine.note_bypass(report.is_bypassed);
+                let (version, held, is_bypassed) = (report.version, report.held, report.is_bypassed);
                 reporter.address = Some(report);
-                return Some(Event::Vip { version, held });
+                return Some(Event::Vip { version, held, is_bypassed });
             }
-            Some((event, detail)) = requests.next() => {
-                let mut failure = None;
-                match detail {
-                    Some(Detail::ReadFailed(cause)) => failure = Some(cause),
-                    Some(Detail::FailsafeActive { sent }) => machine.note_failsafe(sent),
-                    None => {}
-                }
+            Some((event, failure)) = requests.next() => {
                 if let Event::Read { sent, .. } = event {
                     count(&world.snapshot_tx, world.clock.now().since(sent), failure.as_ref());
                     reporter.read_ended(sent, failure);
@@ -306,17 +292,21 @@ impl Driver {
                         false => source.read_as(&cluster, &how).await,
                     };
                     let seen = read.as_ref().ok().cloned();
-                    (
-                        Event::Read { sent, seen },
-                        read.err().map(Detail::ReadFailed),
-                    )
+                    (Event::Read { sent, seen }, read.err())
                 }
                 .boxed()
             }
             (Action::AskPatroni, _) => async move {
                 let (answer, is_failsafe) = source.ask_own(&cluster).await.unzip();
-                let detail = (is_failsafe == Some(true)).then_some(Detail::FailsafeActive { sent });
-                (Event::Patroni { sent, answer }, detail)
+                let is_failsafe = is_failsafe == Some(true);
+                (
+                    Event::Patroni {
+                        sent,
+                        answer,
+                        is_failsafe,
+                    },
+                    None,
+                )
             }
             .boxed(),
             (Action::AskMember(id), _) => async move {

@@ -134,16 +134,6 @@ impl Machine {
             .is_some_and(|peer| self.peers.counts(peer))
     }
 
-    /// Records that the answer in the next [`Event::Patroni`] with this `sent` has `failsafe_mode_is_active`.
-    pub const fn note_failsafe(&mut self, sent: Timestamp) {
-        self.failsafe_at = Some(sent);
-    }
-
-    /// Records, for the next [`Event::Vip`], whether another program has added the VIP on this host.
-    pub fn note_bypass(&mut self, is_bypassed: bool) {
-        self.is_bypassed = is_bypassed;
-    }
-
     /// Returns whether the [`Action::Read`] of the step at `sent` may be a stale read, which
     /// confirms nothing and costs etcd no write.
     pub fn is_look(&self, sent: Timestamp) -> bool {
@@ -229,7 +219,14 @@ impl Machine {
                     self.record_read(now, read, seen);
                 }
             }
-            Event::Patroni { sent, answer } => {
+            Event::Patroni {
+                sent,
+                answer,
+                is_failsafe,
+            } => {
+                if is_failsafe {
+                    self.failsafe_at = Some(sent);
+                }
                 self.requests.patroni.is_open = false;
                 self.own_patroni = (sent, answer);
                 self.hear_own_patroni(now, sent, answer);
@@ -278,11 +275,16 @@ impl Machine {
             }
             Event::Asked(asker) => self.be_asked(asker),
             Event::Given(question) => self.be_given(now, question),
-            Event::Vip { version, held } if version == self.order.version => {
+            Event::Vip {
+                version,
+                held,
+                is_bypassed,
+            } if version == self.order.version => {
+                self.is_bypassed = is_bypassed;
                 self.is_off = !held;
                 self.inherit(now, held);
             }
-            Event::Vip { .. } => {}
+            Event::Vip { is_bypassed, .. } => self.is_bypassed = is_bypassed,
             Event::Paused(is_paused) => self.is_paused = is_paused,
             Event::LockDelay(_) if !self.terms.keeps(Rule::WaitIsLongestLockDelay) => {}
             Event::LockDelay(others) => self.peers.lock_delay = others.max(self.terms.lock_delay),

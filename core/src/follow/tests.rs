@@ -15,6 +15,8 @@ const OWN: Seen = Seen::Own { index: 7 };
 
 /// A follower whose kernel does at once what it is told.
 struct Bench {
+    /// Whether the reports of the VIP task show a foreign copy.
+    is_bypassed: bool,
     machine: Machine,
     now: Timestamp,
     actions: Vec<Action>,
@@ -43,6 +45,7 @@ impl Bench {
             broken: None,
         };
         Self {
+            is_bypassed: false,
             machine: Machine::new(terms, Abilities::default(), 0),
             now: Timestamp::from_boot(Duration::from_secs(100)),
             actions: Vec::new(),
@@ -59,8 +62,14 @@ impl Bench {
     fn step(&mut self, event: Event) {
         self.actions.extend(self.machine.step(self.now, event));
         let (version, held) = (self.machine.vip_order().version, self.holds());
-        self.actions
-            .extend(self.machine.step(self.now, Event::Vip { version, held }));
+        self.actions.extend(self.machine.step(
+            self.now,
+            Event::Vip {
+                version,
+                held,
+                is_bypassed: self.is_bypassed,
+            },
+        ));
     }
 
     /// Lets this many milliseconds pass, with these answers of the source and of this host's Patroni every 250 ms.
@@ -69,7 +78,11 @@ impl Bench {
             self.now = self.now + Duration::from_millis(250);
             let (sent, seen) = (self.now, seen.clone());
             self.step(Event::Read { sent, seen });
-            self.step(Event::Patroni { sent, answer });
+            self.step(Event::Patroni {
+                sent,
+                answer,
+                is_failsafe: false,
+            });
         }
     }
 
@@ -204,7 +217,7 @@ fn a_leader_gives_nothing_and_one_that_was_replaced_gives_once() {
 #[test]
 fn a_holder_with_a_foreign_copy_of_the_address_gives_nothing() {
     let mut bench = Bench::holder(Source::Key);
-    bench.machine.note_bypass(true);
+    bench.is_bypassed = true;
     bench.run(250, Some(Seen::Other(None)), says(503, false));
     for question in [2, 2] {
         bench.step(Event::Asked(asker(question)));

@@ -30,6 +30,8 @@ pub enum Event {
     Patroni {
         sent: Timestamp,
         answer: Option<Answer>,
+        /// Whether the answer has `failsafe_mode_is_active`.
+        is_failsafe: bool,
     },
     /// The end of [`Action::AskMember`].
     Member {
@@ -62,6 +64,8 @@ pub enum Event {
     Vip {
         version: u64,
         held: bool,
+        /// Whether another program has added the VIP on this host.
+        is_bypassed: bool,
     },
     /// Whether Patroni is paused.
     Paused(bool),

@@ -236,10 +236,12 @@ fn a_primary_that_takes_its_key_again_stays_while_failsafe_mode_lasts_and_the_ot
         for round in 0..20 {
             bench.now = bench.now + Duration::from_millis(250);
             let (id, sent) = (OTHER, bench.now);
-            if round == 0 || case != "failsafe ends" {
-                bench.machine.note_failsafe(sent);
-            }
-            bench.step(Event::Patroni { sent, answer });
+            let is_failsafe = round == 0 || case != "failsafe ends";
+            bench.step(Event::Patroni {
+                sent,
+                answer,
+                is_failsafe,
+            });
             let answer = says(503, false).filter(|_| case != "only a promise");
             bench.step(Event::Member { id, sent, answer });
         }

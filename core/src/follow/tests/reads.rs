@@ -34,7 +34,11 @@ impl Bench {
                     open.push_back((sent, seen(is_look)));
                 } else if action == Action::AskPatroni {
                     let answer = says(200, true);
-                    self.step(Event::Patroni { sent, answer });
+                    self.step(Event::Patroni {
+                        sent,
+                        answer,
+                        is_failsafe: false,
+                    });
                 }
             }
             self.now = self.now + Duration::from_millis(10);
@@ -138,6 +142,7 @@ fn a_wait_begins_anew_if_a_restore_fits_between_two_reads() {
         bench.step(Event::Patroni {
             sent,
             answer: says(200, true),
+            is_failsafe: false,
         });
         bench.step(Event::Read { sent, seen });
         assert_eq!(bench.holds(), holds, "{took}");
@@ -161,7 +166,11 @@ fn a_wait_does_not_end_with_a_proof_that_was_sent_too_early() {
         bench.now = sent + Duration::from_secs(1);
         bench.step(Event::Read { sent, seen });
         let (sent, answer) = (bench.now, says(200, true));
-        bench.step(Event::Patroni { sent, answer });
+        bench.step(Event::Patroni {
+            sent,
+            answer,
+            is_failsafe: false,
+        });
         assert_eq!(bench.holds(), broken.is_some());
     }
 }

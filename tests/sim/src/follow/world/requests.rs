@@ -149,6 +149,7 @@ impl World<'_> {
             follow::Event::Patroni {
                 sent,
                 answer: ask(host),
+                is_failsafe: self.cluster.is_in_failsafe(self.now, host),
             }
         } else if let Action::AskMember(id) = action {
             follow::Event::Member {
@@ -173,13 +174,7 @@ impl World<'_> {
                 seen: ask(host).and_then(|answer| answer.seen()),
             }
         };
-        if action == Action::AskPatroni
-            && self.cluster.is_in_failsafe(self.now, host)
-            && let Some(asker) = &mut self.hosts[host].process
-            && asker.number == process
-        {
-            asker.machine.note_failsafe(sent);
-        }
+
         self.agenda.push(
             at.min(times_out),
             Event::Deliver(host, Some(process), event),

@@ -175,7 +175,11 @@ impl World<'_> {
             self.plan_task(host, at.saturating_sub(self.now));
         }
         if is_news {
-            let report = follow::Event::Vip { version, held };
+            let report = follow::Event::Vip {
+                version,
+                held,
+                is_bypassed: report.is_bypassed,
+            };
             self.after(&[1], Event::Deliver(host, Some(number), report));
         }
     }
