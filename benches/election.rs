@@ -47,6 +47,7 @@ fn op(actions: &[Action], is_wanted: fn(&Call) -> bool) -> OpId {
         | Action::Send { .. }
         | Action::Vouch { .. }
         | Action::Probe { .. }
+        | Action::ProbeNewAddresses { .. }
         | Action::AskForHolder { .. }
         | Action::LookForAddress
         | Action::AskNeighbours { .. } => None,

@@ -20,7 +20,6 @@ use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, 
 use vip_base::clock::Clock;
 use vip_core::election::call::FailureKind;
 use vip_core::election::health::Health;
-use vip_core::election::machine::new_addresses::ProbeReply;
 use vip_core::election::machine::removed::removed_addresses;
 use vip_core::election::machine::{Action, DeadlineReason, Event, Machine, Observation, Params};
 use vip_core::election::pacing::Pacing;
@@ -124,7 +123,6 @@ pub fn run<S: Store, C: Clock, M: SessionRecorder, O: Peers>(
         turns,
         turn: None,
         claims: None,
-        new_address_probe: None,
     };
     // The future of an async function would hold its arguments twice. An async block does not.
     async move { driver.run().await }
@@ -154,8 +152,6 @@ struct Driver<S, C, M, O> {
     turn: Option<HandoverPermit>,
     /// The machines that claim an address, while this host would give way to them.
     claims: Option<mpsc::Receiver<Occupant>>,
-    /// The question who has an address that is new to the group.
-    new_address_probe: Option<BoxFuture<'static, Option<Vec<ProbeReply>>>>,
 }
 
 /// What a step of the machine has led to.
@@ -218,7 +214,7 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             if self.machine.only_vouches() && !self.stopping {
                 self.runner.peers.give_proxy();
             }
-            self.probe_new_addresses();
+
             let deadline = self.machine.deadline();
             let is_reported = self.is_silence_reported(deadline);
             let asleep_at = self.clock.now();
@@ -257,8 +253,8 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
     async fn next_event(&mut self, deadline: Option<Timestamp>) -> Option<Event> {
         let now = self.clock.now();
         let pulse = now + self.pacing.loop_interval;
-        let probe = self.machine.next_new_address_probe();
-        let wake_at = [deadline, self.notice_ends, probe].into_iter().flatten();
+
+        let wake_at = [deadline, self.notice_ends].into_iter().flatten();
         // A deadline may be long past when the machine names it, which is no pause.
         let wake_at = wake_at.fold(pulse, Timestamp::min).max(now);
         let event = self.event_before(wake_at).await;
@@ -305,21 +301,8 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             },
             found = next_answer(&mut self.runner.neighbours) => Some(Event::Neighbours(found)),
             found = next_answer(&mut self.runner.probe) => Some(found),
-            found = next_answer(&mut self.new_address_probe) => {
-                self.machine.end_new_address_probe(self.clock.now(), &found);
-                Some(Event::DeadlineReached)
-            }
+            found = next_answer(&mut self.runner.new_address_probe) => Some(found),
             () = self.clock.sleep_until(wake_at) => None,
-        }
-    }
-
-    fn probe_new_addresses(&mut self) {
-        if let Some(probes) = &self.runner.probes
-            && self.machine.begin_new_address_probe(self.clock.now())
-        {
-            let is_urgent = self.machine.is_new_address_probe_urgent();
-            let answer = probes.probe(&self.machine.new_addresses().all, is_urgent);
-            self.new_address_probe = Some(answer.map(Some).boxed());
         }
     }
 

@@ -108,6 +108,8 @@ pub(super) struct ActionRunner<S, M, O> {
     pub(super) probes: Option<Box<dyn Probes>>,
     /// The question who has the address, while it is under way.
     pub(super) probe: Option<BoxFuture<'static, Option<Event>>>,
+    /// The probe of the VIPs that are new to the group, while it is in flight.
+    pub(super) new_address_probe: Option<BoxFuture<'static, Option<Event>>>,
     /// A note that is written before the next request, or when the step ends.
     next_note: Option<(OpId, SessionRecord)>,
     /// The last note, for which the creation of a session waits.
@@ -136,6 +138,7 @@ impl<S: Store, M: SessionRecorder, O: Peers> ActionRunner<S, M, O> {
             neighbours: None,
             probes,
             probe: None,
+            new_address_probe: None,
             next_note: None,
             note: None,
             notes: FuturesUnordered::new(),
@@ -177,6 +180,15 @@ impl<S: Store, M: SessionRecorder, O: Peers> ActionRunner<S, M, O> {
                         .as_ref()
                         .map(|probes| probes.occupant(is_urgent));
                     self.probe = asking.map(|answer| answer.map(Event::Probed).map(Some).boxed());
+                }
+                Action::ProbeNewAddresses {
+                    addresses,
+                    is_urgent,
+                } => {
+                    self.new_address_probe = self.probes.as_ref().map(|probes| {
+                        let replies = probes.probe(&addresses, is_urgent);
+                        replies.map(Event::NewAddressesProbed).map(Some).boxed()
+                    });
                 }
                 Action::AskForHolder { hosts, last } => {
                     let met = machine.hosts_beside_duplicates();

@@ -267,6 +267,7 @@ impl Snapshot {
                 | Event::HolderAnswer { .. }
                 | Event::Looked { .. }
                 | Event::Withdraw
+                | Event::NewAddressesProbed(_)
                 | Event::Reachability { .. }
                 | Event::Moved(_)
                 | Event::Health(_)

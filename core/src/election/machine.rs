@@ -77,7 +77,6 @@ pub use self::heartbeat_monitor::doubted_at;
 pub use self::heartbeats::LONGEST_SPARSE_BEAT;
 use self::joining::Joining;
 use self::member::{Member, Position};
-use self::new_addresses::ProbeReply;
 pub use self::old_holder::HOLDER_ANSWER_TIME;
 pub use self::params::{Options, Params};
 use self::preflight::Preflight;
@@ -190,6 +189,10 @@ impl Machine {
                 self.core.record_neighbours(now, neighbours, leads);
             }
             Event::Probed(Some(rival)) if self.heeds_claims() => self.core.meet_rival(now, rival),
+            Event::NewAddressesProbed(replies) => {
+                let times = self.core.failover_times();
+                self.core.new_addresses.probed(now, times, &replies);
+            }
             Event::Probed(found) => self.core.probed(now, found),
             Event::HolderAnswer { asked_at, found } => {
                 self.core.old_holder.answered(asked_at, found);
@@ -301,6 +304,7 @@ impl Machine {
             deadlines.push((carried.lease().end(), DeadlineReason::LeaseEnd));
             deadlines.extend(self.core.beat_deadline());
         }
+        deadlines.extend(self.new_address_deadline());
         if self.takes_part() {
             self.member
                 .deadlines(&self.core, self.state.live_session(), &mut deadlines);
@@ -475,6 +479,11 @@ impl Machine {
         {
             core.prolong_by_voters(now, self.member.tenure());
         }
+        if self.new_address_deadline().is_some_and(|(at, _)| at <= now) {
+            self.core
+                .outbox
+                .push(self.core.new_addresses.begin_probe(now));
+        }
         // A leader may just have shortened its lease.
         self.order();
         self.show_backing(now);
@@ -563,30 +572,8 @@ impl Machine {
         }
     }
 
-    /// Returns when to probe the new VIPs, or `None` if no probe is needed or one is in flight.
-    pub fn next_new_address_probe(&self) -> Option<Timestamp> {
-        self.core.next_new_address_probe()
-    }
-
-    /// Returns whether the next probe alone can free a VIP, so that clients may be waiting for it.
-    pub fn is_new_address_probe_urgent(&self) -> bool {
-        self.core.new_addresses.is_probe_urgent()
-    }
-
-    /// Starts a probe of the new VIPs if one is due, and returns whether the caller must send it.
-    pub fn begin_new_address_probe(&mut self, now: Timestamp) -> bool {
-        let is_due = self.next_new_address_probe().is_some_and(|due| due <= now);
-        if is_due {
-            self.core.update_new_addresses(now);
-            self.core.new_addresses.begin_probe(now);
-        }
-        is_due
-    }
-
-    /// Records the replies to the probe in flight. The next step acts on them.
-    pub fn end_new_address_probe(&mut self, now: Timestamp, replies: &[ProbeReply]) {
-        self.core
-            .new_addresses
-            .probed(now, self.core.failover_times(), replies);
+    fn new_address_deadline(&self) -> Option<(Timestamp, DeadlineReason)> {
+        let due = self.core.next_new_address_probe()?;
+        (!matches!(self.state, State::Stopped(_))).then_some((due, DeadlineReason::Retry))
     }
 }

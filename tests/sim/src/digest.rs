@@ -110,6 +110,10 @@ impl Digest {
             Action::Probe { is_urgent } => self.put((6, is_urgent)),
             Action::AskForHolder { hosts, last } => self.put((7, hosts, last.is_some())),
             Action::LookForAddress => self.put(8),
+            Action::ProbeNewAddresses {
+                addresses,
+                is_urgent,
+            } => self.put((9, addresses, is_urgent)),
         }
     }
 

@@ -27,7 +27,8 @@ macro_rules! inputs {
 
 inputs! {
     DeadlineReached, Completed, Vip, Remembered, Heard, Vouched, Neighbours, Probed, HolderAnswer,
-    Looked, Reachability, Moved, Health, Withdraw, Stop, Turn, Fence, DelegatedVouch, Listened
+    Looked, Reachability, Moved, Health, Withdraw, Stop, Turn, Fence, DelegatedVouch, Listened,
+    NewAddressesProbed
 }
 
 impl Given {
@@ -49,6 +50,7 @@ impl Given {
             Event::Vouched(_) => Self::Vouched,
             Event::Neighbours(_) => Self::Neighbours,
             Event::Probed(_) => Self::Probed,
+            Event::NewAddressesProbed(_) => Self::NewAddressesProbed,
             Event::HolderAnswer { .. } => Self::HolderAnswer,
             Event::Looked { .. } => Self::Looked,
             Event::Reachability { .. } => Self::Reachability,

@@ -4,6 +4,7 @@ use alloc::vec::Vec;
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 
+use super::new_addresses::ProbeReply;
 use crate::election::call::{Answer, Call, Failure, OpId};
 use crate::election::candidate::Contact;
 use crate::election::health::Health;
@@ -55,6 +56,8 @@ pub enum Event {
     Neighbours(Neighbours),
     /// The answer to [`Action::Probe`], or a claim that a first leader has heard.
     Probed(Option<Occupant>),
+    /// The replies to [`Action::ProbeNewAddresses`].
+    NewAddressesProbed(Vec<ProbeReply>),
     /// The answer to [`Action::AskForHolder`].
     HolderAnswer {
         /// When the question was sent.
@@ -153,6 +156,14 @@ pub enum Action {
     /// Ask the network whether another machine has one of the addresses, and report the result with [`Event::Probed`].
     Probe {
         /// Whether the group's start waits for it. The others may go on for days, and must be few.
+        is_urgent: bool,
+    },
+    /// Probe VIPs that are new to the group, and report the replies with [`Event::NewAddressesProbed`].
+    /// An earlier probe of this kind is no longer waited for.
+    ProbeNewAddresses {
+        /// The VIPs.
+        addresses: Vec<IpAddr>,
+        /// Whether this probe alone can free a VIP, so that clients may be waiting for it.
         is_urgent: bool,
     },
     /// Ask whether the kernel of another host answers for one of the addresses, and report the result with

@@ -18,6 +18,7 @@ use alloc::vec::Vec;
 use core::net::IpAddr;
 use core::time::Duration;
 
+use super::Action;
 use super::failover_times::FailoverTimes;
 use super::removed::is_removed;
 use crate::election::candidate::GroupRead;
@@ -140,19 +141,20 @@ impl NewAddressWait {
         self.blocker.as_ref()
     }
 
+    /// Returns the probe that is due, and records that it is in flight.
+    pub(crate) fn begin_probe(&mut self, now: Timestamp) -> Action {
+        self.asked_at = Some(now);
+        let is_urgent = self.is_single_probe() && self.new.awaited.len() > self.taken.len();
+        Action::ProbeNewAddresses {
+            addresses: self.new.all.clone(),
+            is_urgent,
+        }
+    }
+
     /// Returns when to probe the new VIPs, or `None` if no probe is needed or one is in flight.
     pub(crate) fn next_probe(&self) -> Option<Timestamp> {
         (!self.new.all.is_empty() && self.asked_at.is_none())
             .then(|| self.due.unwrap_or(Timestamp::ZERO))
-    }
-
-    /// Returns whether the next probe alone can free a VIP, so that clients may be waiting for it.
-    pub(crate) fn is_probe_urgent(&self) -> bool {
-        self.is_single_probe() && self.new.awaited.len() > self.taken.len()
-    }
-
-    pub(crate) const fn begin_probe(&mut self, now: Timestamp) {
-        self.asked_at = Some(now);
     }
 
     /// Takes the records from a read of the group. `own` are the VIPs of this host.

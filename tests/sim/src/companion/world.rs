@@ -308,6 +308,7 @@ impl World<'_> {
                 | Action::Vouch { .. }
                 | Action::AskNeighbours { .. }
                 | Action::Probe { .. }
+                | Action::ProbeNewAddresses { .. }
                 | Action::AskForHolder { .. } => {
                     unreachable!("these hosts have no heartbeats, and add no VIP")
                 }

@@ -56,10 +56,9 @@ impl World<'_> {
     /// Runs the loop of one driver until it has to wait, and returns until when.
     fn run_driver(&mut self, seat: Seat, local: Timestamp) -> Option<Timestamp> {
         loop {
-            let input = match self.probe_new_address(seat, local) {
-                true => Some(Input::DeadlineReached),
-                false => self.next_input(seat, local),
-            };
+            let input = self
+                .next_new_address_replies(seat)
+                .or_else(|| self.next_input(seat, local));
             let fence_works = !self.hosts[seat].kernel.fence.is_lost
                 && self.game.broken_in_model != Some(ModelRule::SlowGrantCounts);
             let it = &mut self.hosts[seat.host];
@@ -79,7 +78,6 @@ impl World<'_> {
                     .iter()
                     .map(|it| it.until)
                     .chain(deadline)
-                    .chain(election.machine.next_new_address_probe())
                     .min();
                 // A machine that has stopped has no deadline.
                 if deadline.is_none() {
@@ -191,6 +189,9 @@ impl World<'_> {
                 Action::Call { op, call, timeout } => self.call(seat, op, call, timeout),
                 Action::Send { contact, datagram } => self.say(seat, &contact, datagram),
                 Action::Vouch { to, question } => self.vouch(seat, to, question),
+                Action::ProbeNewAddresses { is_urgent, .. } => {
+                    self.probe_new_addresses(seat, is_urgent)
+                }
                 Action::Probe { .. } => self.send_probe(seat),
                 Action::LookForAddress => unreachable!("no simulated host runs vip-manager"),
                 Action::AskNeighbours { leader, within } => {

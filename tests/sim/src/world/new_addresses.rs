@@ -4,12 +4,12 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use vip_core::election::machine::Event as Input;
 use vip_core::election::machine::new_addresses::{
     NewAddressCheck, ProbeReply, ReplySource, is_new, was_held,
 };
 use vip_core::election::machine::removed::{is_removed, removed_addresses};
 use vip_core::election::status::Occupant;
-use vip_core::election::time::Timestamp;
 use vip_store::entries::{held_key, removed_key};
 
 use super::World;
@@ -39,49 +39,6 @@ impl World<'_> {
             true => NewAddressCheck::SingleProbe,
             false => NewAddressCheck::FullWait,
         }
-    }
-
-    /// Ends a probe whose time is over, and sends one that is due. Returns whether the machine has to take a step.
-    pub(super) fn probe_new_address(&mut self, seat: Seat, local: Timestamp) -> bool {
-        let Some(election) = self.hosts[seat]
-            .election
-            .as_mut()
-            .filter(|it| it.has_shared_file)
-        else {
-            return false;
-        };
-        if let Some(probe) = election.new_probe.take_if(|it| it.ends <= self.now) {
-            let address = election.machine.new_addresses().all.first().copied();
-            let found = probe.found.zip(address).map(|(machine, address)| {
-                election.new_wait.hear_machine(self.now);
-                self.tally.saw("new addresses that were taken");
-                ProbeReply {
-                    occupant: Occupant {
-                        address,
-                        ..occupant(machine)
-                    },
-                    // In the model, a host answers only for a VIP that it has added as leader.
-                    source: match machine {
-                        STRANGER => ReplySource::Unknown,
-                        _ => ReplySource::Leader,
-                    },
-                }
-            });
-            election
-                .machine
-                .end_new_address_probe(local, found.as_slice());
-            return true;
-        }
-        if election.machine.begin_new_address_probe(local) {
-            if election.machine.is_new_address_probe_urgent() {
-                self.tally.saw("single probes of new addresses");
-            }
-            let probe = self.ask_by_arp(seat);
-            if let Some(election) = &mut self.hosts[seat].election {
-                election.new_probe = Some(probe);
-            }
-        }
-        false
     }
 
     /// Lets a leader write what its group serves. It does so once a second.
@@ -164,6 +121,40 @@ impl World<'_> {
             .filter(|it| it.has_shared_file)
             .map(|it| it.new_wait.needed());
         waits.max().unwrap_or_default()
+    }
+
+    /// Sends the probe of a new VIP.
+    pub(super) fn probe_new_addresses(&mut self, seat: Seat, is_urgent: bool) {
+        if is_urgent {
+            self.tally.saw("single probes of new addresses");
+        }
+        let probe = self.ask_by_arp(seat);
+        if let Some(election) = &mut self.hosts[seat].election {
+            election.new_probe = Some(probe);
+        }
+    }
+
+    /// Takes the replies to that probe if its time is over.
+    pub(super) fn next_new_address_replies(&mut self, seat: Seat) -> Option<Input> {
+        let election = self.hosts[seat].election.as_mut()?;
+        let probe = election.new_probe.take_if(|probe| probe.ends <= self.now)?;
+        let address = election.machine.new_addresses().all.first().copied();
+        let found = probe.found.zip(address).map(|(machine, address)| {
+            election.new_wait.hear_machine(self.now);
+            self.tally.saw("new addresses that were taken");
+            ProbeReply {
+                occupant: Occupant {
+                    address,
+                    ..occupant(machine)
+                },
+                // In the model, a host answers only for a VIP that it has added as leader.
+                source: match machine {
+                    STRANGER => ReplySource::Unknown,
+                    _ => ReplySource::Leader,
+                },
+            }
+        });
+        Some(Input::NewAddressesProbed(Vec::from_iter(found)))
     }
 }
 

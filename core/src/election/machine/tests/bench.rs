@@ -26,6 +26,8 @@ pub(super) struct Bench {
     pub(super) asked_neighbours: u32,
     /// The question who has the address, until a test takes it.
     pub(super) probe: Option<Action>,
+    /// Whether the probe of new VIPs is urgent, until a test takes it.
+    pub(super) new_address_probe: Option<bool>,
     /// The notes that were written, in order.
     pub(super) notes: Vec<SessionRecord>,
     /// Whether notes can be written into the runtime directory.
@@ -114,6 +116,7 @@ impl Bench {
             vouched: Vec::new(),
             asked_neighbours: 0,
             probe: None,
+            new_address_probe: None,
             notes: Vec::new(),
             remembers: true,
         };
@@ -182,6 +185,9 @@ impl Bench {
                     self.sent.push(datagram);
                 }
                 Action::Vouch { question, .. } => self.vouched.push(question),
+                Action::ProbeNewAddresses { is_urgent, .. } => {
+                    self.new_address_probe = Some(is_urgent)
+                }
                 Action::AskNeighbours { .. } => self.asked_neighbours += 1,
                 Action::Probe { .. } | Action::AskForHolder { .. } | Action::LookForAddress => {
                     self.probe = Some(action)

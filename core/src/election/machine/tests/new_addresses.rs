@@ -35,14 +35,12 @@ fn probe(bench: &mut Bench, found: Option<Occupant>) {
 
 fn probe_from(bench: &mut Bench, found: Option<Occupant>, source: ReplySource) {
     let reply = found.map(|occupant| ProbeReply { occupant, source });
-    bench.now = bench
-        .now
-        .max(bench.machine.next_new_address_probe().unwrap());
-    assert!(bench.machine.begin_new_address_probe(bench.now));
-    bench
-        .machine
-        .end_new_address_probe(bench.now, reply.as_slice());
-    bench.step(Event::DeadlineReached);
+    if bench.new_address_probe.is_none() {
+        bench.now = bench.machine.core.next_new_address_probe().unwrap();
+        bench.step(Event::DeadlineReached);
+    }
+    assert!(bench.new_address_probe.take().is_some());
+    bench.step(Event::NewAddressesProbed(Vec::from_iter(reply)));
 }
 
 fn time_until_free(bench: &mut Bench) -> Duration {
@@ -100,7 +98,7 @@ fn a_host_without_a_carrier_has_not_heard_that_an_address_is_free() {
     time_until_free(&mut bench);
     bench.blocked();
     assert_eq!(awaited(&bench), 2);
-    assert_eq!(bench.machine.next_new_address_probe(), None);
+    assert_eq!(bench.machine.core.next_new_address_probe(), None);
 }
 
 #[test]
@@ -201,14 +199,14 @@ fn plain_file_trusts_records_first_and_then_leaders_entry() {
 fn first_records_of_group_make_no_vip_new() {
     let mut bench = plain_standby(None, &[]);
     show_group(&mut bench, 8, None, &[(1, true)]);
-    assert_eq!(bench.machine.next_new_address_probe(), None);
+    assert_eq!(bench.new_address_probe, None);
 }
 
 #[test]
 fn one_unanswered_probe_frees_vips_of_plain_file() {
     let mut bench = plain_standby(Some(&[9]), &[]);
     assert!(bench.machine.status().blocker.is_some());
-    assert!(bench.machine.is_new_address_probe_urgent());
+    assert_eq!(bench.new_address_probe, Some(true));
     assert_eq!(time_until_free(&mut bench), Duration::ZERO);
     assert_eq!(bench.machine.status().blocker, None);
 }
@@ -220,7 +218,9 @@ fn used_vip_waits_and_does_not_hold_back_free_vip() {
     let new = bench.machine.new_addresses();
     assert_eq!(new.awaited, [SERVER.address]);
     assert_eq!(new.contested, [SERVER.address]);
-    assert!(!bench.machine.is_new_address_probe_urgent());
+    bench.now = bench.machine.core.next_new_address_probe().unwrap();
+    bench.step(Event::DeadlineReached);
+    assert_eq!(bench.new_address_probe, Some(false));
     assert!(time_until_free(&mut bench) > T * 2 + D);
 }
 
