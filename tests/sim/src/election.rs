@@ -7,10 +7,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use vip_core::election::call::OpId;
-use vip_core::election::candidate::Secret;
+use vip_core::election::candidate::{Contact, Secret};
 use vip_core::election::health::Health;
 use vip_core::election::lock::LockState;
-use vip_core::election::machine::Machine;
+use vip_core::election::machine::{Event as Input, Machine};
 use vip_core::election::peer::{Datagram, Neighbours};
 use vip_core::election::session::SessionId;
 use vip_core::election::status::Occupant;
@@ -28,7 +28,7 @@ use crate::invariants::FirstWait;
 use crate::network::NODES;
 use crate::request::Request;
 use crate::schedule::HostPlan;
-use crate::world::Reclaim;
+use crate::world::{Delegation, Reclaim};
 
 /// A group that runs.
 #[derive(Debug)]
@@ -95,6 +95,9 @@ pub struct Election {
     /// Whether the address of any leader has answered this daemon.
     pub(crate) was_answered: bool,
     pub(crate) reclaim: Reclaim,
+    pub(crate) delegation: Delegation,
+    /// Where the process now receives datagrams, if the driver has not handled that yet.
+    pub(crate) new_contact: Option<Contact>,
     /// How long it has to wait as a first leader.
     pub(crate) first_wait: FirstWait,
     /// Whether it waits for new addresses, its probe for one, and how long it has to wait.
@@ -166,8 +169,20 @@ pub enum Stop {
     No,
     /// A stop was requested, but the machine does not know it yet.
     Asked,
+    /// The machine has withdrawn, and goes on vouching until this instant at most.
+    Withdrawn(Timestamp),
     /// The machine knows that it has to stop.
     Told,
+}
+
+impl Stop {
+    /// Returns when a withdrawn machine is told to stop at the latest.
+    pub(crate) const fn notice_ends(self) -> Option<Timestamp> {
+        match self {
+            Self::Withdrawn(until) => Some(until),
+            Self::No | Self::Asked | Self::Told => None,
+        }
+    }
 }
 
 /// The VIP task.
@@ -278,6 +293,8 @@ impl Election {
             has_finding: false,
             was_answered: false,
             reclaim: Reclaim::default(),
+            delegation: Delegation::default(),
+            new_contact: None,
             first_wait: FirstWait::new(now, plan),
             has_shared_file: plan.shared_address.is_some(),
             new_probe: None,
@@ -361,5 +378,25 @@ impl Election {
     pub fn last_word_of(&self, leader: &SessionId) -> Option<Duration> {
         let last = self.last_heartbeat.as_ref().filter(|(of, _)| of == leader);
         last.map(|(_, sent)| *sent)
+    }
+
+    /// Returns the next input of a stop. With a `notice`, a voter of a leader with a short lease first
+    /// only withdraws, so that the leader has time to lengthen its lease.
+    pub(crate) fn next_stop_input(
+        &mut self,
+        now: Timestamp,
+        notice: Option<Duration>,
+    ) -> Option<Input> {
+        let until = match self.stop {
+            Stop::No | Stop::Told => return None,
+            Stop::Asked => now + notice.unwrap_or_default(),
+            Stop::Withdrawn(until) => until,
+        };
+        if now >= until || !self.machine.backs_quick_leader() {
+            self.stop = Stop::Told;
+            return Some(Input::Stop);
+        }
+        (std::mem::replace(&mut self.stop, Stop::Withdrawn(until)) == Stop::Asked)
+            .then_some(Input::Withdraw)
     }
 }

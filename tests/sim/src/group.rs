@@ -5,7 +5,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use vip_core::election::candidate::{Contact, Secret};
 use vip_core::election::voters::MachineId;
 
-const PORT: u16 = 8547;
+/// The UDP port that every host starts with.
+pub const PORT: u16 = 8547;
 
 /// One group on one host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

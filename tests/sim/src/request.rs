@@ -12,7 +12,7 @@ use vip_store::Outcome;
 use vip_store::access::StoreKind;
 
 use crate::change::Sender;
-use crate::group::{self, Seat};
+use crate::group::Seat;
 use crate::reads;
 use crate::replica::{Command, Replica};
 use crate::schedule::{HostPlan, Schedule, TTL};
@@ -153,13 +153,13 @@ pub fn command(schedule: &Schedule, request: &Request, part: &Part, id: u64) -> 
 
 fn sender(request: &Request) -> Sender {
     let plan = &request.plan;
-    let contact = |_| group::contact(request.host, request.secret);
+
     Sender {
         value: plan.identity.value(),
         secret: request.secret,
         priority: plan.priority,
         lock_delay: plan.lock_delay,
-        contact: plan.peer_interval.map(contact),
+        contact: plan.contact(request.host, request.secret),
         machine: plan.vouches().then_some(plan.identity.machine),
         witness: plan.witness,
         vips: plan.named_addresses(),

@@ -87,6 +87,10 @@ pub struct Surroundings {
     pub one_way_ports: Option<Ways>,
     /// Whether the group has two addresses.
     pub has_second_address: bool,
+    /// Whether the socket of a process vouches for groups that have nothing else to do.
+    pub delegates_vouching: bool,
+    /// Whether a daemon receives datagrams at another address after it was frozen, as in a migrated VM.
+    pub rebinds_after_freeze: bool,
     /// Whether the files that the owner edits lack `machine-file`.
     pub has_plain_files: bool,
     /// The `reclaim-after` of all hosts.
@@ -152,6 +156,8 @@ pub struct HostPlan {
     pub denied: Option<Feature>,
     /// Whether it uses the second store.
     pub is_moved: bool,
+    /// The port of its UDP socket.
+    pub udp_port: u16,
     /// The last number of the address in its file, if that is a shared one. Other hosts have the same address, and name none.
     pub shared_address: Option<u8>,
 }
@@ -245,6 +251,8 @@ impl Schedule {
         // Most other schedules do without, so that a seed that once found something still does.
         self.surroundings.asks_leader |=
             self.seed % 11 == 2 || ports::has(self.seed) || has_scenario(self.seed);
+        self.surroundings.delegates_vouching = self.seed % 3 == 1;
+        self.surroundings.rebinds_after_freeze = self.seed % 7 == 3 && !self.has_calm_network();
         let cuts_port = |timed: &Timed| matches!(timed.fault, Fault::CutPort { .. });
         // Only a standby that asks for the address can notice a leader that still sends heartbeats.
         if self.surroundings.asks_leader && self.faults.iter().any(cuts_port) {

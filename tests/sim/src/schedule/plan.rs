@@ -1,8 +1,10 @@
 //! Pure: the configuration of the hosts in a schedule.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use fastrand::Rng;
+use vip_core::election::candidate::Contact;
 use vip_core::election::lease::{
     DIRECT_LOCK_DELAY, LONGEST_DIRECT_LOCK_DELAY, LeaseTerms, STRICT_LOCK_DELAY,
 };
@@ -124,6 +126,19 @@ fn common(draw: &mut Rng) -> Common {
 }
 
 impl HostPlan {
+    /// Returns the address of the UDP socket of this host.
+    pub fn udp_address(&self, host: usize) -> SocketAddr {
+        SocketAddr::new(crate::group::address(host).ip(), self.udp_port)
+    }
+
+    /// Returns how others reach the process with this secret, if it sends heartbeats.
+    pub fn contact(&self, host: usize, secret: u64) -> Option<Contact> {
+        self.peer_interval.map(|_| Contact {
+            address: self.udp_address(host),
+            ..crate::group::contact(host, secret)
+        })
+    }
+
     /// Returns the TTL of the liveness check for a daemon with these lease terms. TTLs below the
     /// default are used only below the strict lock-delay, because only there do they matter.
     pub(crate) fn liveness(&self, terms: &LeaseTerms) -> Option<Duration> {
@@ -165,6 +180,7 @@ fn host(draw: &mut Rng, common: &Common, number: usize) -> HostPlan {
         unknown: common.unknown,
         denied: common.denied,
         is_moved: false,
+        udp_port: crate::group::PORT,
         shared_address: None,
     }
 }

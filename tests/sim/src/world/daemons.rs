@@ -150,6 +150,9 @@ impl World<'_> {
             let process = process.number;
             self.after(STOP_TIMEOUT, Event::TooLong { host, process });
         }
+        if self.schedule.surroundings.rebinds_after_freeze {
+            self.rebind(host);
+        }
         let pause = self.nap();
         self.after(pause, Event::Reload { host });
         for seat in self.seats_on(host) {

@@ -12,7 +12,7 @@ use vip_core::election::time::Timestamp;
 
 use super::peers::is_heartbeat;
 use super::{Event, World};
-use crate::election::{Election, Stop};
+use crate::election::Election;
 use crate::group::{self, Seat};
 use crate::invariants::Violation;
 use crate::rules::ModelRule;
@@ -66,18 +66,19 @@ impl World<'_> {
                 .election
                 .as_mut()
                 .filter(|it| !it.task.ending)?;
-            let input = input.or_else(|| match election.deadline {
+            let input = input.or_else(|| match election.wake_at() {
                 Some(at) if at <= local => Some(Input::DeadlineReached),
                 // The turn comes last, so that a machine which cannot wait for it is seen to spin.
                 Some(_) | None => election.machine.wants_turn().then_some(Input::Turn),
             });
             let Some(input) = input else {
-                let deadline = election.deadline;
+                let deadline = election.wake_at();
                 let next = election
                     .waits
                     .iter()
                     .map(|it| it.until)
                     .chain(deadline)
+                    .chain(election.stop.notice_ends())
                     .min();
                 // A machine that has stopped has no deadline.
                 if deadline.is_none() {
@@ -91,6 +92,8 @@ impl World<'_> {
                 self.violate(seat.group, Violation::Spins(seat.host));
                 return None;
             }
+            self.end_delegation(seat, local);
+            let election = self.hosts[seat].election.as_mut()?;
             let at = if let Input::Heard { at, .. } = input {
                 at
             } else {
@@ -116,13 +119,16 @@ impl World<'_> {
 
     /// Takes what has come for a driver.
     fn next_input(&mut self, seat: Seat, local: Timestamp) -> Option<Input> {
+        let notice = self
+            .pacing(self.hosts[seat.host].running_plan())
+            .stop_notice;
         let election = self.hosts[seat].election.as_mut()?;
         Some(
             if let Some((came, from, datagram)) = election.heard.pop_front() {
                 election.has_heard[from] |= is_heartbeat(&datagram);
                 Input::Heard {
                     at: came.unwrap_or(local),
-                    from: group::address(from),
+                    from: self.hosts[from].running_plan().udp_address(from),
                     said: Rc::unwrap_or_clone(datagram),
                 }
             } else if let Some((by, question, voter)) = election.vouched.pop_front() {
@@ -137,9 +143,10 @@ impl World<'_> {
                 Input::HolderAnswer { asked_at, found }
             } else if let Some((op, kept)) = election.remembered.pop_front() {
                 Input::Remembered { op, kept }
-            } else if election.stop == Stop::Asked {
-                election.stop = Stop::Told;
-                Input::Stop
+            } else if let Some(input) = election.next_stop_input(local, notice) {
+                input
+            } else if let Some(contact) = election.new_contact.take() {
+                Input::Moved(Some(contact))
             } else if let Some(health) = election.health.take() {
                 Input::Health(health)
             } else if let Some(report) = election.report.take() {

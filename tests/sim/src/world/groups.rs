@@ -157,9 +157,7 @@ impl World<'_> {
             preempt_after: plan.preempt_after,
             liveness_ttl: plan.liveness_ttl,
             peer_interval: plan.peer_interval,
-            first_contact: plan
-                .peer_interval
-                .map(|_| group::contact(seat.host, secret)),
+            first_contact: plan.contact(seat.host, secret),
             machine: plan.vouches().then_some(plan.identity.machine),
             witness: plan.witness,
             vips: plan.named_addresses().into(),
@@ -181,7 +179,7 @@ impl World<'_> {
         self.groups.len() > 1 && !plan.has_fence
     }
 
-    const fn pacing(&self, plan: &HostPlan) -> Pacing {
+    pub(super) const fn pacing(&self, plan: &HostPlan) -> Pacing {
         let usual = match (self.groups.len(), self.is_large(plan)) {
             (1, _) => return Pacing::SINGLE,
             (_, false) => Pacing::SEVERAL,

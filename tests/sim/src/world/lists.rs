@@ -14,7 +14,7 @@ use vip_core::election::target::VipTarget;
 use vip_core::election::voters::Voters;
 
 use super::World;
-use crate::group::{self, Identity, Seat};
+use crate::group::{Identity, Seat};
 use crate::invariants::Violation;
 use crate::request::{Part, Request};
 
@@ -201,7 +201,11 @@ impl World<'_> {
         let (value, machine) = (identity.value(), Some(identity.machine));
         match self.game.broken == Some(Rule::VoterIsOneMachine) {
             true => voters.names(&value, machine),
-            false => voters.lists(&value, machine, Some(group::address(host))),
+            false => voters.lists(
+                &value,
+                machine,
+                Some(self.hosts[host].running_plan().udp_address(host)),
+            ),
         }
     }
 

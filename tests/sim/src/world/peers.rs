@@ -13,6 +13,7 @@ use vip_core::election::voters::VoterKind;
 use vip_core::sharing::LocalGroupId;
 
 use super::{Event, World};
+use crate::election::Stop;
 use crate::group::{self, Seat};
 use crate::rules::ModelRule;
 use crate::trace::Who;
@@ -40,7 +41,11 @@ impl World<'_> {
                 format!("says to host{host}: {:?}", datagram.message)
             });
         }
-        if host >= self.hosts.len() || !self.network.talks(from, host) {
+        let port_of = |host: usize| self.hosts[host].running_plan().udp_port;
+        if host >= self.hosts.len()
+            || port_of(host) != contact.address.port()
+            || !self.network.talks(from, host)
+        {
             self.tally.saw("datagrams that were cut off");
             return;
         }
@@ -92,6 +97,7 @@ impl World<'_> {
             by: group::contact(from, process.secret).secret,
             question,
             voter: match self.cluster.leader == Some(from) {
+                _ if matches!(election.stop, Stop::Withdrawn(_)) => VoterKind::Seldom,
                 true => VoterKind::BesideStoreLeader,
                 false => VoterKind::Prompt,
             },
@@ -204,6 +210,12 @@ impl World<'_> {
         {
             election.last_heartbeat = Some((datagram.leader.clone(), sent));
         }
+        if self.vouch_for_group(seat, from, &datagram) {
+            return;
+        }
+        let Some(election) = &mut self.hosts[seat].election else {
+            return;
+        };
         // The first of two successive heartbeats adds nothing to the second one.
         if election
             .heard

@@ -16,12 +16,7 @@ fn schedules_give_every_input() {
         .iter()
         .copied()
         .filter(|input| !tally.has_given(*input));
-    let expected = [
-        Given::Looked,
-        Given::Moved,
-        Given::Withdraw,
-        Given::DelegatedVouch,
-        Given::Listened,
-    ];
+    // The schedules of `companion` give that one, but keep no tally of inputs.
+    let expected = [Given::Looked];
     assert_eq!(Vec::from_iter(missing), expected);
 }

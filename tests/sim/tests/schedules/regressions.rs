@@ -49,6 +49,7 @@ fn host(number: usize) -> HostPlan {
         unknown: false,
         denied: None,
         is_moved: false,
+        udp_port: vip_sim::group::PORT,
         shared_address: None,
     }
 }

@@ -1,0 +1,139 @@
+//! Pure: what a process's UDP socket does for its groups, as in `src/peers/socket`.
+//!
+//! The socket vouches for a standby that has nothing else to do, wakes that standby when the leader
+//! falls silent, and may be bound to another address.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use vip_core::election::machine::{DeadlineReason, Event as Input, Observation, doubted_at};
+use vip_core::election::peer::{Datagram, Message};
+use vip_core::election::time::Timestamp;
+
+use super::World;
+use crate::election::{Election, Stop};
+use crate::group::{self, Seat};
+use crate::tally::Given;
+
+/// What the socket has done for a group since that group's last step.
+#[derive(Debug, Default)]
+pub(crate) struct Delegation {
+    /// The newest heartbeat that the group has not seen: when it arrived, and from which host.
+    unheard: Option<(Timestamp, usize, Rc<Datagram>)>,
+    /// When the socket reports the leader as silent, unless another heartbeat arrives.
+    silent_at: Option<Timestamp>,
+    vouched_at: Option<Timestamp>,
+    /// When the group took its last step, in true time.
+    asleep_since: Duration,
+}
+
+impl Election {
+    /// Returns when the driver wakes up by itself.
+    pub(crate) fn wake_at(&self) -> Option<Timestamp> {
+        match self.reported_silence() {
+            Some(silent_at) => {
+                let other = self.machine.deadline_while_heard();
+                Some(other.map_or(silent_at, |(at, _)| at.min(silent_at)))
+            }
+            None => self.deadline,
+        }
+    }
+
+    /// Returns when the socket wakes a group whose next deadline only concerns the leader's silence.
+    fn reported_silence(&self) -> Option<Timestamp> {
+        let silent_at = self.delegation.silent_at?;
+        let (at, reason) = self.machine.deadline()?;
+        (reason == DeadlineReason::Silence).then(|| silent_at.max(at))
+    }
+}
+
+impl World<'_> {
+    /// Answers a heartbeat without waking the group, if the group allows that. Returns whether it has.
+    pub(super) fn vouch_for_group(
+        &mut self,
+        seat: Seat,
+        from: usize,
+        datagram: &Rc<Datagram>,
+    ) -> bool {
+        let local = self.hosts[seat.host].clock.read(self.now);
+        let interval = self.hosts[seat.host].running_plan().peer_interval;
+        let (Some(election), Some(interval), Message::Heartbeat { patience, question }) =
+            (&mut self.hosts[seat].election, interval, datagram.message)
+        else {
+            return false;
+        };
+        let is_delegated = self.schedule.surroundings.delegates_vouching
+            && election.stop == Stop::No
+            && election.heard.is_empty()
+            && election.machine.only_vouches()
+            && election.machine.listens_to() == Some(&datagram.leader)
+            && question != 0;
+        if !is_delegated {
+            return false;
+        }
+        let delegation = &mut election.delegation;
+        let unheard = delegation.unheard.as_ref();
+        if unheard.is_none_or(|(_, _, last)| last.sequence < datagram.sequence) {
+            delegation.unheard = Some((local, from, Rc::clone(datagram)));
+            delegation.silent_at = Some(doubted_at(local, patience, interval));
+        }
+        delegation.vouched_at = Some(local);
+        self.tally.saw("heartbeats that the socket answered");
+        self.vouch(seat, group::address(from), question);
+        true
+    }
+
+    /// Tells a machine what has happened while it slept, as the driver does before each step.
+    pub(super) fn end_delegation(&mut self, seat: Seat, local: Timestamp) {
+        let Some(election) = &mut self.hosts[seat].election else {
+            return;
+        };
+        let asleep_since = std::mem::replace(&mut election.delegation.asleep_since, self.now);
+        let has_listened =
+            election.reported_silence().is_some() && election.running_since <= asleep_since;
+        let vouched = election
+            .delegation
+            .vouched_at
+            .take()
+            .map(|at| Observation::Vouched { at });
+        let listened = has_listened.then_some(Observation::Listened { until: local });
+        for observation in vouched.into_iter().chain(listened) {
+            self.tally.gave(Given::of_observation(observation));
+            election.machine.observe(observation);
+        }
+        // The machine gets the newest heartbeat before it concludes anything from a silence.
+        let is_due = election.deadline.is_some_and(|at| at <= local) || election.stop != Stop::No;
+        let Some((at, from, datagram)) = election.delegation.unheard.take_if(|_| is_due) else {
+            return;
+        };
+        election.delegation.silent_at = None;
+        election.has_heard[from] = true;
+        let mut said = Rc::unwrap_or_clone(datagram);
+        // The socket has answered the question. A second promise would delay a takeover.
+        if let Message::Heartbeat { question, .. } = &mut said.message {
+            *question = 0;
+        }
+        let heard = Input::Heard {
+            at,
+            from: group::address(from),
+            said,
+        };
+        let actions = election.machine.step(local, heard);
+        election.deadline = election.machine.deadline().map(|(at, _)| at);
+        self.do_all(seat, actions);
+    }
+
+    /// Binds a host's socket to another address, and tells its groups.
+    pub(super) fn rebind(&mut self, host: usize) {
+        let machine = &mut self.hosts[host];
+        let Some(process) = &mut machine.process else {
+            return;
+        };
+        process.plan.udp_port += 1;
+        machine.plan.udp_port = process.plan.udp_port;
+        let contact = process.plan.contact(host, process.secret);
+        for election in machine.seats.iter_mut().flat_map(|seat| &mut seat.election) {
+            election.new_contact = contact;
+        }
+    }
+}
