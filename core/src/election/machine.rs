@@ -244,7 +244,10 @@ impl Machine {
     pub fn observe(&mut self, observation: Observation) {
         match observation {
             Observation::Fence { works } => self.core.vip.set_fence_works(works),
-            Observation::Vouched { at } => self.core.vouching.promise(at),
+            Observation::Vouched { at } => {
+                self.core.vouching.promise(at);
+                self.core.listener.record_delegated_vouch(at);
+            }
             Observation::Listened { until } => self.core.listener.was_running(until),
         }
     }

@@ -58,6 +58,8 @@ pub(super) struct LeaderListener {
     followed: Option<SessionId>,
     /// Whether the last heartbeat has asked for no vouch. If its sender has voters, its lease has ended.
     heard_no_question: bool,
+    /// When the last heartbeat arrived that the socket has answered in this group's name.
+    answered_by_socket_at: Option<Timestamp>,
     /// Whether this host has missed the last leader's heartbeats while other machines answered it, and none has come since.
     /// A host that was cut off itself has learnt nothing from that silence.
     misses_heartbeats: bool,
@@ -290,6 +292,11 @@ impl LeaderListener {
         self.due.map(|at| (at, DeadlineReason::Silence))
     }
 
+    /// Records that the socket has answered the heartbeat that arrived at `at`.
+    pub(crate) const fn record_delegated_vouch(&mut self, at: Timestamp) {
+        self.answered_by_socket_at = Some(at);
+    }
+
     /// Records a heartbeat. Returns whether it comes from the leader that this host listens to.
     pub(crate) fn record_heartbeat(
         &mut self,
@@ -299,7 +306,9 @@ impl LeaderListener {
         let Message::Heartbeat { patience, question } = said.message else {
             return false;
         };
-        (self.heard_no_question, self.misses_heartbeats) = (question == 0, false);
+        // The socket removes the question from a heartbeat that it has answered.
+        self.heard_no_question = question == 0 && Some(came.0) > self.answered_by_socket_at;
+        self.misses_heartbeats = false;
         if said.from != said.leader {
             return false;
         }

@@ -131,11 +131,13 @@ fn after_a_silence_of_everybody_a_leader_that_is_heard_has_a_lock_delay_to_write
 /// All sessions have ended in a pause of everybody, and the last leader has a new one after half a second.
 #[test]
 fn a_last_leader_that_is_back_goes_first_and_one_that_is_dead_holds_up_nobody() {
-    for (is_heard, is_back, expected) in [
-        (false, false, 860),
-        (true, false, 860),
-        (false, true, 1030),
-        (true, true, 1530),
+    for (is_heard, was_answered_by_socket, is_back, expected) in [
+        (false, false, false, 860),
+        (true, false, false, 860),
+        (false, false, true, 1030),
+        (true, false, true, 1530),
+        // The socket removes the question from a heartbeat that it has answered. That is no pause.
+        (true, true, true, 1030),
     ] {
         let mut bench = voter(true);
         let group = |index, candidates| {
@@ -147,6 +149,11 @@ fn a_last_leader_that_is_back_goes_first_and_one_that_is_dead_holds_up_nobody() 
         bench.answer(Kind::WatchGroup, group(8, vec![ours()]));
         bench.answer(Kind::Watch, Ok(Answer::Lock(left(8, "web2", Some(NUMBER)))));
         bench.answer_read(left(8, "web2", Some(NUMBER)));
+        if was_answered_by_socket {
+            bench
+                .machine
+                .observe(Observation::Vouched { at: bench.now });
+        }
         if is_heard {
             bench.step(heartbeat(0));
         }
@@ -157,7 +164,11 @@ fn a_last_leader_that_is_back_goes_first_and_one_that_is_dead_holds_up_nobody() 
             }
             bench.asks(Kind::Acquire)
         });
-        assert_eq!(asks_after, Some(expected), "{is_heard}, {is_back}");
+        assert_eq!(
+            asks_after,
+            Some(expected),
+            "{is_heard}, {was_answered_by_socket}, {is_back}"
+        );
     }
 }
 
