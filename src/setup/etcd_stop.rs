@@ -1,7 +1,7 @@
 //! Driver: warns the leaders before this machine's member of etcd stops, if that takes the quorum away.
 //!
 //! etcd's unit runs this, and at a shutdown that is after the daemons have stopped and handed over. A daemon that stops alone
-//! never gets here. `core/src/election/machine/backing/alone.rs` has what a leader does with the warning.
+//! never gets here. `core/src/election/machine/voters/support/alone.rs` has what a leader does with the warning.
 
 use std::time::Duration;
 

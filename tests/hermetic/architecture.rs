@@ -182,7 +182,7 @@ fn no_modules_import_each_other_in_a_circle() {
     assert!(folders.len() > 15, "{folders:?}");
     for (folder, path) in folders {
         let mut modules = modules(&folder, &path);
-        if path == "crate::election::machine::" {
+        if path == "crate::election::machine::roles::" {
             // Each state of the machine names those that can follow it.
             let states = ["joining", "leading", "member", "resigning", "standby"];
             for state in states {
@@ -196,6 +196,16 @@ fn no_modules_import_each_other_in_a_circle() {
             left.is_empty(),
             "{folder}: in a circle, or above one: {left:#?}"
         );
+    }
+}
+
+/// A component that knew the context could change every other component.
+#[test]
+fn election_components_do_not_know_the_context() {
+    for folder in ["heartbeats", "host", "probes", "store_state", "voters"] {
+        for (path, text) in sources(&format!("core/src/election/machine/{folder}")) {
+            assert!(!text.contains("MachineContext"), "{}", path.display());
+        }
     }
 }
 

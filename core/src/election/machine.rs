@@ -10,79 +10,52 @@
 //!
 //! That is the life of the session. Beside it, the host is a member of its group, with a session or without.
 //!
+//! The states are the [`roles`]. What they share is in the [`context`], which consists of
+//! components with private state: those of this [`host`], the [`store_state`], the [`voters`], the
+//! [`heartbeats`] and the VIP [`probes`].
+//!
 //! Each event changes what the machine knows. Then `settle` makes every transition that follows
 //! from it, and sends every request that is due. At most one request of a kind is under way, except
 //! for those that are repeated without waiting for an answer. An answer to a request that is no
 //! longer waited for is dropped.
 
-mod adopting;
 mod attempt;
-mod backing;
-mod candidacy;
-mod connectivity;
 mod context;
-mod departure;
 mod exchange;
-mod failover_times;
-mod first_leader;
-mod group;
-mod group_watch;
-mod health;
-mod heartbeat_monitor;
 mod heartbeats;
-mod history;
-mod identity;
-mod joining;
-mod leading;
-mod liveness;
-mod member;
-mod member_entry;
-pub mod new_addresses;
-mod notice;
-mod old_holder;
+pub(crate) mod host;
 mod outbox;
 mod params;
-mod peers;
-mod planned_move;
-mod predecessor;
-mod preflight;
-mod question;
-mod reachability;
-pub mod removed;
+mod probes;
 mod report;
-mod resigning;
-mod session;
-pub(crate) mod setback;
-mod standby;
+mod roles;
 mod status_notes;
-mod tenure;
+mod store_state;
 #[cfg(test)]
 mod tests;
 mod times;
-mod troubles;
-mod vacating;
-mod vip;
-mod vouching;
-mod watch;
+mod voters;
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use self::adopting::Adopting;
 use self::context::MachineContext;
 pub use self::exchange::{Action, DeadlineReason, Event, Observation};
-pub use self::heartbeat_monitor::doubted_at;
-pub use self::heartbeats::LONGEST_SPARSE_BEAT;
-use self::joining::Joining;
-use self::member::{Member, Position};
-pub use self::old_holder::HOLDER_ANSWER_TIME;
+pub use self::heartbeats::monitor::doubted_at;
+pub use self::heartbeats::sender::LONGEST_SPARSE_BEAT;
 pub use self::params::{Options, Params};
-use self::preflight::Preflight;
-use self::resigning::Resigning;
-use self::session::Session;
-use self::standby::Standby;
+pub use self::probes::new_addresses;
+pub use self::probes::old_holder::HOLDER_ANSWER_TIME;
+use self::roles::adopting::Adopting;
+use self::roles::joining::Joining;
+use self::roles::member::{Member, Position};
+use self::roles::preflight::Preflight;
+use self::roles::resigning::Resigning;
+use self::roles::session::Session;
+use self::roles::standby::Standby;
+pub use self::store_state::removed;
 use self::times::RECOVERY;
 pub use self::times::WATCH_DELAY_AFTER_NEWS;
 use crate::election::call::{Answer, Failure, OpId};
@@ -114,7 +87,7 @@ pub struct Machine {
 }
 
 #[derive(Debug)]
-enum State {
+pub(crate) enum State {
     Adopting(Adopting),
     Clearing,
     Preflight(Preflight),

@@ -12,7 +12,7 @@ use crate::election::time::Timestamp;
 /// A request that is due at an instant, or is under way. It is not `Copy`, so that a copy cannot
 /// lose the answer.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Attempt {
+pub(crate) enum Attempt {
     Due(Timestamp),
     Sent(Pending),
 }
@@ -54,7 +54,7 @@ const UNDER_WAY: u32 = 8;
 /// request were given up and sent again, a store that is always slow would never answer. If its
 /// answer were awaited first, time would be lost in which another answer could have come.
 #[derive(Debug)]
-pub(super) struct Series {
+pub(crate) struct Series {
     due: Timestamp,
     /// The requests without an answer, in the order in which they were sent.
     under_way: Vec<Pending>,

@@ -19,37 +19,37 @@ mod voters;
 use core::time::Duration;
 
 use super::Params;
-use super::backing::VoterSupport;
-use super::connectivity::Connectivity;
-use super::departure::Departure;
-use super::first_leader::FirstLeader;
-use super::group::Group;
-use super::health::HostHealth;
-use super::heartbeats::HeartbeatSender;
-use super::history::History;
-use super::identity::Identity;
-use super::liveness::Liveness;
-use super::new_addresses::NewAddressWait;
-use super::old_holder::OldHolder;
+use super::heartbeats::connectivity::Connectivity;
+use super::heartbeats::listener::LeaderListener;
+use super::heartbeats::sender::HeartbeatSender;
+use super::host::departure::Departure;
+use super::host::flap_damping::FlapDamping;
+use super::host::health::HostHealth;
+use super::host::identity::Identity;
+use super::host::vip::Vip;
 use super::outbox::Outbox;
-use super::peers::LeaderListener;
-use super::predecessor::{Leftover, OwnSessions};
-use super::question::LockDelays;
-use super::reachability::AddressReachability;
-use super::setback::FlapDamping;
+use super::probes::first_leader::FirstLeader;
+use super::probes::new_addresses::NewAddressWait;
+use super::probes::old_holder::OldHolder;
+use super::probes::reachability::AddressReachability;
 use super::status_notes::StatusNotes;
-use super::tenure::Carried;
+use super::store_state::group::Group;
+use super::store_state::history::History;
+use super::store_state::liveness::Liveness;
+use super::store_state::lock_delays::LockDelays;
+use super::store_state::problems::StoreProblems;
+use super::store_state::sessions::{Leftover, OwnSessions};
 use super::times::WATCH_TIMEOUT;
-use super::troubles::StoreProblems;
-use super::vip::Vip;
-use super::vouching::Vouching;
+use super::voters::support::VoterSupport;
+use super::voters::tenure::Carried;
+use super::voters::vouching::Vouching;
 use crate::election::lock::LockProof;
 use crate::election::rules::Rule;
 use crate::election::time::Timestamp;
 
 /// The state that all roles share.
 #[derive(Debug)]
-pub(super) struct MachineContext {
+pub(crate) struct MachineContext {
     pub(super) params: Params,
     pub(super) rng: fastrand::Rng,
     pub(super) outbox: Outbox,

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 
-use super::new_addresses::ProbeReply;
+use super::probes::new_addresses::ProbeReply;
 use crate::election::call::{Answer, Call, Failure, OpId};
 use crate::election::candidate::Contact;
 use crate::election::health::Health;

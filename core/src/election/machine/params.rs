@@ -5,7 +5,7 @@ use alloc::sync::Arc;
 use core::net::IpAddr;
 use core::time::Duration;
 
-use super::new_addresses::NewAddressCheck;
+use super::probes::new_addresses::NewAddressCheck;
 use super::times::MISSED_BEATS;
 use crate::election::candidate::{AddressesId, Candidate, Contact};
 use crate::election::health::Health;

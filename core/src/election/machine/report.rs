@@ -3,9 +3,9 @@
 use alloc::vec::Vec;
 use core::net::IpAddr;
 
-use super::member::Position;
-use super::new_addresses::NewAddresses;
-use super::standby::Standby;
+use super::probes::new_addresses::NewAddresses;
+use super::roles::member::Position;
+use super::roles::standby::Standby;
 use super::{Machine, State};
 use crate::election::status::{Holder, Phase, Status};
 use crate::election::time::Timestamp;

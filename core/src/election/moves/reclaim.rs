@@ -7,7 +7,7 @@ use core::time::Duration;
 
 use super::{PACE, Standing};
 use crate::election::candidate::{DEMOTION, is_demoted};
-use crate::election::machine::setback::{FIRST_REST, LONGEST_REST};
+use crate::election::machine::host::flap_damping::{FIRST_REST, LONGEST_REST};
 use crate::election::time::Timestamp;
 
 /// When to ask for each group in which this host outranks the leader.

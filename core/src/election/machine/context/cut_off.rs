@@ -9,8 +9,8 @@ use core::net::IpAddr;
 
 use super::MachineContext;
 use crate::election::candidate::Member;
-use crate::election::machine::backing::SILENT_FOR;
-use crate::election::machine::heartbeat_monitor::HeartbeatMonitor;
+use crate::election::machine::heartbeats::monitor::HeartbeatMonitor;
+use crate::election::machine::voters::support::SILENT_FOR;
 use crate::election::peer::{Message, Neighbours};
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;

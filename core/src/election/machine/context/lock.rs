@@ -3,7 +3,7 @@
 use super::MachineContext;
 use crate::election::candidate::GroupRead;
 use crate::election::lock::LockRead;
-use crate::election::machine::history::{Sighting, WaitBasis};
+use crate::election::machine::store_state::history::{Sighting, WaitBasis};
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 

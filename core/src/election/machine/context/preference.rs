@@ -5,7 +5,7 @@ use super::MachineContext;
 use crate::election::call::Successor;
 use crate::election::candidate::{Candidate, DEMOTION, is_demoted};
 use crate::election::health::Health;
-use crate::election::machine::group::check_skew::SHORTEST_WAIT;
+use crate::election::machine::store_state::group::check_skew::SHORTEST_WAIT;
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;

@@ -4,8 +4,8 @@ pub(crate) use super::answers::{abandoned, failure, held, released};
 pub(crate) use super::vouching::{contact, voter};
 use super::*;
 use crate::election::candidate::{Candidate, GroupRead};
-use crate::election::machine::failover_times::FailoverTimes;
-use crate::election::machine::group::Group;
+use crate::election::machine::probes::failover_times::FailoverTimes;
+use crate::election::machine::store_state::group::Group;
 use crate::election::status::Occupant;
 
 /// A machine that answers for the VIP.

@@ -1,0 +1,129 @@
+//! Pure: this host's health, and whether an operator has drained it.
+//!
+//! Invariant: a healthy host counts as healthy only after its session has read that it is not
+//! drained, or has given up reading that.
+
+use alloc::borrow::ToOwned;
+
+use crate::election::health::Health;
+use crate::election::lease::LeaseTerms;
+use crate::election::rules::Rule;
+use crate::election::status::Ending;
+use crate::election::time::Timestamp;
+
+/// Why a drained host is not fit to lead. Other hosts match this text.
+const DRAINED: &str = "drained";
+
+#[derive(Debug)]
+pub(crate) struct HostHealth {
+    /// The result of the health checks.
+    checks: Health,
+    /// Since when a check has failed that only lowers the priority; meaningless while none does.
+    failing_since: Timestamp,
+    drain: Drain,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Drain {
+    /// This session has not read the drained hosts yet.
+    Unknown,
+    Off,
+    On,
+}
+
+impl HostHealth {
+    pub(crate) const fn new(checks: Health) -> Self {
+        Self {
+            checks,
+            failing_since: Timestamp::ZERO,
+            drain: Drain::Unknown,
+        }
+    }
+
+    pub(crate) const fn checks(&self) -> &Health {
+        &self.checks
+    }
+
+    pub(crate) const fn failing_since(&self) -> Timestamp {
+        self.failing_since
+    }
+
+    pub(crate) const fn record_drain(&mut self, is_drained: bool) {
+        self.drain = if is_drained { Drain::On } else { Drain::Off };
+    }
+
+    pub(crate) const fn is_failing(&self) -> bool {
+        matches!(self.checks, Health::Failing { .. })
+    }
+
+    pub(crate) fn record_checks(&mut self, now: Timestamp, health: Health) {
+        if !self.is_failing() {
+            self.failing_since = now;
+        }
+        self.checks = health;
+    }
+
+    /// Returns how fit this host is, including whether it is drained. A drain counts as bad health.
+    /// Whether there is one is unknown until this session has looked. A host that may not read the
+    /// group has none.
+    pub(crate) fn overall(&self, reads_group: bool) -> Health {
+        let drain = if reads_group { self.drain } else { Drain::Off };
+        match (drain, &self.checks) {
+            (Drain::On, _) | (_, Health::Drained) => Health::Bad(DRAINED.to_owned()),
+            (Drain::Unknown, Health::Good | Health::Failing { .. }) => Health::Unknown,
+            (Drain::Unknown | Drain::Off, health) => health.clone(),
+        }
+    }
+
+    pub(crate) fn is_drained(&self, reads_group: bool) -> bool {
+        self.checks == Health::Drained || reads_group && self.drain == Drain::On
+    }
+
+    /// Makes it unknown again whether this host is drained. A new session does not know what
+    /// happened while there was none.
+    pub(crate) fn recheck_drain(&mut self) {
+        if self.drain == Drain::Off {
+            self.drain = Drain::Unknown;
+        }
+    }
+
+    pub(crate) fn assume_not_drained(&mut self) {
+        if self.drain == Drain::Unknown {
+            self.drain = Drain::Off;
+        }
+    }
+
+    /// Returns why a leader lets go even if no other host can take over: it knows that its service does not work.
+    pub(crate) fn illness(&self, terms: &LeaseTerms) -> Option<Ending> {
+        let Health::Bad(reason) = &self.checks else {
+            return None;
+        };
+        let keeps_rule = terms.keeps(Rule::IllLeaderLetsGo);
+        keeps_rule.then(|| Ending::Unhealthy(reason.clone()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn healthy_host_is_unknown_until_drain_is_read() {
+        let mut health = HostHealth::new(Health::Good);
+        assert_eq!(health.overall(true), Health::Unknown);
+        assert_eq!(health.overall(false), Health::Good);
+        health.record_drain(false);
+        assert_eq!(health.overall(true), Health::Good);
+        health.recheck_drain();
+        assert_eq!(health.overall(true), Health::Unknown);
+    }
+
+    #[test]
+    fn drain_outlasts_session() {
+        let mut health = HostHealth::new(Health::Good);
+        health.record_drain(true);
+        health.recheck_drain();
+        health.assume_not_drained();
+        assert!(health.is_drained(true));
+    }
+}

@@ -1,0 +1,109 @@
+//! Pure: how other hosts reach this one, and whether another machine uses its trigger value.
+//!
+//! Invariant: an entry that this host has left behind is never taken for a twin.
+
+use core::net::SocketAddr;
+use core::time::Duration;
+
+use crate::election::candidate::{Contact, GroupRead, Member};
+use crate::election::machine::store_state::group::Group;
+use crate::election::machine::store_state::history::History;
+use crate::election::time::Timestamp;
+
+/// For how long a twin counts as present after its last sign.
+const TWIN_LASTS: Duration = Duration::from_secs(30);
+
+#[derive(Debug)]
+pub(crate) struct Identity {
+    /// `None` if this host receives no datagrams.
+    contact: Option<Contact>,
+    /// Another host with our trigger value, and when it was last seen.
+    twin: Option<(SocketAddr, Timestamp)>,
+}
+
+impl Identity {
+    pub(crate) const fn new(contact: Option<Contact>) -> Self {
+        Self {
+            contact,
+            twin: None,
+        }
+    }
+
+    pub(crate) const fn contact(&self) -> Option<Contact> {
+        self.contact
+    }
+
+    pub(crate) fn address(&self) -> Option<SocketAddr> {
+        self.contact.map(|contact| contact.address)
+    }
+
+    pub(crate) const fn set_contact(&mut self, contact: Option<Contact>) {
+        self.contact = contact;
+    }
+
+    pub(crate) fn twin(&self) -> Option<SocketAddr> {
+        self.twin.map(|(address, _)| address)
+    }
+
+    /// Looks whether another machine has an entry with our trigger value: one that a session holds, or that was
+    /// written since the last read.
+    pub(crate) fn look_for_twin(
+        &mut self,
+        now: Timestamp,
+        value: &str,
+        read: &GroupRead,
+        group: &Group,
+        history: &History,
+    ) {
+        self.twin.take_if(|(_, seen)| now >= *seen + TWIN_LASTS);
+        let Some(own) = self.contact else { return };
+
+        let held = read.candidates.iter().chain(&read.witnesses);
+        let held = held
+            .filter(|entry| entry.value == value && !history.has_had(&entry.session))
+            .filter_map(|entry| entry.contact);
+        let is_new =
+            |entry: &&Member| group.members_since().is_some() && !group.members().contains(entry);
+        let written = read
+            .members
+            .iter()
+            .filter(|entry| entry.value == value)
+            .filter(is_new);
+        let is_other =
+            |entry: &Contact| entry.secret != own.secret && entry.address.ip() != own.address.ip();
+        if let Some(twin) = held
+            .chain(written.map(|entry| entry.contact))
+            .find(is_other)
+        {
+            self.twin = Some((twin.address, now));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::election::candidate::Candidate;
+    use crate::election::machine::tests::fixtures::*;
+
+    #[test]
+    fn twin_is_other_machine_with_our_value_until_it_expires() {
+        let (group, history) = (Group::default(), History::default());
+        let mut identity = Identity::new(Some(contact(1)));
+        let mut twin_after = |millis, contact| {
+            let read = group_read(vec![Candidate {
+                contact: Some(contact),
+                ..voter(1)
+            }]);
+            identity.look_for_twin(at(millis), "web1", &read, &group, &history);
+            identity.twin()
+        };
+        let own_earlier_entry = Contact {
+            secret: contact(9).secret,
+            ..contact(1)
+        };
+        assert_eq!(twin_after(0, own_earlier_entry), None);
+        assert_eq!(twin_after(0, contact(2)), Some(contact(2).address));
+        assert_eq!(twin_after(30_000, contact(1)), None);
+    }
+}

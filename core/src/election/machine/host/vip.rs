@@ -1,0 +1,167 @@
+//! Pure: the desired state of the VIP, and the VIP task's latest report about it.
+//!
+//! Invariant: the version rises whenever the desired state changes other than by an extended lease.
+//! Only a report about the current version shows that the VIP is off, fenced or blocked.
+
+use core::time::Duration;
+
+use crate::election::lease::{Lease, LeaseTerms};
+use crate::election::target::{Blocker, VipOrder, VipReport, VipTarget};
+use crate::election::time::Timestamp;
+
+#[derive(Debug)]
+pub(crate) struct Vip {
+    /// `None` if this daemon does not manage the VIP. Then there is no report either.
+    order: Option<VipOrder>,
+    report: Option<VipReport>,
+    /// Whether the kernel can mute a VIP at present.
+    fence_works: bool,
+    /// Whether this step has found that vip-manager left the VIP on this host.
+    is_left_behind: bool,
+}
+
+impl Vip {
+    pub(crate) const fn new(order: Option<VipOrder>) -> Self {
+        Self {
+            order,
+            report: None,
+            fence_works: false,
+            is_left_behind: false,
+        }
+    }
+
+    pub(crate) const fn order(&self) -> Option<VipOrder> {
+        self.order
+    }
+
+    /// Returns the latest report, which may be about an earlier desired state.
+    pub(crate) const fn report(&self) -> Option<&VipReport> {
+        self.report.as_ref()
+    }
+
+    pub(crate) fn record_report(&mut self, report: VipReport) {
+        self.report = self.order.map(|_| report);
+    }
+
+    pub(crate) const fn set_fence_works(&mut self, works: bool) {
+        self.fence_works = works;
+    }
+
+    pub(crate) const fn set_left_behind(&mut self, is_left_behind: bool) {
+        self.is_left_behind = is_left_behind;
+    }
+
+    pub(crate) const fn is_left_behind(&self) -> bool {
+        self.is_left_behind
+    }
+
+    /// Sets the desired state. `Kept` only continues an initial `Kept`, and otherwise means `Absent`.
+    pub(crate) fn set_target(&mut self, target: VipTarget) {
+        let Some(order) = &mut self.order else { return };
+        let target = match (target, &order.target) {
+            (VipTarget::Kept, VipTarget::Absent | VipTarget::HeldUntil(_)) => VipTarget::Absent,
+            (target, _) => target,
+        };
+        let kind = |target: &VipTarget| {
+            let terms = match target {
+                VipTarget::HeldUntil(lease) => Some(*lease.terms()),
+                VipTarget::Kept | VipTarget::Absent => None,
+            };
+            (core::mem::discriminant(target), terms)
+        };
+        order.version += u64::from(kind(&target) != kind(&order.target));
+        order.target = target;
+    }
+
+    /// Returns whether the latest report shows the VIP as ours and up.
+    pub(crate) fn is_held(&self) -> bool {
+        self.report().is_some_and(|report| report.held)
+    }
+
+    /// Returns whether the kernel has confirmed that our VIP is off, since we last asked for that.
+    pub(crate) fn is_off(&self) -> bool {
+        self.order.is_none_or(|order| {
+            order.target == VipTarget::Absent
+                && self.current_report().is_some_and(|report| !report.held)
+        })
+    }
+
+    /// Returns whether the VIP is on this host although another program has added it.
+    pub(crate) fn has_foreign_copy(&self) -> bool {
+        self.is_left_behind || self.report().is_some_and(|report| report.is_bypassed)
+    }
+
+    /// Returns whether the kernel mutes our VIP when a lease with these parameters ends.
+    pub(crate) fn is_fenced(&self, terms: &LeaseTerms) -> bool {
+        let target = self.order.map(|order| order.target);
+        matches!(target, Some(VipTarget::HeldUntil(lease)) if lease.terms() == terms)
+            && self
+                .current_report()
+                .is_some_and(|report| report.held && report.is_fenced)
+    }
+
+    /// Returns why the VIP task cannot reach the current desired state.
+    pub(crate) fn blocker(&self) -> Option<&Blocker> {
+        self.current_report()?.blocker.as_ref()
+    }
+
+    /// Returns how long the store may take to confirm the lock, so that the VIP can still be held.
+    ///
+    /// The kernel ends a VIP in time by itself only if 2.3 s of the lease are left, which the default
+    /// lock-delay allows for responses within 0.62 s. A fence ends the VIP at any instant, so a later
+    /// response counts only while the fence works. Either way, the lease counts from the request.
+    pub(crate) fn longest_answer(&self, terms: &LeaseTerms) -> Duration {
+        match self.fence_works {
+            true => terms.longest_fenced_answer(),
+            false => terms.longest_answer(),
+        }
+    }
+
+    /// Returns whether the address can be added on this lease.
+    pub(crate) fn can_add(&self, now: Timestamp, lease: &Lease) -> bool {
+        lease.lifetime_to_add(now, self.fence_works).is_some()
+    }
+
+    fn current_report(&self) -> Option<&VipReport> {
+        let version = self.order?.version;
+        self.report().filter(|report| report.version >= version)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::election::machine::tests::fixtures::*;
+
+    fn off(version: u64) -> VipReport {
+        VipReport {
+            version,
+            held: false,
+            is_fenced: false,
+            is_bypassed: false,
+            blocker: None,
+        }
+    }
+
+    #[test]
+    fn outdated_report_does_not_show_vip_as_off() {
+        let first = VipOrder::first(VipTarget::Absent);
+        let mut vip = Vip::new(Some(first));
+        vip.record_report(off(first.version));
+        assert!(vip.is_off());
+        vip.set_target(VipTarget::HeldUntil(Lease::new(terms(), at(0))));
+        vip.set_target(VipTarget::HeldUntil(Lease::new(terms(), at(100))));
+        vip.set_target(VipTarget::Absent);
+        assert!(!vip.is_off());
+        vip.record_report(off(first.version + 2));
+        assert!(vip.is_off());
+    }
+
+    #[test]
+    fn removed_vip_is_not_kept_again() {
+        let mut vip = Vip::new(Some(VipOrder::first(VipTarget::Kept)));
+        vip.set_target(VipTarget::Absent);
+        vip.set_target(VipTarget::Kept);
+        assert_eq!(vip.order().unwrap().target, VipTarget::Absent);
+    }
+}

@@ -1,0 +1,219 @@
+//! Pure: before the first leader of a key takes the lock, it probes whether the VIP is in use.
+//!
+//! A lock keeps apart only the hosts that use the same key. One with a mistyped key is alone in an election of its own, and
+//! only the network can tell it so. The group that has the address may be in a failover just then, so one question is not
+//! enough: nobody must have answered for longer than a failover takes.
+//!
+//! While another program has the address on this very host, the silence says nothing about a standby of that program, which
+//! would take the address together with us. So that time counts only if an operator has named this host in a switchover.
+//!
+//! The operator may be wrong, or have started that standby again since. So for as long as the skipped wait would have run,
+//! this host gives way to any machine that has the address, and leaves the key as if nobody had led.
+//!
+//! Invariant: the VIP counts as unused only after an unbroken series of unanswered probes that has
+//! lasted longer than a failover.
+
+use alloc::format;
+
+use super::failover_times::{FailoverTimes, PROBES};
+use crate::election::machine::Action;
+use crate::election::status::{Ending, Occupant};
+use crate::election::target::Blocker;
+use crate::election::time::Timestamp;
+
+#[derive(Debug, Default)]
+pub(crate) struct FirstLeader {
+    /// When the next probe is due; `None` before the first one.
+    due: Option<Timestamp>,
+    /// When the probe was asked for that is under way.
+    asked_at: Option<Timestamp>,
+    /// How many probes were made in a row.
+    probes: u32,
+    /// When the first probe ended since which nobody has answered.
+    silent_since: Option<Timestamp>,
+    /// Since when that has lasted for long enough.
+    unused_at: Option<Timestamp>,
+    /// The last machine that has answered.
+    occupant: Option<Occupant>,
+    /// When a machine has first answered, and when last.
+    answered: Option<(Timestamp, Timestamp)>,
+    /// Whether the wait runs while another program has the address on this host.
+    is_ahead: bool,
+    /// When the wait would be over if it had begun only after that.
+    skipped_until: Option<Timestamp>,
+    /// The machine to which this host has yet to give way.
+    rival: Option<Occupant>,
+}
+
+impl FirstLeader {
+    /// Stops waiting for the probe that is under way.
+    pub(crate) const fn cancel_probe(&mut self) {
+        self.asked_at = None;
+    }
+
+    /// Returns whether this host would still wait, had no switchover let it begin early.
+    pub(crate) const fn skips_wait(&self) -> bool {
+        self.skipped_until.is_some()
+    }
+
+    /// Updates the skipped wait. `is_beside` says that another program has the VIP on this host,
+    /// `is_named` that a switchover names this host, and `is_first` that no other host has led.
+    pub(crate) fn update(
+        &mut self,
+        now: Timestamp,
+        times: FailoverTimes,
+        is_beside: bool,
+        is_named: bool,
+        is_first: bool,
+    ) {
+        if is_beside && !is_named {
+            self.forget_silence();
+        }
+        if core::mem::replace(&mut self.is_ahead, is_beside && is_named) {
+            self.skipped_until = Some(now + times.silence_after(self.answered));
+        }
+        self.skipped_until
+            .take_if(|until| is_beside || !is_first || now >= *until);
+    }
+
+    pub(crate) const fn is_ahead(&self) -> bool {
+        self.is_ahead
+    }
+
+    /// Records that this host has to step down because `rival` has the VIP.
+    pub(crate) const fn record_rival(&mut self, rival: Occupant) {
+        (self.rival, self.skipped_until) = (Some(rival), None);
+    }
+
+    pub(crate) const fn rival(&self) -> Option<Occupant> {
+        self.rival
+    }
+
+    pub(crate) const fn take_rival(&mut self) -> Option<Occupant> {
+        self.rival.take()
+    }
+
+    /// Returns since when the VIP has counted as unused.
+    pub(crate) const fn unused_at(&self) -> Option<Timestamp> {
+        self.unused_at
+    }
+
+    /// Returns when the VIP will count as unused if no machine answers any more.
+    pub(crate) fn expected_unused_at(&self, times: FailoverTimes) -> Option<Timestamp> {
+        Some(self.silent_since? + times.silence_after(self.answered))
+    }
+
+    /// Returns the machine because of which this host waits.
+    pub(crate) fn occupant(&self) -> Option<Occupant> {
+        self.occupant.filter(|_| self.unused_at.is_none())
+    }
+
+    /// Returns when the next probe is due, except for the first one.
+    pub(crate) fn deadline(&self) -> Option<Timestamp> {
+        self.due.filter(|_| self.is_ready_to_probe())
+    }
+
+    /// Returns the probe to send if one is due and `may_probe` allows it. Time without the store does
+    /// not count as silence, because another group cannot fail over then.
+    pub(crate) fn poll(
+        &mut self,
+        now: Timestamp,
+        times: FailoverTimes,
+        may_probe: bool,
+        lacks_store: bool,
+    ) -> Option<Action> {
+        let is_due = may_probe && self.is_ready_to_probe() && self.due <= Some(now);
+        // A machine may have had the VIP during a pause between the probes.
+        let has_paused = self.asked_at.is_none()
+            && self
+                .due
+                .is_some_and(|due| now > due + times.probe_interval());
+        if has_paused || lacks_store {
+            self.forget_silence();
+        }
+        is_due.then(|| {
+            self.asked_at = Some(now);
+            let is_urgent = self.probes < PROBES && self.occupant.is_none();
+            Action::Probe { is_urgent }
+        })
+    }
+
+    /// Records the result of the probe in flight. Returns whether a machine has answered that probe.
+    pub(crate) fn probed(
+        &mut self,
+        now: Timestamp,
+        times: FailoverTimes,
+        found: Option<Occupant>,
+    ) -> bool {
+        let Some(asked_at) = self.asked_at.take() else {
+            return false;
+        };
+        self.probes = self.probes.saturating_add(1);
+        self.due = Some(now + times.probe_interval());
+        if let Some(occupant) = found {
+            self.record_occupant(now, occupant);
+        // A probe may leave long after it was requested, so the silence counts from its end.
+        } else if asked_at
+            >= *self.silent_since.get_or_insert(now) + times.silence_after(self.answered)
+        {
+            self.unused_at.get_or_insert(now);
+        }
+        found.is_some()
+    }
+
+    pub(crate) fn record_occupant(&mut self, now: Timestamp, occupant: Occupant) {
+        (self.occupant, self.silent_since, self.unused_at) = (Some(occupant), None, None);
+        self.answered.get_or_insert((now, now)).1 = now;
+    }
+
+    const fn is_ready_to_probe(&self) -> bool {
+        // A probe would take the place of the holder probe that precedes the acquire.
+        let is_about_to_lead = self.skips_wait() && self.unused_at.is_some();
+        !is_about_to_lead && self.asked_at.is_none()
+    }
+
+    const fn forget_silence(&mut self) {
+        (self.probes, self.silent_since, self.unused_at) = (0, None, None);
+    }
+}
+
+/// Returns why a first leader gives way.
+pub(crate) fn ending_beside(rival: Occupant) -> Ending {
+    Ending::Blocked(Blocker::Refused(format!(
+        "{rival} right after this host took it over; stop keepalived there, or what else adds the address"
+    )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::election::machine::tests::fixtures::*;
+
+    fn probe(wait: &mut FirstLeader, millis: u64, found: Option<Occupant>) {
+        assert!(
+            wait.poll(at(millis), failover_times(), true, false)
+                .is_some()
+        );
+        wait.probed(at(millis), failover_times(), found);
+    }
+
+    #[test]
+    fn vip_is_unused_after_silence_as_long_as_failover() {
+        let mut wait = FirstLeader::default();
+        probe(&mut wait, 0, None);
+        probe(&mut wait, 12_000, None);
+        assert_eq!(wait.unused_at(), None);
+        probe(&mut wait, 24_000, None);
+        assert_eq!(wait.unused_at(), Some(at(24_000)));
+        probe(&mut wait, 36_000, Some(OCCUPANT));
+        assert_eq!((wait.unused_at(), wait.occupant()), (None, Some(OCCUPANT)));
+    }
+
+    #[test]
+    fn pause_between_probes_restarts_silence() {
+        let mut wait = FirstLeader::default();
+        probe(&mut wait, 0, None);
+        probe(&mut wait, 60_000, None);
+        assert_eq!(wait.expected_unused_at(failover_times()), Some(at(84_000)));
+    }
+}

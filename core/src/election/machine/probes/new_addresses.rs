@@ -1,0 +1,358 @@
+//! Pure: holds back a newly configured VIP until probes show that no other machine uses it.
+//!
+//! Holding the lock does not prove that a VIP just added to the config file is free; it may belong
+//! to another server. So leaders record in the store which VIPs they serve, and every host probes
+//! its other VIPs, also as a standby. The wait only ever keeps a VIP off.
+//!
+//! A VIP that the leader's file lacks may be given away, so each tenure clears its record. It does
+//! so only once, because an operator may write a record to end the wait of a standby.
+//!
+//! Invariant: a new VIP stops being awaited only after an unanswered probe, or when a record or the
+//! leader shows that the group serves it.
+
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::ToString;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::net::IpAddr;
+use core::time::Duration;
+
+use super::failover_times::FailoverTimes;
+use crate::election::candidate::GroupRead;
+use crate::election::machine::Action;
+use crate::election::machine::store_state::removed::is_removed;
+use crate::election::status::Occupant;
+use crate::election::target::Blocker;
+use crate::election::time::Timestamp;
+
+/// The folder below the trigger key that has a key for each address that the group serves. An empty key takes that back.
+/// They are among the `reports` of a read, as [the marks](crate::election::machine::removed::REMOVED) are.
+pub const HELD: &str = "held/";
+
+/// Returns what a read says about whether the group has held an address; `None` if it has no key for it.
+pub fn was_held(read: &GroupRead, address: IpAddr) -> Option<bool> {
+    records(read).find_map(|(recorded, is_held)| (recorded == address).then_some(is_held))
+}
+
+/// Returns whether the records alone show a VIP as new. In a group without any record, none is.
+pub fn is_new(read: &GroupRead, address: IpAddr) -> bool {
+    has_records(read) && was_held(read, address) != Some(true) && !is_removed(read, address)
+}
+
+/// Returns whether the group has any key below [`HELD`].
+pub fn has_records(read: &GroupRead) -> bool {
+    records(read).next().is_some()
+}
+
+fn records(read: &GroupRead) -> impl Iterator<Item = (IpAddr, bool)> {
+    read.reports.iter().filter_map(|(name, content)| {
+        Some((name.strip_prefix(HELD)?.parse().ok()?, !content.is_empty()))
+    })
+}
+
+/// What a host needs before it adds a new VIP for which no machine has answered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NewAddressCheck {
+    /// One unanswered probe. A VIP without a record is not new if the leader's entry names it.
+    SingleProbe,
+    /// The wait of [a first leader](super::first_leader), for files with `machine-file`. Only the
+    /// records say which VIPs are new.
+    FullWait,
+}
+
+/// A reply to the probe of a new VIP.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ProbeReply {
+    pub occupant: Occupant,
+    pub source: ReplySource,
+}
+
+/// Who has replied, by the MAC addresses that the hosts of the group have reported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReplySource {
+    /// The current leader, or the last one if there is none.
+    Leader,
+    OtherHost,
+    Unknown,
+}
+
+/// This host's VIPs that are new to its group.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NewAddresses {
+    pub all: Vec<IpAddr>,
+    /// The new VIPs that must not be added yet.
+    pub awaited: Vec<IpAddr>,
+    /// The last machine that has answered, until all new VIPs are free.
+    pub occupant: Option<Occupant>,
+    /// For how long the probes must stay unanswered.
+    pub needed_silence: Duration,
+    /// When the first of the current run of unanswered probes ended.
+    pub silent_since: Option<Timestamp>,
+    /// The VIPs whose records this host has yet to clear, because it leads without them.
+    pub unserved: Vec<IpAddr>,
+    /// The VIPs that another machine uses and that have no record yet. They need an empty one, or
+    /// a host that starts later would trust the entry of a leader that is still waiting for them.
+    pub contested: Vec<IpAddr>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct NewAddressWait {
+    /// `None` if no VIP counts as new.
+    check: Option<NewAddressCheck>,
+    new: NewAddresses,
+    /// The VIPs of this host that have no tombstone.
+    usable: Vec<IpAddr>,
+    /// When the next probe is due; `None` before the first one.
+    due: Option<Timestamp>,
+    /// When the probe in flight was requested.
+    asked_at: Option<Timestamp>,
+    /// The new VIPs for which a machine has answered, until the silence has lasted long enough.
+    taken: Vec<IpAddr>,
+    /// The first and the last reply that lengthen the wait.
+    answered: Option<(Timestamp, Timestamp)>,
+    /// Whether each VIP with a record is held; `None` before the first read.
+    records: Option<BTreeMap<IpAddr, bool>>,
+    /// The VIPs in the entry of the last other host that was seen leading. An empty list vouches
+    /// for every VIP: that entry named none, or the group had no record at the first read.
+    leader_vips: Option<Arc<[IpAddr]>>,
+    /// The held VIPs that this host's file lacks; `None` before the first read.
+    recorded_for_others: Option<Vec<IpAddr>>,
+    /// Whether this tenure has chosen the records that it clears.
+    has_chosen: bool,
+    /// Set if this host has no VIP that it could add.
+    blocker: Option<Blocker>,
+}
+
+impl NewAddressWait {
+    pub(crate) fn new(check: Option<NewAddressCheck>) -> Self {
+        Self {
+            check,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) const fn addresses(&self) -> &NewAddresses {
+        &self.new
+    }
+
+    /// Returns why this host cannot lead, if it has no VIP that it could add.
+    pub(crate) const fn blocker(&self) -> Option<&Blocker> {
+        self.blocker.as_ref()
+    }
+
+    /// Returns the probe that is due, and records that it is in flight.
+    pub(crate) fn begin_probe(&mut self, now: Timestamp) -> Action {
+        self.asked_at = Some(now);
+        let is_urgent = self.is_single_probe() && self.new.awaited.len() > self.taken.len();
+        Action::ProbeNewAddresses {
+            addresses: self.new.all.clone(),
+            is_urgent,
+        }
+    }
+
+    /// Returns when to probe the new VIPs, or `None` if no probe is needed or one is in flight.
+    pub(crate) fn next_probe(&self) -> Option<Timestamp> {
+        (!self.new.all.is_empty() && self.asked_at.is_none())
+            .then(|| self.due.unwrap_or(Timestamp::ZERO))
+    }
+
+    /// Takes the records from a read of the group. `own` are the VIPs of this host.
+    pub(crate) fn record_read(&mut self, read: &GroupRead, own: &[IpAddr]) {
+        if self.check.is_none() || own.is_empty() {
+            return;
+        }
+        let others = records(read).filter(|(address, is_held)| *is_held && !own.contains(address));
+        let others = Vec::from_iter(others.map(|(address, _)| address));
+        self.new.unserved.retain(|address| others.contains(address));
+        self.recorded_for_others = Some(others);
+        // The first records are written one by one, and must not make the other VIPs look new.
+        if self.records.is_none() && !has_records(read) {
+            self.leader_vips.get_or_insert_default();
+        }
+        self.records = Some(records(read).collect());
+        self.usable = own
+            .iter()
+            .copied()
+            .filter(|vip| !is_removed(read, *vip))
+            .collect();
+        self.find_new_addresses();
+    }
+
+    /// Takes the VIPs that the entry of another host names, while that host has the lock.
+    pub(crate) fn record_served_addresses(&mut self, vips: Arc<[IpAddr]>) {
+        let known = &mut self.leader_vips;
+        if known.as_ref() != Some(&vips) {
+            *known = Some(vips);
+            self.find_new_addresses();
+        }
+    }
+
+    /// Updates the self. This comes before any decision.
+    pub(crate) fn update(
+        &mut self,
+        now: Timestamp,
+        times: FailoverTimes,
+        is_held: bool,
+        can_trust_silence: bool,
+    ) {
+        self.choose_unserved(is_held);
+        if self.new.all.is_empty() {
+            return;
+        }
+
+        // Nobody knows who would have answered in a time without questions.
+        let has_paused = self.asked_at.is_none()
+            && self
+                .due
+                .is_some_and(|due| now > due + times.probe_interval());
+        if has_paused || !can_trust_silence {
+            self.new.silent_since = None;
+            self.new.awaited.clone_from(&self.new.all);
+        }
+        let awaited = &self.new.awaited;
+        self.blocker = (awaited.len() == self.usable.len()).then(|| {
+            let all = Vec::from_iter(awaited.iter().map(ToString::to_string)).join(", ");
+            Blocker::Refused(match self.new.occupant {
+                Some(occupant) => format!(
+                    "{all} is new to the group, and {occupant}; free the address, or correct the file"
+                ),
+                None => format!(
+                    "{all} is new to the group, so this host first makes sure that no other machine has it"
+                ),
+            })
+        });
+    }
+
+    /// Records the replies to the probe in flight.
+    pub(crate) fn probed(&mut self, now: Timestamp, times: FailoverTimes, replies: &[ProbeReply]) {
+        let Some(asked_at) = self.asked_at.take() else {
+            return;
+        };
+        let mut is_silent = true;
+        for reply in replies {
+            let address = reply.occupant.address;
+            if !self.new.all.contains(&address) || self.is_from_leader(reply) {
+                continue;
+            }
+            if core::mem::take(&mut is_silent) {
+                self.new.occupant = Some(reply.occupant);
+            }
+            if !self.taken.contains(&address) {
+                self.taken.push(address);
+            }
+            // A host of the group usually answers because the VIP is moving from another group.
+            if reply.source == ReplySource::Unknown || !self.is_single_probe() {
+                self.answered.get_or_insert((now, now)).1 = now;
+            }
+        }
+        let (answered, is_single_probe) = (self.answered, self.is_single_probe());
+        let (needed, interval) = (times.silence_after(answered), times.probe_interval());
+        self.due = Some(now + interval);
+        let new = &mut self.new;
+        new.needed_silence = needed;
+        new.silent_since = is_silent.then(|| new.silent_since.unwrap_or(now));
+        if new
+            .silent_since
+            .is_some_and(|since| asked_at >= since + needed)
+        {
+            (new.occupant, new.awaited) = (None, Vec::new());
+            self.taken.clear();
+        } else if is_single_probe {
+            new.awaited.clone_from(&self.taken);
+        } else if !is_silent {
+            new.awaited.clone_from(&new.all);
+        }
+        self.update_contested();
+    }
+
+    fn is_single_probe(&self) -> bool {
+        self.check == Some(NewAddressCheck::SingleProbe)
+    }
+
+    fn is_new(&self, records: &BTreeMap<IpAddr, bool>, address: IpAddr) -> bool {
+        match (records.get(&address), &self.leader_vips) {
+            (Some(is_held), _) => !is_held,
+            (None, Some(named)) if self.is_single_probe() => {
+                self.taken.contains(&address) || !named.is_empty() && !named.contains(&address)
+            }
+            (None, _) => !records.is_empty(),
+        }
+    }
+
+    /// Returns whether a reply comes from a leader that has just added the VIP, and has not
+    /// written its record yet. A host cannot lead while it waits for its only VIP.
+    fn is_from_leader(&self, reply: &ProbeReply) -> bool {
+        let named = self.leader_vips.as_deref().unwrap_or_default();
+        named.contains(&reply.occupant.address)
+            && (reply.source == ReplySource::Leader || named.len() == 1)
+    }
+
+    /// Replaces the list of new VIPs.
+    fn set_new(&mut self, all: Vec<IpAddr>) {
+        // Replies are remembered, or a change of another VIP would shorten the wait for this one.
+        self.taken.retain(|address| all.contains(address));
+        self.answered = self.answered.filter(|_| !self.taken.is_empty());
+        let is_restarted =
+            !self.is_single_probe() || all.iter().any(|address| !self.new.all.contains(address));
+        let new = &mut self.new;
+        new.occupant.take_if(|found| !all.contains(&found.address));
+        new.awaited.retain(|address| all.contains(address));
+        if is_restarted {
+            (new.awaited, new.silent_since) = (all.clone(), None);
+            (self.due, self.asked_at) = (None, None);
+        }
+        (new.all, self.blocker) = (all, None);
+    }
+
+    fn update_contested(&mut self) {
+        let records = self.records.as_ref().filter(|_| self.is_single_probe());
+        let lacks_record = |address: &IpAddr| records.is_some_and(|all| !all.contains_key(address));
+        self.new.contested = self.taken.iter().copied().filter(lacks_record).collect();
+    }
+
+    fn find_new_addresses(&mut self) {
+        let Some(records) = &self.records else {
+            return;
+        };
+        let is_new = |address: &IpAddr| self.is_new(records, *address);
+        let all = Vec::from_iter(self.usable.iter().copied().filter(is_new));
+        if all != self.new.all {
+            self.set_new(all);
+        }
+        self.update_contested();
+    }
+
+    /// A leader that cannot add its own addresses takes nothing back, so that the next one need not self.
+    fn choose_unserved(&mut self, is_held: bool) {
+        if !is_held {
+            self.has_chosen = false;
+            self.new.unserved.clear();
+        } else if let (false, Some(others)) = (self.has_chosen, &self.recorded_for_others) {
+            self.has_chosen = true;
+            self.new.unserved.clone_from(others);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::election::machine::tests::fixtures::*;
+
+    #[test]
+    fn vip_without_record_is_awaited_until_silence_has_lasted() {
+        let mut read = group_read(Vec::new());
+        read.reports.push((format!("{HELD}192.0.2.11"), [1].into()));
+        let mut wait = NewAddressWait::new(Some(NewAddressCheck::FullWait));
+        wait.record_read(&read, &[OCCUPANT.address]);
+        for (millis, is_blocked) in [(0, true), (12_000, true), (24_000, false)] {
+            wait.begin_probe(at(millis));
+            wait.probed(at(millis), failover_times(), &[]);
+            wait.update(at(millis), failover_times(), false, true);
+            assert_eq!(wait.blocker().is_some(), is_blocked, "{millis}");
+        }
+        wait.update(at(24_000), failover_times(), false, false);
+        assert_eq!(wait.addresses().awaited, [OCCUPANT.address]);
+    }
+}

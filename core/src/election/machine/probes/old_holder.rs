@@ -1,0 +1,239 @@
+//! Pure: before a host leads, it probes whether another host of the group still has the VIP.
+//!
+//! The store may be wrong about that: it was restored or copied, or the last leader's kernel has not kept to the lease.
+//! This is a second safeguard. It only puts requests off, so silence shortens no wait and proves nothing.
+//!
+//! A stranger with the address must not prevent a failover, so only the hosts that this process has met count. But a
+//! process that has just started may know them from an old copy of the keys, or not at all. For it, every machine counts,
+//! unless some addresses of the group are silent: see [`duplicates`](crate::vip::duplicates).
+//!
+//! Invariant: clearance is given only on a recent probe that no counted machine has answered.
+
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+use core::net::IpAddr;
+use core::time::Duration;
+
+use crate::election::candidate::GroupRead;
+use crate::election::lock::{FORCED, LockState};
+use crate::election::machine::Action;
+use crate::election::machine::store_state::group::Group;
+use crate::election::status::Occupant;
+use crate::election::time::Timestamp;
+
+/// How long a kernel on the same network may take to answer [`Action::AskForHolder`].
+///
+/// A lease ends at least 60 ms before the wait for it does. So the question fits into the end of that wait, where a
+/// leader that keeps to its lease no longer answers.
+pub const HOLDER_ANSWER_TIME: Duration = Duration::from_millis(30);
+
+/// How often the question is repeated within a lock-delay.
+const REPEATS: u32 = 4;
+
+#[derive(Debug, Default)]
+pub(crate) struct OldHolder {
+    /// The addresses of the hosts that this process has met, the newest first.
+    hosts: VecDeque<IpAddr>,
+    /// Whether it has seen the group at work, and so can tell its hosts from strangers.
+    knows_group: bool,
+    /// Whether an operator has accepted a stranger, with `failover --force`.
+    is_forced: bool,
+    /// Since when the lock has been seen held.
+    held_since: Option<Timestamp>,
+    /// The index at which it was last seen held.
+    held_at: Option<u64>,
+    /// When the question that is under way was asked for.
+    asking: Option<Timestamp>,
+    /// When the last question was sent.
+    asked_at: Timestamp,
+    /// Whether that is recent enough to act on.
+    is_recent: bool,
+    /// When the first question was sent since which nobody has answered.
+    silent_since: Option<Timestamp>,
+    /// The last host that has answered, until somebody leads.
+    found: Option<Occupant>,
+}
+
+/// What has to happen before a request that makes this host lead.
+pub(crate) enum Clearance {
+    Given,
+    AskAt(Timestamp),
+    Awaited,
+}
+
+impl OldHolder {
+    pub(crate) fn meet(&mut self, host: IpAddr) {
+        if !self.hosts.contains(&host) && !host.is_unspecified() {
+            self.hosts.truncate(GroupRead::MAX_CANDIDATES);
+            self.hosts.push_front(host);
+        }
+    }
+
+    /// Records a heartbeat of the leader that the store names, which no copy of the keys can send.
+    pub(crate) const fn hear_leader(&mut self) {
+        self.knows_group = true;
+    }
+
+    pub(crate) const fn begin_tenure(&mut self) {
+        self.knows_group = true;
+        self.forget_answers();
+    }
+
+    /// Lets every machine count again, as in a process that has just started.
+    pub(crate) const fn heed_strangers(&mut self) {
+        self.knows_group = false;
+        self.forget_answers();
+    }
+
+    pub(crate) const fn forget_answers(&mut self) {
+        (self.asking, self.silent_since, self.found) = (None, None, None);
+    }
+
+    pub(crate) fn answered(&mut self, asked_at: Timestamp, found: Option<Occupant>) {
+        if self.asking.take_if(|since| *since <= asked_at).is_none() {
+            return;
+        }
+        (self.asked_at, self.is_recent) = (asked_at, true);
+        self.silent_since = found
+            .is_none()
+            .then(|| self.silent_since.unwrap_or(asked_at));
+        self.found = found.or(self.found);
+    }
+
+    /// Returns the machine because of which this host waits. Once it has stopped asking, something else is in the way.
+    pub(crate) fn holder_in_the_way(
+        &self,
+        now: Timestamp,
+        longest_wait: Duration,
+    ) -> Option<Occupant> {
+        self.found.filter(|_| now < self.asked_at + longest_wait)
+    }
+
+    /// Remembers the hosts in the last read of the group. Their entries may go before their addresses do.
+    pub(crate) fn meet_hosts(&mut self, group: &Group) {
+        let held = group.held_entries().filter_map(|entry| entry.contact);
+        let entered = held.chain(group.members().iter().map(|member| member.contact));
+        let listed = group
+            .voters()
+            .into_iter()
+            .flat_map(|list| &list.voters.hosts);
+        let listed = listed.filter_map(|voter| voter.address);
+        for address in entered.map(|contact| contact.address).chain(listed) {
+            self.meet(address.ip());
+        }
+    }
+
+    /// Records the newest state of the lock.
+    pub(crate) fn record_lock_state(
+        &mut self,
+        now: Timestamp,
+        state: &LockState,
+        slowest_failover: Duration,
+    ) {
+        // This is for networks that let no heartbeat through: the session in a copy of the keys has ended by then.
+        let has_lived = self.is_held_longer_than(now, slowest_failover);
+        self.is_forced |= matches!(state, LockState::Abandoned { value, .. } if value == FORCED);
+        self.knows_group |= has_lived && self.found.is_none() || self.is_forced;
+        self.held_since = state.holder().map(|_| self.held_since.unwrap_or(now));
+        if state.holder().is_some() && self.held_at != state.index() {
+            // This leader is meant to answer.
+            self.held_at = state.index();
+            self.forget_answers();
+        }
+    }
+
+    /// Forgets a silence that says nothing about the present, as after a pause of this process.
+    pub(crate) fn forget_old_silence(&mut self, now: Timestamp, longest_wait: Duration) {
+        let interval = longest_wait / REPEATS;
+
+        self.is_recent &= now <= self.asked_at + interval;
+        if self.asking.is_none() && now > self.asked_at + interval * 2 {
+            self.silent_since = None;
+        }
+    }
+
+    /// Returns whether the network allows a request that is due at `at`. Probes must have gone
+    /// unanswered for `needed`.
+    pub(crate) fn clearance(&self, at: Timestamp, needed: Duration) -> Clearance {
+        let last_at = at.before(HOLDER_ANSWER_TIME);
+        let enough_at = self.silent_since.map(|since| last_at.max(since + needed));
+        if self.asking.is_some() {
+            Clearance::Awaited
+        } else if self.is_recent && enough_at.is_some_and(|enough_at| self.asked_at >= enough_at) {
+            Clearance::Given
+        } else {
+            let again_at = self.asked_at + needed / REPEATS;
+            let again_at = enough_at.map_or(again_at, |enough_at| again_at.min(enough_at));
+            Clearance::AskAt(again_at.max(last_at.before(needed)))
+        }
+    }
+
+    /// Returns for how long probes must go unanswered before this host leads.
+    ///
+    /// One probe may fall into a handover between two hosts that use another store. That is to be feared
+    /// once one of them has answered, and by a new process. A new process probes all through its wait
+    /// for the lock, if it `waits`.
+    pub(crate) fn needed_silence(
+        &self,
+        waits: bool,
+        wait_for_lock: Duration,
+        longest_wait: Duration,
+    ) -> Duration {
+        match self.knows_group {
+            true if self.found.is_some() => wait_for_lock,
+            false if self.found.is_some() || waits => longest_wait,
+            true | false => Duration::ZERO,
+        }
+    }
+
+    pub(crate) fn is_held_longer_than(&self, now: Timestamp, time: Duration) -> bool {
+        self.held_since.is_some_and(|since| now > since + time)
+    }
+
+    pub(crate) const fn is_forced(&self) -> bool {
+        self.is_forced
+    }
+
+    pub(crate) fn hosts(&self) -> Vec<IpAddr> {
+        self.hosts.clone().into()
+    }
+
+    /// Returns whether no probe is in flight, and no recent one has gone unanswered.
+    pub(crate) const fn lacks_silence(&self) -> bool {
+        self.asking.is_none() && (!self.is_recent || self.silent_since.is_none())
+    }
+
+    /// Returns the next probe of the host at `here`. With `counts_all`, unknown hosts count too.
+    pub(crate) fn ask(&mut self, now: Timestamp, here: Option<IpAddr>, counts_all: bool) -> Action {
+        self.asking = Some(now);
+        // Without heartbeats, no host publishes an address.
+        let knows_others = self.knows_group && self.hosts.iter().any(|host| Some(*host) != here);
+        Action::AskForHolder {
+            hosts: (!counts_all && (knows_others || self.is_forced)).then(|| self.hosts()),
+            last: self.found.filter(|_| self.silent_since.is_none()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::election::machine::tests::fixtures::*;
+
+    #[test]
+    fn clearance_needs_recent_unanswered_probe() {
+        let mut holder = OldHolder::default();
+        let is_clear = |holder: &OldHolder| {
+            matches!(holder.clearance(at(30), Duration::ZERO), Clearance::Given)
+        };
+        holder.ask(at(0), None, false);
+        assert!(!is_clear(&holder));
+        holder.answered(at(0), Some(OCCUPANT));
+        assert!(!is_clear(&holder));
+        holder.ask(at(10), None, false);
+        holder.answered(at(10), None);
+        assert!(is_clear(&holder));
+        holder.forget_old_silence(at(1000), Duration::from_secs(3));
+        assert!(!is_clear(&holder));
+    }
+}

@@ -1,0 +1,204 @@
+//! Pure: this host's own candidate entry.
+
+use alloc::format;
+use core::time::Duration;
+
+use crate::election::backoff::{Backoff, jitter};
+use crate::election::call::{Answer, Call, Change, Failure, FailureKind, OpId};
+use crate::election::candidate::{GroupRead, is_demoted};
+use crate::election::machine::attempt::Attempt;
+use crate::election::machine::{DeadlineReason, MachineContext};
+use crate::election::session::SessionId;
+use crate::election::status::{Feature, StoreOperation};
+use crate::election::time::Timestamp;
+
+/// The pause before trying again to write our entry, if another session still holds it.
+const ENTRY_PAUSE: Duration = Duration::from_millis(500);
+
+/// The candidate entry of one session.
+#[derive(Debug)]
+pub(crate) struct Candidacy {
+    entry: Attempt,
+    /// What the request for the entry that is under way asks for: `true` to write it, `false` to
+    /// delete it.
+    asked: Option<bool>,
+    entry_backoff: Backoff,
+    /// Whether the session holds its entry, as far as we know.
+    pub(crate) registered: bool,
+    /// Whether another session was in the way when the entry was last written.
+    pub(crate) is_taken: bool,
+    /// Whether the entry says something that is no longer true.
+    outdated: bool,
+    /// Whether the last request was that of a host whose check fails.
+    demoted: bool,
+    /// Whether there are so many other candidates that nobody would see this one.
+    left_out: bool,
+}
+
+impl Candidacy {
+    pub(crate) fn new(now: Timestamp) -> Self {
+        Self {
+            entry: Attempt::Due(now),
+            asked: None,
+            entry_backoff: Backoff::default(),
+            registered: false,
+            is_taken: false,
+            outdated: false,
+            demoted: false,
+            left_out: false,
+        }
+    }
+
+    pub(crate) fn deadline(&self, core: &MachineContext) -> Option<(Timestamp, DeadlineReason)> {
+        let due = self.entry.deadline(DeadlineReason::Retry);
+        due.filter(|_| core.has_candidates() && self.is_wrong(core))
+    }
+
+    pub(crate) fn send(&mut self, core: &mut MachineContext, now: Timestamp, own: &SessionId) {
+        if !core.has_candidates() {
+            return;
+        }
+        let (stands, demoted) = (self.stands(core), core.health.is_failing());
+        if self.is_wrong(core)
+            && let Attempt::Due(_) = self.entry
+        {
+            let timeout = core.queued_timeout(core.params.pacing.entry_timeout);
+            self.entry.send_if_due(&mut core.outbox, now, timeout, || {
+                if stands && demoted {
+                    Call::Change(Change::RegisterDemoted(own.clone()))
+                } else if stands {
+                    Call::Change(Change::RegisterCandidate(own.clone()))
+                } else {
+                    Call::Change(Change::UnregisterCandidate(own.clone()))
+                }
+            });
+            if let Attempt::Sent(_) = self.entry {
+                self.asked = Some(stands);
+                self.outdated = false;
+                self.demoted = demoted;
+            }
+        }
+    }
+
+    /// Has the entry written again, because its content has changed.
+    pub(crate) fn rewrite(&mut self, now: Timestamp) {
+        self.outdated = true;
+        if let Attempt::Due(_) = self.entry {
+            self.entry = Attempt::Due(now);
+        }
+    }
+
+    fn stands(&self, core: &MachineContext) -> bool {
+        core.stands() && !self.left_out
+    }
+
+    /// Returns whether the entry must be written or deleted. A group that waits for its turn deletes it then:
+    /// if all did so now, the first handovers would wait behind them, with their addresses on no host.
+    fn is_wrong(&self, core: &MachineContext) -> bool {
+        let outdated = self.outdated || self.demoted != core.health.is_failing();
+        let differs = self.stands(core) != self.registered || outdated && self.registered;
+        differs && !core.departure.wants_permit()
+    }
+
+    /// Handles an answer. Returns whether `op` is the id of the request for the entry.
+    pub(crate) fn completed(
+        &mut self,
+        core: &mut MachineContext,
+        now: Timestamp,
+        op: OpId,
+        own: &SessionId,
+        result: &Result<Answer, Failure>,
+    ) -> bool {
+        if self.entry.answered_by(op).is_none() {
+            return false;
+        }
+        if !self.left_out {
+            core.problems.record(StoreOperation::Standing, result);
+        }
+        self.entry_changed(core, now, result);
+        self.is_taken = matches!(result, Err(failure) if failure.kind == FailureKind::Held);
+        if self.is_taken {
+            core.end_restored_candidate(now, own);
+        }
+        true
+    }
+
+    /// Compares what is believed of the entry with what a read of the group has just shown.
+    pub(crate) fn compare(&mut self, core: &mut MachineContext, now: Timestamp, own: &SessionId) {
+        let is_full = core.group.is_full(core.params.options.witness);
+        let entry = core.group.by_session(own);
+        // A request that was given up may have overtaken a later one.
+        self.outdated |= entry.is_some_and(|it| is_demoted(it.priority) != self.demoted);
+        let is_listed = entry.is_some();
+        let left_out = is_full && !is_listed;
+        if core::mem::replace(&mut self.left_out, left_out) != left_out {
+            core.problems.record(StoreOperation::Standing, &self.room());
+        }
+        if is_listed {
+            self.entry_backoff.reset();
+            // A request that has failed may have written it all the same, and then it has to be deleted.
+            self.registered |= !self.stands(core);
+        } else if self.registered && !self.left_out {
+            // Somebody has deleted the entry, or this read is older than the entry. Writing it
+            // again does no harm. It may also be that the entry is never listed, so the pauses
+            // grow.
+            self.registered = false;
+            if let Attempt::Due(_) = self.entry {
+                self.entry = Attempt::Due(now + self.entry_backoff.next(&mut core.rng));
+            }
+        }
+    }
+
+    /// Returns why this host does not stand, if there is no room for it. It then deletes its entry, and
+    /// stands again when another host has gone.
+    fn room(&self) -> Result<Answer, Failure> {
+        let most = GroupRead::MAX_CANDIDATES;
+        match self.left_out {
+            false => Ok(Answer::Done),
+            true => Err(Failure {
+                kind: FailureKind::Refused,
+                message: format!(
+                    "{most} other hosts take part in this group, and no more can; take hosts out of it"
+                ),
+            }),
+        }
+    }
+
+    fn entry_changed(
+        &mut self,
+        core: &mut MachineContext,
+        now: Timestamp,
+        result: &Result<Answer, Failure>,
+    ) {
+        let asked = self.asked.take().unwrap_or_default();
+        self.outdated |= asked && result.is_err();
+        let pause = match result {
+            Ok(_) => {
+                self.registered = asked;
+                Duration::ZERO
+            }
+            Err(failure) => match failure.kind {
+                FailureKind::Denied | FailureKind::Refused => {
+                    core.problems.disable(Feature::Candidates, failure);
+                    Duration::ZERO
+                }
+                // There is no entry, which is what we asked for. Or another session holds it, until
+                // that session dies.
+                FailureKind::Changed if !asked => {
+                    self.registered = false;
+                    Duration::ZERO
+                }
+                FailureKind::Held | FailureKind::LockDelayed | FailureKind::Changed => {
+                    jitter(ENTRY_PAUSE, &mut core.rng)
+                }
+                FailureKind::SessionGone
+                | FailureKind::CheckMissing
+                | FailureKind::CheckCritical
+                | FailureKind::CheckRemoved
+                | FailureKind::CheckPending
+                | FailureKind::Unavailable => self.entry_backoff.next(&mut core.rng),
+            },
+        };
+        self.entry = Attempt::Due(now + pause);
+    }
+}

@@ -1,0 +1,132 @@
+//! Pure: the blocking `?stale` read of the keys below the trigger key.
+
+use crate::election::backoff::Backoff;
+use crate::election::call::{Answer, Call, Failure, OpId};
+use crate::election::lock::LockState;
+use crate::election::machine::attempt::Attempt;
+use crate::election::machine::times::{WATCH_DELAY_AFTER_NEWS, WATCH_PACE};
+use crate::election::machine::{CALL_TIMEOUT, DeadlineReason, MachineContext};
+use crate::election::status::Feature;
+use crate::election::time::Timestamp;
+
+/// How often the first read below the trigger key may fail before a host goes on without it. If
+/// nobody leads, that is worse than if a drained host does. But a process that has never read which
+/// addresses are removed goes on waiting: it might add that of another server.
+const FIRST_LOOKS: u32 = 3;
+
+#[derive(Debug)]
+pub(crate) struct GroupWatch {
+    watch: Attempt,
+    backoff: Backoff,
+    index: u64,
+    /// How often the first read has failed.
+    unseen: u32,
+    /// Whether the last answer about the trigger key has shown none.
+    is_key_missing: bool,
+    /// Whether it has shown an abandoned lock.
+    is_abandoned: bool,
+}
+
+impl GroupWatch {
+    pub(crate) fn new(now: Timestamp) -> Self {
+        Self {
+            watch: Attempt::Due(now),
+            backoff: Backoff::default(),
+            index: 0,
+            unseen: 0,
+            is_key_missing: false,
+            is_abandoned: false,
+        }
+    }
+
+    pub(crate) fn deadline(&self, core: &MachineContext) -> Option<(Timestamp, DeadlineReason)> {
+        let due = self.watch.deadline(DeadlineReason::Retry);
+        due.filter(|_| core.has_candidates())
+    }
+
+    pub(crate) fn send(&mut self, core: &mut MachineContext, now: Timestamp) {
+        if !core.has_candidates() {
+            return;
+        }
+        let index = self.index;
+        // The first read does not wait for a change.
+        let timeout = if index == 0 {
+            core.queued_timeout(CALL_TIMEOUT)
+        } else {
+            core.watch_timeout()
+        };
+        self.watch
+            .send_if_due(&mut core.outbox, now, timeout, || Call::WatchGroup {
+                index,
+            });
+    }
+
+    /// Handles an answer. Returns whether the group was read, or `None` if `op` is the id of another request.
+    pub(crate) fn completed(
+        &mut self,
+        core: &mut MachineContext,
+        now: Timestamp,
+        op: OpId,
+        result: &Result<Answer, Failure>,
+    ) -> Option<bool> {
+        if let Ok(Answer::Lock(read)) = result {
+            self.look_for_deletion(core, now, &read.state);
+            self.look_for_last_leader(core, now, &read.state);
+        }
+        let sent_at = self.watch.answered_by(op)?.issued_at;
+        let read = match result {
+            Ok(Answer::Group(read)) => read.clone(),
+            // Only the next session would try again, and a host that is ill may never get one.
+            Err(failure) if failure.is_final() && !core.sessions.is_lacking() => {
+                core.problems.disable(Feature::Candidates, failure);
+                return Some(false);
+            }
+            Ok(_) | Err(_) => {
+                self.watch = Attempt::Due(now + self.backoff.next(&mut core.rng));
+                self.unseen = self.unseen.saturating_add(1);
+                if self.unseen >= FIRST_LOOKS && !core.lacks_marks() {
+                    core.health.assume_not_drained();
+                }
+                return Some(false);
+            }
+        };
+        self.backoff.reset();
+        if read.index < self.index {
+            // The server has fallen behind, or was restored. The entries that it no longer shows
+            // may still exist, so the store's leader is asked.
+            self.index = 0;
+            self.watch = Attempt::Due(sent_at + WATCH_PACE);
+            return Some(false);
+        }
+        // While there is no candidate, every write to any other key ends the watch.
+        let at_once = read.index > self.index && !read.candidates.is_empty();
+        self.index = read.index.max(1);
+        self.watch = Attempt::Due(if at_once {
+            now + WATCH_DELAY_AFTER_NEWS
+        } else {
+            sent_at + WATCH_PACE
+        });
+        core.record_group_read(now, read);
+        Some(true)
+    }
+
+    /// Reads the group anew if the lock was abandoned while this host had lost the store. The watch may hang for longer than
+    /// the wait for that lock, and would not show that the last leader is back.
+    fn look_for_last_leader(&mut self, core: &MachineContext, now: Timestamp, key: &LockState) {
+        let is_abandoned = matches!(key, LockState::Abandoned { .. });
+        let is_news = !core::mem::replace(&mut self.is_abandoned, is_abandoned);
+        if is_abandoned && is_news && core.listener.has_lost_store() && self.index > 0 {
+            (self.watch, self.index) = (Attempt::Due(now), 0);
+        }
+    }
+
+    /// Reads the group anew if the list of voters may have been deleted together with the trigger key: nobody can mark the
+    /// missing key beside a list that is gone. When a whole tree is deleted, Consul's index of a folder in it may fall to that
+    /// of an earlier deletion, and a watch ends only if its index rises.
+    fn look_for_deletion(&mut self, core: &MachineContext, now: Timestamp, key: &LockState) {
+        let was_missing = core::mem::replace(&mut self.is_key_missing, *key == LockState::Missing);
+        if self.is_key_missing && !was_missing && core.group.voters().is_some() {
+            (self.watch, self.index) = (Attempt::Due(now), 0);
+        }
+    }
+}

@@ -1,0 +1,277 @@
+//! Pure: getting a session, and never a second one that would be renewed as well.
+
+use core::time::Duration;
+
+use super::resigning::{DEREGISTER_TIMEOUT, Resigning};
+use super::session::Session;
+use crate::election::backoff::{Backoff, jitter};
+use crate::election::call::{Answer, Call, Failure, FailureKind, OpId};
+use crate::election::machine::attempt::Attempt;
+use crate::election::machine::store_state::sessions::Leftover;
+use crate::election::machine::{CALL_TIMEOUT, DeadlineReason, MachineContext, State};
+use crate::election::note::SessionRecord;
+use crate::election::session::SessionId;
+use crate::election::status::{Ending, Feature, Outcome, StoreOperation};
+use crate::election::time::Timestamp;
+
+/// How often to retry if a check is missing or critical. Consul itself runs no check more often
+/// than once a second.
+const CHECK_PAUSE: Duration = Duration::from_secs(1);
+
+/// How many times to search for the session of an earlier process if only its name is known.
+const SEARCHES: u32 = 5;
+
+#[derive(Debug)]
+pub(crate) struct Joining {
+    attempt: Attempt,
+    backoff: Backoff,
+    /// Whether the last request to create a session was never answered. There may be a session with
+    /// our name then, which is looked for before another one is created.
+    unanswered: bool,
+    /// The session of an earlier process, which is found and destroyed before another one is
+    /// created.
+    leftover: Option<Leftover>,
+    /// How many searches for it were not answered.
+    searches: u32,
+    /// Whether the last request registers the liveness check. It may still be under way.
+    registering: bool,
+    /// Whether the process is stopping, and removes its liveness check.
+    deregistering: bool,
+}
+
+impl Joining {
+    pub(crate) fn new(core: &mut MachineContext, now: Timestamp) -> Self {
+        // The token may have been given more rights since the last session was created.
+        core.problems.enable_all();
+        core.health.recheck_drain();
+        Self {
+            attempt: Attempt::Due(now),
+            backoff: Backoff::default(),
+            unanswered: false,
+            leftover: core.sessions.take_leftover(),
+            searches: 0,
+            registering: false,
+            deregistering: false,
+        }
+    }
+
+    pub(crate) fn deadline(&self) -> Option<(Timestamp, DeadlineReason)> {
+        self.attempt.deadline(DeadlineReason::Retry)
+    }
+
+    pub(crate) fn send(&mut self, core: &mut MachineContext, now: Timestamp) {
+        if let Attempt::Due(_) = self.attempt
+            && core.departure.is_stopping()
+            && core.liveness.may_exist()
+        {
+            self.deregistering = true;
+            self.attempt = Attempt::Due(now);
+            self.attempt
+                .send_if_due(&mut core.outbox, now, DEREGISTER_TIMEOUT, || {
+                    Call::DeregisterLivenessCheck
+                });
+            return;
+        }
+        let find = match &self.leftover {
+            Some((name, id)) => Some((name.clone(), id.clone())),
+            None => self
+                .unanswered
+                .then(|| (core.sessions.next_name(&core.params.session_name), None)),
+        };
+        match self.attempt {
+            Attempt::Due(at) if at <= now => {}
+            Attempt::Due(_) | Attempt::Sent(_) => return,
+        }
+        let liveness = core.liveness_ttl().is_some();
+        self.registering = find.is_none() && liveness && !core.liveness.is_registered();
+        let call = match find {
+            Some((name, id)) => Call::FindSession { name, id },
+            None if self.registering => Call::RegisterLivenessCheck { leads: false },
+            None => {
+                let name = core.sessions.next_name(&core.params.session_name);
+                core.outbox
+                    .remember(SessionRecord::Creating { name: name.clone() });
+                Call::CreateSession { name, liveness }
+            }
+        };
+        // Registering the liveness check takes several requests, one after the other.
+        let timeout = match self.registering {
+            true => self.backoff.patience(CALL_TIMEOUT),
+            false => CALL_TIMEOUT,
+        };
+        self.attempt
+            .send_if_due(&mut core.outbox, now, timeout, || call);
+        if core.liveness.is_registered() {
+            core.feed(now, false);
+        }
+    }
+
+    /// Returns the next state if the process is stopping. A creation that is under way is waited
+    /// for, so that its session can be destroyed.
+    pub(crate) fn next_state(&self, core: &MachineContext) -> Option<State> {
+        match &self.attempt {
+            Attempt::Due(_) if core.departure.is_stopping() && core.liveness.may_exist() => None,
+            Attempt::Due(_)
+                if core.departure.is_stopping() && (self.unanswered || self.leftover.is_some()) =>
+            {
+                Some(State::Stopped(Outcome::SessionLeft))
+            }
+            Attempt::Due(_) if core.departure.is_stopping() => {
+                Some(State::Stopped(Outcome::Stopped))
+            }
+            Attempt::Due(_) | Attempt::Sent(_) => None,
+        }
+    }
+
+    pub(crate) fn completed(
+        &mut self,
+        core: &mut MachineContext,
+        now: Timestamp,
+        op: OpId,
+        result: Result<Answer, Failure>,
+    ) -> Option<State> {
+        let sent = self.attempt.answered_by(op)?;
+        if self.deregistering {
+            // Consul removes the check by itself after a while.
+            core.liveness.removed();
+            self.attempt = Attempt::Due(now);
+            return None;
+        }
+        if result.is_err() {
+            core.sessions.record_lack();
+        }
+        let is_ill = |failure: &Failure| {
+            matches!(
+                failure.kind,
+                FailureKind::CheckCritical | FailureKind::CheckPending
+            )
+        };
+        if result.as_ref().err().is_none_or(is_ill) {
+            // Creating a session takes several requests, and its check must pass until the session
+            // exists. It also tells the other hosts that this one is ill, and not off. That prolongs no
+            // lease, and an earlier session that is bound to the same liveness check ends with its TTL.
+            core.liveness.record_sign_of_life();
+        }
+        if self.registering {
+            core.problems.record(StoreOperation::Living, &result);
+            self.attempt =
+                Attempt::Due(self.service_registered(core, now, sent.issued_at, &result));
+            return None;
+        }
+        core.problems.record(StoreOperation::Joining, &result);
+        self.attempt = match result {
+            Ok(Answer::Created(session)) => {
+                return Some(joined(core, now, session, Some(sent.issued_at)));
+            }
+            Ok(Answer::Found(Some(session))) if self.leftover.is_some() => {
+                return Some(State::Resigning(Resigning::holding_nothing(session, now)));
+            }
+            // Nobody knows when this session was created.
+            Ok(Answer::Found(Some(session))) => return Some(joined(core, now, session, None)),
+            Ok(Answer::Found(None)) => {
+                self.give_up_searching(core);
+                Attempt::Due(now)
+            }
+            Ok(Answer::Lock(_) | Answer::Group(_) | Answer::LockDelay(_) | Answer::Done) => {
+                Attempt::Due(now + self.backoff.next(&mut core.rng))
+            }
+            Err(failure) => match failure.kind {
+                FailureKind::CheckMissing
+                | FailureKind::CheckCritical
+                | FailureKind::CheckRemoved
+                | FailureKind::CheckPending => {
+                    if let FailureKind::CheckCritical | FailureKind::CheckRemoved = failure.kind {
+                        // The service behind the VIP has failed or was stopped.
+                        core.drop_carried(now, Ending::Unhealthy(failure.message));
+                    }
+                    if let FailureKind::CheckMissing | FailureKind::CheckRemoved = failure.kind {
+                        // The liveness check may be missing too: Consul names only the first one.
+                        core.liveness.forget();
+                    }
+                    Attempt::Due(now + jitter(CHECK_PAUSE, &mut core.rng))
+                }
+                FailureKind::Unavailable => {
+                    self.search(core);
+                    Attempt::Due(now + self.backoff.next(&mut core.rng))
+                }
+                // If we may not look for sessions, one that was left dies when its own TTL is over.
+                FailureKind::Denied
+                | FailureKind::Refused
+                | FailureKind::SessionGone
+                | FailureKind::Held
+                | FailureKind::LockDelayed
+                | FailureKind::Changed => {
+                    self.give_up_searching(core);
+                    Attempt::Due(now + self.backoff.next(&mut core.rng))
+                }
+            },
+        };
+        None
+    }
+}
+
+impl Joining {
+    /// Handles the answer to the registration of the liveness check. Returns when to go on.
+    fn service_registered(
+        &mut self,
+        core: &mut MachineContext,
+        now: Timestamp,
+        sent_at: Timestamp,
+        result: &Result<Answer, Failure>,
+    ) -> Timestamp {
+        match result {
+            Ok(_) => {
+                core.liveness.registered(sent_at);
+                now
+            }
+            Err(failure) if failure.is_final() => {
+                core.problems.disable(Feature::Liveness, failure);
+                now
+            }
+            Err(_) => now + self.backoff.next(&mut core.rng),
+        }
+    }
+
+    /// Searches for a session before another one is created. In a large cluster, a search among all
+    /// sessions may never be answered. So the search for an earlier process's session is given up
+    /// after a while: that session dies when its own TTL is over.
+    fn search(&mut self, core: &mut MachineContext) {
+        match &self.leftover {
+            Some((_, None)) if self.searches >= SEARCHES => self.give_up_searching(core),
+            Some(_) => self.searches += 1,
+            None => self.unanswered = true,
+        }
+    }
+
+    /// Gives up searching. An unanswered creation may still be carried out later. That makes a
+    /// session that nobody renews, so the next session gets another name and is not taken for that
+    /// one.
+    fn give_up_searching(&mut self, core: &mut MachineContext) {
+        if self.unanswered {
+            core.sessions.use_name();
+        }
+        self.unanswered = false;
+        self.leftover = None;
+    }
+}
+
+fn joined(
+    core: &mut MachineContext,
+    now: Timestamp,
+    session: SessionId,
+    made_at: Option<Timestamp>,
+) -> State {
+    let name = core.sessions.next_name(&core.params.session_name);
+    core.sessions.use_name();
+    core.history.record_session(&session);
+    core.problems.begin_session();
+    core.health.recheck_drain();
+    core.outbox.remember(SessionRecord::Live {
+        name: name.clone(),
+        session: session.clone(),
+    });
+    if core.departure.is_stopping() {
+        return State::Resigning(Resigning::holding_nothing(session, now));
+    }
+    State::InSession(Session::new(core, name, session, made_at, now))
+}

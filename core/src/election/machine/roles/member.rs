@@ -1,0 +1,407 @@
+//! Pure: this host as a member of its group, either as a standby or as the leader.
+//!
+//! Every running daemon is a member: it watches the lock and the other hosts, and frees the lock for them.
+//! It needs a session only to be a candidate, and to take the lock.
+
+use alloc::vec::Vec;
+
+use super::group_watch::GroupWatch;
+use super::leading::Leading;
+use super::member_entry::MemberEntry;
+use super::planned_move::HandoverPlan;
+use super::resigning::Resigning;
+use super::session::Session;
+use super::standby::Standby;
+use super::watch::{Hint, Watches};
+use crate::election::call::{Answer, Failure, OpId};
+use crate::election::machine::probes::first_leader::ending_beside;
+use crate::election::machine::voters::tenure::Tenure;
+use crate::election::machine::{DeadlineReason, MachineContext, State};
+use crate::election::session::SessionId;
+use crate::election::status::{Ending, StoreOperation};
+use crate::election::target::Blocker;
+use crate::election::time::Timestamp;
+
+#[derive(Debug)]
+pub(crate) struct Member {
+    watches: Watches,
+    group_watch: GroupWatch,
+    entry: MemberEntry,
+    pub(crate) position: Position,
+}
+
+#[derive(Debug)]
+pub(crate) enum Position {
+    Standby(Standby),
+    Leading(Leading),
+}
+
+impl Member {
+    /// Returns a standby that knows what was proven before the machine ran, if anything was.
+    pub(crate) fn new(core: &mut MachineContext, now: Timestamp) -> Self {
+        let mut watches = Watches::new(core, now);
+        let standby = match core.params.proven.clone() {
+            Some(proven) => {
+                watches.proven(proven.read.index);
+                Standby::after(core, proven)
+            }
+            None => Standby::unknown(now),
+        };
+        Self {
+            watches,
+            group_watch: GroupWatch::new(now),
+            entry: MemberEntry::new(now),
+            position: Position::Standby(standby),
+        }
+    }
+
+    /// Looks at everything anew, because a session begins or ends. A wait that has begun goes on.
+    pub(crate) fn change_session(
+        &mut self,
+        core: &MachineContext,
+        now: Timestamp,
+        is_adopted: bool,
+    ) {
+        self.watches = Watches::new(core, now);
+        self.group_watch = GroupWatch::new(now);
+        self.position = Position::Standby(match self.standby() {
+            _ if is_adopted => Standby::adopted(now),
+            Some(standby) => standby.waiting_on(now),
+            None => Standby::unknown(now),
+        });
+    }
+
+    pub(crate) const fn standby(&self) -> Option<&Standby> {
+        match &self.position {
+            Position::Standby(standby) => Some(standby),
+            Position::Leading(_) => None,
+        }
+    }
+
+    pub(crate) const fn leading(&self) -> Option<&Leading> {
+        match &self.position {
+            Position::Leading(leading) => Some(leading),
+            Position::Standby(_) => None,
+        }
+    }
+
+    /// Returns the time for which this host leads, if it does.
+    pub(crate) const fn tenure(&mut self) -> Option<&mut Tenure> {
+        match &mut self.position {
+            Position::Leading(leading) => Some(&mut leading.tenure),
+            Position::Standby(_) => None,
+        }
+    }
+
+    /// Looks at the key at once, unless this host leads.
+    pub(crate) fn look_again(&mut self, now: Timestamp) {
+        if let Position::Standby(standby) = &mut self.position {
+            standby.look_again(now);
+        }
+    }
+
+    pub(crate) fn deadlines(
+        &self,
+        core: &MachineContext,
+        session: Option<&Session>,
+        into: &mut Vec<(Timestamp, DeadlineReason)>,
+    ) {
+        into.extend(core.lock_delays.deadline());
+        into.extend(core.flaps.deadline());
+        self.watches.deadlines(into);
+        into.extend(self.group_watch.deadline(core));
+        into.extend(self.entry.deadline(core, session));
+        if let Some(standby) = self.standby() {
+            standby.deadlines(core, session.map(|session| &session.id), into);
+        }
+        let Some(session) = session else { return };
+        session.deadlines(core, into);
+        match &self.position {
+            Position::Standby(_) if core.carried.is_some() => {}
+            Position::Standby(standby) => {
+                into.extend(core.listener.deadline());
+                into.extend(core.neighbours_due().map(|at| (at, DeadlineReason::CutOff)));
+                into.extend(
+                    core.reachability
+                        .deadline(standby.holder().as_ref(), &core.group),
+                );
+            }
+            Position::Leading(leading) => {
+                leading.deadlines(core, &session.id, into);
+                into.extend(core.beat_deadline());
+            }
+        }
+    }
+
+    pub(crate) fn send(
+        &mut self,
+        core: &mut MachineContext,
+        now: Timestamp,
+        mut session: Option<&mut Session>,
+    ) {
+        let own = session.as_ref().map(|session| &session.id);
+        // The datagrams and requests that a takeover waits for go first.
+        match (&mut self.position, own) {
+            (Position::Leading(leading), Some(own)) => {
+                core.beat(now, own);
+                core.look_whether_reached(now, leading.tenure.since());
+                core.send_receipt(now, own);
+                leading.send(core, now, own);
+                core.ask_for_rival(now);
+                self.entry.delete_silent(core, now, leading.tenure.since());
+            }
+            (Position::Leading(_), None) => {}
+            (Position::Standby(standby), own) => {
+                match own {
+                    _ if core.carried.is_some() => {}
+                    Some(own) => {
+                        core.listen(now, own, standby.seen_leader());
+                        core.look_for_neighbours(now, own);
+                        core.reachability.tell_leader(
+                            now,
+                            own,
+                            standby.holder().as_ref(),
+                            &core.group,
+                            core.params.group,
+                            &mut core.outbox,
+                        );
+                    }
+                    None => core.listener.follow(standby.holder()),
+                }
+                if core.listener.wants_proof() {
+                    standby.look_again(now);
+                }
+                standby.send(core, now, own);
+            }
+        }
+        if let Some(session) = &mut session {
+            session.renew(core, now);
+            core.feed(now, self.leading().is_some() || core.carried.is_some());
+        }
+        self.watches.send(core, now);
+        core.lock_delays.send(now, &mut core.outbox);
+        self.group_watch.send(core, now);
+        if let Some(session) = &mut session {
+            session.candidacy.send(core, now, &session.id);
+        }
+        self.entry.send(core, now, session.as_deref());
+    }
+
+    pub(crate) fn next_state(
+        &mut self,
+        core: &mut MachineContext,
+        now: Timestamp,
+        session: &Session,
+    ) -> Option<State> {
+        if let Some(rival) = core.first_leader.take_rival() {
+            core.departure.record_reason(ending_beside(rival));
+            return Some(State::Resigning(Resigning::retracting(session, now)));
+        }
+        if let Position::Standby(standby) = &mut self.position {
+            standby.notice_successor(&session.id);
+        }
+        let registered = session.candidacy.registered;
+        let led_since = self.leading().map(|leading| leading.tenure.since());
+        let resigning = |plan: HandoverPlan| {
+            let (name, id) = (&session.name, &session.id);
+            Resigning::holding_the_lock(name, id, registered, plan, led_since, now)
+        };
+        let give_up = |plan| State::Resigning(resigning(plan));
+        match &mut self.position {
+            Position::Leading(leading) if !leading.tenure.lease().is_live(now) => {
+                // The lock may well still be ours. If a proof shows that, this host leads again.
+                core.departure.record_reason(Ending::LeaseExpired);
+                core.listener.hold_off(now);
+                self.position = Position::Standby(Standby::lapsed(core, now, leading.late));
+                self.next_state(core, now, session)
+            }
+            Position::Leading(leading) if core.departure.is_stopping() => {
+                core.departure
+                    .take_permit(&core.params.pacing, leading.is_proof_old(now))?;
+                core.departure.record_reason(Ending::Stopping);
+                Some(give_up(HandoverPlan::default()))
+            }
+            Position::Leading(leading) => {
+                let (ending, resigning) = match leading.moves.take_cleared() {
+                    Some((ending, plan)) => (ending, resigning(plan).after_vacating()),
+                    None => {
+                        let (ending, plan) = leading.resigns_now(core, now, &session.id)?;
+                        (ending, resigning(plan))
+                    }
+                };
+                if let Ending::Blocked(blocker) = &ending {
+                    core.flaps
+                        .record_flap(now, leading.tenure.since(), blocker.clone());
+                }
+                // A host that was not fit may try again as soon as it is fit. By then, the others
+                // have had their turn.
+                if !matches!(ending, Ending::Drained | Ending::Unhealthy(_)) {
+                    core.flaps.step_back(now, &mut core.rng);
+                }
+                core.departure.record_reason(ending);
+                Some(State::Resigning(resigning))
+            }
+            Position::Standby(standby)
+                if !core.departure.is_stopping()
+                    && standby.proofs_come_too_late()
+                    && core.eligible(&session.id, None).next().is_some() =>
+            {
+                core.flaps.record_flap(now, now, Blocker::SlowConsul);
+                core.departure
+                    .record_reason(Ending::Blocked(Blocker::SlowConsul));
+                core.flaps.step_back(now, &mut core.rng);
+                Some(give_up(HandoverPlan::default()))
+            }
+            Position::Standby(standby) if core.departure.is_stopping() => {
+                if core.params.pacing.leaving_needs_permit {
+                    core.departure
+                        .take_permit(&core.params.pacing, session.is_proof_old(core, now))?;
+                }
+                core.departure.record_reason(Ending::Stopping);
+                if standby.may_hold() {
+                    return Some(give_up(HandoverPlan::default()));
+                }
+                let id = session.id.clone();
+                Some(State::Resigning(match registered {
+                    true => Resigning::of_a_candidate(&session.name, id, now),
+                    false => Resigning::holding_nothing(id, now),
+                }))
+            }
+            Position::Standby(_) => None,
+        }
+    }
+
+    pub(crate) fn completed(
+        &mut self,
+        core: &mut MachineContext,
+        now: Timestamp,
+        op: OpId,
+        mut session: Option<&mut Session>,
+        result: Result<Answer, Failure>,
+    ) -> Option<State> {
+        if let Some(session) = &mut session {
+            if let Some(is_gone) = session.renewed(core, now, op, self.leading().is_some(), &result)
+            {
+                return is_gone.then(|| self.session_gone(core, now, session));
+            }
+            if session
+                .candidacy
+                .completed(core, now, op, &session.id, &result)
+            {
+                return None;
+            }
+        }
+        if let Some(is_read) = self.group_watch.completed(core, now, op, &result) {
+            if is_read && let Some(session) = session {
+                core.end_predecessor(now, &session.id);
+                session.candidacy.compare(core, now, &session.id);
+            }
+            return None;
+        }
+        let own = session.as_ref().map(|session| &session.id);
+        let next = if let Some(hint) = self.watches.completed(core, now, op, &result) {
+            core.problems.record(StoreOperation::Watching, &result);
+            self.on_watch_result(core, now, own, hint?)
+        } else {
+            match &mut self.position {
+                Position::Standby(standby) => standby.completed(core, now, op, own, result),
+                Position::Leading(leading) => leading.completed(core, now, op, own?, result),
+            }
+        };
+        match next? {
+            Next::Seen(index) => self.watches.proven(index),
+            Next::Lead(leading) => {
+                core.reachability.begin_tenure();
+                core.old_holder.begin_tenure();
+                core.vouching.begin_tenure();
+                self.position = Position::Leading(leading);
+            }
+            Next::StandBy(standby, ending) => {
+                core.look_why_deposed(now);
+                core.departure.record_reason(ending);
+                core.listener.hold_off(now);
+                self.position = Position::Standby(standby);
+                // The session may have died together with the lock.
+                session?.renew_now(now);
+            }
+            Next::SessionGone => return Some(self.session_gone(core, now, session?)),
+        }
+        None
+    }
+
+    /// Destroys the session, although it is said to be gone. If that were wrong, the session would
+    /// live on and keep the lock from everybody, including us. The address need not be off first:
+    /// unlike a release, the end of a session is waited out, and our lease is over
+    /// before that wait is.
+    ///
+    /// A leader goes on until then, and longer if its voters vouch for it. One that is cut off gives way,
+    /// unless the store was silent: then no standby has ended the session.
+    fn session_gone(
+        &mut self,
+        core: &mut MachineContext,
+        now: Timestamp,
+        session: &Session,
+    ) -> State {
+        if self.leading().is_some() {
+            core.look_why_deposed(now);
+        }
+        let standby = Position::Standby(Standby::unknown(now));
+        match core::mem::replace(&mut self.position, standby) {
+            Position::Leading(leading)
+                if core.params.options.machine.is_some()
+                    && (!core.connectivity.is_cut_off() || leading.is_proof_old(now)) =>
+            {
+                core.carry(now, &session.id, leading.tenure);
+            }
+            Position::Leading(_) => {
+                core.listener.hold_off(now);
+                core.departure.record_reason(Ending::SessionGone);
+            }
+            standby @ Position::Standby(_) => {
+                self.position = standby;
+                core.departure.record_reason(Ending::SessionGone);
+            }
+        }
+        State::Resigning(Resigning::holding_nothing(session.id.clone(), now))
+    }
+
+    /// Handles what a watch shows. That never decides anything: it only makes us look.
+    fn on_watch_result(
+        &mut self,
+        core: &mut MachineContext,
+        now: Timestamp,
+        own: Option<&SessionId>,
+        hint: Hint,
+    ) -> Option<Next> {
+        if let Hint::News(read) = &hint {
+            core.record_lock_state(now, read);
+        }
+        match (&mut self.position, hint) {
+            (Position::Standby(standby), Hint::Same(read)) => {
+                standby.compare(now, &read);
+                None
+            }
+            (Position::Leading(_), Hint::Same(_)) => None,
+            (Position::Standby(standby), Hint::News(read)) => {
+                standby.on_watch_result(core, now, own, &read)
+            }
+            (Position::Standby(standby), Hint::Restored(_)) => {
+                standby.restored(now);
+                None
+            }
+            (Position::Leading(leading), Hint::News(read) | Hint::Restored(read)) => {
+                leading.on_watch_result(core, now, own?, &read);
+                None
+            }
+        }
+    }
+}
+
+/// What the member must do after one of its parts has handled an answer.
+pub(crate) enum Next {
+    /// A proof was read at this index, which the watches continue from.
+    Seen(u64),
+    Lead(Leading),
+    StandBy(Standby, Ending),
+    SessionGone,
+}

@@ -1,0 +1,105 @@
+//! Pure: the entry by which the leader knows a host that is no candidate.
+//!
+//! It needs no session, so nothing removes it when its daemon dies. A host deletes the entry with its name when
+//! it is a candidate again, and the leader deletes those of hosts that it does not hear. A host that still needs
+//! its entry writes it again. That is how a live twin differs from what this host has left at an earlier address.
+
+use core::time::Duration;
+
+use super::session::Session;
+use crate::election::call::{Call, Change};
+use crate::election::candidate::Member;
+use crate::election::health::Health;
+use crate::election::machine::{CALL_TIMEOUT, DeadlineReason, MachineContext};
+use crate::election::rules::Rule;
+use crate::election::time::Timestamp;
+
+/// The pause after each change. The watch shows meanwhile whether it was carried out, so no answer is needed.
+const PACE: Duration = Duration::from_secs(3);
+
+/// For how long a leader keeps the entry of a host that does not answer.
+const KEPT: Duration = Duration::from_secs(10 * 60);
+
+#[derive(Debug)]
+pub(crate) struct MemberEntry {
+    not_before: Timestamp,
+}
+
+impl MemberEntry {
+    pub(crate) const fn new(now: Timestamp) -> Self {
+        Self { not_before: now }
+    }
+
+    pub(crate) fn deadline(
+        &self,
+        core: &MachineContext,
+        session: Option<&Session>,
+    ) -> Option<(Timestamp, DeadlineReason)> {
+        wanted(core, session).map(|_| (self.not_before, DeadlineReason::Retry))
+    }
+
+    /// Writes or deletes this host's own entry, if that is due.
+    pub(crate) fn send(
+        &mut self,
+        core: &mut MachineContext,
+        now: Timestamp,
+        session: Option<&Session>,
+    ) {
+        self.change(core, now, wanted(core, session));
+    }
+
+    /// Deletes the entry of a host that has long not answered this one, which has led since `led_since`.
+    pub(crate) fn delete_silent(
+        &mut self,
+        core: &mut MachineContext,
+        now: Timestamp,
+        led_since: Timestamp,
+    ) {
+        let since = core.group.members_since().max(Some(led_since));
+        let is_silent = |member: &&Member| {
+            let heard = core.backing.last_answer_of(&member.value).max(since);
+            heard.is_some_and(|at| now >= at + KEPT)
+        };
+        let silent = core
+            .group
+            .members()
+            .iter()
+            .find(is_silent)
+            .map(Member::deletion);
+        self.change(core, now, silent);
+    }
+
+    fn change(&mut self, core: &mut MachineContext, now: Timestamp, change: Option<Change>) {
+        if let Some(change) = change.filter(|_| now >= self.not_before) {
+            self.not_before = now + core.queued_timeout(PACE);
+            core.outbox
+                .call(now, core.queued_timeout(CALL_TIMEOUT), Call::Change(change));
+        }
+    }
+}
+
+/// Returns how this host's own entry has to change. A host that is about to be a candidate writes none.
+fn wanted(core: &MachineContext, session: Option<&Session>) -> Option<Change> {
+    let is_read = core.minds_voters() && core.group.members_since().is_some();
+    if !is_read || core.departure.has_withdrawn() || core.departure.wants_permit() {
+        return None;
+    }
+    let is_renamed = |entry: &&Member| {
+        Some(entry.contact) == core.identity.contact() && entry.value != core.params.value
+    };
+    if let Some(earlier) = core.group.members().iter().find(is_renamed) {
+        return Some(earlier.deletion());
+    }
+    let entry = core.group.member(&core.params.value);
+    let is_needed = match session.map(|session| &session.candidacy) {
+        Some(candidacy) if candidacy.registered => return entry.map(Member::deletion),
+        Some(candidacy) => {
+            candidacy.is_taken || !core.stands() && core.fitness() != Health::Unknown
+        }
+        None => true,
+    };
+    let own = (core.identity.contact()?, core.params.options.machine);
+    let is_there = entry.is_some_and(|entry| (entry.contact, entry.machine) == own);
+    let keeps_rule = core.params.terms.keeps(Rule::MemberNeedsNoSession);
+    (is_needed && !is_there && keeps_rule).then_some(Change::RegisterMember)
+}

@@ -1,0 +1,155 @@
+//! Pure: alongside vip-manager, refuses a planned move while the VIP stays on this host.
+//!
+//! A stopped vip-manager leaves the VIP on the interface, so a handover would cause a permanent
+//! split brain. For a switchover, a drain or a preemption, the leader therefore vacates the trigger
+//! key while it still leads, and resigns only afterwards. The order matters because a session that
+//! has begun to resign is spent, and cannot lead again.
+
+use alloc::string::String;
+use core::time::Duration;
+
+use super::vacating::Vacating;
+use crate::election::call::{Answer, Failure, OpId};
+use crate::election::machine::host::flap_damping::{FIRST_REST, LONGEST_REST};
+use crate::election::machine::{DeadlineReason, MachineContext};
+use crate::election::session::SessionId;
+use crate::election::status::Ending;
+use crate::election::time::Timestamp;
+
+/// The delay before the trigger key is vacated again after a failed write.
+const WRITE_RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// The delay before a refused drain is tried again if nobody has withdrawn it. The delay does not
+/// grow, so a `drain` command that starts in the meantime sees an attempt before it times out.
+const DRAIN_RETRY_DELAY: Duration = Duration::from_secs(10);
+
+/// To whom a leader wants to give the lock, and whether that was requested.
+#[derive(Debug, Default)]
+pub(crate) struct HandoverPlan {
+    /// The trigger value of the next leader, if it must be a certain host.
+    pub(crate) to: Option<String>,
+    /// Whether a switchover request is followed.
+    pub(crate) requested: bool,
+}
+
+/// The planned moves of one tenure.
+#[derive(Debug, Default)]
+pub(crate) struct PlannedMoves {
+    pending: Option<PendingMove>,
+    /// When a refused drain is tried again. `None` if the current drain has not been refused.
+    drain_retry_at: Option<Timestamp>,
+    /// When the last move was refused, and how long preemption pauses from then.
+    preemption_pause: Option<(Timestamp, Duration)>,
+}
+
+/// A move that waits for vip-manager to remove the VIP.
+#[derive(Debug)]
+struct PendingMove {
+    ending: Ending,
+    plan: HandoverPlan,
+    vacating: Vacating,
+    /// Whether the wait has ended without a refusal.
+    is_cleared: bool,
+}
+
+impl PlannedMoves {
+    /// Returns whether the leader is waiting for vip-manager. The trigger key must not be restored
+    /// in that time.
+    pub(crate) const fn is_pending(&self) -> bool {
+        self.pending.is_some()
+    }
+
+    /// Starts a move of a leader that has led since `led_since`.
+    pub(crate) fn begin(
+        &mut self,
+        now: Timestamp,
+        led_since: Timestamp,
+        ending: Ending,
+        plan: HandoverPlan,
+    ) {
+        self.pending = Some(PendingMove {
+            ending,
+            plan,
+            vacating: Vacating::new(now, led_since),
+            is_cleared: false,
+        });
+    }
+
+    /// Returns the pending move once the leader may resign for it.
+    pub(crate) fn take_cleared(&mut self) -> Option<(Ending, HandoverPlan)> {
+        let cleared = self.pending.take_if(|pending| pending.is_cleared)?;
+        Some((cleared.ending, cleared.plan))
+    }
+
+    /// Returns whether the current drain was refused too recently to be tried again.
+    pub(crate) fn is_drain_paused(&self) -> bool {
+        self.drain_retry_at.is_some()
+    }
+
+    /// Ends the pause of a refused drain when it is over, or when the drain has been withdrawn.
+    pub(crate) fn update_drain_pause(&mut self, core: &MachineContext, now: Timestamp) {
+        self.drain_retry_at
+            .take_if(|retry_at| *retry_at <= now || !core.is_drained());
+    }
+
+    /// Returns the earliest time at which a better candidate may preempt this leader.
+    pub(crate) fn preemptible_from(&self) -> Timestamp {
+        self.preemption_pause
+            .map_or(Timestamp::ZERO, |(refused_at, pause)| refused_at + pause)
+    }
+
+    pub(crate) fn deadline(&self) -> Option<(Timestamp, DeadlineReason)> {
+        match &self.pending {
+            Some(pending) => pending.vacating.deadline(),
+            None => Some((self.drain_retry_at?, DeadlineReason::Retry)),
+        }
+    }
+
+    pub(crate) fn send(&mut self, core: &mut MachineContext, now: Timestamp, own: &SessionId) {
+        self.update_drain_pause(core, now);
+        if let Some(pending) = &mut self.pending {
+            let timeout = core.queued_timeout(core.params.pacing.handover_timeout);
+            pending.vacating.send(core, now, own, timeout);
+        }
+    }
+
+    /// Handles the store's response to any request. A failed write is retried: giving up the
+    /// session instead would move the VIP without knowing that vip-manager works.
+    pub(crate) fn completed(
+        &mut self,
+        core: &mut MachineContext,
+        now: Timestamp,
+        op: OpId,
+        result: &Result<Answer, Failure>,
+    ) {
+        if let Some(pending) = &mut self.pending
+            && !pending.vacating.completed(core, now, op, result)
+        {
+            pending.vacating = Vacating::new(now, now + WRITE_RETRY_DELAY);
+        }
+    }
+
+    /// Handles [`Event::Looked`](crate::election::machine::Event::Looked). Returns the move if it is refused now.
+    pub(crate) fn looked(
+        &mut self,
+        core: &MachineContext,
+        now: Timestamp,
+        stays_for: Option<Duration>,
+        is_seen: bool,
+    ) -> Option<Ending> {
+        let pending = self.pending.as_mut()?;
+        if !pending.vacating.looked(now, stays_for) {
+            return None;
+        }
+        if !is_seen {
+            pending.is_cleared = true;
+            return None;
+        }
+        let pause = self
+            .preemption_pause
+            .map_or(FIRST_REST, |(_, pause)| (pause * 2).min(LONGEST_REST));
+        self.preemption_pause = Some((now, pause));
+        self.drain_retry_at = core.is_drained().then(|| now + DRAIN_RETRY_DELAY);
+        self.pending.take().map(|refused| refused.ending)
+    }
+}

@@ -1,0 +1,322 @@
+//! Pure: which request a standby sends next, and when.
+
+use alloc::vec::Vec;
+
+use super::{Claim, Standby, View};
+use crate::election::call::{Call, Change, VotersChange};
+use crate::election::lock::{LockState, VACANT};
+use crate::election::machine::context::acquire_order::AFTER_ALL_RANKS;
+use crate::election::machine::probes::old_holder::Clearance;
+use crate::election::machine::times::GIVES_WAY_FOR;
+use crate::election::machine::{CALL_TIMEOUT, DeadlineReason, MachineContext};
+use crate::election::rules::Rule;
+use crate::election::session::SessionId;
+use crate::election::status::Holder;
+use crate::election::time::Timestamp;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Request {
+    Proof,
+    /// Marks a missing lock as abandoned, or guards one that has lost its guard.
+    Mark {
+        index: Option<u64>,
+    },
+    Acquire {
+        session: SessionId,
+        index: u64,
+        voters: VotersChange,
+    },
+    /// Takes the guard off a lock that is ours.
+    Reclaim {
+        session: SessionId,
+        index: u64,
+    },
+    /// Takes the lock from its holder: for this session, or else for others.
+    TakeOver {
+        holder: Holder,
+        index: u64,
+        session: Option<SessionId>,
+    },
+    /// Releases the lock for others, because this host cannot lead.
+    Free {
+        index: u64,
+    },
+}
+
+impl Request {
+    pub(super) const fn takes_lock(&self) -> bool {
+        matches!(
+            self,
+            Self::Acquire { .. }
+                | Self::TakeOver {
+                    session: Some(_),
+                    ..
+                }
+        )
+    }
+}
+
+impl Standby {
+    pub(crate) fn deadlines(
+        &self,
+        core: &MachineContext,
+        own: Option<&SessionId>,
+        into: &mut Vec<(Timestamp, DeadlineReason)>,
+    ) {
+        if let Some((at, reason, request)) = self.wanted(core, own) {
+            into.extend(match self.clearance(core, at, &request) {
+                None | Some(Clearance::Given) => Some((at, reason)),
+                Some(Clearance::AskAt(at)) => Some((at, DeadlineReason::WaitedOut)),
+                Some(Clearance::Awaited) => None,
+            });
+        }
+        into.extend(self.beat_deadline(core).filter(|_| own.is_some()));
+        into.extend(core.probe_deadline().filter(|_| self.waits_for_lock(own)));
+    }
+
+    const fn waits_for_lock(&self, own: Option<&SessionId>) -> bool {
+        own.is_some() && matches!(self.view, View::Known(LockState::Abandoned { .. }))
+    }
+
+    pub(crate) fn send(
+        &mut self,
+        core: &mut MachineContext,
+        now: Timestamp,
+        own: Option<&SessionId>,
+    ) {
+        if let Some(own) = own {
+            self.beat(core, now, own);
+        }
+        if self.waits_for_lock(own) {
+            core.probe(now);
+        }
+        let Some((at, _, request)) = self.wanted(core, own) else {
+            return;
+        };
+        let clearance = self.clearance(core, at, &request);
+        match clearance {
+            None | Some(Clearance::Given) if now >= at => {}
+            Some(Clearance::AskAt(at)) if now >= at => return core.ask_for_old_holder(now),
+            None | Some(_) => return,
+        }
+        let call = match request {
+            Request::Proof => Call::Read,
+            Request::Mark { index } => Call::Change(Change::MarkAbandoned {
+                index,
+                voters: core.voters_when_marked(),
+            }),
+            Request::Acquire {
+                ref session,
+                index,
+                voters,
+            } => Call::Change(Change::Acquire {
+                session: session.clone(),
+                index: if core.params.terms.keeps(Rule::AcquireChecksIndex) {
+                    index
+                } else {
+                    0
+                },
+                voters,
+            }),
+            Request::Reclaim { ref session, index } => Call::Change(Change::SetVoters {
+                session: session.clone(),
+                index,
+                voters: None,
+            }),
+            Request::TakeOver {
+                ref holder,
+                index,
+                ref session,
+            } => {
+                self.forget_holder_proof();
+                let entry = core.group.by_session(&holder.session);
+                let entry = entry.filter(|it| it.value != core.params.value);
+                let checks = core.params.terms.keeps(Rule::TakeoverChecksIndex);
+                Call::Change(Change::TakeOver {
+                    holder: holder.session.clone(),
+                    entry: entry.map(|it| it.value.clone()),
+                    index: if checks { index } else { 0 },
+                    session: session.clone(),
+                })
+            }
+            Request::Free { index } => Call::Change(Change::Free { index }),
+        };
+        match request {
+            Request::Proof => {
+                self.asked_at = Some(now);
+                self.earlier
+                    .extend(self.under_way.take().map(|(sent, _)| sent));
+            }
+            Request::Mark { .. }
+            | Request::Acquire { .. }
+            | Request::Reclaim { .. }
+            | Request::TakeOver { .. }
+            | Request::Free { .. } => self.earlier.clear(),
+        }
+        let timeout = core.queued_timeout(CALL_TIMEOUT);
+        let sent = core.outbox.call(now, timeout, call);
+        self.cleared = clearance.map(|_| sent.op).or(self.cleared);
+        self.under_way = Some((sent, request));
+    }
+
+    /// Returns whether the network allows a request that is due at `at`; `None` if the request is not meant to
+    /// make this host add the address.
+    fn clearance(
+        &self,
+        core: &MachineContext,
+        at: Timestamp,
+        request: &Request,
+    ) -> Option<Clearance> {
+        let lock = match &self.view {
+            _ if self.has_address(core) || self.under_way.is_some() => return None,
+            View::Ours(_) => None,
+            View::Known(lock) if request.takes_lock() => Some(lock),
+            View::Known(_) | View::Unknown => return None,
+        };
+        Some(match core.asks_for_old_holder() {
+            true => core.clearance(at, lock),
+            false => Clearance::Given,
+        })
+    }
+
+    pub(super) fn has_to_ask(&self, core: &MachineContext) -> bool {
+        core.asks_for_old_holder() && !self.has_address(core)
+    }
+
+    /// Returns whether the address has stayed here while the session or the process has changed.
+    fn has_address(&self, core: &MachineContext) -> bool {
+        let is_kept = self.adopted && !core.params.options.has_long_lifetime;
+        core.carried.is_some() || is_kept && core.vip.is_held()
+    }
+
+    /// Returns the next request, when to send it, and why then.
+    fn wanted(
+        &self,
+        core: &MachineContext,
+        own: Option<&SessionId>,
+    ) -> Option<(Timestamp, DeadlineReason, Request)> {
+        let urgent = || {
+            Some((
+                self.urgent_proof_at(core)?,
+                DeadlineReason::Silence,
+                Request::Proof,
+            ))
+        };
+        match &self.under_way {
+            Some((_, Request::Proof)) => return urgent(),
+            Some(_) => return None,
+            None => {}
+        }
+        let at = self.not_before;
+        let retry = |request| Some((at, DeadlineReason::Retry, request));
+        match &self.view {
+            View::Unknown => urgent()
+                .filter(|(urgent_at, ..)| *urgent_at < at)
+                .or(retry(Request::Proof)),
+            View::Ours(Claim::Proof) => retry(Request::Proof),
+            View::Ours(Claim::Write(index)) => retry(Request::Reclaim {
+                session: own?.clone(),
+                index: *index,
+            }),
+            View::Known(LockState::Held { .. }) => self.takeover(core, own),
+            View::Known(lock) => self.wanted_for_free_lock(core, own, lock),
+        }
+    }
+
+    /// Returns the next request for a lock that no session holds, when to send it, and why then.
+    fn wanted_for_free_lock(
+        &self,
+        core: &MachineContext,
+        own: Option<&SessionId>,
+        lock: &LockState,
+    ) -> Option<(Timestamp, DeadlineReason, Request)> {
+        let at = self.not_before;
+        let retry = |request| Some((at, DeadlineReason::Retry, request));
+        let can_hold = own.is_some() && core.may_lead();
+        let acquire = |at, reason, index: &u64, voters| {
+            let (session, index) = (own?.clone(), *index);
+            Some((
+                at,
+                reason,
+                Request::Acquire {
+                    session,
+                    index,
+                    voters,
+                },
+            ))
+        };
+        match lock {
+            // This host leads on without a session, and takes its lock again.
+            LockState::Abandoned {
+                index,
+                list: Some(number),
+                ..
+            } if core.carried.is_some() => {
+                core.carried
+                    .as_ref()
+                    .filter(|carried| carried.is_backed())?;
+                let (number, index_of_list) = (*number, None);
+                let voters = VotersChange::Kept {
+                    number,
+                    index: index_of_list,
+                };
+                acquire(at, DeadlineReason::Retry, index, voters)
+            }
+            LockState::Missing if own.is_some() && core.prepares_to_lead() => {
+                retry(Request::Mark { index: None })
+            }
+            LockState::Released { index } if can_hold => {
+                let at = at
+                    .max(core.flaps.campaign_after())
+                    .max(core.history.forgotten_until());
+                let released = self.released.filter(|_| core.is_outvoted());
+                let at = released.map_or(at, |(_, since)| at.max(since + GIVES_WAY_FOR));
+                let at = match self.released.filter(|_| core.health.is_failing()) {
+                    Some((_, since)) => at.max(core.turn_at(own?, since, false)),
+                    None => at,
+                };
+                let voters = core.voters_when_taken(false, true);
+                acquire(at, DeadlineReason::Retry, index, voters)
+            }
+            // Somebody has written over the lock.
+            LockState::Abandoned {
+                index, list: None, ..
+            } if core.has_lost_guard() => retry(Request::Mark {
+                index: Some(*index),
+            }),
+            LockState::NotALock { index, .. }
+                if core.history.was_lock(&core.params.terms) || core.has_lost_guard() =>
+            {
+                retry(Request::Mark {
+                    index: Some(*index),
+                })
+            }
+            // A voter that lets others go first frees the lock instead: they may not be on the list.
+            LockState::Abandoned { index, list, value }
+                if can_hold && !(core.is_outvoted() && core.voters_of(*list).is_some()) =>
+            {
+                let free_at = self.waited_out(core, *list).max(core.unused_at()?);
+                let free_at = core.after_last_leader(value, *list, free_at);
+                let turn_at = core.turn_at(own?, free_at, value == VACANT);
+                let at = at.max(core.flaps.campaign_after()).max(turn_at);
+                let voters = core.voters_when_taken(list.is_some(), false);
+                acquire(at, DeadlineReason::WaitedOut, index, voters)
+            }
+            // This host may have been the last leader itself.
+            LockState::Abandoned { index, list, value }
+                if core.voters_of(*list).is_some() && core.vip.is_off() =>
+            {
+                // The voters that can lead go first.
+                let free_at = core.after_last_leader(value, *list, self.waited_out(core, *list));
+                let at = free_at + AFTER_ALL_RANKS;
+                let free = Request::Free { index: *index };
+                Some((at.max(self.not_before), DeadlineReason::WaitedOut, free))
+            }
+            LockState::Missing
+            | LockState::Held { .. }
+            | LockState::Released { .. }
+            | LockState::Abandoned { .. }
+            | LockState::NotALock { .. } => None,
+        }
+    }
+}

@@ -1,0 +1,9 @@
+//! The components that remember what this host has read from the store, and what it keeps there.
+
+pub(crate) mod group;
+pub(crate) mod history;
+pub(crate) mod liveness;
+pub(crate) mod lock_delays;
+pub(crate) mod problems;
+pub mod removed;
+pub(crate) mod sessions;

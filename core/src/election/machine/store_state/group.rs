@@ -1,0 +1,374 @@
+//! Pure: the keys below the trigger key as last read, and since when each candidate has been there.
+//!
+//! Invariant: only a read changes the entries, and they are only a hint. A handover checks its
+//! successor in the same transaction, and a host that gets the lock confirms that before it leads.
+
+mod agreement;
+pub(crate) mod check_skew;
+
+use alloc::borrow::ToOwned;
+use alloc::collections::BTreeSet;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::net::IpAddr;
+use core::time::Duration;
+
+use self::check_skew::CheckSkew;
+use super::removed::Tombstones;
+use crate::election::call::{Change, Failure, FailureKind};
+use crate::election::candidate::{Candidate, GroupRead, Member, NamedVips, Request, is_demoted};
+use crate::election::machine::Params;
+use crate::election::peer::GroupId;
+use crate::election::session::SessionId;
+use crate::election::time::Timestamp;
+use crate::election::voters::VotersRead;
+
+/// For how long a candidate still gets datagrams after its entry is gone.
+const GONE_CANDIDATE_GRACE: Duration = Duration::from_secs(5);
+
+/// How long it takes until a host that has come and gone counts as settled again.
+const SETTLING: Duration = Duration::from_secs(10 * 60);
+
+/// How often a host must have become a candidate in that time to count as one that comes and goes.
+const RESTLESS: usize = 3;
+
+/// How soon a host is back that has only changed its session, as after a handover or a reload.
+const SESSION_CHANGE: Duration = Duration::from_secs(1);
+
+/// What the last read below the trigger key has shown.
+#[derive(Debug, Default)]
+pub(crate) struct Group {
+    candidates: Vec<Candidate>,
+    /// The hosts that vouch and never lead.
+    witnesses: Vec<Candidate>,
+    /// The hosts that are neither, and since when they have been the same. `None` before the first read.
+    members: Vec<Member>,
+    members_since: Option<Timestamp>,
+    /// When each candidate was first seen, by its session.
+    since: Vec<(SessionId, Timestamp)>,
+    /// Which hosts have become candidates lately, and when. A host that comes and goes is there
+    /// [`RESTLESS`] times.
+    arrivals: Vec<(String, Timestamp)>,
+    /// The candidates whose entry is gone, and since when. They still get datagrams for a while.
+    gone: Vec<(Candidate, Timestamp)>,
+    request: Option<Request>,
+    /// The trigger values of the hosts that must not lead.
+    drained: BTreeSet<String>,
+    voters: Option<VotersRead>,
+    vips: NamedVips,
+    /// The virtual IPs of the last leader, if one is known. Empty if it has named none.
+    leader_vips: Option<Arc<[IpAddr]>>,
+
+    tombstones: Tombstones,
+    check_skew: CheckSkew,
+}
+
+impl Group {
+    pub(crate) fn record_tombstones(&mut self, read: &GroupRead, own_vips: &[IpAddr]) {
+        self.tombstones = Tombstones::new(read, own_vips);
+    }
+
+    pub(crate) fn update(&mut self, now: Timestamp, read: GroupRead) {
+        let GroupRead {
+            reports: _,
+            versions: _,
+            candidates,
+            witnesses,
+            request,
+            drained,
+            voters,
+            members,
+            vips,
+            known: _,
+            index: _,
+        } = read;
+        self.check_skew.record_candidates(now, &candidates);
+        self.arrivals.retain(|(_, at)| now < *at + SETTLING);
+        // A host whose check passes again counts as one that has just come.
+        for was in self
+            .candidates
+            .iter()
+            .filter(|entry| is_demoted(entry.priority))
+        {
+            if candidates
+                .iter()
+                .any(|entry| entry.session == was.session && !is_demoted(entry.priority))
+            {
+                self.since.retain(|(of, _)| *of != was.session);
+            }
+        }
+        if !self.since.is_empty() {
+            let new = candidates
+                .iter()
+                .filter(|candidate| self.since_of(&candidate.session).is_none())
+                .filter(|candidate| !self.has_only_changed_session(now, candidate));
+            let new: Vec<_> = new.map(|one| &one.value).collect();
+            for value in new {
+                self.record_arrival(now, value);
+            }
+        }
+        let since = |candidate: &Candidate| {
+            let session = candidate.session.clone();
+            let since = self.since_of(&session).unwrap_or(now);
+            (session, since)
+        };
+        self.since = candidates.iter().map(since).collect();
+        let listed = |other: &Candidate| candidates.iter().any(|one| one.session == other.session);
+        self.gone
+            .retain(|(one, left)| now < *left + GONE_CANDIDATE_GRACE && !listed(one));
+        let leaving = core::mem::take(&mut self.candidates);
+        let leaving = leaving.into_iter().filter(|one| !listed(one));
+        self.gone.extend(leaving.map(|one| (one, now)));
+        self.candidates = candidates;
+        self.request = request;
+        self.drained = drained.into_iter().collect();
+        self.vips = vips;
+        if voters.is_some() && voters != self.voters {
+            self.leader_vips = Some(Arc::clone(&self.vips.of_list));
+        }
+        self.voters = voters;
+        self.witnesses = witnesses;
+        if self.members_since.is_none() || self.members != members {
+            self.members_since = Some(now);
+            self.members = members;
+        }
+    }
+
+    /// Returns whether there is no room for another candidate, or for another witness.
+    pub(crate) fn is_full(&self, of_witnesses: bool) -> bool {
+        let listed = match of_witnesses {
+            true => &self.witnesses,
+            false => &self.candidates,
+        };
+        listed.len() >= GroupRead::MAX_CANDIDATES
+    }
+
+    /// Returns the trigger values of the candidates and the other members.
+    pub(crate) fn host_values(&self) -> impl Iterator<Item = &str> {
+        let candidates = self.candidates.iter().map(|one| one.value.as_str());
+        candidates.chain(self.members.iter().map(|one| one.value.as_str()))
+    }
+
+    /// Returns the entries that a session holds: those of the candidates and the witnesses.
+    pub(crate) fn held_entries(&self) -> impl Iterator<Item = &Candidate> {
+        self.candidates.iter().chain(&self.witnesses)
+    }
+
+    /// Returns whether a host is fit to lead that has none of these trigger values.
+    pub(crate) fn has_candidate_except(&self, values: [&str; 2]) -> bool {
+        self.fit().any(|one| !values.contains(&one.value.as_str()))
+    }
+
+    /// Returns whether a new candidate was one a moment ago, with another session. If that counted as coming and
+    /// going, a few switchovers would make every host look as bad as one that flaps.
+    fn has_only_changed_session(&self, now: Timestamp, new: &Candidate) -> bool {
+        let gone = self.gone.iter();
+        let just_gone = gone.filter(|(_, left)| now < *left + SESSION_CHANGE);
+        let mut known = self.candidates.iter().chain(just_gone.map(|(one, _)| one));
+        known.any(|one| one.value == new.value && one.session != new.session)
+    }
+
+    fn record_arrival(&mut self, now: Timestamp, value: &str) {
+        let oldest = self.arrivals.iter().position(|(host, _)| host == value);
+        if let Some(oldest) = oldest.filter(|_| self.is_restless(value)) {
+            self.arrivals.remove(oldest);
+        }
+        self.arrivals.push((value.to_owned(), now));
+    }
+
+    pub(crate) fn since_of(&self, session: &SessionId) -> Option<Timestamp> {
+        let mut since = self.since.iter();
+        since.find(|(of, _)| of == session).map(|(_, since)| *since)
+    }
+
+    pub(crate) fn voters(&self) -> Option<&VotersRead> {
+        self.voters.as_ref()
+    }
+
+    pub(crate) fn request(&self) -> Option<&Request> {
+        self.request.as_ref()
+    }
+
+    /// Returns all candidates except the one with this session.
+    pub(crate) fn others(&self, own: &SessionId) -> impl Iterator<Item = &Candidate> {
+        self.candidates
+            .iter()
+            .filter(move |candidate| candidate.session != *own)
+    }
+
+    /// Returns the candidates that get our datagrams. These include candidates whose entry has just
+    /// gone: they may not know that yet, and would take our silence for our death.
+    pub(crate) fn datagram_receivers(
+        &self,
+        now: Timestamp,
+        own: &SessionId,
+    ) -> impl Iterator<Item = &Candidate> {
+        let gone = self
+            .gone
+            .iter()
+            .filter(move |(one, left)| now < *left + GONE_CANDIDATE_GRACE && one.session != *own);
+        let witnesses = self.witnesses.iter().filter(|one| one.session != *own);
+        self.others(own)
+            .chain(gone.map(|(one, _)| one))
+            .chain(witnesses)
+    }
+
+    /// Returns the other hosts that may vouch.
+    pub(crate) fn other_voters(&self, own: &SessionId) -> impl Iterator<Item = &Candidate> {
+        self.held_entries().filter(move |one| one.session != *own)
+    }
+
+    pub(crate) fn is_drained(&self, value: &str) -> bool {
+        self.drained.contains(value)
+    }
+
+    /// Returns the candidates that may lead. A drained host may still have an entry, until it
+    /// learns that it is drained.
+    pub(crate) fn fit(&self) -> impl Iterator<Item = &Candidate> {
+        self.candidates
+            .iter()
+            .filter(|candidate| !self.is_drained(&candidate.value))
+    }
+
+    pub(crate) fn fit_others(&self, own: &SessionId) -> impl Iterator<Item = &Candidate> {
+        self.fit()
+            .filter(move |candidate| candidate.session != *own)
+    }
+
+    pub(crate) fn by_session(&self, session: &SessionId) -> Option<&Candidate> {
+        self.held_entries()
+            .find(|candidate| candidate.session == *session)
+    }
+
+    /// Returns whether a host has become a candidate again and again lately. A host that was set up a moment
+    /// ago, and then restarted once, has not.
+    pub(crate) fn is_restless(&self, value: &str) -> bool {
+        let arrivals = self.arrivals.iter().filter(|(host, _)| host == value);
+        arrivals.count() >= RESTLESS
+    }
+
+    /// Returns how many other candidates have a higher priority than `priority`.
+    pub(crate) fn better(&self, own: &SessionId, priority: i32) -> u32 {
+        let better = self
+            .fit_others(own)
+            .filter(|candidate| candidate.priority > priority);
+        better.count().try_into().unwrap_or(u32::MAX)
+    }
+
+    /// Returns how many other candidates with this priority go first in this group. The order is another one
+    /// in each group, and the same on all hosts.
+    pub(crate) fn ahead(&self, own: &SessionId, value: &str, priority: i32, group: GroupId) -> u32 {
+        let turn = draw(group, value);
+        let ahead = self.fit_others(own).filter(|candidate| {
+            candidate.priority == priority && draw(group, &candidate.value) < turn
+        });
+        ahead.count().try_into().unwrap_or(u32::MAX)
+    }
+
+    /// Returns the entries of the hosts that are neither candidates nor witnesses.
+    pub(crate) fn members(&self) -> &[Member] {
+        &self.members
+    }
+
+    /// Returns since when those entries have been the same; `None` before the first read.
+    pub(crate) const fn members_since(&self) -> Option<Timestamp> {
+        self.members_since
+    }
+
+    pub(crate) const fn tombstones(&self) -> &Tombstones {
+        &self.tombstones
+    }
+
+    /// Returns whether the candidate with this trigger value has other virtual IPs.
+    pub(crate) fn knows_other_addresses_of(&self, value: &str, params: &Params) -> bool {
+        let mut all = self.candidates.iter();
+        all.any(|one| one.value == value && params.has_other_addresses(one))
+    }
+
+    pub(crate) fn member(&self, value: &str) -> Option<&Member> {
+        self.members.iter().find(|member| member.value == value)
+    }
+
+    /// Returns the VIPs that the entry of this session names.
+    pub(crate) fn vips_of(&self, session: &SessionId) -> Arc<[IpAddr]> {
+        self.vips.of(session)
+    }
+
+    pub(crate) const fn check_skew(&self) -> &CheckSkew {
+        &self.check_skew
+    }
+
+    /// Records whether the host whose session holds the lock is failing, if it is another host.
+    pub(crate) fn record_leader_health(&mut self, holder: &SessionId, own_value: &str) {
+        let mut entries = self.candidates.iter().chain(&self.witnesses);
+        let leader = entries.find(|entry| entry.session == *holder);
+        if let Some(leader) = leader.filter(|leader| leader.value != own_value) {
+            self.check_skew.record_leader(leader);
+        }
+    }
+}
+
+/// Returns a number that is as good as random for each pair of a group and a host.
+fn draw(group: GroupId, value: &str) -> u64 {
+    let mix = |sum: u64| (sum ^ (sum >> 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    let add = |sum, byte| mix(sum ^ u64::from(byte));
+    mix(value.bytes().fold(group.0, add))
+}
+
+impl GroupRead {
+    /// How many candidates of a group are read at most, and how many witnesses.
+    pub const MAX_CANDIDATES: usize = 256;
+}
+
+impl Failure {
+    /// Returns whether it is of no use to ask again.
+    pub fn is_final(&self) -> bool {
+        matches!(self.kind, FailureKind::Denied | FailureKind::Refused)
+    }
+}
+
+impl Member {
+    /// Returns the change that deletes this entry, unless it is written again first.
+    pub(crate) fn deletion(&self) -> Change {
+        Change::UnregisterMember {
+            value: self.value.clone(),
+            index: self.index,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+
+    #[test]
+    fn of_a_host_that_comes_and_goes_only_the_last_arrivals_are_kept() {
+        let mut group = Group::default();
+        let at = |second| Timestamp::from_boot(Duration::from_secs(second));
+        group.record_arrival(at(0), "db1");
+        for second in 1..=100 {
+            group.record_arrival(at(second), "db2");
+        }
+        let kept = group.arrivals.iter().map(|(_, at)| *at);
+        assert_eq!(Vec::from_iter(kept), [0, 98, 99, 100].map(at));
+    }
+
+    #[test]
+    fn each_host_goes_first_in_its_share_of_the_groups() {
+        let mut first: BTreeMap<&str, u32> = BTreeMap::new();
+        for group in 0..3_000 {
+            let hosts = ["db1", "db2", "db3"];
+            let host = hosts
+                .into_iter()
+                .min_by_key(|host| draw(GroupId(group), host));
+            *first.entry(host.unwrap()).or_default() += 1;
+        }
+        assert!(
+            first.values().all(|count| (900..1_100).contains(count)),
+            "{first:?}"
+        );
+    }
+}
