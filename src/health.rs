@@ -44,7 +44,7 @@ pub use self::poll::GroupChecks;
 pub(crate) use self::probe::ProbeResult;
 use self::probe::report_change;
 use self::store_checks::{Report, StoreChecks};
-pub(crate) use self::unit::{NotRunning, UNIT_ADVICE};
+pub(crate) use self::unit::UNIT_ADVICE;
 use self::url::TlsSettings;
 use crate::config::{CheckMode, Config, HealthTls, Probe};
 use crate::logging::TRANSITION;

@@ -7,6 +7,7 @@ pub(crate) mod backoff;
 pub mod balance;
 pub mod call;
 pub mod candidate;
+pub mod cause;
 pub mod check;
 pub mod health;
 

@@ -174,7 +174,7 @@ impl ServerMemory {
                 health.slow.retain(|name| last.doubts(name));
                 Some(ServerFaults::of(health, None))
             }
-            Err(failure) => (!is_refused(failure.kind, &failure.message))
+            Err(failure) => (!is_refused(failure.kind, &failure.causes))
                 .then(|| ServerFaults::of_silence(self.asked.clone(), failure.message.clone())),
         }
     }
@@ -194,10 +194,7 @@ fn signs_of_loss(board: &Board) -> Option<(Option<usize>, Option<String>, bool)>
 
 /// Asks the store for its servers. A follower may have none.
 pub(crate) async fn servers(store: Option<&AdminClient>) -> Result<StoreHealth, Failure> {
-    let none = || Failure {
-        kind: FailureKind::Refused,
-        message: "only Patroni is asked".to_owned(),
-    };
+    let none = || Failure::new(FailureKind::Refused, "only Patroni is asked");
     store
         .ok_or_else(none)?
         .store_health(wording::store().commit_limit, TIMEOUT)

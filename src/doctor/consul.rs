@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use vip_core::election::call::{Failure, FailureKind};
+use vip_core::election::cause::Cause;
 use vip_core::election::health::Health;
 use vip_store::admin::{Check, CheckState};
-use vip_store::cause::Cause;
 use vip_store::consul::probe::{AgentSettings, CheckSettings, Token, Verdict};
 use vip_store::consul::{GOES_WITHOUT_TOKEN, RefusedCheck};
 
@@ -65,8 +65,7 @@ impl Facts {
                 }));
             } else if daemon.candidate {
                 let message = format!("the daemon has check '{id}', which this token may not read");
-                let kind = FailureKind::Denied;
-                *check = Err(Failure { kind, message });
+                *check = Err(Failure::new(FailureKind::Denied, message));
             }
         }
     }
@@ -80,7 +79,7 @@ pub(crate) struct Endpoint {
     /// Whether it is on this host; `None` where its name does not show that.
     pub local: Option<bool>,
     /// The raft leader that it knows, or why there was no answer.
-    pub answer: Result<Option<String>, String>,
+    pub answer: Result<Option<String>, Failure>,
     /// How long the answer took.
     pub took: Duration,
 }
@@ -163,7 +162,7 @@ fn judge_endpoint(one: &Endpoint, reached: bool, wanted: &Wanted, findings: &mut
         took,
     } = one;
     match answer {
-        Err(why) if Cause::OtherCluster.is_in(why) => findings.problem(
+        Err(why) if why.has(&Cause::OtherCluster) => findings.problem(
             "consul",
             why,
             "name the agents of one cluster only: each cluster would elect a leader of its own",
@@ -173,7 +172,7 @@ fn judge_endpoint(one: &Endpoint, reached: bool, wanted: &Wanted, findings: &mut
             why,
             format!("{label} is no help when the others fail: start it, or leave it out"),
         ),
-        Err(why) if Cause::may_be_tls(why) => findings.problem("consul", why, "the agent runs there: correct the settings for TLS"),
+        Err(why) if why.causes.iter().any(Cause::may_be_tls) => findings.problem("consul", why, "the agent runs there: correct the settings for TLS"),
         Err(why) => findings.problem(
             "consul",
             why,
@@ -226,7 +225,7 @@ fn judge_token(facts: &Facts, findings: &mut Findings) -> bool {
         Err(failure) => {
             findings.problem(
                 "token",
-                &failure.message,
+                failure,
                 "give it a token that this cluster knows, with --token-file",
             );
             false
@@ -326,7 +325,7 @@ fn judge_agent(agent: &Result<AgentSettings, Failure>, findings: &mut Findings) 
         Ok(agent) => agent,
         Err(failure) => {
             let remedy = "what the agent's files say is not looked at; see that leave_on_terminate is false there";
-            return findings.unknown("agent", &failure.message, remedy);
+            return findings.unknown("agent", failure, remedy);
         }
     };
     let AgentSettings { node, version, .. } = agent;
@@ -386,7 +385,7 @@ fn judge_check(
                 true => "to see its state here, let the token read the check's service",
                 false => "see what is said of consul above",
             };
-            return findings.unknown("check", &failure.message, remedy);
+            return findings.unknown("check", failure, remedy);
         }
     };
     match check.state {
@@ -436,7 +435,7 @@ fn judge_maintenance(health: &Result<Health, Failure>, findings: &mut Findings) 
         ),
         Err(failure) => findings.unknown(
             "maintenance",
-            &failure.message,
+            failure,
             "consul maint shows whether this host is in maintenance",
         ),
     }

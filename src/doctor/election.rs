@@ -138,7 +138,7 @@ pub(crate) fn judge(facts: &Facts, findings: &mut Findings) {
         }
         Err(failure) => findings.unknown(
             "candidates",
-            &failure.message,
+            failure,
             format!("see what is said of the {} above", wording::store().account),
         ),
     }
@@ -148,12 +148,12 @@ fn judge_lock(facts: &Facts, findings: &mut Findings) {
     let (key, store) = (&facts.key, wording::store());
     let (found, node) = match &facts.lock {
         Err(failure) if facts.lacks_daemons_token && failure.kind == FailureKind::Denied => {
-            return findings.unknown("lock", &failure.message, store.give_credentials);
+            return findings.unknown("lock", failure, store.give_credentials);
         }
         Err(failure) => {
             return findings.problem(
                 "lock",
-                &failure.message,
+                failure,
                 format!(
                     "see what is said of {} and of the {} above",
                     store.name, store.account

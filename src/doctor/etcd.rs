@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use vip_core::election::call::{Failure, FailureKind};
-use vip_store::cause::Cause;
+use vip_core::election::cause::Cause;
 use vip_store::etcd::probe::{Asked, Status};
+use vip_store::explanation::Explanation;
 use vip_store::text::shell_word;
 
 use super::acl::etcd::Need;
@@ -77,12 +78,12 @@ pub(super) fn judge(
 }
 
 /// Returns why a member of the private etcd is of no use, and what to do. It may be this machine's own.
-fn private_failure(endpoint: &Asked) -> Option<(String, &'static str)> {
+fn private_failure(endpoint: &Asked) -> Option<(Explanation, &'static str)> {
     match &endpoint.status {
-        Err(failure) if Cause::OtherCluster.is_in(&failure.message) => None,
-        Err(failure) => Some((failure.message.clone(), "a member is also silent while it lacks a quorum; sudo vip-elector status says which machines are missing, or that one has a new address")),
+        Err(failure) if failure.has(&Cause::OtherCluster) => None,
+        Err(failure) => Some((failure.into(), "a member is also silent while it lacks a quorum; sudo vip-elector status says which machines are missing, or that one has a new address")),
         Ok(status) => (!status.has_leader).then(|| (
-            format!("{} answers, and reaches too few of the other machines", endpoint.label),
+            format!("{} answers, and reaches too few of the other machines", endpoint.label).into(),
             "bring those back, and let TCP through between all (port 8580 by default); do not stop or restart any vip-elector meanwhile",
         )),
     }
@@ -96,25 +97,25 @@ fn judge_endpoint(
 ) {
     let (label, took) = (&endpoint.label, endpoint.took.as_millis());
     match &endpoint.status {
-        Err(failure) if Cause::OtherCluster.is_in(&failure.message) => findings.problem(
+        Err(failure) if failure.has(&Cause::OtherCluster) => findings.problem(
             "etcd",
-            &failure.message,
+            failure,
             "name the members of one cluster only: each cluster would elect a leader of its own",
         ),
         Err(failure) if reached => findings.warning(
             "etcd",
-            &failure.message,
+            failure,
             format!("{label} is no help when the others fail: start it, or leave it out"),
         ),
-        Err(failure) if failure.kind == FailureKind::Denied || Cause::WrongPassword.is_in(&failure.message) => {
-            findings.problem("user", &failure.message, GIVE_USER);
+        Err(failure) if failure.kind == FailureKind::Denied || failure.has(&Cause::WrongPassword) => {
+            findings.problem("user", failure, GIVE_USER);
         }
-        Err(failure) if Cause::may_be_tls(&failure.message) => {
-            findings.problem("etcd", &failure.message, "etcd runs there: correct the settings for TLS");
+        Err(failure) if failure.causes.iter().any(Cause::may_be_tls) => {
+            findings.problem("etcd", failure, "etcd runs there: correct the settings for TLS");
         }
         Err(failure) => findings.problem(
             "etcd",
-            &failure.message,
+            failure,
             "start etcd, or name the right address, with --etcd-endpoints or dcs-endpoints",
         ),
         Ok(Status { has_leader: false, .. }) if reached => findings.warning(
@@ -217,14 +218,10 @@ fn judge_rights(Facts { user, rights, .. }: &Facts, findings: &mut Findings) {
         );
         match (failure.kind == FailureKind::Denied, need.without) {
             (false, _) => {
-                return findings.unknown(
-                    "user",
-                    &failure.message,
-                    "see what is said of etcd above",
-                );
+                return findings.unknown("user", failure, "see what is said of etcd above");
             }
-            _ if !Cause::NoPermission.is_in(&failure.message) => {
-                return findings.problem("user", &failure.message, GIVE_USER);
+            _ if !failure.has(&Cause::NoPermission) => {
+                return findings.problem("user", failure, GIVE_USER);
             }
             (true, None) => findings.problem(
                 "user",

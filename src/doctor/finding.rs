@@ -3,6 +3,8 @@
 use std::fmt::Write;
 
 use serde::Serialize;
+use vip_core::election::cause::Cause;
+use vip_store::explanation::Explanation;
 
 use crate::cli::style::{Colour, Style};
 
@@ -23,6 +25,9 @@ pub struct Finding {
     /// Whether this is the verdict that a failover of the group would work.
     #[serde(skip)]
     pub is_ready: bool,
+    /// The causes of the failure that `what` quotes, if it quotes one.
+    #[serde(skip)]
+    pub causes: Vec<Cause>,
 }
 
 /// How serious a finding is.
@@ -112,7 +117,7 @@ impl Findings {
     }
 
     /// Adds a finding that all is well.
-    pub fn ok(&mut self, about: &'static str, what: impl Into<String>) {
+    pub fn ok(&mut self, about: &'static str, what: impl Into<Explanation>) {
         self.add(Level::Ok, about, what.into(), None);
     }
 
@@ -125,6 +130,7 @@ impl Findings {
             what: format!("ready: {summary}"),
             remedy: None,
             is_ready: true,
+            causes: Vec::new(),
         });
     }
 
@@ -132,7 +138,7 @@ impl Findings {
     pub fn unknown(
         &mut self,
         about: &'static str,
-        what: impl Into<String>,
+        what: impl Into<Explanation>,
         remedy: impl Into<String>,
     ) {
         self.add(Level::Unknown, about, what.into(), Some(remedy.into()));
@@ -142,7 +148,7 @@ impl Findings {
     pub fn warning(
         &mut self,
         about: &'static str,
-        what: impl Into<String>,
+        what: impl Into<Explanation>,
         remedy: impl Into<String>,
     ) {
         self.add(Level::Warning, about, what.into(), Some(remedy.into()));
@@ -152,21 +158,28 @@ impl Findings {
     pub fn problem(
         &mut self,
         about: &'static str,
-        what: impl Into<String>,
+        what: impl Into<Explanation>,
         remedy: impl Into<String>,
     ) {
         self.add(Level::Problem, about, what.into(), Some(remedy.into()));
     }
 
-    fn add(&mut self, level: Level, about: &'static str, what: String, remedy: Option<String>) {
+    fn add(
+        &mut self,
+        level: Level,
+        about: &'static str,
+        what: Explanation,
+        remedy: Option<String>,
+    ) {
         let group = self.group.clone();
         self.found.push(Finding {
             level,
             about,
             group,
-            what,
+            what: what.text,
             remedy,
             is_ready: false,
+            causes: what.causes,
         });
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use vip_core::election::call::Failure;
 use vip_core::election::lease::{LeaseTerms, MAX_LOCK_DELAY};
 use vip_core::follow::{Seen, Source};
 
@@ -15,7 +16,7 @@ use crate::wording;
 pub(super) struct Facts {
     pub(super) follow: Follow,
     /// What one read has shown, and how long it took.
-    pub(super) seen: Result<Seen, String>,
+    pub(super) seen: Result<Seen, Failure>,
     pub(super) took: Duration,
     pub(super) cluster: Cluster,
     pub(super) daemon: Option<GroupReport>,
@@ -124,7 +125,7 @@ fn judge_patroni(facts: &Facts, findings: &mut Findings) {
         }
         (Some(Err(why)), _) => findings.warning(
             "patroni",
-            why,
+            why.clone(),
             format!("start Patroni, or set patroni-url: {LOST}"),
         ),
         (_, Some(name)) => findings.problem(
@@ -141,7 +142,7 @@ fn judge_patroni(facts: &Facts, findings: &mut Findings) {
     match &cluster.unlisted {
         Some(why) => findings.warning(
             "members",
-            why,
+            why.clone(),
             "correct that: without the members, every move takes a lock-delay",
         ),
         None if cluster.has_us() => findings.ok("members", members.join(", ")),

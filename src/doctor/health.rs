@@ -1,12 +1,13 @@
 //! Pure: judges this host's health, from one run of the probe and from what the running daemon
 //! reports.
 
-use vip_store::cause::Cause;
+use vip_core::election::cause::Cause;
+use vip_store::explanation::Explanation;
 
 use super::AS_ROOT;
 use super::report::Findings;
 use crate::config::{Probe, ProbeTarget};
-use crate::health::{NotRunning, ProbeResult, UNIT_ADVICE, is_of_check, script};
+use crate::health::{ProbeResult, UNIT_ADVICE, is_of_check, script};
 use crate::process::command::SCRIPTS_DROP_IN;
 use crate::wording;
 
@@ -81,12 +82,12 @@ fn judge_probe(probe: &Probe, tried: &ProbeResult, facts: &Facts, findings: &mut
         (ProbeResult::Answered(Err(why)), _) if is_command && !facts.is_daemons_user => findings
             .unknown(
                 "health",
-                format!("{what} {why}, run by this user, who is not the daemon's"),
+                why.map(|why| format!("{what} {why}, run by this user, who is not the daemon's")),
                 AS_ROOT,
             ),
         (ProbeResult::Answered(Err(why)), Some((true, _))) => findings.warning(
             "health",
-            format!("{what} {why}, and the daemon still finds this host healthy"),
+            why.map(|why| format!("{what} {why}, and the daemon still finds this host healthy")),
             format!(
                 "look again: the daemon believes {} failures in a row; {}",
                 probe.fall,
@@ -95,16 +96,16 @@ fn judge_probe(probe: &Probe, tried: &ProbeResult, facts: &Facts, findings: &mut
         ),
         (ProbeResult::Answered(Err(why)), Some((false, _)) | None) => findings.problem(
             "health",
-            if facts.runs && facts.daemon.is_none() {
-                format!("{what} {why}; what the running daemon finds is not known")
-            } else if probe.only_prefers {
-                format!("{what} {why}: this host leads only while no other passes")
-            } else {
-                format!("{what} {why}: this host does not lead")
-            },
-            Cause::Tls
-                .remedy_in(why)
-                .map_or_else(|| remedy(target, why), str::to_owned),
+            why.map(|why| {
+                if facts.runs && facts.daemon.is_none() {
+                    format!("{what} {why}; what the running daemon finds is not known")
+                } else if probe.only_prefers {
+                    format!("{what} {why}: this host leads only while no other passes")
+                } else {
+                    format!("{what} {why}: this host does not lead")
+                }
+            }),
+            remedy(target, why),
         ),
     }
 }
@@ -136,7 +137,10 @@ pub(super) fn judge_lack(findings: &mut Findings) {
     );
 }
 
-fn remedy(what: &ProbeTarget, why: &str) -> String {
+fn remedy(what: &ProbeTarget, why: &Explanation) -> String {
+    if let Some(Cause::Tls { remedy }) = why.causes.iter().find(|cause| cause.is_tls()) {
+        return remedy.clone();
+    }
     let option = what.option();
     match what {
         ProbeTarget::Url(_)
@@ -145,7 +149,7 @@ fn remedy(what: &ProbeTarget, why: &str) -> String {
         | ProbeTarget::All(_) => {
             format!("start what should answer there, or correct --{option}")
         }
-        ProbeTarget::Unit(unit) if NotRunning::STARTING.is_in(why) => {
+        ProbeTarget::Unit(unit) if why.causes.contains(&Cause::UnitStarting) => {
             format!("it is starting; if that does not end, see `systemctl status {unit}`")
         }
         ProbeTarget::Unit(unit) => format!(

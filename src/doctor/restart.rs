@@ -1,7 +1,6 @@
 //! Pure: which findings keep `vip-elector-renew` from giving a unit a new process.
 
-use vip_store::cause::Cause;
-use vip_store::tls::has_unfit_ca;
+use vip_core::election::cause::Cause;
 
 use super::finding::{Finding, Level};
 use crate::cli::Restart;
@@ -21,10 +20,10 @@ pub(crate) fn judge(restart: Restart, findings: &mut Vec<Finding>) -> bool {
     let is_obstacle = |finding: &Finding| match restart {
         Restart::Renewal => {
             finding.level == Level::Problem && ACCESS.contains(&finding.about)
-                || finding.level >= Level::Warning && Cause::Tls.is_in(&finding.what)
+                || finding.level >= Level::Warning && finding.causes.iter().any(Cause::is_tls)
         }
         // A new version may refuse a CA that the old one accepts. A server that does not answer does not block an upgrade.
-        Restart::Upgrade => has_unfit_ca(&finding.what),
+        Restart::Upgrade => finding.causes.contains(&Cause::UnfitCa),
     };
     if findings.iter().any(is_obstacle) {
         findings.retain(is_obstacle);
@@ -40,21 +39,29 @@ mod tests {
 
     #[test]
     fn only_trouble_on_the_way_to_the_key_holds_a_restart_up() {
-        let (read, unfit) = ((Ok, "lock", "free"), "TLS: its CA 'ca' lacks CA:TRUE");
+        let unfit = &[
+            Cause::Tls {
+                remedy: String::new(),
+            },
+            Cause::UnfitCa,
+        ][..];
+        let (tls, none) = (&unfit[..1], &[][..]);
+        let read = (Ok, "lock", none);
         for (found, allowed) in [
             (vec![read], [true, true]),
-            (vec![read, (Problem, "health", "fails")], [true, true]),
+            (vec![read, (Problem, "health", none)], [true, true]),
             (vec![read, (Problem, "verdict", unfit)], [true, true]),
-            (vec![read, (Problem, "acl", "no right")], [false, true]),
-            (vec![read, (Warning, "etcd", "TLS: eof")], [false, true]),
+            (vec![read, (Problem, "acl", none)], [false, true]),
+            (vec![read, (Warning, "etcd", tls)], [false, true]),
             (vec![read, (Warning, "etcd", unfit)], [false, false]),
-            (vec![(Unknown, "lock", "no answer")], [false, true]),
+            (vec![(Unknown, "lock", none)], [false, true]),
         ] {
-            let findings = found.iter().map(|&(level, about, what)| Finding {
+            let findings = found.iter().map(|&(level, about, causes)| Finding {
                 level,
                 about,
                 group: None,
-                what: what.to_owned(),
+                what: String::new(),
+                causes: causes.to_vec(),
                 remedy: None,
                 is_ready: false,
             });

@@ -262,13 +262,13 @@ fn ask<S: Store>(
 }
 
 fn unanswered(store: &str, what: &str, timeout: Duration) -> Failure {
-    Failure {
-        kind: FailureKind::Unavailable,
-        message: format!(
+    Failure::new(
+        FailureKind::Unavailable,
+        format!(
             "{what}: no answer from {store} within {} ms",
             timeout.as_millis()
         ),
-    }
+    )
 }
 
 pub(super) async fn next_known(known: &mut VecDeque<KnownResult>) -> KnownResult {

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use url::Url;
 use vip_core::election::time::Timestamp;
 use vip_core::follow::heartbeat::{PeerId, Roster, Times};
+use vip_store::explanation::Explanation;
 use vip_store::patroni::documents::{Settings, Status};
 
 use crate::peers::wire::group_id;
@@ -29,12 +30,12 @@ pub(crate) struct Cluster {
     /// Whether it is known who the members are, or that nobody will say so.
     pub(crate) is_settled: bool,
     /// Why the members were not listed at the last try.
-    pub(crate) unlisted: Option<String>,
+    pub(crate) unlisted: Option<Explanation>,
     /// This host's name in Patroni.
     pub(crate) name: Option<String>,
     /// The base URL of this host's Patroni API, and its last answer.
     pub(crate) own_api: Option<Url>,
-    pub(crate) own: Option<Result<Status, String>>,
+    pub(crate) own: Option<Result<Status, Explanation>>,
     /// The leader according to `/cluster`. That is no proof.
     pub(crate) leader: Option<String>,
     pub(crate) settings: Settings,

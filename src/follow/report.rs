@@ -73,7 +73,7 @@ impl Reporter {
         }
         let (group, store) = (&self.group, wording::store().name);
         match (self.failure().map(|it| it.kind), &failure) {
-            (before, Some(Failure { kind, message })) if before != Some(*kind) => {
+            (before, Some(Failure { kind, message, .. })) if before != Some(*kind) => {
                 warn!(
                     group,
                     error = message,
@@ -147,6 +147,7 @@ impl Reporter {
                 doing: StoreOperation::Reading,
                 kind: failure.kind,
                 message: failure.message.clone(),
+                causes: failure.causes.clone(),
             }),
             health: self.health.clone(),
             candidate: is_fit,
@@ -295,7 +296,7 @@ impl Reporter {
                 Some(
                     "this host's Patroni does not answer; until it does, a silent store costs the address",
                 ),
-                &**error,
+                &*error.text,
             ),
             Some(Ok(_)) if cluster.is_elsewhere() => (
                 Some("Patroni has a leader, but its keys are not in the store"),

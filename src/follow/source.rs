@@ -368,12 +368,10 @@ fn is_own(address: &IpAddr) -> bool {
     address.is_loopback() || address.is_unspecified() || has_address(*address)
 }
 
-const fn refused(message: String) -> Failure {
-    let kind = FailureKind::Refused;
-    Failure { kind, message }
+fn refused(message: String) -> Failure {
+    Failure::new(FailureKind::Refused, message)
 }
 
-const fn unavailable(message: String) -> Failure {
-    let kind = FailureKind::Unavailable;
-    Failure { kind, message }
+fn unavailable(message: String) -> Failure {
+    Failure::new(FailureKind::Unavailable, message)
 }

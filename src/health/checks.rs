@@ -151,7 +151,7 @@ async fn follow(group: &str, wanted: &Wanted, client: &Client, report: &Report) 
     let mut tries = 0;
     loop {
         let read = read_on(group, wanted, client, report, &mut known).await;
-        let Failure { kind, message } = read;
+        let Failure { kind, message, .. } = read;
         match kind {
             FailureKind::Denied | FailureKind::Refused => {
                 if !known.warned {
@@ -232,10 +232,10 @@ async fn read_on(
         };
         if seen.checks.is_empty() && asked_before && index == 0 {
             known.node = None;
-            return Failure {
-                kind: FailureKind::Unavailable,
-                message: format!("node '{node}' has no checks any more"),
-            };
+            return Failure::new(
+                FailureKind::Unavailable,
+                format!("node '{node}' has no checks any more"),
+            );
         }
         known.warned = false;
         report.shown(&seen.checks, wanted);

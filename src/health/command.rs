@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tokio::net::unix::pipe;
 use tokio::time::{Instant, timeout_at};
+use vip_store::explanation::Explanation;
 
 use super::probe::{Ask, ProbeResult, too_late};
 use crate::process::command::{Running, sandbox_advice};
@@ -32,9 +33,7 @@ impl CommandProbe {
         // A command that hangs in the kernel outlives its kill for a while. Two never run at the
         // same time.
         if let Some(last) = &mut self.running {
-            last.end()
-                .await
-                .map_err(|error| ProbeResult::Answered(Err(error)))?;
+            last.end().await.map_err(ProbeResult::failed)?;
         }
         Running::start_with(&self.command, &[])
             .await
@@ -48,12 +47,12 @@ impl Ask for CommandProbe {
         let (running, pipe) = match timeout_at(until, self.start()).await {
             Ok(Ok(started)) => started,
             Ok(Err(result)) => return result,
-            Err(_) => return ProbeResult::Answered(Err(too_late(self.timeout))),
+            Err(_) => return ProbeResult::failed(too_late(self.timeout)),
         };
         let answer = answer(self.running.insert(running), pipe, until, self.timeout).await;
         self.has_passed |= answer.is_ok();
         ProbeResult::Answered(match sandbox_advice().filter(|_| !self.has_passed) {
-            Some(advice) => answer.map_err(|why| format!("{why}; {advice}")),
+            Some(advice) => answer.map_err(|why| why.map(|why| format!("{why}; {advice}"))),
             None => answer,
         })
     }
@@ -80,7 +79,7 @@ async fn answer(
     pipe: pipe::Receiver,
     until: Instant,
     timeout: Duration,
-) -> Result<(), String> {
+) -> Result<(), Explanation> {
     let mut output = Output::new(pipe, |_: &str| {});
     let ended = tokio::select! {
         ended = timeout_at(until, running.end()) => ended,
@@ -88,5 +87,5 @@ async fn answer(
     };
     running.kill();
     let status = ended.unwrap_or_else(|_| Err(too_late(timeout)));
-    Ok(output.finish(running, status).await?)
+    Ok(output.finish(running, status).await.map_err(String::from)?)
 }

@@ -12,13 +12,11 @@ use super::probe::{ProbeResult, too_late};
 use crate::interfaces;
 
 pub(super) async fn port(address: SocketAddr, timeout: Duration) -> ProbeResult {
-    ProbeResult::Answered(
-        match tokio::time::timeout(timeout, TcpStream::connect(address)).await {
-            Ok(Ok(_)) => Ok(()),
-            Ok(Err(error)) => Err(format!("accepts no connection: {error}")),
-            Err(_) => Err(too_late(timeout)),
-        },
-    )
+    match tokio::time::timeout(timeout, TcpStream::connect(address)).await {
+        Ok(Ok(_)) => ProbeResult::Answered(Ok(())),
+        Ok(Err(error)) => ProbeResult::failed(format!("accepts no connection: {error}")),
+        Err(_) => ProbeResult::failed(too_late(timeout)),
+    }
 }
 
 /// Tries both families at once, because a firewall may drop one. A failure is that of IPv4: a host may have no IPv6.
@@ -50,5 +48,5 @@ pub(super) fn interface(name: &str) -> ProbeResult {
         Some(flags) if !flags.contains(InterfaceFlags::IFF_RUNNING) => "has no carrier",
         Some(_) => return ProbeResult::Answered(Ok(())),
     };
-    ProbeResult::Answered(Err(fault.to_owned()))
+    ProbeResult::failed(fault)
 }

@@ -87,7 +87,7 @@ pub(super) async fn try_once(
             }
             (_, Some(Part::Url(url))) => match url.ready() {
                 Ok(mut asking) => asking.ask().await,
-                Err(why) => ProbeResult::Answered(Err(why)),
+                Err(why) => ProbeResult::failed(why),
             },
             (ProbeTarget::Unit(name), _) => unit::try_once(name, probe.timeout).await,
             (_, Some(mut part)) => part.ask().await,

@@ -7,6 +7,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tracing::warn;
 use vip_core::election::health::Health;
+use vip_store::explanation::Explanation;
 
 use super::rise::HealthCounter;
 use crate::config::duration::Go;
@@ -21,16 +22,23 @@ const BLIND: Duration = Duration::from_secs(60);
 pub(crate) enum ProbeResult {
     /// The probe has answered, or has run into its timeout. An error is the reason, worded so that
     /// it continues the name of the check, such as `health-url`.
-    Answered(Result<(), String>),
+    Answered(Result<(), Explanation>),
     /// The probe could not be started, or systemd did not answer it, so nothing new is known; with the reason.
     NotAsked(String),
 }
 
 impl ProbeResult {
+    /// Returns the result of a probe that failed for this reason.
+    pub(super) fn failed(why: impl Into<Explanation>) -> Self {
+        Self::Answered(Err(why.into()))
+    }
+
     /// Puts what was tried before the reason.
     pub(super) fn about(self, what: &ProbeTarget) -> Self {
         match self {
-            Self::Answered(answer) => Self::Answered(answer.map_err(|why| format!("{what} {why}"))),
+            Self::Answered(answer) => {
+                Self::Answered(answer.map_err(|why| why.map(|why| format!("{what} {why}"))))
+            }
             Self::NotAsked(why) => Self::NotAsked(format!("{what} {why}")),
         }
     }
@@ -63,7 +71,7 @@ pub(super) async fn follow(probe: &Probe, mut asking: impl Ask, report: &watch::
         let answer = match asking.ask().await {
             ProbeResult::Answered(answer) => {
                 blind_since = None;
-                answer
+                answer.map_err(|why| why.text)
             }
             ProbeResult::NotAsked(why) => {
                 let since = *blind_since.get_or_insert_with(|| {
@@ -180,7 +188,7 @@ mod tests {
     }
 
     fn bad() -> ProbeResult {
-        ProbeResult::Answered(Err("broke".to_owned()))
+        ProbeResult::failed("broke")
     }
 
     fn not_asked() -> ProbeResult {

@@ -41,7 +41,7 @@ pub(crate) async fn try_probe(old: &Config, new: &Config) -> Option<String> {
     };
     let tls = url::fixed(new.health_tls.clone());
     match Parts::of(&changed, &tls).ask().await {
-        ProbeResult::Answered(answer) => answer.err(),
+        ProbeResult::Answered(answer) => answer.err().map(|why| why.text),
         ProbeResult::NotAsked(why) => Some(why),
     }
 }

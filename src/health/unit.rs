@@ -12,6 +12,8 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufRead
 use tokio::net::UnixStream;
 use tokio::time::timeout;
 use tracing::warn;
+use vip_core::election::cause::Cause;
+use vip_store::explanation::Explanation;
 
 use super::probe::{Ask, ProbeResult, too_late};
 use crate::process::command::Running;
@@ -112,27 +114,15 @@ pub(super) async fn try_once(name: &str, limit: Duration) -> ProbeResult {
     }
 }
 
-/// The state of a unit that fails the check. It is recognised by the text of the reason.
-pub(crate) struct NotRunning<'a>(&'a str);
-
-impl NotRunning<'_> {
-    pub(crate) const STARTING: Self = Self("activating");
-
-    fn message(&self) -> String {
-        format!("does not run ({})", self.0)
-    }
-
-    pub(crate) fn is_in(&self, why: &str) -> bool {
-        why.ends_with(&self.message())
-    }
-}
-
 /// Passes the states for which `is-active` exits with 0. The status itself is not used: in a chroot, it is always 0.
 fn judge(state: &str) -> ProbeResult {
     ProbeResult::Answered(match state {
         "active" | "reloading" | "refreshing" => Ok(()),
-        "inactive" => Err("does not run".to_owned()),
-        state => Err(NotRunning(state).message()),
+        "inactive" => Err("does not run".into()),
+        state => Err(Explanation {
+            text: format!("does not run ({state})"),
+            causes: Vec::from_iter((state == "activating").then_some(Cause::UnitStarting)),
+        }),
     })
 }
 
@@ -200,15 +190,15 @@ fn state_in(line: &str) -> State {
     }
 }
 
-fn link(name: &str) -> Result<(), String> {
+fn link(name: &str) -> Result<(), Explanation> {
     let links = Path::new(LINKS);
     match links.join(format!("invocation:{name}")).symlink_metadata() {
         Ok(_) => Ok(()),
-        Err(_) if !links.exists() => Err(format!(
-            "cannot be seen: there is no {LINKS}, as without systemd"
-        )),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Err("does not run".to_owned()),
-        Err(error) => Err(format!("cannot be seen in {LINKS}: {error}")),
+        Err(_) if !links.exists() => {
+            Err(format!("cannot be seen: there is no {LINKS}, as without systemd").into())
+        }
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Err("does not run".into()),
+        Err(error) => Err(format!("cannot be seen in {LINKS}: {error}").into()),
     }
 }
 
@@ -222,7 +212,7 @@ mod tests {
             let ProbeResult::Answered(Err(why)) = judge(state) else {
                 panic!("{state} passes")
             };
-            assert_eq!(NotRunning::STARTING.is_in(&why), state == "activating");
+            assert_eq!(why.causes == [Cause::UnitStarting], state == "activating");
         }
     }
 }

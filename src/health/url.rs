@@ -5,6 +5,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use url::Url;
+use vip_store::explanation::Explanation;
 use vip_store::names::NamedHost;
 use vip_store::pool::{self, Pool};
 use vip_store::text::innermost;
@@ -55,7 +56,7 @@ impl UrlProbe {
         Ok(Self { client, ..self })
     }
 
-    async fn get(&mut self) -> Result<(), String> {
+    async fn get(&mut self) -> Result<(), Explanation> {
         let has_changed = self.tls.has_changed().unwrap_or(false);
         self.client
             .take_if(|it| has_changed && it.certificates.is_some());
@@ -77,7 +78,7 @@ impl Ask for UrlProbe {
     async fn ask(&mut self) -> ProbeResult {
         let timeout = self.timeout;
         let answer = tokio::time::timeout(timeout, self.get()).await;
-        ProbeResult::Answered(answer.unwrap_or_else(|_| Err(too_late(timeout))))
+        ProbeResult::Answered(answer.unwrap_or_else(|_| Err(too_late(timeout).into())))
     }
 }
 
@@ -101,7 +102,7 @@ impl Client {
         Ok(Self { pool, certificates })
     }
 
-    async fn get(&self, url: &Url) -> Result<(), String> {
+    async fn get(&self, url: &Url) -> Result<(), Explanation> {
         let connections = self.pool.connections();
         let _waiting = connections.waiting();
         let send = || connections.client.get(url.clone()).send();
@@ -114,10 +115,8 @@ impl Client {
         };
         let mut response = sent.map_err(|error| {
             let of_tls = self.certificates.as_ref().and_then(|it| it.failed(&error));
-            format!(
-                "gave no answer: {}",
-                of_tls.unwrap_or_else(|| innermost(&error.without_url()))
-            )
+            let why = of_tls.unwrap_or_else(|| innermost(&error.without_url()).into());
+            why.map(|why| format!("gave no answer: {why}"))
         })?;
         let mut read = 0;
         while let Ok(Some(chunk)) = response.chunk().await {
@@ -128,7 +127,7 @@ impl Client {
         }
         let status = response.status();
         if !status.is_success() {
-            return Err(format!("answered {}", status.as_u16()));
+            return Err(format!("answered {}", status.as_u16()).into());
         }
         connections.served();
         Ok(())

@@ -246,12 +246,14 @@ pub(super) async fn in_time<T>(look: impl Future<Output = T>) -> Result<T, Failu
     const STORE_TIMEOUT: Duration = Duration::from_millis(3500);
     tokio::time::timeout(STORE_TIMEOUT, look)
         .await
-        .map_err(|_| Failure {
-            kind: FailureKind::Unavailable,
-            message: format!(
-                "{} has not answered within {STORE_TIMEOUT:?}",
-                crate::wording::store().name
-            ),
+        .map_err(|_| {
+            Failure::new(
+                FailureKind::Unavailable,
+                format!(
+                    "{} has not answered within {STORE_TIMEOUT:?}",
+                    crate::wording::store().name
+                ),
+            )
         })
 }
 

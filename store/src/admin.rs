@@ -246,8 +246,5 @@ pub trait Admin {
 
 /// The answer of a store that was written before [`Admin`] had this method.
 fn unsupported(what: &str) -> Failure {
-    Failure {
-        kind: FailureKind::Refused,
-        message: format!("this store cannot {what}"),
-    }
+    Failure::new(FailureKind::Refused, format!("this store cannot {what}"))
 }

@@ -13,9 +13,11 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::{info, warn};
 use vip_base::lock::lock;
+use vip_core::election::cause::Cause;
 
 pub(crate) use self::votes::Cluster;
 use self::votes::Votes;
+use crate::explanation::Explanation;
 
 /// How long the first requests wait for endpoints that are silent. A leader that restarts has 0.6 s to prove its lock.
 const FIRST_WAIT: Duration = Duration::from_millis(200);
@@ -114,8 +116,9 @@ impl Clusters {
     }
 
     /// Returns why the endpoint must not be used, if so.
-    pub(crate) fn refusal(&self, number: usize) -> Option<String> {
-        lock(&self.votes).refusal(number)
+    pub(crate) fn refusal(&self, number: usize) -> Option<Explanation> {
+        let why = lock(&self.votes).refusal(number)?;
+        Some(Explanation::from(why).with(Cause::OtherCluster))
     }
 }
 

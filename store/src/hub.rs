@@ -299,8 +299,8 @@ impl<B: Backend> Drop for ForgetOnDrop<'_, B> {
 }
 
 fn unanswered<B: Backend>(what: &str, why: &str) -> Failure {
-    Failure {
-        kind: FailureKind::Unavailable,
-        message: format!("{what}: no answer from {}: {why}", B::NAME),
-    }
+    Failure::new(
+        FailureKind::Unavailable,
+        format!("{what}: no answer from {}: {why}", B::NAME),
+    )
 }

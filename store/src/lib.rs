@@ -16,13 +16,14 @@ pub mod access;
 pub mod admin;
 pub mod any;
 mod build_error;
-pub mod cause;
+
 pub mod clusters;
 pub mod connection;
 pub mod consul;
 mod deadline;
 pub mod entries;
 pub mod etcd;
+pub mod explanation;
 mod folder;
 pub mod follow;
 pub mod history;

@@ -16,6 +16,7 @@ use vip_core::follow::heartbeat::Times;
 
 use self::documents::{Cluster, Status};
 use crate::access::Tls;
+use crate::explanation::Explanation;
 use crate::names::NamedHost;
 use crate::pool;
 use crate::renewal::Reread;
@@ -119,30 +120,29 @@ impl Api {
         parse: impl FnOnce(u16, &[u8]) -> Option<T>,
     ) -> Result<T, Failure> {
         let url = format!("{}{path}", base.as_str().trim_end_matches('/'));
-        let late = |_| format!("no answer within {} ms", timeout.as_millis());
+        let late = |_| format!("no answer within {} ms", timeout.as_millis()).into();
         let answer = tokio::time::timeout(timeout, self.fetch(base, &url)).await;
         let answer = answer.map_err(late).flatten().and_then(|(status, body)| {
             parse(status, &body)
-                .ok_or_else(|| format!("the answer (HTTP {status}) is not Patroni's"))
+                .ok_or_else(|| format!("the answer (HTTP {status}) is not Patroni's").into())
         });
-        answer.map_err(|why| Failure {
-            kind: FailureKind::Unavailable,
-            message: format!("cannot ask Patroni at {url}: {why}"),
+        answer.map_err(|why| {
+            why.into_failure(FailureKind::Unavailable, &format!("ask Patroni at {url}"))
         })
     }
 
-    async fn fetch(&self, base: &Url, url: &str) -> Result<(u16, Vec<u8>), String> {
-        let (client, certificates) = self.client.as_ref()?;
+    async fn fetch(&self, base: &Url, url: &str) -> Result<(u16, Vec<u8>), Explanation> {
+        let (client, certificates) = self.client.as_ref().map_err(String::as_str)?;
         let mut response = client.get(url).send().await.map_err(|error| {
             let of_tls = (base.scheme() == "https").then(|| certificates.failed(&error));
-            of_tls.flatten().unwrap_or_else(|| innermost(&error))
+            of_tls.flatten().unwrap_or_else(|| innermost(&error).into())
         })?;
         let mut body = Vec::new();
         // Patroni ends an answer by closing the connection, and does not tell TLS so. JSON shows whether it is whole.
         while let Ok(Some(chunk)) = response.chunk().await {
             body.extend_from_slice(&chunk);
             if body.len() > MAX_ANSWER {
-                return Err("the answer is too long".to_owned());
+                return Err("the answer is too long".into());
             }
         }
         Ok((response.status().as_u16(), body))

@@ -20,10 +20,10 @@ use rustls_openssl::SUPPORTED_SIG_ALGS;
 use secrecy::ExposeSecret;
 use url::{Host, Url};
 
-pub use self::authority::has_unfit_ca;
 pub use self::explain::Server;
 use self::trust::Trust;
 use crate::access::{Endpoint, Tls};
+use crate::explanation::Explanation;
 use crate::renewal::{Renewable, Reread};
 use crate::text::innermost;
 
@@ -105,7 +105,7 @@ impl Certificates {
     }
 
     /// Says why a request has failed and what to do, if the cause may lie in TLS. The files are read again then.
-    pub fn failed(&self, error: &reqwest::Error) -> Option<String> {
+    pub fn failed(&self, error: &reqwest::Error) -> Option<Explanation> {
         self.explain(error).inspect(|_| self.files.renew())
     }
 
@@ -119,7 +119,7 @@ impl Certificates {
         self.files.renew();
     }
 
-    pub(crate) fn explain(&self, error: &reqwest::Error) -> Option<String> {
+    pub(crate) fn explain(&self, error: &reqwest::Error) -> Option<Explanation> {
         let has_certificate = self.files.has_certs();
         self.server.explain(
             &innermost(error),

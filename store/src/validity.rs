@@ -67,7 +67,9 @@ impl Validity {
                     .and_then(TlsInfo::peer_certificate);
                 Ok(shown.and_then(|der| Self::of(&X509::from_der(der).ok()?)))
             }
-            Err(error) if error.is_connect() => certificates.explain(&error).map_or(Ok(None), Err),
+            Err(error) if error.is_connect() => certificates
+                .explain(&error)
+                .map_or(Ok(None), |why| Err(why.text)),
             Err(_) => Ok(None),
         }
     }

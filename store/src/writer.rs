@@ -186,8 +186,8 @@ impl Texts {
 }
 
 fn unwritable(doing: &str, why: &str) -> Failure {
-    Failure {
-        kind: FailureKind::Unavailable,
-        message: crate::text::printable(&format!("cannot {doing}: {why}")),
-    }
+    Failure::new(
+        FailureKind::Unavailable,
+        crate::text::printable(&format!("cannot {doing}: {why}")),
+    )
 }

@@ -152,10 +152,7 @@ pub(crate) fn standby(key: &str) -> Snapshot {
         FailureKind::Held,
         FailureKind::Unavailable,
     ] {
-        let failure = Failure {
-            kind,
-            message: "no answer".into(),
-        };
+        let failure = Failure::new(kind, "no answer");
         let _ = group.record_loop_run(NOW, Some(&completed(Err(failure))));
     }
     group

@@ -1,10 +1,12 @@
 //! Pure: the requests that the election sends to the store, and their answers.
 
 use alloc::string::String;
+use alloc::vec::Vec;
 use core::fmt;
 use core::time::Duration;
 
 use crate::election::candidate::GroupRead;
+use crate::election::cause::Cause;
 use crate::election::lock::{LockRead, LockState};
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
@@ -336,6 +338,24 @@ pub struct Failure {
     pub kind: FailureKind,
     /// A message for the operator: what we were doing, and what the store answered, if it did.
     pub message: String,
+    /// The details that code may act on. It must never search the message for them.
+    pub causes: Vec<Cause>,
+}
+
+impl Failure {
+    /// Returns a failure without causes.
+    pub fn new(kind: FailureKind, message: impl Into<String>) -> Self {
+        Self {
+            kind,
+            message: message.into(),
+            causes: Vec::new(),
+        }
+    }
+
+    /// Returns whether `cause` is among the causes of this failure.
+    pub fn has(&self, cause: &Cause) -> bool {
+        self.causes.contains(cause)
+    }
 }
 
 /// The kind of a failure, from which the machine decides what to do.

@@ -10,6 +10,7 @@ use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 
 use crate::election::call::FailureKind;
+use crate::election::cause::Cause;
 use crate::election::health::Health;
 use crate::election::lease::Lease;
 use crate::election::lock::NotALock;
@@ -349,6 +350,8 @@ pub struct StoreProblem {
     pub kind: FailureKind,
     /// The message of the failure, for the operator.
     pub message: String,
+    /// The causes of the failure.
+    pub causes: Vec<Cause>,
 }
 
 impl StoreProblem {

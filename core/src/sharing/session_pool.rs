@@ -218,10 +218,10 @@ impl SessionPool {
     ) -> Option<Result<Answer, Failure>> {
         let shared = self.sessions.get(session)?;
         if shared.gone {
-            return Some(Err(Failure {
-                kind: FailureKind::SessionGone,
-                message: format!("cannot renew session {session}: it has ended"),
-            }));
+            return Some(Err(Failure::new(
+                FailureKind::SessionGone,
+                format!("cannot renew session {session}: it has ended"),
+            )));
         }
         let within =
             |one: &SharedSession, time| one.renewed_at.is_some_and(|at| now.since(at) < time);

@@ -248,8 +248,5 @@ pub(super) fn shown(state: LockState) -> Outcome {
 }
 
 pub(super) fn failed(kind: FailureKind) -> Outcome {
-    Err(Failure {
-        kind,
-        message: "no".to_owned(),
-    })
+    Err(Failure::new(kind, "no"))
 }

@@ -132,8 +132,8 @@ impl Takeover {
             true => Ok(()),
             false => Err(cluster
                 .unlisted
-                .as_deref()
-                .unwrap_or("no answer in time")
+                .as_ref()
+                .map_or("no answer in time", |why| &why.text)
                 .to_owned()),
         }
     }

@@ -5,10 +5,7 @@ use crate::doctor::report::Level;
 use crate::doctor::tests::{self, Bad, assert_alone};
 
 fn failure(kind: FailureKind, message: &str) -> Failure {
-    Failure {
-        kind,
-        message: message.to_owned(),
-    }
+    Failure::new(kind, message)
 }
 
 /// A cluster without any problem.
@@ -117,7 +114,9 @@ fn what_is_wrong_and_how_much() {
     let (problem, warning) = (Level::Problem, Level::Warning);
     let rows: Vec<(Facts, Level, &str, &str)> = vec![
         (
-            with_endpoint(|one| one.answer = Err("Connection refused".to_owned())),
+            with_endpoint(|one| {
+                one.answer = Err(failure(FailureKind::Unavailable, "Connection refused"))
+            }),
             problem,
             "consul",
             "Connection refused",
@@ -279,7 +278,7 @@ fn one_of_two_endpoints_is_enough() {
     facts.endpoints.push(Endpoint {
         label: "http://10.0.0.9:8500".to_owned(),
         local: None,
-        answer: Err("Connection refused".to_owned()),
+        answer: Err(failure(FailureKind::Unavailable, "Connection refused")),
         took: Duration::ZERO,
     });
     let found = bad(&facts);

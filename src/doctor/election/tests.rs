@@ -270,10 +270,7 @@ fn a_leader_names_the_one_host_that_does_not_hear_it() {
 
 #[test]
 fn what_cannot_be_read_is_said() {
-    let denied = Failure {
-        kind: FailureKind::Denied,
-        message: "Permission denied".to_owned(),
-    };
+    let denied = Failure::new(FailureKind::Denied, "Permission denied");
     let hidden = Facts {
         lock: Err(denied.clone()),
         candidates: Err(denied),

@@ -57,7 +57,7 @@ pub(super) async fn shared(
         endpoints.push(Endpoint {
             label: one.label().unwrap_or_default().to_owned(),
             local: is_local(address, own),
-            answer: answer.map_err(|failure| failure.message),
+            answer,
             took: asked_at.elapsed(),
         });
     }

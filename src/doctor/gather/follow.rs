@@ -17,7 +17,7 @@ pub(in crate::doctor) async fn look(config: &Config, source: &Source) -> Facts {
     let directories = RuntimeDirectory::all(RuntimeDirectory::variable().as_deref());
     let cluster = source.cluster().await;
     let asked_at = Instant::now();
-    let seen = source.read(&cluster).await.map_err(|it| it.message);
+    let seen = source.read(&cluster).await;
     let took = asked_at.elapsed();
     let (mut daemon, mut addresses) = (None, Vec::new());
     for (group, (_, process)) in config.groups.iter().zip(&host.daemons) {

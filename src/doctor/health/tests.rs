@@ -14,7 +14,10 @@ fn facts(what: ProbeTarget, answer: Result<(), &str>, daemon: Option<bool>) -> F
         only_prefers: false,
     };
     Facts {
-        probe: Some((probe, ProbeResult::Answered(answer.map_err(str::to_owned)))),
+        probe: Some((
+            probe,
+            ProbeResult::Answered(answer.map_err(Explanation::from)),
+        )),
         is_daemons_user: true,
         runs: daemon.is_some(),
         is_silent: false,
@@ -106,6 +109,7 @@ fn a_daemon_that_is_not_healthy_is_heard_without_a_probe() {
 #[test]
 fn a_unit_that_is_starting_need_not_be_started() {
     let unit = ProbeTarget::Unit("db.service".to_owned());
-    assert!(remedy(&unit, "does not run").contains("systemctl start"));
-    assert!(!remedy(&unit, "does not run (activating)").contains("systemctl start"));
+    let stopped = Explanation::from("does not run");
+    assert!(remedy(&unit, &stopped).contains("systemctl start"));
+    assert!(!remedy(&unit, &stopped.with(Cause::UnitStarting)).contains("systemctl start"));
 }

@@ -47,6 +47,7 @@ fn the_code_of_an_outage_follows_the_request_and_not_the_message() {
             doing,
             kind: FailureKind::Unavailable,
             message: "no answer".to_owned(),
+            causes: Vec::new(),
         };
         let after = Status {
             phase,

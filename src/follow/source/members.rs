@@ -11,6 +11,7 @@ use vip_base::clock;
 use vip_core::election::call::{Failure, FailureKind};
 use vip_core::election::time::Timestamp;
 use vip_store::any::AnyAdmin;
+use vip_store::explanation::Explanation;
 use vip_store::follow::{Key, Reader};
 use vip_store::patroni::documents::{self, Members, Settings};
 
@@ -76,7 +77,7 @@ impl Source {
             let own = self.ask(Some(api), "/leader").await;
             // The key `config` may be gone, or have been read before the pause began.
             cluster.settings.pause |= own.as_ref().is_ok_and(|it| it.answer.is_paused);
-            cluster.own = Some(own.map_err(|failure| failure.message));
+            cluster.own = Some(own.map_err(|failure| Explanation::from(&failure)));
         }
         published.send_replace(Arc::new(cluster.clone()));
         let Some(api) = cluster.own_api.clone().filter(|_| !is_listed) else {
@@ -89,7 +90,7 @@ impl Source {
                 .api
                 .cluster(&api, patience)
                 .await
-                .map_err(|it| it.message),
+                .map_err(|failure| Explanation::from(&failure)),
         };
         cluster.unlisted = listed.as_ref().err().cloned();
         if let Ok(listed) = listed {
@@ -134,7 +135,7 @@ impl Source {
                 Err(failure) => {
                     let is_denied = failure.kind == FailureKind::Denied;
                     cluster.is_settled |= is_denied;
-                    cluster.unlisted = Some(failure.message);
+                    cluster.unlisted = Some(Explanation::from(&failure));
                     return !is_denied;
                 }
             };
@@ -161,7 +162,7 @@ impl Source {
 
     async fn record(&self, members: Members, asked_at: Timestamp, cluster: &mut Cluster) {
         if members.len() > MAX_MEMBERS {
-            cluster.unlisted = Some(format!("Patroni has more than {MAX_MEMBERS} members"));
+            cluster.unlisted = Some(format!("Patroni has more than {MAX_MEMBERS} members").into());
             // A part of the list must not pass for all of it.
             return cluster.members.clear();
         }

@@ -45,6 +45,7 @@ fn trouble(doing: StoreOperation) -> Status {
         doing,
         kind: FailureKind::Unavailable,
         message: "no answer".to_owned(),
+        causes: Vec::new(),
     };
     Status {
         trouble: Some(trouble),

@@ -41,10 +41,7 @@ struct Store {
 impl Store {
     fn answer<T>(&self, value: T) -> Result<T, Failure> {
         match Some(self.reads.replace(self.reads.get() + 1)) == self.failing {
-            true => Err(Failure {
-                kind: FailureKind::Unavailable,
-                message: "no answer".to_owned(),
-            }),
+            true => Err(Failure::new(FailureKind::Unavailable, "no answer")),
             false => Ok(value),
         }
     }

@@ -416,5 +416,5 @@ impl Snapshot {
 }
 
 fn is_refusal(trouble: &StoreProblem) -> bool {
-    is_refused(trouble.kind, &trouble.message)
+    is_refused(trouble.kind, &trouble.causes)
 }

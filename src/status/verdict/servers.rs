@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use vip_core::election::call::FailureKind;
-use vip_store::cause::Cause;
+use vip_core::election::cause::Cause;
 use vip_store::servers::{Server, Servers, StoreHealth};
 
 use super::links::{self, Link, Links};
@@ -228,12 +228,10 @@ impl Running<'_> {
 }
 
 /// Returns whether a server has answered with a refusal. The election treats a failed login or handshake as silence, and retries.
-pub(crate) fn is_refused(kind: FailureKind, message: &str) -> bool {
-    // What a check prints is about its service, whatever the words.
-    let says = |cause: Cause| kind != FailureKind::CheckCritical && cause.is_in(message);
+pub(crate) fn is_refused(kind: FailureKind, causes: &[Cause]) -> bool {
     matches!(kind, FailureKind::Denied | FailureKind::Refused)
-        || says(Cause::WrongPassword)
-        || says(Cause::Tls)
+        || causes.contains(&Cause::WrongPassword)
+        || causes.iter().any(Cause::is_tls)
 }
 
 /// Returns the remedy for servers that do not answer.

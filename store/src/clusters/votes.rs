@@ -7,8 +7,6 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use crate::cause::OTHER_CLUSTER;
-
 /// What tells one cluster from another.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Cluster {
@@ -173,7 +171,8 @@ impl Votes {
             format!("only {cluster}")
         });
         format!(
-            "{OTHER_CLUSTER}: {clusters}; {used} is used; correct the endpoints, or if the store was restored or replaced, \
+            "an endpoint belongs to another cluster: {clusters}; {used} is used; correct the \
+             endpoints, or if the store was restored or replaced, \
              stop the daemons on all hosts before you start any (stores.md#restore-the-store)"
         )
     }

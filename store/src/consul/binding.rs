@@ -165,9 +165,11 @@ impl ConsulGroup {
     }
 
     fn liveness(&self) -> Result<&Liveness, Failure> {
-        self.liveness.as_ref().ok_or_else(|| Failure {
-            kind: FailureKind::Refused,
-            message: "there is no liveness check: it has no ttl".to_owned(),
+        self.liveness.as_ref().ok_or_else(|| {
+            Failure::new(
+                FailureKind::Refused,
+                "there is no liveness check: it has no ttl",
+            )
         })
     }
 

@@ -27,6 +27,7 @@ use crate::consul::tenancy::Tenancy;
 use crate::consul::transport::Transport;
 use crate::consul::{cluster, error};
 use crate::deadline::Deadline;
+use crate::explanation::Explanation;
 use crate::renewal::Renewal;
 
 /// A client for Consul. Clones share connections, secrets and the choice of endpoint.
@@ -299,7 +300,7 @@ impl Client {
                     return Ok(reply);
                 }
                 Err(AttemptError::NotConnected(why) | AttemptError::ConnectTimeout(why)) => {
-                    unreached.push(format!("{}: {why}", endpoints[at]));
+                    unreached.push(why.map(|why| format!("{}: {why}", endpoints[at])));
                 }
                 Err(AttemptError::Failed(failure) | AttemptError::Broken(failure)) => {
                     let next = match failure.kind {
@@ -320,10 +321,9 @@ impl Client {
                 }
             }
         }
-        Err(error::unavailable(
-            &request.doing,
-            &format!("no connection to consul ({})", unreached.join("; ")),
-        ))
+        let why =
+            Explanation::join(unreached).map(|why| format!("no connection to consul ({why})"));
+        Err(why.into_failure(FailureKind::Unavailable, &request.doing))
     }
 
     /// Returns the index of the first endpoint to try, and how many to try. `None` if this client

@@ -10,14 +10,15 @@ use crate::consul::exchange::send_to_endpoint;
 use crate::consul::request::{Operation, Request};
 use crate::consul::transport::Transport;
 use crate::deadline::Deadline;
+use crate::explanation::Explanation;
 
 /// Returns why the endpoint with this index must get no request, if so.
-pub(super) async fn refusal(way: &Transport, at: usize, deadline: Deadline) -> Option<String> {
+pub(super) async fn refusal(way: &Transport, at: usize, deadline: Deadline) -> Option<Explanation> {
     let clusters = way.clusters()?;
     clusters.ask(|at| ask_for_servers(way.clone(), at).map(drop).boxed());
     match timeout_at(deadline.at, clusters.first_answers(at)).await {
         Ok(()) => clusters.refusal(at),
-        Err(_) => Some("the endpoints have not named their cluster yet".to_owned()),
+        Err(_) => Some("the endpoints have not named their cluster yet".into()),
     }
 }
 

@@ -11,6 +11,7 @@ pub use crate::build_error::BuildError;
 use crate::consul::connect;
 use crate::consul::error;
 use crate::consul::request::Request;
+use crate::explanation::Explanation;
 use crate::names::NamedHost;
 use crate::pool::{self, Connections, Pool};
 use crate::tls::{Certificates, connecting_to, with_server_name};
@@ -98,9 +99,9 @@ impl Endpoint {
     }
 
     /// Says why a connection has failed.
-    pub(super) fn failed(&self, error: &reqwest::Error) -> String {
+    pub(super) fn failed(&self, error: &reqwest::Error) -> Explanation {
         let of_tls = self.certificates.as_ref().and_then(|it| it.failed(error));
-        of_tls.unwrap_or_else(|| error::explain(error))
+        of_tls.unwrap_or_else(|| Explanation::foreign(error::explain(error)))
     }
 }
 

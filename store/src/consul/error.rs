@@ -10,12 +10,12 @@ use std::io;
 
 use reqwest::StatusCode;
 use vip_core::election::call::{Failure, FailureKind};
+use vip_core::election::cause::Cause;
 
+use crate::consul::refused_check::{RefusedCheck, SERF_HEALTH};
 use crate::consul::request::{Operation, Request};
-use crate::text::{cut, printable, shorten};
-
-/// The maximum length of a message, in characters.
-const MAX_MESSAGE: usize = 1000;
+use crate::explanation::Explanation;
+use crate::text::shorten;
 
 /// Accepts an answer, or returns the failure that its status and text mean for the request.
 pub(super) fn classify(
@@ -27,7 +27,6 @@ pub(super) fn classify(
     let Some(kind) = kind_of(request.operation, status, body) else {
         return Ok(());
     };
-    let doing = &request.doing;
     let words = shorten(body);
     let words = words.trim_end_matches('.');
     let said = if words.is_empty() {
@@ -35,11 +34,58 @@ pub(super) fn classify(
     } else {
         format!("{endpoint} answered {}: {words}", status.as_u16())
     };
-    let message = match hint(request, status, kind, words) {
-        Some(hint) => format!("cannot {doing}: {said}; {hint}"),
-        None => format!("cannot {doing}: {said}"),
+    Err(refusal(
+        request,
+        status,
+        kind,
+        &String::from_utf8_lossy(body),
+        &said,
+    ))
+}
+
+/// Returns the failure for an error answer, with its causes and a hint. `words` is Consul's own
+/// text, and `said` the part of the message that quotes it.
+fn refusal(
+    request: &Request,
+    status: StatusCode,
+    kind: FailureKind,
+    words: &str,
+    said: &str,
+) -> Failure {
+    let mut why = Explanation::foreign(words.to_owned());
+    why.causes.extend(causes_in(words));
+    why.text = match hint(request, status, kind, &why.causes) {
+        _ if words.contains("Client sent an HTTP request to an HTTPS server") => {
+            why.causes.push(Cause::TlsSuspected);
+            format!("{said}; this port speaks TLS: write https:// in front of it")
+        }
+        Some(hint) => format!("{said}; {hint}"),
+        None => said.to_owned(),
     };
-    Err(failure(kind, &message))
+    why.into_failure(kind, &request.doing)
+}
+
+/// Returns the causes that Consul's error text names.
+fn causes_in(words: &str) -> impl Iterator<Item = Cause> {
+    let phrases = [
+        ("Permission denied", Cause::NoPermission),
+        ("ACL not found", Cause::UnknownToken),
+        ("ACL support disabled", Cause::AclDisabled),
+        (NO_NODE, Cause::UnknownNode),
+        ("is stale", Cause::StaleIndex),
+    ];
+    phrases
+        .into_iter()
+        .filter_map(|(phrase, cause)| words.contains(phrase).then_some(cause))
+        .chain(RefusedCheck::in_message(words).map(RefusedCheck::cause))
+        .chain(ttl_range(words))
+}
+
+/// Parses `must be between [10s=24h0m0s]`.
+fn ttl_range(words: &str) -> Option<Cause> {
+    let (_, rest) = words.split_once("must be between [")?;
+    let (least, most) = rest.split_once(']')?.0.split_once('=')?;
+    Some(Cause::TtlOutOfRange(least.to_owned(), most.to_owned()))
 }
 
 /// Classifies an answer by its status and text; `None` means that it is accepted.
@@ -104,16 +150,20 @@ fn kind_of(operation: Operation, status: StatusCode, body: &[u8]) -> Option<Fail
 }
 
 /// Consul's message when it does not know the node that a session shall belong to.
-pub(super) const NO_NODE: &str = "Missing node registration";
+const NO_NODE: &str = "Missing node registration";
 
 pub(super) fn denies(words: &str) -> bool {
     words.contains("Permission denied") || words.contains("ACL not found")
 }
 
-fn hint(request: &Request, status: StatusCode, kind: FailureKind, words: &str) -> Option<String> {
-    if words.contains("Client sent an HTTP request to an HTTPS server") {
-        return Some("this port speaks TLS: write https:// in front of it".to_owned());
-    }
+fn hint(
+    request: &Request,
+    status: StatusCode,
+    kind: FailureKind,
+    causes: &[Cause],
+) -> Option<String> {
+    let lacks_node = causes.contains(&Cause::UnknownNode)
+        || causes.contains(&Cause::MissingCheck(SERF_HEALTH.to_owned()));
     match kind {
         FailureKind::Denied if status == StatusCode::UNAUTHORIZED => {
             // Consul itself answers 403, so this comes from a proxy.
@@ -123,11 +173,11 @@ fn hint(request: &Request, status: StatusCode, kind: FailureKind, words: &str) -
                     .to_owned(),
             )
         }
-        FailureKind::Denied if words.contains("ACL not found") => {
+        FailureKind::Denied if causes.contains(&Cause::UnknownToken) => {
             Some("consul does not know this token: check where it comes from".to_owned())
         }
         FailureKind::Denied => Some(format!("the token needs {}", request.right())),
-        FailureKind::CheckMissing if words.contains(NO_NODE) || words.contains("'serfHealth'") => {
+        FailureKind::CheckMissing if lacks_node => {
             Some("consul does not know the agent's node yet".to_owned())
         }
         FailureKind::CheckMissing if request.operation == Operation::PassCheck => None,
@@ -155,7 +205,6 @@ fn hint(request: &Request, status: StatusCode, kind: FailureKind, words: &str) -
 /// If there are several reasons, the most informative one counts: a dead session before the state
 /// of the lock, and the state of the lock before a key that has changed.
 pub(super) fn sort_rollback(request: &Request, reasons: &[String]) -> Failure {
-    let doing = &request.doing;
     let kinds: Vec<FailureKind> = reasons.iter().map(|said| kind_of_rollback(said)).collect();
     let kind = [
         FailureKind::Denied,
@@ -168,13 +217,9 @@ pub(super) fn sort_rollback(request: &Request, reasons: &[String]) -> Failure {
     .into_iter()
     .find(|kind| kinds.contains(kind))
     .unwrap_or(FailureKind::Unavailable);
-    let said = shorten(reasons.join("; ").as_bytes());
-    let mut message = format!("cannot {doing}: consul rolled it back: {said}");
-    if let Some(hint) = hint(request, StatusCode::CONFLICT, kind, &said) {
-        message.push_str("; ");
-        message.push_str(&hint);
-    }
-    failure(kind, &message)
+    let words = shorten(reasons.join("; ").as_bytes());
+    let said = format!("consul rolled it back: {words}");
+    refusal(request, StatusCode::CONFLICT, kind, &words, &said)
 }
 
 /// Classifies one reason. Only looks at the beginning and the end of the sentence, because the
@@ -210,23 +255,13 @@ fn kind_of_rollback(said: &str) -> FailureKind {
 
 /// Returns the failure for a request without a usable answer.
 pub(super) fn unavailable(doing: &str, why: &str) -> Failure {
-    failure(FailureKind::Unavailable, &format!("cannot {doing}: {why}"))
+    Explanation::from(why).into_failure(FailureKind::Unavailable, doing)
 }
 
 /// Returns the failure for a request that the ACL refuses although the status does not say so.
 pub(super) fn denied(request: &Request, why: &str) -> Failure {
-    let (doing, right) = (&request.doing, request.right());
-    let message = format!("cannot {doing}: {why}; the token needs {right}");
-    failure(FailureKind::Denied, &message)
-}
-
-/// Returns a failure whose message is a single line of limited length, whatever text from others it
-/// contains.
-fn failure(kind: FailureKind, message: &str) -> Failure {
-    Failure {
-        kind,
-        message: cut(&printable(message), MAX_MESSAGE),
-    }
+    let why = format!("{why}; the token needs {}", request.right());
+    Explanation::from(why).into_failure(FailureKind::Denied, &request.doing)
 }
 
 /// Explains why a connection failed, as far as the chain of causes shows it, and what to do about

@@ -15,6 +15,7 @@ use crate::consul::error;
 use crate::consul::request::{Method, Request};
 use crate::consul::transport::Transport;
 use crate::deadline::Deadline;
+use crate::explanation::Explanation;
 use crate::text::shorten;
 
 /// The maximum size of an answer, in bytes. The largest one contains the value of a key: at most
@@ -68,9 +69,9 @@ impl Reply {
 /// Why an attempt has no reply.
 pub(super) enum AttemptError {
     /// There was no connection, so nothing was sent.
-    NotConnected(String),
+    NotConnected(Explanation),
     /// The connection was not established in time, so nothing was sent.
-    ConnectTimeout(String),
+    ConnectTimeout(Explanation),
     /// The request may have been sent.
     Failed(Failure),
     /// The connection broke, and the request may have been sent.
@@ -83,8 +84,8 @@ impl AttemptError {
         matches!(self, Self::NotConnected(_) | Self::Broken(_))
     }
 
-    fn of_connection(error: &reqwest::Error, request: &Request, why: &str) -> Self {
-        let failure = error::unavailable(&request.doing, why);
+    fn of_connection(error: &reqwest::Error, request: &Request, why: Explanation) -> Self {
+        let failure = why.into_failure(FailureKind::Unavailable, &request.doing);
         match error.is_timeout() {
             true => Self::Failed(failure),
             false => Self::Broken(failure),
@@ -109,8 +110,10 @@ pub(super) async fn send_to_endpoint(
     loop {
         let addresses = host.addresses(&tried, until).await;
         let Some(first) = addresses.first() else {
-            let why: Vec<String> = last.into_iter().chain(host.trouble()).collect();
-            return Err(AttemptError::NotConnected(why.join("; ")));
+            let why = last
+                .into_iter()
+                .chain(host.trouble().map(Explanation::from));
+            return Err(AttemptError::NotConnected(Explanation::join(why)));
         };
         let untried = addresses.iter().filter(|one| !tried.contains(one)).count();
         let left = until.saturating_duration_since(Instant::now());
@@ -183,18 +186,21 @@ async fn exchange(
                 Some(NotOpened::TooSlow(_)) => AttemptError::ConnectTimeout(why),
                 Some(NotOpened::Moved) => AttemptError::NotConnected(why),
                 None if error.is_connect() => AttemptError::NotConnected(why),
-                None => AttemptError::of_connection(&error, request, &format!("{endpoint}: {why}")),
+                None => AttemptError::of_connection(
+                    &error,
+                    request,
+                    why.map(|why| format!("{endpoint}: {why}")),
+                ),
             }
         })?;
 
     let mut body = Vec::new();
     loop {
         let chunk = response.chunk().await.map_err(|error| {
-            let why = format!(
-                "{endpoint} broke off its answer: {}",
-                endpoint.failed(&error)
-            );
-            AttemptError::of_connection(&error, request, &why)
+            let why = endpoint
+                .failed(&error)
+                .map(|why| format!("{endpoint} broke off its answer: {why}"));
+            AttemptError::of_connection(&error, request, why)
         })?;
         let Some(chunk) = chunk else { break };
         let room = MAX_BODY + request.extra_bytes;

@@ -101,7 +101,7 @@ impl OwnAgent {
     fn accept(&mut self, client: &Client, result: Reply) -> Option<Answer> {
         let (shown, scripts) = match result {
             Ok((shown, scripts)) => (Some(shown), scripts),
-            Err(Failure { kind, message }) => {
+            Err(Failure { kind, message, .. }) => {
                 debug!(error = message, "cannot ask the agent for its checks");
                 if kind == FailureKind::Unavailable {
                     return None;

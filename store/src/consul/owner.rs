@@ -5,6 +5,7 @@ mod looks;
 use std::time::Duration;
 
 use vip_core::election::call::{Failure, FailureKind};
+use vip_core::election::cause::Cause;
 use vip_core::election::lock::LockState;
 use vip_core::election::session::SessionId;
 use vip_core::sharing::OPERATIONS;
@@ -138,5 +139,5 @@ impl Client {
 /// Returns whether the token may not see what was asked for. A token that Consul does not know shows nothing
 /// about that: the next one may see it.
 fn is_hidden(failure: &Failure) -> bool {
-    failure.kind == FailureKind::Denied && !failure.message.contains("ACL not found")
+    failure.kind == FailureKind::Denied && !failure.has(&Cause::UnknownToken)
 }

@@ -12,9 +12,9 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use vip_core::election::call::{Failure, FailureKind};
+use vip_core::election::cause::Cause;
 
 use crate::consul::client::Client;
-use crate::consul::error;
 use crate::consul::request::{Operation, Request};
 use crate::consul::session::{BoundCheck, KeysAtEnd, NewSession};
 use crate::consul::txn::Op;
@@ -110,7 +110,7 @@ impl Client {
     pub async fn own_token(&self, timeout: Duration) -> Result<Option<Token>, Failure> {
         let doing = "look at the token".to_owned();
         match self.status("acl/token/self", doing, timeout).await {
-            Err(failure) if failure.message.contains("ACL support disabled") => Ok(None),
+            Err(failure) if failure.has(&Cause::AclDisabled) => Ok(None),
             answer => answer.map(Some),
         }
     }
@@ -158,7 +158,12 @@ impl Client {
                 (Verdict::Allowed, None)
             }
             Err(failure) => {
-                let bounds = bounds(&failure.message);
+                let bounds = failure.causes.iter().find_map(|cause| {
+                    let Cause::TtlOutOfRange(least, most) = cause else {
+                        return None;
+                    };
+                    Some((least.clone(), most.clone()))
+                });
                 let verdict = match failure.kind {
                     FailureKind::CheckMissing => Verdict::Allowed,
                     FailureKind::Refused
@@ -204,8 +209,12 @@ impl Client {
             Ok(_) => Verdict::Allowed,
             // A rollback is the expected result, but for this kind of operation it counts as a
             // failure.
-            Err(failure) if error::denies(&failure.message) => Verdict::Denied(failure.message),
-            Err(failure) if failure.message.contains("is stale") => Verdict::Allowed,
+            Err(failure)
+                if failure.has(&Cause::NoPermission) || failure.has(&Cause::UnknownToken) =>
+            {
+                Verdict::Denied(failure.message)
+            }
+            Err(failure) if failure.has(&Cause::StaleIndex) => Verdict::Allowed,
             Err(failure) => Verdict::Unknown(failure.message),
         }
     }
@@ -272,14 +281,6 @@ fn verdict(answer: Result<(), Failure>, hoped: FailureKind) -> Verdict {
     }
 }
 
-/// Returns the two limits in `must be between [10s=24h0m0s]`.
-fn bounds(message: &str) -> Option<(String, String)> {
-    let (_, rest) = message.split_once("must be between [")?;
-    let (bounds, _) = rest.split_once(']')?;
-    let (least, most) = bounds.split_once('=')?;
-    Some((least.to_owned(), most.to_owned()))
-}
-
 /// Returns all definitions of checks, both those on their own and those inside a service.
 fn checks(settings: &Value) -> Vec<CheckSettings> {
     let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
@@ -309,14 +310,6 @@ fn text(value: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn bounds_are_read_as_consul_says_them() {
-        let said = "cannot create session 'x': http://h answered 500: Invalid Session TTL '1000000', \
-                    must be between [10s=24h0m0s]";
-        assert_eq!(bounds(said), Some(("10s".into(), "24h0m0s".into())));
-        assert_eq!(bounds("Permission denied"), None);
-    }
 
     #[test]
     fn definitions_of_checks_are_found_wherever_they_stand() {

@@ -5,6 +5,11 @@
 
 use std::fmt;
 
+use vip_core::election::cause::Cause;
+
+/// The check that shows whether Consul's gossip still reaches the node.
+pub(super) const SERF_HEALTH: &str = "serfHealth";
+
 /// What Consul says before and after the ID of a critical check, and of a missing one.
 const CRITICAL: [&str; 2] = ["Check '", "' is in critical state"];
 const MISSING: [&str; 2] = ["Missing check '", "' registration"];
@@ -32,14 +37,17 @@ impl<'a> RefusedCheck<'a> {
         read(CRITICAL, true).or_else(|| read(MISSING, false))
     }
 
+    /// Returns this refusal as the cause of a failure.
+    pub(super) fn cause(self) -> Cause {
+        match self.is_critical {
+            true => Cause::CriticalCheck(self.id.to_owned()),
+            false => Cause::MissingCheck(self.id.to_owned()),
+        }
+    }
+
     /// Returns whether a message refuses a session because this check is critical.
     pub fn is_critical(message: &str, id: &str) -> bool {
         RefusedCheck::in_message(message).is_some_and(|it| it.is_critical && it.id == id)
-    }
-
-    /// Returns whether a message refuses a session because this check is not registered.
-    pub(crate) fn is_missing(message: &str, id: &str) -> bool {
-        RefusedCheck::in_message(message).is_some_and(|check| !check.is_critical && check.id == id)
     }
 }
 

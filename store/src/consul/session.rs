@@ -10,13 +10,11 @@ use vip_core::election::session::SessionId;
 use crate::admin::Session;
 use crate::consul::client::Client;
 use crate::consul::error;
+use crate::consul::refused_check::SERF_HEALTH;
 use crate::consul::request::{Operation, Request};
 use crate::consul::tenancy::Tenancy;
 use crate::deadline::Deadline;
 use crate::text as name;
-
-/// The check that shows whether Consul's gossip still reaches the node.
-pub(super) const SERF_HEALTH: &str = "serfHealth";
 
 /// A session to create.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -14,7 +14,7 @@ use vip_base::lock::lock;
 use vip_base::runtime_thread::RuntimeThread;
 use vip_core::election::call::Failure;
 
-use super::error::{Cause, ENDING, Error};
+use super::error::{ENDING, Error, ErrorKind};
 use super::events::Events;
 use super::member::{Reply, decode};
 use super::seen::{Found, Keys, Seen};
@@ -112,7 +112,7 @@ impl Client {
                 Some(thread) => {
                     let mut one = JoinSet::new();
                     one.spawn_on(call, thread.runtime());
-                    let ended = || Err(Error::new(Cause::Unanswered, ENDING));
+                    let ended = || Err(Error::new(ErrorKind::Unanswered, ENDING));
                     one.join_next()
                         .await
                         .and_then(Result::ok)

@@ -1,13 +1,11 @@
 //! Pure: what a failed request to etcd means, and what to do about it.
 
 use vip_core::election::call::{Failure, FailureKind};
+use vip_core::election::cause::Cause;
 
-use crate::cause::Cause::{NoPermission, WrongPassword};
-use crate::text::{cut, innermost, printable, shorten};
+use crate::explanation::Explanation;
+use crate::text::{innermost, shorten};
 use crate::tls::Certificates;
-
-/// The maximum length of a message, in characters.
-const MAX_MESSAGE: usize = 1000;
 
 /// Why a task has given no result.
 pub(super) const ENDING: &str = "the daemon is about to end";
@@ -18,12 +16,12 @@ const GIVE_USER: &str =
 /// Why one member has given no usable answer.
 #[derive(Clone, Debug)]
 pub(super) struct Error {
-    pub(super) cause: Cause,
-    pub(super) why: String,
+    pub(super) kind: ErrorKind,
+    pub(super) why: Explanation,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Cause {
+pub(super) enum ErrorKind {
     /// No connection was made, so nothing was sent.
     Unreached,
     /// The request may have been carried out.
@@ -45,9 +43,9 @@ pub(super) enum Cause {
 }
 
 impl Error {
-    pub(super) fn new(cause: Cause, why: impl Into<String>) -> Self {
+    pub(super) fn new(kind: ErrorKind, why: impl Into<Explanation>) -> Self {
         let why = why.into();
-        Self { cause, why }
+        Self { kind, why }
     }
 
     /// Reads the status of a gRPC call (<https://grpc.io/docs/guides/status-codes/>). The codes of the same error differ
@@ -55,28 +53,35 @@ impl Error {
     pub(super) fn of_status(code: &[u8], said: &[u8]) -> Self {
         let said = shorten(said);
         let has = |words: &str| said.contains(words);
-        let (cause, advice) = match code {
-            _ if has("user name is empty") => (Cause::NoUser, GIVE_USER),
-            _ if has("invalid auth token") || has("is old") => (Cause::Token, ""),
-            _ if has("authentication is not enabled") => (Cause::NoUsers, ""),
-            _ if WrongPassword.is_in(&said) => (
-                Cause::NoLogin,
-                "check --etcd-user and its password, or --etcd-password-file (ETCDCTL_USER, ETCDCTL_PASSWORD)",
-            ),
-            _ if NoPermission.is_in(&said) => (
-                Cause::Denied,
-                "the user, or else the common name of the client certificate, needs the role that vip-elector acl-policy \
+        let mut why = Explanation::foreign(said.clone());
+        let (kind, advice) = match code {
+            _ if has("user name is empty") => (ErrorKind::NoUser, GIVE_USER),
+            _ if has("invalid auth token") || has("is old") => (ErrorKind::Token, ""),
+            _ if has("authentication is not enabled") => (ErrorKind::NoUsers, ""),
+            _ if has("authentication failed") => {
+                why.causes.push(Cause::WrongPassword);
+                (
+                    ErrorKind::NoLogin,
+                    "check --etcd-user and its password, or --etcd-password-file (ETCDCTL_USER, ETCDCTL_PASSWORD)",
+                )
+            }
+            _ if has("permission denied") => {
+                why.causes.push(Cause::NoPermission);
+                (
+                    ErrorKind::Denied,
+                    "the user, or else the common name of the client certificate, needs the role that vip-elector acl-policy \
                  prints",
-            ),
-            _ if has("lease not found") => (Cause::LeaseGone, ""),
+                )
+            }
+            _ if has("lease not found") => (ErrorKind::LeaseGone, ""),
             _ if has("database space exceeded") => (
-                Cause::Full,
+                ErrorKind::Full,
                 "make room as vip-elector status says; until then, no other host can take over",
             ),
-            b"3" | b"12" => (Cause::Refused, ""),
-            _ => (Cause::Unanswered, ""),
+            b"3" | b"12" => (ErrorKind::Refused, ""),
+            _ => (ErrorKind::Unanswered, ""),
         };
-        Self::new(cause, advised(said, advice))
+        Self::new(kind, advised(why, advice))
     }
 
     /// Explains why a connection has failed.
@@ -88,53 +93,56 @@ impl Error {
         let is_away = ["timed out", "unreachable", "No route"]
             .iter()
             .any(|words| said.contains(words));
+        let said = Explanation::foreign(said);
         let why = match certificates {
             Some(certificates) => certificates.failed(error).unwrap_or(said),
             None if is_away || error.is_connect() => said,
             None => advised(
                 said,
                 "if this port speaks TLS, write https:// in front of it",
-            ),
+            )
+            .with(Cause::TlsSuspected),
         };
-        let cause = match error.is_connect() {
-            true => Cause::Unreached,
-            false => Cause::Unanswered,
+        let kind = match error.is_connect() {
+            true => ErrorKind::Unreached,
+            false => ErrorKind::Unanswered,
         };
-        Self::new(cause, why)
+        Self::new(kind, why)
     }
 
     /// Returns whether the request may succeed with a new token.
     pub(super) const fn lacks_token(&self) -> bool {
-        matches!(self.cause, Cause::Token | Cause::NoUser)
+        matches!(self.kind, ErrorKind::Token | ErrorKind::NoUser)
     }
 
     /// Returns whether another member may give another answer.
     pub(super) const fn is_of_member(&self) -> bool {
-        matches!(self.cause, Cause::Unreached | Cause::Unanswered)
+        matches!(self.kind, ErrorKind::Unreached | ErrorKind::Unanswered)
     }
 
     pub(super) fn failure(&self, doing: &str) -> Failure {
-        let kind = match self.cause {
-            Cause::Unreached | Cause::Unanswered | Cause::NoLogin | Cause::Token | Cause::Full => {
-                FailureKind::Unavailable
-            }
-            Cause::NoUser | Cause::NoUsers | Cause::Denied => FailureKind::Denied,
-            Cause::LeaseGone => FailureKind::SessionGone,
-            Cause::Refused => FailureKind::Refused,
+        let kind = match self.kind {
+            ErrorKind::Unreached
+            | ErrorKind::Unanswered
+            | ErrorKind::NoLogin
+            | ErrorKind::Token
+            | ErrorKind::Full => FailureKind::Unavailable,
+            ErrorKind::NoUser | ErrorKind::NoUsers | ErrorKind::Denied => FailureKind::Denied,
+            ErrorKind::LeaseGone => FailureKind::SessionGone,
+            ErrorKind::Refused => FailureKind::Refused,
         };
-        failure(kind, doing, &self.why)
+        self.why.clone().into_failure(kind, doing)
     }
 }
 
 pub(super) fn failure(kind: FailureKind, doing: &str, why: &str) -> Failure {
-    let message = cut(&printable(&format!("cannot {doing}: {why}")), MAX_MESSAGE);
-    Failure { kind, message }
+    Explanation::from(why).into_failure(kind, doing)
 }
 
-fn advised(said: String, advice: &str) -> String {
+fn advised(said: Explanation, advice: &str) -> Explanation {
     match advice {
         "" => said,
-        _ => format!("{said}; {advice}"),
+        _ => said.map(|said| format!("{said}; {advice}")),
     }
 }
 
@@ -158,29 +166,29 @@ mod tests {
     #[test]
     fn only_what_was_certainly_not_carried_out_is_sent_again_or_final() {
         for (code, said, cause) in [
-            ("16", "etcdserver: invalid auth token", Cause::Token),
+            ("16", "etcdserver: invalid auth token", ErrorKind::Token),
             (
                 "3",
                 "etcdserver: revision of auth store is old",
-                Cause::Token,
+                ErrorKind::Token,
             ),
-            ("2", "auth: revision in header is old", Cause::Token),
+            ("2", "auth: revision in header is old", ErrorKind::Token),
             (
                 "3",
                 "etcdserver: too many operations in txn request",
-                Cause::Refused,
+                ErrorKind::Refused,
             ),
             (
                 "8",
                 "etcdserver: mvcc: database space exceeded",
-                Cause::Full,
+                ErrorKind::Full,
             ),
-            ("8", "etcdserver: too many requests", Cause::Unanswered),
-            ("14", "etcdserver: request timed out", Cause::Unanswered),
-            ("14", "etcdserver: leader changed", Cause::Unanswered),
+            ("8", "etcdserver: too many requests", ErrorKind::Unanswered),
+            ("14", "etcdserver: request timed out", ErrorKind::Unanswered),
+            ("14", "etcdserver: leader changed", ErrorKind::Unanswered),
         ] {
             let error = Error::of_status(code.as_bytes(), said.as_bytes());
-            assert_eq!(error.cause, cause, "{said}");
+            assert_eq!(error.kind, cause, "{said}");
         }
     }
 }

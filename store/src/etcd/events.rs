@@ -101,7 +101,7 @@ async fn use_one_stream(transport: &Transport, member: &Member, sets: &Sets) {
     if let Ok(Err(error)) = timeout(WATCH_WAIT, stream(transport, member, sets)).await {
         debug!(
             member = member.label,
-            error = error.why,
+            error = error.why.text,
             "cannot watch at this member of etcd"
         );
     }

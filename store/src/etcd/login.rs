@@ -13,7 +13,7 @@ use secrecy::{ExposeSecret, SecretString};
 use tokio::time::Instant;
 use vip_base::lock::lock;
 
-use super::error::{Cause, ENDING, Error};
+use super::error::{ENDING, Error, ErrorKind};
 use super::member::{Reply, decode};
 use super::wire;
 use crate::renewal::Renewable;
@@ -112,7 +112,7 @@ impl Login {
         );
         // In a task of its own, because it may take longer than the call that needs it waits.
         let task = tokio::spawn(reply.map(move |reply| this.finish(user, token_of(reply))));
-        let ended = |_| Err(Error::new(Cause::NoLogin, ENDING));
+        let ended = |_| Err(Error::new(ErrorKind::NoLogin, ENDING));
         let attempt = task.map(move |done| done.unwrap_or_else(ended));
         Ok(state.under_way.insert(attempt.boxed().shared()).clone())
     }
@@ -127,7 +127,7 @@ impl Login {
         match result.clone() {
             Ok(token) => (state.token, state.refusal) = (Some(token), None),
             Err(error) if error.is_of_member() => {
-                return Err(Error::new(Cause::NoLogin, error.why));
+                return Err(Error::new(ErrorKind::NoLogin, error.why));
             }
             Err(error) => {
                 let last = state.refusal.take();
@@ -147,14 +147,14 @@ impl Login {
 }
 
 fn token_of(reply: Result<Reply, Error>) -> Result<Token, Error> {
-    let unusable = |_| Error::new(Cause::Denied, "etcd's token is no text");
+    let unusable = |_| Error::new(ErrorKind::Denied, "etcd's token is no text");
     match reply.and_then(|reply| decode(&reply.first)) {
         Ok(wire::Token { token }) => {
             let mut token = HeaderValue::try_from(token).map_err(unusable)?;
             token.set_sensitive(true);
             Ok(Arc::new(Some(token)))
         }
-        Err(error) if error.cause == Cause::NoUsers => Ok(Arc::new(None)),
+        Err(error) if error.kind == ErrorKind::NoUsers => Ok(Arc::new(None)),
         Err(error) => Err(error),
     }
 }

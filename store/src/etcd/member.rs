@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use url::Url;
 use vip_base::lock::lock;
 
-use super::error::{Cause, Error};
+use super::error::{Error, ErrorKind};
 use super::wire;
 use crate::access::{Endpoint, Tls};
 use crate::clusters::{Cluster, Clusters};
@@ -174,7 +174,7 @@ impl Member {
             let why = format!(
                 "the answer is HTTP {status}, and no gRPC; write a client URL of etcd 3.4 or later"
             );
-            return Err(Error::new(Cause::Unanswered, why));
+            return Err(Error::new(ErrorKind::Unanswered, why));
         }
         status(answer.headers())?;
         let mut reply = Reply {
@@ -207,11 +207,11 @@ impl Member {
     /// has failed.
     fn explain(&self, error: &reqwest::Error) -> Error {
         let error = Error::of_connection(error, self.certificates.as_ref());
-        if error.cause != Cause::Unreached {
+        if error.kind != ErrorKind::Unreached {
             return error;
         }
         let mut last = lock(&self.unreached);
-        last.take_if(|_| !error.why.contains("request was canceled"));
+        last.take_if(|_| !error.why.text.contains("request was canceled"));
         last.get_or_insert(error).clone()
     }
 }
@@ -228,7 +228,7 @@ impl Reply {
                     self.clusters.record(self.number, &Cluster::Id(cluster));
                 }
                 if let Some(why) = self.clusters.refusal(self.number) {
-                    return Err(Error::new(Cause::Unanswered, why));
+                    return Err(Error::new(ErrorKind::Unanswered, why));
                 }
                 return Ok(message);
             }
@@ -255,7 +255,7 @@ pub(super) fn decode<M: Message + Default>(message: &[u8]) -> Result<M, Error> {
 
 fn unusable(why: &str) -> Error {
     Error::new(
-        Cause::Unanswered,
+        ErrorKind::Unanswered,
         format!("the answer cannot be read: {why}"),
     )
 }

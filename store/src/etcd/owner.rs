@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, ready};
-use vip_core::election::call::{Failure, FailureKind};
+use vip_core::election::call::Failure;
+use vip_core::election::cause::Cause;
 use vip_core::election::session::SessionId;
 
 use super::client::Client;
 use super::keys::Read;
 use super::lock::delete_command;
 use super::seen::Keys;
-use crate::cause::Cause;
 use crate::owner::{Owner, OwnerLooks, patroni_siblings};
 
 impl Client {
@@ -31,12 +31,7 @@ impl Client {
         {
             Ok(found) => Ok(Some(found.iter().all(|range| !range.keys.is_empty()))),
             // A wrong password shows nothing about that: the next one may see them.
-            Err(failure)
-                if failure.kind == FailureKind::Denied
-                    && Cause::NoPermission.is_in(&failure.message) =>
-            {
-                Ok(None)
-            }
+            Err(failure) if failure.has(&Cause::NoPermission) => Ok(None),
             Err(failure) => Err(failure),
         }
     }

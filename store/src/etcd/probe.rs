@@ -7,7 +7,7 @@ use tokio::time::{Instant, timeout};
 use vip_core::election::call::Failure;
 
 use super::client::Client;
-use super::error::{Cause, Error};
+use super::error::{Error, ErrorKind};
 use super::keys::Read;
 use super::member::{Member, decode};
 use super::metrics::Metrics;
@@ -45,14 +45,14 @@ impl Client {
             let call = transport.call(member, wire::STATUS, body);
             let silent = |_| {
                 Err(Error::new(
-                    Cause::Unanswered,
+                    ErrorKind::Unanswered,
                     format!("no answer within {} ms", within.as_millis()),
                 ))
             };
             let status = timeout(within, call).await.unwrap_or_else(silent);
             let took = asked_at.elapsed();
             let status = match status {
-                Err(error) if error.cause == Cause::Denied => {
+                Err(error) if error.kind == ErrorKind::Denied => {
                     Ok(Status::for_user(transport, member, within).await)
                 }
                 status => status.and_then(|reply| Status::decode(&reply.first)),

@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use vip_base::lock::lock;
 
-use super::error::{Cause, ENDING, Error};
+use super::error::{ENDING, Error, ErrorKind};
 use super::head_start::{self, HEAD_START, is_busy, silence_of};
 use super::login::{Authenticate, Login};
 use super::member::{BuildError, Member, NOTHING, Reply};
@@ -23,6 +23,7 @@ use super::wire;
 use crate::access::Access;
 use crate::clusters::Clusters;
 use crate::deadline::Deadline;
+use crate::explanation::Explanation;
 use crate::pool::Connections;
 use crate::renewal::{Renewable, Renewal};
 use crate::tls::{Certificates, Server};
@@ -210,9 +211,9 @@ impl Transport {
             let error = match timeout_at(deadline.at, send(member)).await {
                 Ok(Err(error)) if error.is_of_member() => error,
                 Ok(result) => return result,
-                Err(_) => Error::new(Cause::Unanswered, silence(deadline)),
+                Err(_) => Error::new(ErrorKind::Unanswered, silence(deadline)),
             };
-            let was_sent = error.cause != Cause::Unreached;
+            let was_sent = error.kind != ErrorKind::Unreached;
             // The next member may be dead. So this one stays preferred if it is only busy, or if the call had no time left.
             if !was_sent || deadline.given >= HEAD_START && !is_busy(member) {
                 self.prefer((number + 1) % self.members().len());
@@ -227,11 +228,11 @@ impl Transport {
 
     /// Says what the members have failed with, and that the others were silent until the deadline, if that is given.
     fn unanswered(&self, failed: &[(usize, Error)], deadline: Option<Deadline>) -> Error {
-        let mut reasons: Vec<(String, Vec<&str>)> = Vec::new();
+        let mut reasons: Vec<(Explanation, Vec<&str>)> = Vec::new();
         for (number, member) in self.members().iter().enumerate() {
             let error = failed.iter().find(|(which, _)| *which == number);
             let why = error.map(|(_, error)| error.why.clone());
-            let Some(why) = why.or(deadline.map(silence)) else {
+            let Some(why) = why.or(deadline.map(silence).map(Explanation::from)) else {
                 continue;
             };
             match reasons.iter_mut().find(|(known, _)| *known == why) {
@@ -240,8 +241,9 @@ impl Transport {
             }
         }
         let reasons = reasons.iter();
-        let reasons = reasons.map(|(why, labels)| format!("etcd at {}: {why}", labels.join(", ")));
-        Error::new(Cause::Unanswered, Vec::from_iter(reasons).join("; "))
+        let reasons = reasons
+            .map(|(why, labels)| why.map(|why| format!("etcd at {}: {why}", labels.join(", "))));
+        Error::new(ErrorKind::Unanswered, Explanation::join(reasons))
     }
 
     /// Makes a call to one member. If the token is old, gets another one and calls again: etcd has carried nothing out then.
@@ -265,7 +267,7 @@ impl Transport {
         clusters.ask(|number| self.clone().ask_for_cluster(number).boxed());
         clusters.first_answers(member.number).await;
         if let Some(why) = clusters.refusal(member.number) {
-            return Err(Error::new(Cause::Unreached, why));
+            return Err(Error::new(ErrorKind::Unreached, why));
         }
         let call = |token: &Option<_>| self.exchange(route, member, method, body, token.clone());
         let Some(login) = self
@@ -278,8 +280,9 @@ impl Transport {
         };
         let token = login.token(None, self).await?;
         // Without a token, etcd takes the common name of the client certificate for the user.
-        let is_old =
-            |error: &Error| error.lacks_token() || error.cause == Cause::Denied && token.is_none();
+        let is_old = |error: &Error| {
+            error.lacks_token() || error.kind == ErrorKind::Denied && token.is_none()
+        };
         match call(&token).await {
             Err(error) if is_old(&error) => {
                 let token = login.token(Some(&token), self).await?;
@@ -356,7 +359,7 @@ impl Transport {
                 connections.served();
             }
         });
-        let ended = |_| Err(Error::new(Cause::Unanswered, ENDING));
+        let ended = |_| Err(Error::new(ErrorKind::Unanswered, ENDING));
         answered.await.unwrap_or_else(ended)
     }
 
@@ -411,7 +414,7 @@ mod tests {
     }
 
     /// Sends to members of which the first fails so, or is silent. Returns the last digit of the port of the one that answers.
-    async fn past_first(is_change: bool, first: Option<Cause>) -> Option<char> {
+    async fn past_first(is_change: bool, first: Option<ErrorKind>) -> Option<char> {
         let (transport, deadline) = (three_members(), Deadline::within(Duration::from_secs(2)));
         let call = |member: &Member| {
             let digit = member.label.chars().last().unwrap();
@@ -427,25 +430,32 @@ mod tests {
             true => transport.send(deadline, call).await,
             false => transport.ask(deadline, HEAD_START, call).await,
         };
-        let is_passed_over = first != Some(Cause::Denied);
+        let is_passed_over = first != Some(ErrorKind::Denied);
         assert_eq!(transport.preferred(), usize::from(is_passed_over));
         answer.ok()
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_change_that_may_have_arrived_is_not_sent_again() {
-        assert_eq!(past_first(true, Some(Cause::Unreached)).await, Some('2'));
-        for first in [Some(Cause::Unanswered), Some(Cause::Denied), None] {
+        assert_eq!(
+            past_first(true, Some(ErrorKind::Unreached)).await,
+            Some('2')
+        );
+        for first in [Some(ErrorKind::Unanswered), Some(ErrorKind::Denied), None] {
             assert_eq!(past_first(true, first).await, None, "{first:?}");
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_read_goes_on_to_the_next_member_unless_it_is_refused() {
-        for first in [Some(Cause::Unreached), Some(Cause::Unanswered), None] {
+        for first in [
+            Some(ErrorKind::Unreached),
+            Some(ErrorKind::Unanswered),
+            None,
+        ] {
             assert_eq!(past_first(false, first).await, Some('2'), "{first:?}");
         }
-        assert_eq!(past_first(false, Some(Cause::Denied)).await, None);
+        assert_eq!(past_first(false, Some(ErrorKind::Denied)).await, None);
     }
 
     #[tokio::test(start_paused = true)]

@@ -123,10 +123,9 @@ impl<S: Store> Guarded<S> {
             timeout = deadline.left();
         }
         match key.owner.get() {
-            Some(owner) if !takes_back(&change) => Err(Failure {
-                kind: FailureKind::Changed,
-                message: owner.message(&key.name),
-            }),
+            Some(owner) if !takes_back(&change) => {
+                Err(Failure::new(FailureKind::Changed, owner.message(&key.name)))
+            }
             Some(_) | None => self.store.call(Call::Change(change), timeout).await,
         }
     }

@@ -6,16 +6,10 @@ use openssl::asn1::{Asn1Time, Asn1TimeRef};
 use openssl::x509::{X509, X509KeyUsage};
 use vip_base::calendar::rfc3339;
 
-use crate::cause::Cause;
 use crate::text::shorten;
 
 /// How a refusal begins. HTTP/2 passes on only its text.
 pub(super) const UNFIT: &str = "its CA ";
-
-/// Returns whether a failure says that a server's CA cannot vouch for it.
-pub fn has_unfit_ca(message: &str) -> bool {
-    Cause::Tls.is_in(message) && message.contains(&format!("{UNFIT}'"))
-}
 
 /// Says which CA this is and why it cannot vouch for another certificate now, if that is so.
 pub(super) fn flaw(ca: &X509, now: SystemTime) -> Option<String> {

@@ -1,7 +1,9 @@
 //! Pure: explains why TLS has failed, and what to do about it. It goes by the error's text: HTTP/2 passes on nothing else.
 
+use vip_core::election::cause::Cause;
+
 use super::authority::UNFIT;
-use crate::cause::Cause;
+use crate::explanation::Explanation;
 
 /// How rustls begins what it says about a server's certificate.
 pub(super) const INVALID: &str = "invalid peer certificate: ";
@@ -60,7 +62,7 @@ impl Server {
         said: &str,
         has_ended: bool,
         has_certificate: bool,
-    ) -> Option<String> {
+    ) -> Option<Explanation> {
         let Words {
             name,
             ca,
@@ -141,11 +143,15 @@ impl Server {
         {
             // With TLS 1.3, a server refuses a client only after the handshake. Often the client just sees the connection end.
             let said = said.split(": https://").next().unwrap_or(said);
-            return Some(format!("{said}; if this lasts, {refuses_us}"));
+            let text = format!("{said}; if this lasts, {refuses_us}");
+            return Some(Explanation::from(text).with(Cause::TlsSuspected));
         } else {
             return None;
         };
-        Some(Cause::Tls.message(said, &remedy))
+        let text = format!("TLS: {said}; {remedy}");
+        let mut causes = vec![Cause::Tls { remedy }];
+        causes.extend(has(&[UNFIT]).then_some(Cause::UnfitCa));
+        Some(Explanation { text, causes })
     }
 }
 
@@ -188,11 +194,13 @@ mod tests {
             ),
             (AlertReceived(Alert::InternalError), "see consul's log"),
         ] {
-            let said = Server::Consul
+            let Explanation { text: said, causes } = Server::Consul
                 .explain(&error.to_string(), false, true)
                 .unwrap();
             assert!(said.starts_with("TLS: ") && said.contains(remedy), "{said}");
-            assert!(Cause::Tls.remedy_in(&said).unwrap().contains(remedy));
+            assert!(
+                matches!(&causes[..], [Cause::Tls { remedy: found }] if found.contains(remedy))
+            );
             assert!(!said.contains("Other"), "{said}");
         }
     }
@@ -207,6 +215,18 @@ mod tests {
         let ended = Server::Etcd
             .explain("connection closed", true, false)
             .unwrap();
-        assert!(ended.contains("if this lasts, etcd wants a client certificate"));
+        assert!(
+            ended
+                .text
+                .contains("if this lasts, etcd wants a client certificate")
+        );
+        assert_eq!(ended.causes, [Cause::TlsSuspected]);
+    }
+
+    #[test]
+    fn unfit_ca_is_reported_as_cause() {
+        let error = format!("{INVALID}{UNFIT}'ca' lacks CA:TRUE");
+        let causes = Server::Etcd.explain(&error, false, true).unwrap().causes;
+        assert!(matches!(causes[..], [Cause::Tls { .. }, Cause::UnfitCa]));
     }
 }

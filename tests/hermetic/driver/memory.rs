@@ -306,10 +306,7 @@ impl State {
 }
 
 fn failure(kind: FailureKind) -> Failure {
-    Failure {
-        kind,
-        message: format!("{kind:?}"),
-    }
+    Failure::new(kind, format!("{kind:?}"))
 }
 
 /// A kernel with one interface that is up, and room for one address.

@@ -211,6 +211,7 @@ fn what_is_wrong_is_said() {
             doing: StoreOperation::Standing,
             kind: FailureKind::Unavailable,
             message: "no answer".into(),
+            causes: Vec::new(),
         });
     });
     let mut alone = deaf.clone();

@@ -157,6 +157,7 @@ fn what_keeps_a_host_from_leading_is_dated_from_when_it_came_up() {
             doing: StoreOperation::Joining,
             kind,
             message: message.into(),
+            causes: Vec::new(),
         });
     }
     when(

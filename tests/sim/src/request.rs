@@ -246,9 +246,6 @@ pub fn answer(request: &Request, part: &Part, command: &Command, reply: Reply) -
 }
 
 /// Returns a failure without the store's error message.
-pub const fn failure(kind: FailureKind) -> Failure {
-    Failure {
-        kind,
-        message: String::new(),
-    }
+pub fn failure(kind: FailureKind) -> Failure {
+    Failure::new(kind, String::new())
 }

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use vip_base::lock::lock;
 use vip_core::election::call::{Failure, FailureKind};
+use vip_core::election::cause::Cause;
 use vip_core::election::check::GRACE;
 use vip_core::election::session::SessionId;
 
 use super::ConsulGroup;
 use crate::admin::CheckState;
-use crate::consul::error;
-use crate::consul::refused_check::RefusedCheck;
-use crate::consul::session::{BoundCheck, KeysAtEnd, NewSession, SERF_HEALTH};
+use crate::consul::refused_check::SERF_HEALTH;
+use crate::consul::session::{BoundCheck, KeysAtEnd, NewSession};
 use crate::deadline::Deadline;
 use crate::session_name::process_of;
 use crate::text::shorten;
@@ -94,13 +94,10 @@ impl ConsulGroup {
                 self.sessions().insert(id.clone());
             }
             // The node may come back under another name.
-            Err(failure) if failure.message.contains(error::NO_NODE) => self.forget_session_node(),
+            Err(failure) if failure.has(&Cause::UnknownNode) => self.forget_session_node(),
             // Consul has lost the node. So the answer came from the agent of another node, unless
             // the agent of the lost node still answers.
-            Err(failure)
-                if failure.kind == FailureKind::CheckCritical
-                    && failure.message.contains(&format!("'{SERF_HEALTH}'")) =>
-            {
+            Err(failure) if failure.has(&Cause::CriticalCheck(SERF_HEALTH.to_owned())) => {
                 let reached = match liveness {
                     Some(liveness) => liveness.node(deadline.left()).await,
                     None => None,
@@ -140,8 +137,8 @@ impl ConsulGroup {
     async fn is_check_removed(&self, refusal: &Failure, deadline: Deadline) -> bool {
         let id = self.settings.check_id.as_deref();
         // The servers register `serfHealth` themselves, and no agent lists it.
-        let id =
-            id.filter(|id| *id != SERF_HEALTH && RefusedCheck::is_missing(&refusal.message, id));
+        let id = id
+            .filter(|id| *id != SERF_HEALTH && refusal.has(&Cause::MissingCheck((*id).to_owned())));
         let Some(id) = id else {
             return false;
         };
@@ -166,7 +163,7 @@ impl ConsulGroup {
 
     fn is_refused_for_check(&self, refusal: &Failure) -> bool {
         let id = self.settings.check_id.as_ref();
-        id.is_some_and(|id| RefusedCheck::is_critical(&refusal.message, id))
+        id.is_some_and(|id| refusal.has(&Cause::CriticalCheck(id.clone())))
     }
 
     /// Forgets the node, so that the next session belongs to the node of whichever agent answers.
@@ -190,28 +187,15 @@ impl ConsulGroup {
             let (Some(liveness), Err(failure)) = (liveness, &created) else {
                 return created;
             };
-            // If the check's name is too long for the message, it is not found there. Then there is
-            // just no second attempt.
-            let ours = failure.message.contains(&format!("'{}'", liveness.check()));
-            if !ours || deadline.left() <= CHECK_TRAVELS + LAST_TRY {
+            let is_critical = failure.has(&Cause::CriticalCheck(liveness.check().to_owned()));
+            let is_missing = failure.has(&Cause::MissingCheck(liveness.check().to_owned()));
+            if !(is_critical || is_missing) || deadline.left() <= CHECK_TRAVELS + LAST_TRY {
                 return created;
             }
-            match failure.kind {
-                FailureKind::CheckMissing => {}
-                FailureKind::CheckCritical => {
-                    liveness
-                        .pass_and_update(&self.client, deadline.left())
-                        .await?;
-                }
-                FailureKind::SessionGone
-                | FailureKind::Held
-                | FailureKind::CheckRemoved
-                | FailureKind::CheckPending
-                | FailureKind::LockDelayed
-                | FailureKind::Changed
-                | FailureKind::Denied
-                | FailureKind::Unavailable
-                | FailureKind::Refused => return created,
+            if is_critical {
+                liveness
+                    .pass_and_update(&self.client, deadline.left())
+                    .await?;
             }
             tokio::time::sleep(CHECK_TRAVELS).await;
         }

@@ -287,3 +287,42 @@ fn messages_say_what_we_did_what_came_back_and_what_to_do() {
 fn request(operation: Operation, doing: &str) -> Request {
     Request::get(operation, "x", doing.to_owned())
 }
+
+#[test]
+fn causes_are_read_from_consuls_text_and_not_from_our_message() {
+    let long = "x".repeat(2000);
+    let missing_long = format!("Missing check '{long}' registration");
+    for (words, expected) in [
+        ("No cluster leader", None),
+        ("Permission denied", Some(Cause::NoPermission)),
+        (
+            "rpc error making call: ACL not found",
+            Some(Cause::UnknownToken),
+        ),
+        ("ACL support disabled", Some(Cause::AclDisabled)),
+        ("Missing node registration", Some(Cause::UnknownNode)),
+        (
+            "Check 'db' is in critical state",
+            Some(Cause::CriticalCheck("db".into())),
+        ),
+        (&missing_long, Some(Cause::MissingCheck(long))),
+        (
+            "Invalid Session TTL '1000000', must be between [10s=24h0m0s]",
+            Some(Cause::TtlOutOfRange("10s".into(), "24h0m0s".into())),
+        ),
+        (
+            "failed to set service, index is stale",
+            Some(Cause::StaleIndex),
+        ),
+        (
+            "No required SSL certificate was sent",
+            Some(Cause::TlsSuspected),
+        ),
+    ] {
+        let doing = "create session 'TLS: ACL not found'".to_owned();
+        let request = Request::put(Operation::CreateSession, "session/create", None, doing);
+        let status = StatusCode::INTERNAL_SERVER_ERROR;
+        let failure = classify(&request, status, words.as_bytes(), &"http://h").unwrap_err();
+        assert_eq!(failure.causes, Vec::from_iter(expected), "{words}");
+    }
+}

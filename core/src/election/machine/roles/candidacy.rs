@@ -155,12 +155,12 @@ impl Candidacy {
         let most = GroupRead::MAX_CANDIDATES;
         match self.left_out {
             false => Ok(Answer::Done),
-            true => Err(Failure {
-                kind: FailureKind::Refused,
-                message: format!(
+            true => Err(Failure::new(
+                FailureKind::Refused,
+                format!(
                     "{most} other hosts take part in this group, and no more can; take hosts out of it"
                 ),
-            }),
+            )),
         }
     }
 

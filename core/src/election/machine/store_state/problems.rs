@@ -6,6 +6,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use crate::election::call::{Answer, Failure, FailureKind};
@@ -35,6 +36,7 @@ impl StoreProblems {
             doing,
             kind,
             message,
+            causes: Vec::new(),
         };
         self.current.insert(doing, trouble);
     }
@@ -70,13 +72,18 @@ impl StoreProblems {
             | FailureKind::Denied
             | FailureKind::Unavailable
             | FailureKind::Refused => {
-                let Failure { kind, message } = failure.clone();
+                let Failure {
+                    kind,
+                    message,
+                    causes,
+                } = failure.clone();
                 self.current.insert(
                     doing,
                     StoreProblem {
                         doing,
                         kind,
                         message,
+                        causes,
                     },
                 );
             }

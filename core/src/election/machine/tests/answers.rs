@@ -7,10 +7,7 @@ use crate::election::lock::{LockRead, LockState, NotALock};
 use crate::election::session::SessionId;
 
 pub(crate) fn failure(kind: FailureKind) -> Failure {
-    Failure {
-        kind,
-        message: format!("{kind:?}"),
-    }
+    Failure::new(kind, format!("{kind:?}"))
 }
 
 fn read(index: u64, state: LockState) -> LockRead {
