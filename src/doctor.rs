@@ -30,6 +30,7 @@ pub(crate) mod restart;
 mod series;
 mod service;
 mod speed;
+mod subject;
 pub(crate) mod verdict;
 mod witness;
 
@@ -39,7 +40,7 @@ use thiserror::Error;
 use vip_store::access::Endpoint;
 
 use self::examine::Examination;
-use self::report::{Findings, Report};
+use self::report::{Findings, Report, Subject};
 use crate::config::{Config, ProbeTarget, Problems};
 use crate::daemon::store::{AccessError, AdminClient};
 use crate::follow::Source;
@@ -122,7 +123,7 @@ pub(crate) fn judge_failed_starts(failures: &[String]) -> Vec<report::Finding> {
                 "{starts}; to let it read a password or a key, install the drop-in secrets.conf"
             )
         };
-        findings.problem("service", failure, remedy);
+        findings.problem(Subject::Service, failure, remedy);
     }
     findings.done()
 }
@@ -131,7 +132,7 @@ pub(crate) fn judge_failed_starts(failures: &[String]) -> Vec<report::Finding> {
 pub(crate) fn judge_stopped(services: &[crate::status::verdict::Reason]) -> Vec<report::Finding> {
     let mut findings = Findings::of(None);
     for service in services {
-        findings.problem("service", &service.what, &service.remedy);
+        findings.problem(Subject::Service, &service.what, &service.remedy);
     }
     findings.done()
 }

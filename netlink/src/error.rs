@@ -70,7 +70,7 @@ pub enum Error {
         /// What was being done.
         operation: Operation,
         /// What the kernel lacks.
-        missing: &'static str,
+        missing: KernelFeature,
     },
     /// Somebody has removed the nftables table of [`crate::Fence`], or changed it.
     #[error("{operation}: somebody has removed or changed the nftables table vip-elector")]
@@ -135,6 +135,20 @@ impl Error {
             _ => Self::Refused { operation, source },
         }
     }
+}
+
+/// A kernel feature that the fence needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum KernelFeature {
+    /// nf_tables itself. Unlike its parts, it is a module that can be loaded.
+    #[error("nf_tables (CONFIG_NF_TABLES)")]
+    NfTables,
+    /// The address families of the fence's tables.
+    #[error("nf_tables for IPv4, IPv6 or ARP (CONFIG_NF_TABLES_IPV4, _IPV6, _ARP)")]
+    Families,
+    /// Set elements whose timeout a rule can renew.
+    #[error("sets of nf_tables whose timeouts a rule can renew (Linux 4.18, CONFIG_NF_TABLES_SET)")]
+    SetTimeouts,
 }
 
 /// The step that was being done. Interfaces are given by name.

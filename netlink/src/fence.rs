@@ -27,13 +27,13 @@ use std::{io, iter};
 
 use elements::Elements;
 use renewal::Renewals;
-use ruleset::{Entry, TIMEOUTS, lacks, no_socket, unchecked};
+use ruleset::{Entry, lacks, no_socket, unchecked};
 pub use ruleset::{Ruleset, delete_empty_fence, fenced_addresses};
 use steps::Purpose;
 use tokio::time::{sleep, timeout};
 use watch::{Change, Watch};
 
-use crate::error::{Error, Operation};
+use crate::error::{Error, KernelFeature, Operation};
 use crate::link::Link;
 
 /// How often the fence is looked at for what no notification tells.
@@ -291,5 +291,5 @@ fn try_element(ruleset: &Ruleset, renewals: &Renewals) -> Result<(), Error> {
     let passes = trial::passes(&ruleset.commits, renewals).map_err(unchecked)?;
     passes
         .then_some(())
-        .ok_or_else(|| lacks(Operation::OpenFence, TIMEOUTS))
+        .ok_or_else(|| lacks(Operation::OpenFence, KernelFeature::SetTimeouts))
 }

@@ -52,7 +52,7 @@ pub use announce::Announcer;
 pub use changes::Changes;
 pub use claim::Claim;
 pub use connections::{Connection, Connections};
-pub use error::{Error, Operation};
+pub use error::{Error, KernelFeature, Operation};
 pub use fence::Fence;
 pub use flags::interface_flags;
 pub use forwarded::list_forwarded;

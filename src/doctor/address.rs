@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use vip_core::election::target::Blocker;
 
-use super::report::Findings;
+use super::report::{Findings, Subject};
 use super::{AS_ROOT, DaemonProcess};
 use crate::config::Vip;
 
@@ -91,12 +91,12 @@ fn judge_link(facts: &Facts, findings: &mut Findings) {
     let interface = &facts.vip.interface;
     match &facts.blocker {
         Some(Blocker::InterfaceMissing) => findings.problem(
-            "interface",
+            Subject::Interface,
             format!("there is no interface {interface}"),
             "ip link lists them; name the right one in the file",
         ),
         Some(Blocker::InterfaceDown) => findings.problem(
-            "interface",
+            Subject::Interface,
             format!("{interface} is down, or has no carrier: this host cannot lead"),
             format!("ip link set {interface} up, and look at the cable"),
         ),
@@ -107,14 +107,14 @@ fn judge_link(facts: &Facts, findings: &mut Findings) {
             if !facts.ethernet =>
         {
             findings.warning(
-                "interface",
+                Subject::Interface,
                 format!(
                     "{interface} is no Ethernet interface: nobody can be told where the address is"
                 ),
                 "name the one that the clients are on",
             );
         }
-        Some(_) | None => findings.ok("interface", format!("{interface} is up")),
+        Some(_) | None => findings.ok(Subject::Interface, format!("{interface} is up")),
     }
 }
 
@@ -131,16 +131,16 @@ fn judge_network(facts: &Facts, findings: &mut Findings) {
     let elsewhere = facts.networks.iter().find(|own| !is_here(own));
     match (here, elsewhere.filter(|_| facts.ethernet)) {
         (Some(own), _) if is_edge(*address, own.prefix) => findings.problem(
-            "network",
+            Subject::Network,
             format!("{address} is the network's own or broadcast address in {}/{}", own.address, own.prefix),
             "choose another virtual IP",
         ),
         (Some(own), _) => findings.ok(
-            "network",
+            Subject::Network,
             format!("{address}/{prefix} is in the network of {}/{}", own.address, own.prefix),
         ),
         (None, Some(own)) => findings.problem(
-            "network",
+            Subject::Network,
             format!(
                 "{address} is in the network of {}/{} on {}, and not on {interface}",
                 own.address, own.prefix, own.interface
@@ -148,22 +148,22 @@ fn judge_network(facts: &Facts, findings: &mut Findings) {
             format!("write interface: {}, or another ip", own.interface),
         ),
         (None, None) if !facts.ethernet => findings.ok(
-            "network",
+            Subject::Network,
             format!("{address} stands alone on {interface}: its clients come by routes of others"),
         ),
         (None, None) if facts.routed => findings.ok(
-            "network",
+            Subject::Network,
             format!("this host reaches the network of {address}/{prefix} while it has that"),
         ),
         (None, None) => findings.warning(
-            "network",
+            Subject::Network,
             format!("no address of {interface} is in the network of {address}/{prefix}"),
             format!("see that ip, netmask and interface are meant like that; {interface} needs a route to its clients"),
         ),
     }
     if here.is_none() && address.is_ipv4() && facts.arp_ignore == Some(2) {
         findings.problem(
-            "kernel",
+            Subject::Kernel,
             format!("{interface} answers ARP only for networks that it has an address in (arp_ignore=2)"),
             format!("give {interface} an address in the network of {address}, or sysctl -w net.ipv4.conf.{interface}.arp_ignore=1"),
         );
@@ -181,7 +181,7 @@ fn judge_carried(facts: &Facts, findings: &mut Findings) {
     }
     if let (Ok(None), Some(who)) = (&facts.daemon, &facts.claimed_by) {
         return findings.problem(
-            "address",
+            Subject::Address,
             format!("{address} is another vip-elector's on this host ({who}), which runs with another configuration"),
             "stop that one, or take the address out of one of the two configurations",
         );
@@ -197,28 +197,28 @@ fn judge_carried(facts: &Facts, findings: &mut Findings) {
     match (carried.ours, &facts.daemon) {
         (Some(false), _) => judge_foreign(facts, carried, findings),
         (None, _) => findings.unknown(
-            "address",
+            Subject::Address,
             format!("{address} is on {place}, and it is not known who put it there"),
             AS_ROOT,
         ),
         (Some(true), Ok(Some(pid))) if place == interface && may_lead => {
             findings.ok(
-                "address",
+                Subject::Address,
                 format!("{address} is on {interface}, held by process {pid}"),
             );
         }
         (Some(true), Ok(Some(_))) => findings.warning(
-            "address",
+            Subject::Address,
             format!("{address} is on {place}, and this host does not lead"),
             "look again: the daemon takes it off",
         ),
         (Some(true), Ok(None)) => findings.warning(
-            "address",
+            Subject::Address,
             format!("{address} is on {place}, left by a vip-elector that no longer runs"),
             "the kernel takes it off within seconds, unless --kernel-lease=off",
         ),
         (Some(true), Err(why)) => findings.unknown(
-            "address",
+            Subject::Address,
             format!("{address} is on {place}, and whether its daemon runs is not known: {why}"),
             AS_ROOT,
         ),
@@ -237,12 +237,12 @@ fn judge_foreign(facts: &Facts, carried: &VipCopy, findings: &mut Findings) {
     };
     match own_address_reason(facts, carried) {
         Some(why) => findings.problem(
-            "address",
+            Subject::Address,
             format!("{address} is this host's own address ({why}), and can be no virtual IP: {result}"),
             "choose another virtual IP, and write it into the file as ip",
         ),
         None => findings.problem(
-            "address",
+            Subject::Address,
             format!(
                 "{address} is on {interface} already, and vip-elector did not put it there: {result}"
             ),
@@ -258,14 +258,14 @@ fn judge_copy(facts: &Facts, copy: &VipCopy, findings: &mut Findings) {
     let interface = &copy.interface;
     match own_address_reason(facts, copy) {
         Some(why) => findings.problem(
-            "address",
+            Subject::Address,
             format!(
                 "{address} is this host's own address on {interface} ({why}): it stays there when another host leads"
             ),
             "choose another virtual IP, and write it into the file as ip",
         ),
         None => findings.warning(
-            "address",
+            Subject::Address,
             format!(
                 "{address} is on {interface}, too, where somebody else has put it: it stays there when another host leads"
             ),
@@ -298,17 +298,17 @@ fn judge_absent(facts: &Facts, findings: &mut Findings) {
     } = &facts.vip;
     match (&facts.leader, facts.answers) {
         (None, Some(true)) => judge_answer(facts, findings),
-        (None, Some(false)) => findings.ok("address", format!("nobody has {address}")),
+        (None, Some(false)) => findings.ok(Subject::Address, format!("nobody has {address}")),
         (Some((leader, true)), _) => findings.problem(
-            "address",
+            Subject::Address,
             format!("this host leads as {leader}, and does not have the address {address}"),
             "`vip-elector status` says if another machine has it; else reload the daemon, or look at its log",
         ),
         (Some((leader, false)), _) => findings.ok(
-            "address",
+            Subject::Address,
             format!("{address} is {leader}'s, and not on {interface}"),
         ),
-        (None, None) => findings.ok("address", format!("{address} is not on {interface}")),
+        (None, None) => findings.ok(Subject::Address, format!("{address} is not on {interface}")),
     }
 }
 
@@ -317,14 +317,14 @@ fn judge_answer(facts: &Facts, findings: &mut Findings) {
     let address = facts.vip.address;
     match &facts.lost_leader {
         Some(lost) => findings.warning(
-            "address",
+            Subject::Address,
             format!("{address} answers: {lost}, whose session has ended, may still lead"),
             format!(
                 "look again when the lock has a holder; if {lost} is off, see who has the address: ping -c1 {address}; ip neighbour show {address}"
             ),
         ),
         None => findings.problem(
-            "address",
+            Subject::Address,
             format!("nobody leads, and somebody on the network has {address}"),
             format!(
                 "see who: ping -c1 {address}; ip neighbour show {address}; if it is a host of this group, compare trigger-key; where it is that \
@@ -344,7 +344,7 @@ fn judge_rivals(facts: &Facts, findings: &mut Findings) {
     if !carried.any(|carried| own_address_reason(facts, carried).is_some()) {
         for (file, line) in &facts.named_in {
             findings.problem(
-                "rivals",
+                Subject::Rivals,
                 format!("{file} line {line} names {address}: another program would add it, too"),
                 "where it is this host's own address, choose another virtual IP; else take the line out: no host may have \
                  the address but the leader",
@@ -353,7 +353,7 @@ fn judge_rivals(facts: &Facts, findings: &mut Findings) {
     }
     if !facts.unread.is_empty() {
         findings.unknown(
-            "rivals",
+            Subject::Rivals,
             format!(
                 "{} cannot be read, and may name {address}",
                 facts.unread.join(", ")
@@ -363,11 +363,11 @@ fn judge_rivals(facts: &Facts, findings: &mut Findings) {
     }
     match facts.configured_by {
         Some(program @ "systemd-networkd") => findings.ok(
-            "rivals",
+            Subject::Rivals,
             format!("{program} manages {interface}; its networkctl reconfigure takes the address off, and the daemon puts it back"),
         ),
         Some(program) => findings.ok(
-            "rivals",
+            Subject::Rivals,
             format!(
                 "{program} manages {interface}; its nmcli device reapply takes the address off, and the daemon puts it back; \
                  taking the connection down moves the address, so drain this host first"
@@ -383,12 +383,12 @@ fn judge_settings(facts: &Facts, findings: &mut Findings) {
     } = &facts.vip;
     match facts.arp_ignore.filter(|_| address.is_ipv4()) {
         Some(8..) => findings.problem(
-            "kernel",
+            Subject::Kernel,
             format!("{interface} answers no ARP (arp_ignore=8): nobody would find {address}"),
             format!("sysctl -w net.ipv4.conf.{interface}.arp_ignore=1, and that of all"),
         ),
         None if address.is_ipv4() => findings.unknown(
-            "kernel",
+            Subject::Kernel,
             format!("whether {interface} answers ARP cannot be read"),
             format!("see that it does: sysctl net.ipv4.conf.{interface}.arp_ignore"),
         ),
@@ -396,7 +396,7 @@ fn judge_settings(facts: &Facts, findings: &mut Findings) {
     }
     if facts.blocker == Some(Blocker::Ipv6Disabled) {
         findings.problem(
-            "kernel",
+            Subject::Kernel,
             format!("{interface} has no IPv6 (disable_ipv6=1)"),
             format!("sysctl -w net.ipv6.conf.{interface}.disable_ipv6=0"),
         );

@@ -7,7 +7,7 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use super::report::Findings;
+use super::report::{Findings, Subject};
 
 /// How the agent was started.
 #[derive(Clone, Debug, Default)]
@@ -23,16 +23,16 @@ pub(crate) fn judge(facts: &Facts, vips: &[IpAddr], findings: &mut Findings) {
     let unread = facts.files.iter().find(|(_, text)| text.is_none());
     let remedy = "set bind_addr to this host's own address in its configuration";
     if is_told(facts) {
-        findings.ok("agent", "the agent was told its address");
+        findings.ok(Subject::Agent, "the agent was told its address");
     } else if let Some((file, _)) = unread {
         findings.unknown(
-            "agent",
+            Subject::Agent,
             format!("{file} cannot be read: it may or may not set the agent's address"),
             format!("see that it does, or {remedy}"),
         );
     } else if let Some(vip) = vips.iter().find(|vip| is_private(vip)) {
         findings.warning(
-            "agent",
+            Subject::Agent,
             format!(
                 "the agent looks for its address when it starts, and refuses to start, or takes {vip}, while this host has that"
             ),

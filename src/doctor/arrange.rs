@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::mem;
 
 use super::finding::{Finding, Level};
+use super::subject::Subject;
 use crate::operate::{FEW, NAMED, listed, without_numbers};
 
 /// Findings that concern the same groups.
@@ -15,7 +16,7 @@ pub(super) struct Section<'a> {
 }
 
 /// The key shared by findings that differ only in their group and in numbers, such as the address.
-type Kind = (Level, &'static str, String);
+type Kind = (Level, Subject, String);
 
 impl Section<'_> {
     pub(super) fn heading(&self) -> String {

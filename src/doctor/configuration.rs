@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use vip_store::access::Endpoint;
 
-use super::report::Findings;
+use super::report::{Findings, Subject};
 use crate::config::{Config, Problems};
 use crate::daemon::OpenFiles;
 use crate::status::GroupReport;
@@ -16,18 +16,18 @@ pub(super) fn judge(config: &Config, mistakes: Option<&Problems>, findings: &mut
         .flat_map(|all| all.lines())
     {
         findings.problem(
-            "configuration",
+            Subject::Configuration,
             mistake,
             "correct the file, then reload the daemon: until then, it does not start, or goes on with what it has read \
              before; the group of the file was not checked",
         );
     }
     if config.all_warnings().next().is_none() && mistakes.is_none() {
-        findings.ok("configuration", "it can be used");
+        findings.ok(Subject::Configuration, "it can be used");
     }
     for warning in config.all_warnings() {
         findings.warning(
-            "configuration",
+            Subject::Configuration,
             warning,
             "vip-elector check-config --config=FILE shows where each value comes from",
         );
@@ -42,7 +42,7 @@ pub(super) fn judge_loading(
 ) {
     if let Some(refused) = daemon.and_then(|daemon| daemon.refused_reload.as_ref()) {
         findings.problem(
-            "configuration",
+            Subject::Configuration,
             format!("the daemon has refused its last reload: {}", refused.why),
             "correct that, then reload or restart it: until then, an earlier configuration is in force",
         );
@@ -50,7 +50,7 @@ pub(super) fn judge_loading(
     // A unit has its own limit, which this process does not know.
     if let (None, Err(too_few)) = (daemon, OpenFiles::of(config).check()) {
         findings.warning(
-            "open files",
+            Subject::OpenFiles,
             format!("with the limits of this shell, the daemon would not start: {too_few}"),
             "under systemd, the limit of the unit counts: systemctl show --property=LimitNOFILE UNIT",
         );
@@ -71,7 +71,7 @@ pub(super) fn judge_endpoints(config: &Config, findings: &mut Findings) {
     for address in endpoints.filter(|address| elected.contains(address)) {
         let store = config.store.name();
         findings.warning(
-            store,
+            config.store.into(),
             format!("{store} is asked at {address}, the very address that is elected: when its host is lost, so is this way to elect another"),
             "name the hosts' own addresses in dcs-endpoints",
         );

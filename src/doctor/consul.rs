@@ -10,7 +10,7 @@ use vip_store::admin::{Check, CheckState};
 use vip_store::consul::probe::{AgentSettings, CheckSettings, Token, Verdict};
 use vip_store::consul::{GOES_WITHOUT_TOKEN, RefusedCheck};
 
-use super::report::Findings;
+use super::report::{Findings, Subject};
 use crate::config::duration::{self, Go};
 use crate::health::Warning;
 use crate::status::GroupReport;
@@ -131,7 +131,7 @@ pub(super) fn judge(
         return;
     }
     if let Some(count @ 3..) = facts.peers {
-        findings.ok("servers", format!("consul has {count} servers"));
+        findings.ok(Subject::Servers, format!("consul has {count} servers"));
     }
     if judge_token(facts, findings) {
         for right in &facts.rights {
@@ -151,7 +151,7 @@ pub(super) fn judge(
 /// Warns that Consul was asked without vip-manager's token, because only that works.
 pub(super) fn warn_of_unused_token(findings: &mut Findings) {
     let (what, remedy) = GOES_WITHOUT_TOKEN;
-    findings.warning("token", what, remedy);
+    findings.warning(Subject::Token, what, remedy);
 }
 
 fn judge_endpoint(one: &Endpoint, reached: bool, wanted: &Wanted, findings: &mut Findings) {
@@ -163,29 +163,29 @@ fn judge_endpoint(one: &Endpoint, reached: bool, wanted: &Wanted, findings: &mut
     } = one;
     match answer {
         Err(why) if why.has(&Cause::OtherCluster) => findings.problem(
-            "consul",
+            Subject::Consul,
             why,
             "name the agents of one cluster only: each cluster would elect a leader of its own",
         ),
         Err(why) if reached => findings.warning(
-            "consul",
+            Subject::Consul,
             why,
             format!("{label} is no help when the others fail: start it, or leave it out"),
         ),
-        Err(why) if why.causes.iter().any(Cause::may_be_tls) => findings.problem("consul", why, "the agent runs there: correct the settings for TLS"),
+        Err(why) if why.causes.iter().any(Cause::may_be_tls) => findings.problem(Subject::Consul, why, "the agent runs there: correct the settings for TLS"),
         Err(why) => findings.problem(
-            "consul",
+            Subject::Consul,
             why,
             "start the agent, or name the right address, with --addr or dcs-endpoints",
         ),
         Ok(None) => findings.problem(
-            "consul",
+            Subject::Consul,
             format!("{label} answers, and knows of no raft leader"),
             "no host can take over until the servers have elected one, so do not stop or restart any vip-elector: \
              consul operator raft list-peers",
         ),
         Ok(Some(leader)) if *took > wanted.longest_answer / 2 => findings.warning(
-            "consul",
+            Subject::Consul,
             format!(
                 "{label} answers after {} ms, and a leader loses its address after {} ms; the raft leader is {leader}",
                 took.as_millis(),
@@ -194,7 +194,7 @@ fn judge_endpoint(one: &Endpoint, reached: bool, wanted: &Wanted, findings: &mut
             "find out why consul is slow, or raise --lock-delay",
         ),
         Ok(Some(leader)) => findings.ok(
-            "consul",
+            Subject::Consul,
             format!(
                 "{label} answers within {} ms, the raft leader is {leader}",
                 took.as_millis() + 1
@@ -203,7 +203,7 @@ fn judge_endpoint(one: &Endpoint, reached: bool, wanted: &Wanted, findings: &mut
     }
     if *local == Some(false) && answer.is_ok() {
         findings.warning(
-            "consul",
+            Subject::Consul,
             format!("{label} is not on this host"),
             "sessions and checks belong to the node of the agent that is asked: run an agent on each host, and \
              name that one",
@@ -216,7 +216,7 @@ fn judge_token(facts: &Facts, findings: &mut Findings) -> bool {
     match &facts.token {
         Err(_) | Ok(Some(_)) if facts.lacks_daemons_token => {
             findings.unknown(
-                "token",
+                Subject::Token,
                 "consul wants a token, and the doctor was given none: the rights of the daemon's token are not known",
                 GIVE_TOKEN,
             );
@@ -224,21 +224,24 @@ fn judge_token(facts: &Facts, findings: &mut Findings) -> bool {
         }
         Err(failure) => {
             findings.problem(
-                "token",
+                Subject::Token,
                 failure,
                 "give it a token that this cluster knows, with --token-file",
             );
             false
         }
         Ok(None) => {
-            findings.ok("token", "consul has no ACL, everybody may do everything");
+            findings.ok(
+                Subject::Token,
+                "consul has no ACL, everybody may do everything",
+            );
             false
         }
         Ok(Some(Token {
             expiration_time: Some(end),
         })) if !facts.token_from_file => {
             findings.warning(
-                "token",
+                Subject::Token,
                 format!("consul knows the token, until {end}"),
                 "keep it in a file, and name that with --token-file: it is read again when it changes",
             );
@@ -248,7 +251,7 @@ fn judge_token(facts: &Facts, findings: &mut Findings) -> bool {
             expiration_time: Some(end),
         })) => {
             findings.ok(
-                "token",
+                Subject::Token,
                 format!(
                     "consul knows the token, until {end}; its file is read again when it changes"
                 ),
@@ -258,7 +261,7 @@ fn judge_token(facts: &Facts, findings: &mut Findings) -> bool {
         Ok(Some(Token {
             expiration_time: None,
         })) => {
-            findings.ok("token", "consul knows the token");
+            findings.ok(Subject::Token, "consul knows the token");
             true
         }
     }
@@ -272,9 +275,9 @@ fn judge_right(right: &Right, findings: &mut Findings) {
         vital,
     } = right;
     match verdict {
-        Verdict::Allowed => findings.ok("acl", rule),
+        Verdict::Allowed => findings.ok(Subject::Acl, rule),
         Verdict::Unknown(why) => findings.unknown(
-            "acl",
+            Subject::Acl,
             format!("{rule}: {why}"),
             "vip-elector acl-policy prints all rules",
         ),
@@ -282,9 +285,9 @@ fn judge_right(right: &Right, findings: &mut Findings) {
             let what = format!("the token lacks {rule}. {without}");
             let remedy = "add the rule to its policy; vip-elector acl-policy prints all of them";
             if *vital {
-                findings.problem("acl", what, remedy);
+                findings.problem(Subject::Acl, what, remedy);
             } else {
-                findings.warning("acl", what, remedy);
+                findings.warning(Subject::Acl, what, remedy);
             }
         }
     }
@@ -296,7 +299,7 @@ fn judge_ttl(bounds: Option<&(String, String)>, ttl: Duration, findings: &mut Fi
     });
     let Some((least, most)) = read else {
         findings.unknown(
-            "ttl",
+            Subject::Ttl,
             "the servers did not say which TTL a session may have",
             "see session_ttl_min in their configuration",
         );
@@ -305,10 +308,10 @@ fn judge_ttl(bounds: Option<&(String, String)>, ttl: Duration, findings: &mut Fi
     let (shown, least_shown, most_shown) = (Go(ttl), Go(least), Go(most));
     if (least..=most).contains(&ttl) {
         let taken = format!("--ttl={shown}, and the servers take {least_shown} to {most_shown}");
-        findings.ok("ttl", taken);
+        findings.ok(Subject::Ttl, taken);
     } else {
         findings.problem(
-            "ttl",
+            Subject::Ttl,
             format!("the servers refuse --ttl={shown}: they take {least_shown} to {most_shown}"),
             match ttl < least {
                 true => {
@@ -325,27 +328,27 @@ fn judge_agent(agent: &Result<AgentSettings, Failure>, findings: &mut Findings) 
         Ok(agent) => agent,
         Err(failure) => {
             let remedy = "what the agent's files say is not looked at; see that leave_on_terminate is false there";
-            return findings.unknown("agent", failure, remedy);
+            return findings.unknown(Subject::Agent, failure, remedy);
         }
     };
     let AgentSettings { node, version, .. } = agent;
-    findings.ok("agent", format!("node {node}, consul {version}"));
+    findings.ok(Subject::Agent, format!("node {node}, consul {version}"));
     match agent.leaves_on_terminate {
         Some(true) => findings.warning(
-            "agent",
+            Subject::Agent,
             "the agent leaves the cluster when it is stopped, and takes its sessions along: its restart is a failover",
             "set leave_on_terminate = false in its configuration",
         ),
-        Some(false) => findings.ok("agent", "leave_on_terminate is false"),
+        Some(false) => findings.ok(Subject::Agent, "leave_on_terminate is false"),
         None => findings.unknown(
-            "agent",
+            Subject::Agent,
             "the agent does not say whether it leaves when it is stopped",
             "see that leave_on_terminate is false in its configuration",
         ),
     }
     if agent.server {
         findings.ok(
-            "agent",
+            Subject::Agent,
             "the agent is a server: a crash of this host costs an election of consul's, too",
         );
     }
@@ -362,7 +365,7 @@ fn judge_check(
         Ok(Some(check)) => check,
         Ok(None) if matches!(facts.token, Ok(None)) => {
             return findings.problem(
-                "check",
+                Subject::Check,
                 format!("the agent has no check with the id '{id}'"),
                 "register it there, or correct --check-id, which is a check's id, not its name: curl \
                  localhost:8500/v1/agent/checks lists them",
@@ -370,11 +373,11 @@ fn judge_check(
         }
         Ok(None) if facts.lacks_daemons_token => {
             let what = format!("check '{id}' is not visible without a token");
-            return findings.unknown("check", what, GIVE_TOKEN);
+            return findings.unknown(Subject::Check, what, GIVE_TOKEN);
         }
         Ok(None) => {
             return findings.problem(
-                "check",
+                Subject::Check,
                 format!("the agent has no check with the id '{id}', or the token may not read it"),
                 "if the id is right, let the token read the check's service; --check-id is a check's id, not its name: \
                  curl localhost:8500/v1/agent/checks",
@@ -385,25 +388,27 @@ fn judge_check(
                 true => "to see its state here, let the token read the check's service",
                 false => "see what is said of consul above",
             };
-            return findings.unknown("check", failure, remedy);
+            return findings.unknown(Subject::Check, failure, remedy);
         }
     };
     match check.state {
-        CheckState::Passing => findings.ok("check", format!("check '{id}' passes")),
+        CheckState::Passing => findings.ok(Subject::Check, format!("check '{id}' passes")),
         CheckState::Warning => match Warning::of(check, is_script) {
             Warning {
                 what,
                 is_failure: true,
                 ..
             } => findings.problem(
-                "check",
+                Subject::Check,
                 format!("{what}: this host leads only while no other passes"),
                 "mend what the script tests; if that is no failure, let the script exit with 0",
             ),
-            Warning { what, .. } => findings.ok("check", format!("{what}; that moves no address")),
+            Warning { what, .. } => {
+                findings.ok(Subject::Check, format!("{what}; that moves no address"))
+            }
         },
         CheckState::Critical => findings.problem(
-            "check",
+            Subject::Check,
             match check.output.trim() {
                 "" => format!("check '{id}' is critical, and prints nothing"),
                 output => format!("check '{id}' is critical: {output}"),
@@ -416,7 +421,7 @@ fn judge_check(
     match settings {
         Some(settings) => judge_definition(id, settings, findings),
         None => findings.unknown(
-            "check",
+            Subject::Check,
             format!("how often check '{id}' runs is not known here"),
             "a failure is noticed after its interval and its timeout: 2s and 1s are good values",
         ),
@@ -426,15 +431,15 @@ fn judge_check(
 fn judge_maintenance(health: &Result<Health, Failure>, findings: &mut Findings) {
     match health {
         Ok(Health::Good | Health::Unknown | Health::Stale | Health::Drained) => {
-            findings.ok("maintenance", "none is on")
+            findings.ok(Subject::Maintenance, "none is on")
         }
         Ok(Health::Bad(why) | Health::Failing { reason: why, .. }) => findings.warning(
-            "maintenance",
+            Subject::Maintenance,
             format!("{why}: this host does not lead"),
             "consul maint shows what is on, and consul maint -disable ends it",
         ),
         Err(failure) => findings.unknown(
-            "maintenance",
+            Subject::Maintenance,
             failure,
             "consul maint shows whether this host is in maintenance",
         ),
@@ -444,7 +449,10 @@ fn judge_maintenance(health: &Result<Health, Failure>, findings: &mut Findings) 
 fn judge_definition(id: &str, settings: &CheckSettings, findings: &mut Findings) {
     let read = |text: &str| duration::parse(text).ok().filter(|time| !time.is_zero());
     let Some(interval) = read(&settings.interval) else {
-        return findings.ok("check", format!("check '{id}' does not run by itself"));
+        return findings.ok(
+            Subject::Check,
+            format!("check '{id}' does not run by itself"),
+        );
     };
     let timeout = read(&settings.timeout).unwrap_or(CHECK_TIMEOUT);
     let within = interval + timeout;
@@ -455,13 +463,13 @@ fn judge_definition(id: &str, settings: &CheckSettings, findings: &mut Findings)
     );
     if within > SLOW_CHECK {
         let remedy = "shorten interval and timeout in its definition: 2s and 1s are good values";
-        findings.warning("check", noticed, remedy);
+        findings.warning(Subject::Check, noticed, remedy);
     } else {
-        findings.ok("check", noticed);
+        findings.ok(Subject::Check, noticed);
     }
     if settings.status != "passing" {
         findings.warning(
-            "check",
+            Subject::Check,
             format!("check '{id}' is critical from the agent's start until it has run once"),
             "write status = \"passing\" into its definition, so that a restart of the agent is no failover",
         );

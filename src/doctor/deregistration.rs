@@ -2,7 +2,7 @@
 
 use super::acl;
 use super::consul::Facts;
-use super::report::Findings;
+use super::report::{Findings, Subject};
 
 /// Adds a finding where Consul has ACLs and may be new enough. No request shows the rights of that token.
 pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
@@ -12,7 +12,7 @@ pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
     }
     let rule = acl::agent_rule(agent.map_or("NODE", |agent| &agent.node));
     findings.unknown(
-        "agent",
+        Subject::Agent,
         "from consul 1.15 on, the agent deregisters the service vip-elector with its own token, whose rights cannot be seen here",
         format!("see that acl.tokens.agent has {rule}, or a daemon that has stopped stays in the catalog"),
     );

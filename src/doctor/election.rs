@@ -4,7 +4,7 @@ use vip_core::election::call::{Failure, FailureKind};
 use vip_core::election::lock::LockState;
 use vip_store::admin::{READ_SESSIONS, RegularKey, TriggerKey};
 
-use super::report::Findings;
+use super::report::{Findings, Subject};
 use crate::operate::GroupView;
 use crate::status::leader::{Asker, who_leads};
 use crate::status::reported::Reported;
@@ -126,7 +126,7 @@ pub(crate) fn judge(facts: &Facts, findings: &mut Findings) {
     judge_lock(facts, findings);
     if facts.daemon.as_ref().is_some_and(|daemon| daemon.drained) {
         findings.warning(
-            "drain",
+            Subject::Drain,
             "this host is drained, and does not lead",
             "to end that: vip-elector resume, with the same flags",
         );
@@ -137,7 +137,7 @@ pub(crate) fn judge(facts: &Facts, findings: &mut Findings) {
             judge_vouching(facts, candidates, findings);
         }
         Err(failure) => findings.unknown(
-            "candidates",
+            Subject::Candidates,
             failure,
             format!("see what is said of the {} above", wording::store().account),
         ),
@@ -148,11 +148,11 @@ fn judge_lock(facts: &Facts, findings: &mut Findings) {
     let (key, store) = (&facts.key, wording::store());
     let (found, node) = match &facts.lock {
         Err(failure) if facts.lacks_daemons_token && failure.kind == FailureKind::Denied => {
-            return findings.unknown("lock", failure, store.give_credentials);
+            return findings.unknown(Subject::Lock, failure, store.give_credentials);
         }
         Err(failure) => {
             return findings.problem(
-                "lock",
+                Subject::Lock,
                 failure,
                 format!(
                     "see what is said of {} and of the {} above",
@@ -168,7 +168,7 @@ fn judge_lock(facts: &Facts, findings: &mut Findings) {
             _,
         )) => {
             return findings.ok(
-                "lock",
+                Subject::Lock,
                 format!("{key} is not there yet, the daemon makes it"),
             );
         }
@@ -181,7 +181,7 @@ fn judge_lock(facts: &Facts, findings: &mut Findings) {
     }) = &found.regular
     {
         return findings.problem(
-            "lock",
+            Subject::Lock,
             format!("{key} is a regular key ({mark}), and no lock ({lock_mark})"),
             match found.lock.holder() {
                 Some(_) => {
@@ -197,9 +197,9 @@ fn judge_lock(facts: &Facts, findings: &mut Findings) {
         );
     }
     let Some(leader) = facts.holder() else {
-        return findings.ok("lock", format!("{key} is a lock, and free"));
+        return findings.ok(Subject::Lock, format!("{key} is a lock, and free"));
     };
-    findings.ok("lock", format!("{key} is held by {leader}"));
+    findings.ok(Subject::Lock, format!("{key} is held by {leader}"));
     if leader == facts.value && is_elsewhere(facts, node.as_ref()) {
         report_duplicate_name(facts, node.as_ref(), findings);
     }
@@ -222,12 +222,15 @@ fn judge_candidates(facts: &Facts, candidates: &[Candidate], findings: &mut Find
         .map(|candidate| candidate.value.as_str())
         .collect();
     match values.as_slice() {
-        [] => findings.ok("candidates", "no host can lead yet"),
-        values => findings.ok("candidates", format!("can lead: {}", values.join(", "))),
+        [] => findings.ok(Subject::Candidates, "no host can lead yet"),
+        values => findings.ok(
+            Subject::Candidates,
+            format!("can lead: {}", values.join(", ")),
+        ),
     }
     if alone && facts.has_nodes && is_unclear(facts, candidates) {
         findings.unknown(
-            "name",
+            Subject::Name,
             format!(
                 "{} takes part, and whether that is this host is not known",
                 facts.value
@@ -244,10 +247,10 @@ fn judge_vouching(facts: &Facts, candidates: &[Candidate], findings: &mut Findin
     let cost = &format!("the leader gives the address up when {store} falls silent");
     match facts.vouching {
         Vouching::NotNeeded => return,
-        Vouching::Off => return findings.ok("vouching", format!("off: {cost}")),
+        Vouching::Off => return findings.ok(Subject::Vouching, format!("off: {cost}")),
         Vouching::NoMachineId => {
             return findings.warning(
-                "vouching",
+                Subject::Vouching,
                 format!("/etc/machine-id has no id: {cost}"),
                 "systemd-machine-id-setup, then restart the daemon",
             );
@@ -263,7 +266,7 @@ fn judge_vouching(facts: &Facts, candidates: &[Candidate], findings: &mut Findin
             None => cost,
         };
         findings.warning(
-            "vouching",
+            Subject::Vouching,
             format!("{} cannot vouch for the leader: {cost}", other.value),
             "upgrade it, and take --vouch=off and --peer-watch=off from it; if its log says that hosts cannot hear one another \
              there, another program has the port: free it, or set --peer-listen to another one",
@@ -271,7 +274,7 @@ fn judge_vouching(facts: &Facts, candidates: &[Candidate], findings: &mut Findin
     } else if others.next().is_some() {
         let what =
             format!("the hosts are set up to vouch for the leader when {store} falls silent");
-        findings.ok("vouching", what);
+        findings.ok(Subject::Vouching, what);
     }
 }
 
@@ -279,7 +282,7 @@ fn report_duplicate_name(facts: &Facts, node: Option<&String>, findings: &mut Fi
     let Facts { value, .. } = facts;
     let node = node.map_or("another node", String::as_str);
     findings.problem(
-        "name",
+        Subject::Name,
         format!("{node} takes part as {value}, too: nobody could tell the two hosts apart"),
         "give each host a trigger-value, or --hostname, of its own",
     );
@@ -315,7 +318,7 @@ fn judge_name(facts: &Facts, others: &[&str], findings: &mut Findings) {
     let mut others = others.iter().filter(|other| **other != value);
     if let Some(other) = others.clone().find(|other| short(other) == short(value)) {
         findings.warning(
-            "name",
+            Subject::Name,
             format!(
                 "{other} is a standby, and this host is {value}: are they one host with two names?"
             ),
@@ -323,15 +326,15 @@ fn judge_name(facts: &Facts, others: &[&str], findings: &mut Findings) {
         );
     } else if let Some(other) = others.find(|other| is_full(other) != is_full(value)) {
         findings.warning(
-            "name",
+            Subject::Name,
             format!("this host is {value}, and another one {other}: one name is short and the other full"),
             "use one kind on all hosts; vip-manager compares with the full host name unless told otherwise",
         );
     } else if value == host_name || *value == short(host_name) {
-        findings.ok("name", format!("this host is {value}"));
+        findings.ok(Subject::Name, format!("this host is {value}"));
     } else {
         findings.ok(
-            "name",
+            Subject::Name,
             format!("this host is {value}, and its kernel calls it {host_name}"),
         );
     }

@@ -10,7 +10,7 @@ use vip_store::explanation::Explanation;
 use vip_store::text::shell_word;
 
 use super::acl::etcd::Need;
-use super::report::Findings;
+use super::report::{Findings, Subject};
 use crate::system::etcd::{Series, Version};
 
 const GIVE_USER: &str =
@@ -49,8 +49,8 @@ pub(super) fn judge(
     let reached = statuses.iter().any(|status| status.has_leader);
     for endpoint in &facts.endpoints {
         match private_failure(endpoint).filter(|_| facts.is_private) {
-            Some((what, remedy)) if reached => findings.warning("etcd", what, remedy),
-            Some((what, remedy)) => findings.problem("etcd", what, remedy),
+            Some((what, remedy)) if reached => findings.warning(Subject::Etcd, what, remedy),
+            Some((what, remedy)) => findings.problem(Subject::Etcd, what, remedy),
             None => judge_endpoint(endpoint, reached, longest_answer, findings),
         }
     }
@@ -64,12 +64,12 @@ pub(super) fn judge(
         let what = format!("{key} is held by another program, such as the Go vip-elector");
         match facts.manages_vip {
             true => findings.problem(
-                "lock",
+                Subject::Lock,
                 format!("{what}, which does not wait for a leader of ours to take its address off"),
                 "replace that program on all hosts before you set --manage-vip",
             ),
             false => findings.warning(
-                "lock",
+                Subject::Lock,
                 format!("{what}: it hands nothing over, and knows no drains or priorities"),
                 "replace that program on all hosts, one after the other",
             ),
@@ -98,44 +98,44 @@ fn judge_endpoint(
     let (label, took) = (&endpoint.label, endpoint.took.as_millis());
     match &endpoint.status {
         Err(failure) if failure.has(&Cause::OtherCluster) => findings.problem(
-            "etcd",
+            Subject::Etcd,
             failure,
             "name the members of one cluster only: each cluster would elect a leader of its own",
         ),
         Err(failure) if reached => findings.warning(
-            "etcd",
+            Subject::Etcd,
             failure,
             format!("{label} is no help when the others fail: start it, or leave it out"),
         ),
         Err(failure) if failure.kind == FailureKind::Denied || failure.has(&Cause::WrongPassword) => {
-            findings.problem("user", failure, GIVE_USER);
+            findings.problem(Subject::User, failure, GIVE_USER);
         }
         Err(failure) if failure.causes.iter().any(Cause::may_be_tls) => {
-            findings.problem("etcd", failure, "etcd runs there: correct the settings for TLS");
+            findings.problem(Subject::Etcd, failure, "etcd runs there: correct the settings for TLS");
         }
         Err(failure) => findings.problem(
-            "etcd",
+            Subject::Etcd,
             failure,
             "start etcd, or name the right address, with --etcd-endpoints or dcs-endpoints",
         ),
         Ok(Status { has_leader: false, .. }) if reached => findings.warning(
-            "etcd",
+            Subject::Etcd,
             format!("{label} answers, and knows of no leader"),
             "see that this member reaches the others",
         ),
         Ok(Status { has_leader: false, .. }) => findings.problem(
-            "etcd",
+            Subject::Etcd,
             format!("{label} answers, and knows of no leader"),
             "no host can take over until the members have elected one, so do not stop or restart any vip-elector: etcdctl \
              endpoint status --cluster",
         ),
         Ok(_) if endpoint.took > longest_answer / 2 => findings.warning(
-            "etcd",
+            Subject::Etcd,
             format!("{label} answers after {took} ms, and a leader loses its address after {} ms", longest_answer.as_millis()),
             "find out why etcd is slow, or raise --lock-delay",
         ),
         Ok(Status { version, .. }) if version.is_empty() => findings.warning(
-            "etcd",
+            Subject::Etcd,
             format!(
                 "{label} gives its status to root only, and serves no /metrics: if it is etcd's leader, the loss of its host \
                  can take the address from another host for some seconds"
@@ -143,7 +143,7 @@ fn judge_endpoint(
             "let that port serve HTTP, too (no --listen-client-http-urls), or upgrade etcd: 3.5 to 3.5.32, 3.6 to 3.6.12, and 3.4 to 3.5.32 on all members",
         ),
         Ok(Status { version, .. }) => {
-            findings.ok("etcd", format!("{label} answers within {} ms, version {version}", took + 1));
+            findings.ok(Subject::Etcd, format!("{label} answers within {} ms, version {version}", took + 1));
         }
     }
 }
@@ -155,7 +155,7 @@ fn judge_versions(statuses: &[&Status], findings: &mut Findings) {
             continue;
         };
         findings.warning(
-            "members",
+            Subject::Members,
             format!("a leader of etcd {version} that was stalled may end sessions that are alive, which can move an address"),
             upgrade,
         );
@@ -166,11 +166,11 @@ fn judge_members(facts: &Facts, findings: &mut Findings) {
     match (facts.members, facts.endpoints.len()) {
         (None | Some(..3), _) => {}
         (Some(members), 1) => findings.warning(
-            "members",
+            Subject::Members,
             format!("etcd has {members} members, and only one endpoint is named: without it, this host cannot take over"),
             "name all members in dcs-endpoints, this host's own first",
         ),
-        (Some(members), _) => findings.ok("members", format!("etcd has {members} members")),
+        (Some(members), _) => findings.ok(Subject::Members, format!("etcd has {members} members")),
     }
 }
 
@@ -188,7 +188,7 @@ fn judge_rights(Facts { user, rights, .. }: &Facts, findings: &mut Findings) {
     // The shell in which the role was created often still has `ETCDCTL_USER` set to root.
     if user.as_deref() == Some("root") {
         findings.warning(
-            "user",
+            Subject::User,
             "doctor has logged in as root, which says nothing about the rights of another user",
             "unset ETCDCTL_USER, which wins over the file; give the daemon a user with the role that acl-policy prints",
         );
@@ -202,7 +202,7 @@ fn judge_rights(Facts { user, rights, .. }: &Facts, findings: &mut Findings) {
         .filter_map(|(need, tried)| Some((need, tried.as_ref().err()?)));
     if !rights.is_empty() && refused.clone().next().is_none() {
         findings.ok(
-            "user",
+            Subject::User,
             "this host may read and write all keys that it needs",
         );
     }
@@ -218,19 +218,19 @@ fn judge_rights(Facts { user, rights, .. }: &Facts, findings: &mut Findings) {
         );
         match (failure.kind == FailureKind::Denied, need.without) {
             (false, _) => {
-                return findings.unknown("user", failure, "see what is said of etcd above");
+                return findings.unknown(Subject::User, failure, "see what is said of etcd above");
             }
             _ if !failure.has(&Cause::NoPermission) => {
-                return findings.problem("user", failure, GIVE_USER);
+                return findings.problem(Subject::User, failure, GIVE_USER);
             }
             (true, None) => findings.problem(
-                "user",
+                Subject::User,
                 format!("this host may not write {keys}: nobody leads"),
                 format!("{}; and if that is done: {give_role}", need.command()),
             ),
             (true, Some(without)) => {
                 findings.warning(
-                    "user",
+                    Subject::User,
                     format!("this host may not write {keys}: {without}"),
                     need.command(),
                 );

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::report::Findings;
+use super::report::{Findings, Subject};
 use crate::vip::fence::leftovers::{self, Leftover};
 
 /// ntpd looks for new addresses 2 s after the last change of any, so half of the lifetime has to be longer.
@@ -19,7 +19,7 @@ pub(super) struct Facts {
 pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
     if facts.disturbs_ntpd && facts.lifetime < Some(QUIET_ENOUGH) {
         findings.warning(
-            "lifetime",
+            Subject::Lifetime,
             "ntpd runs here, and each renewal of the address puts off its search for new ones: it may never answer on the virtual IP",
             "if it should, write address-lifetime: 10s below vip-elector: on each host, and restart vip-elector; a dead daemon's \
              address then stays on the interface that long, mute",
@@ -35,12 +35,12 @@ pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
         );
         match is_up {
             true => findings.problem(
-                "fence",
+                Subject::Fence,
                 format!("{left}: another program has added it here, and it answers nobody"),
                 remedy,
             ),
             false => findings.warning(
-                "fence",
+                Subject::Fence,
                 format!("{left}: if another program adds it here, it will answer nobody"),
                 remedy,
             ),

@@ -6,6 +6,7 @@ use serde::Serialize;
 use vip_core::election::cause::Cause;
 use vip_store::explanation::Explanation;
 
+use super::subject::Subject;
 use crate::cli::style::{Colour, Style};
 
 /// The result of one check.
@@ -14,8 +15,8 @@ use crate::cli::style::{Colour, Style};
 pub struct Finding {
     /// How serious it is.
     pub level: Level,
-    /// The subject: one word that stays the same between versions.
-    pub about: &'static str,
+    /// What the finding is about.
+    pub about: Subject,
     /// The group's trigger key, if the finding concerns a single group.
     pub group: Option<String>,
     /// What was found, as a sentence.
@@ -73,8 +74,7 @@ impl Finding {
         let _ = writeln!(
             text,
             "{level}  {:width$}  {}",
-            // The JSON output keeps "candidates", because scripts depend on it.
-            self.about.replace("candidates", "standbys"),
+            self.about.label(),
             plain(&self.what)
         );
         if let Some(remedy) = &self.remedy {
@@ -111,13 +111,13 @@ impl Findings {
         self.found
     }
 
-    pub(super) fn has_problem(&self, about: &str) -> bool {
+    pub(super) fn has_problem(&self, about: Subject) -> bool {
         let mut found = self.found.iter();
         found.any(|it| it.level == Level::Problem && it.about == about)
     }
 
     /// Adds a finding that all is well.
-    pub fn ok(&mut self, about: &'static str, what: impl Into<Explanation>) {
+    pub fn ok(&mut self, about: Subject, what: impl Into<Explanation>) {
         self.add(Level::Ok, about, what.into(), None);
     }
 
@@ -125,7 +125,7 @@ impl Findings {
     pub(super) fn ready(&mut self, summary: &str) {
         self.found.push(Finding {
             level: Level::Ok,
-            about: "verdict",
+            about: Subject::Verdict,
             group: self.group.clone(),
             what: format!("ready: {summary}"),
             remedy: None,
@@ -137,7 +137,7 @@ impl Findings {
     /// Adds a finding that a check was not possible, with what would make it possible.
     pub fn unknown(
         &mut self,
-        about: &'static str,
+        about: Subject,
         what: impl Into<Explanation>,
         remedy: impl Into<String>,
     ) {
@@ -147,7 +147,7 @@ impl Findings {
     /// Adds a finding about something that will cause trouble some day.
     pub fn warning(
         &mut self,
-        about: &'static str,
+        about: Subject,
         what: impl Into<Explanation>,
         remedy: impl Into<String>,
     ) {
@@ -157,20 +157,14 @@ impl Findings {
     /// Adds a finding about something that does not work, or will not.
     pub fn problem(
         &mut self,
-        about: &'static str,
+        about: Subject,
         what: impl Into<Explanation>,
         remedy: impl Into<String>,
     ) {
         self.add(Level::Problem, about, what.into(), Some(remedy.into()));
     }
 
-    fn add(
-        &mut self,
-        level: Level,
-        about: &'static str,
-        what: Explanation,
-        remedy: Option<String>,
-    ) {
+    fn add(&mut self, level: Level, about: Subject, what: Explanation, remedy: Option<String>) {
         let group = self.group.clone();
         self.found.push(Finding {
             level,
@@ -192,7 +186,7 @@ mod tests {
     fn a_ready_group_is_known_by_its_finding() {
         let mut findings = Findings::default();
         findings.ready("web2 takes over");
-        findings.ok("verdict", "none yet");
+        findings.ok(Subject::Verdict, "none yet");
         let ready = Vec::from_iter(findings.done().iter().map(|it| it.is_ready));
         assert_eq!(ready, [true, false]);
     }

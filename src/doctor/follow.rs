@@ -5,16 +5,17 @@ use std::time::Duration;
 use vip_core::election::call::Failure;
 use vip_core::election::lease::{LeaseTerms, MAX_LOCK_DELAY};
 use vip_core::follow::{Seen, Source};
+use vip_store::access::StoreKind;
 
-use super::report::Findings;
+use super::report::{Findings, Subject};
 use super::{AS_ROOT, address, host, speed};
 use crate::config::{Follow, Vip};
 use crate::follow::{Cluster, NOT_IN_V3};
 use crate::status::GroupReport;
-use crate::wording;
 
 pub(super) struct Facts {
     pub(super) follow: Follow,
+    pub(super) store: StoreKind,
     /// What one read has shown, and how long it took.
     pub(super) seen: Result<Seen, Failure>,
     pub(super) took: Duration,
@@ -44,21 +45,25 @@ pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
             }
             _ => "see that it does not move the same address",
         };
-        findings.warning("rivals", format!("{name} runs here, process {pid}"), remedy);
+        findings.warning(
+            Subject::Rivals,
+            format!("{name} runs here, process {pid}"),
+            remedy,
+        );
     }
     for address in &facts.addresses {
         match address {
             AddressFacts::TakenOver(vip) => findings.ok(
-                "address",
+                Subject::Address,
                 format!("{vip} is another program's, and the follower takes it over"),
             ),
             AddressFacts::Guarded(why) => findings.problem(
-                "address",
+                Subject::Address,
                 why,
                 "do one of the two: until then, the follower does not start",
             ),
             AddressFacts::Usual(Ok(facts)) => address::judge(facts, findings),
-            AddressFacts::Usual(Err(why)) => findings.unknown("address", why, AS_ROOT),
+            AddressFacts::Usual(Err(why)) => findings.unknown(Subject::Address, why, AS_ROOT),
         }
     }
 }
@@ -67,21 +72,21 @@ fn judge_leader(facts: &Facts, findings: &mut Findings) {
     let leader = match &facts.seen {
         Err(why) => {
             return findings.problem(
-                "leader",
+                Subject::Leader,
                 why,
                 "correct that: until then, this host does not get the address",
             );
         }
         Ok(Seen::Vacant) if facts.cluster.is_elsewhere() => {
             return findings.problem(
-                "leader",
+                Subject::Leader,
                 "Patroni has a leader, but its keys are not in the store",
                 NOT_IN_V3,
             );
         }
         Ok(Seen::Vacant | Seen::Unlocked { .. }) => {
             return findings.problem(
-                "leader",
+                Subject::Leader,
                 "nobody leads",
                 "see patronictl list; if that shows a leader, check trigger-key",
             );
@@ -90,7 +95,7 @@ fn judge_leader(facts: &Facts, findings: &mut Findings) {
         Ok(Seen::Other(name)) => name.as_deref().unwrap_or("not this host"),
     };
     findings.ok(
-        "leader",
+        Subject::Leader,
         format!(
             "the address is for {leader}, as a read of {} ms has shown",
             facts.took.as_millis()
@@ -104,11 +109,11 @@ fn judge_leader(facts: &Facts, findings: &mut Findings) {
     if terms.source == Source::Key {
         // A follower has no session, whose TTL could be too short.
         let terms = LeaseTerms::managed(terms.lock_delay, MAX_LOCK_DELAY);
-        speed::judge(wording::store().name, facts.took, terms, findings);
+        speed::judge(facts.store, facts.took, terms, findings);
     }
     if terms.source == Source::Patroni && terms.is_managed && !is_for_replicas {
         findings.warning(
-            "leader",
+            Subject::Leader,
             "only this host's Patroni is asked: if two Patronis say that they lead, both hosts have the address",
             "if Patroni uses Consul or etcd3, name that store and its leader key in the file",
         );
@@ -121,33 +126,33 @@ fn judge_patroni(facts: &Facts, findings: &mut Findings) {
     match (&cluster.own, cluster.other_name()) {
         (None, _) => {
             let what = "trigger-key does not end in /leader, so Patroni is not asked, and every move takes a lock-delay";
-            return findings.warning("patroni", what, format!("set patroni-url: {LOST}"));
+            return findings.warning(Subject::Patroni, what, format!("set patroni-url: {LOST}"));
         }
         (Some(Err(why)), _) => findings.warning(
-            "patroni",
+            Subject::Patroni,
             why.clone(),
             format!("start Patroni, or set patroni-url: {LOST}"),
         ),
         (_, Some(name)) => findings.problem(
-            "patroni",
+            Subject::Patroni,
             format!("this host's Patroni is called {name}"),
             "write that as trigger-value",
         ),
         (Some(Ok(own)), None) => findings.ok(
-            "patroni",
+            Subject::Patroni,
             format!("this host's Patroni answers, with the scope {}", own.scope),
         ),
     }
     let members: Vec<_> = cluster.members.keys().map(String::as_str).collect();
     match &cluster.unlisted {
         Some(why) => findings.warning(
-            "members",
+            Subject::Members,
             why.clone(),
             "correct that: without the members, every move takes a lock-delay",
         ),
-        None if cluster.has_us() => findings.ok("members", members.join(", ")),
+        None if cluster.has_us() => findings.ok(Subject::Members, members.join(", ")),
         None => findings.warning(
-            "members",
+            Subject::Members,
             format!(
                 "this host is none of Patroni's members ({})",
                 members.join(", ")
@@ -172,12 +177,12 @@ fn judge_peers(facts: &Facts, findings: &mut Findings) {
     match &facts.daemon {
         _ if is_bound == Some(true) && facts.host.daemon_has_port == Some(false) => findings
             .warning(
-                "followers",
+                Subject::Followers,
                 format!("another program has UDP {listen}: {cost}"),
                 "free the port (ss -ulnp shows who has it), or set peer-listen on all hosts",
             ),
         Some(daemon) if daemon.silent_hosts.is_empty() => {
-            findings.ok("followers", format!("none is silent on UDP {port}"))
+            findings.ok(Subject::Followers, format!("none is silent on UDP {port}"))
         }
         // The verdict says what is wrong.
         Some(_) | None => {}

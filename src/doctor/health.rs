@@ -5,7 +5,7 @@ use vip_core::election::cause::Cause;
 use vip_store::explanation::Explanation;
 
 use super::AS_ROOT;
-use super::report::Findings;
+use super::report::{Findings, Subject};
 use crate::config::{Probe, ProbeTarget};
 use crate::health::{ProbeResult, UNIT_ADVICE, is_of_check, script};
 use crate::process::command::SCRIPTS_DROP_IN;
@@ -31,20 +31,20 @@ pub(crate) struct Facts {
 pub(crate) fn judge(facts: &Facts, findings: &mut Findings) {
     if facts.is_silent {
         findings.problem(
-            "daemon",
+            Subject::Daemon,
             "the daemon of this host runs, and does not answer".to_owned(),
             "if it was not started a moment ago, restart its unit",
         );
     }
     // The findings about Consul have said what is wrong with its check, and what follows.
-    let is_said = |health: &str| is_of_check(health) && findings.has_problem("check");
+    let is_said = |health: &str| is_of_check(health) && findings.has_problem(Subject::Check);
     if let Some((probe, tried)) = &facts.probe {
         judge_probe(probe, tried, facts, findings);
     } else if let Some((false, health)) = &facts.daemon
         && !is_said(health)
     {
         findings.problem(
-            "health",
+            Subject::Health,
             format!("the daemon finds this host not healthy: {health}"),
             "this host does not lead until that is corrected",
         );
@@ -56,7 +56,7 @@ fn judge_probe(probe: &Probe, tried: &ProbeResult, facts: &Facts, findings: &mut
     let is_command = target.has_command();
     match (tried, &facts.daemon) {
         (ProbeResult::NotAsked(why), _) => findings.unknown(
-            "health",
+            Subject::Health,
             format!("{what} {why}"),
             match matches!(target, ProbeTarget::Unit(_)) {
                 true => UNIT_ADVICE,
@@ -64,7 +64,7 @@ fn judge_probe(probe: &Probe, tried: &ProbeResult, facts: &Facts, findings: &mut
             },
         ),
         (ProbeResult::Answered(Ok(())), Some((false, health))) => findings.warning(
-            "health",
+            Subject::Health,
             format!("{what} passes now, but the daemon finds this host not healthy: {health}"),
             format!(
                 "look again: the daemon believes {} good answers in a row; {}",
@@ -77,16 +77,16 @@ fn judge_probe(probe: &Probe, tried: &ProbeResult, facts: &Facts, findings: &mut
                 true => " here; ask again while the daemon runs, to try it in the daemon's sandbox",
                 false => "",
             };
-            findings.ok("health", format!("{what} passes{outside}"));
+            findings.ok(Subject::Health, format!("{what} passes{outside}"));
         }
         (ProbeResult::Answered(Err(why)), _) if is_command && !facts.is_daemons_user => findings
             .unknown(
-                "health",
+                Subject::Health,
                 why.map(|why| format!("{what} {why}, run by this user, who is not the daemon's")),
                 AS_ROOT,
             ),
         (ProbeResult::Answered(Err(why)), Some((true, _))) => findings.warning(
-            "health",
+            Subject::Health,
             why.map(|why| format!("{what} {why}, and the daemon still finds this host healthy")),
             format!(
                 "look again: the daemon believes {} failures in a row; {}",
@@ -95,7 +95,7 @@ fn judge_probe(probe: &Probe, tried: &ProbeResult, facts: &Facts, findings: &mut
             ),
         ),
         (ProbeResult::Answered(Err(why)), Some((false, _)) | None) => findings.problem(
-            "health",
+            Subject::Health,
             why.map(|why| {
                 if facts.runs && facts.daemon.is_none() {
                     format!("{what} {why}; what the running daemon finds is not known")
@@ -114,7 +114,7 @@ fn judge_probe(probe: &Probe, tried: &ProbeResult, facts: &Facts, findings: &mut
 pub(super) fn judge_missing(units: &[&str], findings: &mut Findings) {
     for unit in units {
         findings.problem(
-            "health",
+            Subject::Health,
             format!("there is no unit {unit} for the health check"),
             "install it, or correct health-unit and reload",
         );
@@ -124,14 +124,14 @@ pub(super) fn judge_missing(units: &[&str], findings: &mut Findings) {
 /// Names the lines that keep the health command from failing.
 pub(super) fn judge_stops(stops: &[String], findings: &mut Findings) {
     for stop in stops {
-        findings.problem("health", stop, script::ADVICE);
+        findings.problem(Subject::Health, stop, script::ADVICE);
     }
 }
 
 /// Warns that nothing watches the service.
 pub(super) fn judge_lack(findings: &mut Findings) {
     findings.warning(
-        "health",
+        Subject::Health,
         "there is no health check: this host leads even if its service stops".to_owned(),
         format!("set {}", wording::store().health_checks),
     );

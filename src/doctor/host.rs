@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::report::Findings;
+use super::report::{Findings, Subject};
 use super::{AS_ROOT, DaemonProcess};
 use crate::process::privileges::DROP_IN;
 
@@ -57,7 +57,11 @@ pub(crate) enum Takeover {
     /// A setting.
     Setting(&'static str),
     /// The kernel cannot mute an address: it lacks this.
-    KernelLacks(&'static str),
+    KernelLacks {
+        missing: String,
+        /// Whether it is a module that can be loaded.
+        is_module: bool,
+    },
     /// The kernel does not allow this process to change nftables, or to open packet sockets.
     Forbidden,
     /// The kernel cannot mute an address, for this reason.
@@ -111,12 +115,14 @@ fn judge_daemons(facts: &Facts, findings: &mut Findings) {
     let mut all_seen = true;
     for (group, daemon) in &facts.daemons {
         match daemon {
-            Ok(Some(pid)) => findings.ok("daemon", format!("process {pid} runs for {group}")),
-            Ok(None) => findings.ok("daemon", format!("none runs for {group} yet")),
+            Ok(Some(pid)) => {
+                findings.ok(Subject::Daemon, format!("process {pid} runs for {group}"))
+            }
+            Ok(None) => findings.ok(Subject::Daemon, format!("none runs for {group} yet")),
             Err(why) => {
                 all_seen = false;
                 let what = format!("whether one runs for {group} is not known: {why}");
-                findings.unknown("daemon", what, AS_ROOT);
+                findings.unknown(Subject::Daemon, what, AS_ROOT);
             }
         }
     }
@@ -127,9 +133,13 @@ fn judge_daemons(facts: &Facts, findings: &mut Findings) {
         );
         if *is_here {
             let remedy = "stop one of the two: they would take the address off each other";
-            findings.problem("daemon", what, remedy);
+            findings.problem(Subject::Daemon, what, remedy);
         } else {
-            findings.unknown("daemon", format!("{what}, or in a container"), AS_ROOT);
+            findings.unknown(
+                Subject::Daemon,
+                format!("{what}, or in a container"),
+                AS_ROOT,
+            );
         }
     }
 }
@@ -137,7 +147,7 @@ fn judge_daemons(facts: &Facts, findings: &mut Findings) {
 fn judge_files(facts: &Facts, findings: &mut Findings) {
     for (file, pid) in &facts.closed_files {
         findings.problem(
-            "configuration",
+            Subject::Configuration,
             format!("process {pid} may not read {file} any more: a reload fails, and so does its next start"),
             format!("let its user read it again, with chown or chmod: ls -l {file}"),
         );
@@ -146,38 +156,41 @@ fn judge_files(facts: &Facts, findings: &mut Findings) {
 
 fn judge_capabilities(facts: &Facts, findings: &mut Findings) {
     if !facts.manage_vip {
-        return findings.ok("privileges", "none is needed without --manage-vip");
+        return findings.ok(Subject::Privileges, "none is needed without --manage-vip");
     }
     if facts.unmarked {
         findings.problem(
-            "kernel",
+            Subject::Kernel,
             "--kernel-lease=off needs Linux 5.18 or later, which marks addresses as vip-elector's own",
             "leave it out, or write auto",
         );
     }
     let missing = match &facts.missing_capabilities {
         Ok(missing) if missing.is_empty() => {
-            return findings.ok("privileges", "CAP_NET_ADMIN and CAP_NET_RAW are to be had");
+            return findings.ok(
+                Subject::Privileges,
+                "CAP_NET_ADMIN and CAP_NET_RAW are to be had",
+            );
         }
         Ok(missing) => format!("this user has not {}", missing.join(" and ")),
-        Err(why) => return findings.unknown("privileges", why, AS_ROOT),
+        Err(why) => return findings.unknown(Subject::Privileges, why, AS_ROOT),
     };
     let mut running = facts.daemons.iter();
     if let Some(pid) = running.find_map(|(_, daemon)| daemon.as_ref().ok().copied().flatten()) {
         // The daemon would not have started without them.
         findings.ok(
-            "privileges",
+            Subject::Privileges,
             format!("process {pid} has CAP_NET_ADMIN and CAP_NET_RAW"),
         );
     } else if facts.is_daemons_user {
         findings.warning(
-            "privileges",
+            Subject::Privileges,
             missing,
             format!("the daemon needs them with --manage-vip: run it as root, or {DROP_IN}"),
         );
     } else {
         findings.unknown(
-            "privileges",
+            Subject::Privileges,
             format!("{missing}, and the capabilities of the daemon's user are not known"),
             AS_ROOT,
         );
@@ -187,36 +200,45 @@ fn judge_capabilities(facts: &Facts, findings: &mut Findings) {
 fn judge_rivals(facts: &Facts, findings: &mut Findings) {
     if !facts.sees_processes {
         return findings.unknown(
-            "rivals",
+            Subject::Rivals,
             "whether another program moves the address is not known: /proc shows no processes of others",
             AS_ROOT,
         );
     }
     if facts.rivals.is_empty() && facts.manage_vip {
-        findings.ok("rivals", "no other program that moves addresses runs here");
+        findings.ok(
+            Subject::Rivals,
+            "no other program that moves addresses runs here",
+        );
     }
     for Process { name, pid, is_here } in &facts.rivals {
         let what = format!("{name} runs here, process {pid}");
         match (name.as_str(), facts.manage_vip) {
             ("vip-manager", false) => {
-                findings.ok("rivals", format!("{what}: it moves the address"));
+                findings.ok(Subject::Rivals, format!("{what}: it moves the address"));
             }
             (_, _) if !is_here => {
-                findings.unknown("rivals", format!("{what}, or in a container"), AS_ROOT);
+                findings.unknown(
+                    Subject::Rivals,
+                    format!("{what}, or in a container"),
+                    AS_ROOT,
+                );
             }
             ("vip-manager", true) => findings.problem(
-                "rivals",
+                Subject::Rivals,
                 format!("{what}, and --manage-vip holds the address as well"),
                 "stop and disable vip-manager on all hosts, or leave --manage-vip out on all",
             ),
-            (_, _) => {
-                findings.warning("rivals", what, "see that it does not move the same address")
-            }
+            (_, _) => findings.warning(
+                Subject::Rivals,
+                what,
+                "see that it does not move the same address",
+            ),
         }
     }
     if !facts.manage_vip && !facts.rivals.iter().any(|rival| rival.name == "vip-manager") {
         findings.warning(
-            "rivals",
+            Subject::Rivals,
             "vip-manager does not run here, and --manage-vip is not given: nobody moves the address",
             "start vip-manager, or give --manage-vip on all hosts",
         );
@@ -227,18 +249,18 @@ fn judge_runtime(facts: &Facts, findings: &mut Findings) {
     let (path, writable) = &facts.runtime_directory;
     match writable {
         _ if facts.runtime_full => findings.warning(
-            "runtime",
+            Subject::Runtime,
             format!("the disk of {path} is full: a stop or a crash would cost more time"),
             format!("make room there: df {path} and df -i {path} show what is used"),
         ),
-        Ok(()) => findings.ok("runtime", format!("{path} can be written")),
+        Ok(()) => findings.ok(Subject::Runtime, format!("{path} can be written")),
         Err(why) if !facts.is_daemons_user => findings.unknown(
-            "runtime",
+            Subject::Runtime,
             format!("whether the daemon can write {path} is not known: {why} by this user"),
             AS_ROOT,
         ),
         Err(why) => findings.warning(
-            "runtime",
+            Subject::Runtime,
             format!(
                 "{path}: {why}; a crash would cost more time, and a second daemon not be noticed"
             ),
@@ -250,7 +272,7 @@ fn judge_runtime(facts: &Facts, findings: &mut Findings) {
 pub(super) fn judge_listen(unserved: Option<SocketAddr>, findings: &mut Findings) {
     if let Some(listen) = unserved {
         findings.warning(
-            "listen",
+            Subject::Listen,
             format!("the daemon does not listen on TCP {listen}, so nobody gets its metrics"),
             "give each daemon of this host a free port of its own in `listen` (ss -tlnp shows who has this one), and reload",
         );
@@ -260,7 +282,7 @@ pub(super) fn judge_listen(unserved: Option<SocketAddr>, findings: &mut Findings
 fn judge_heartbeats(facts: &Facts, findings: &mut Findings) {
     let Some((listen, is_bound)) = facts.heartbeats else {
         return findings.ok(
-            "heartbeats",
+            Subject::Heartbeats,
             format!(
                 "--peer-watch=off: a lost host is replaced when {} has noticed",
                 crate::wording::store().name
@@ -272,34 +294,34 @@ fn judge_heartbeats(facts: &Facts, findings: &mut Findings) {
     let may_run = runs || daemons().any(Result::is_err);
     match is_bound {
         None => findings.unknown(
-            "heartbeats",
+            Subject::Heartbeats,
             format!("whether UDP {listen} is free is not known"),
             "ss -uln shows it",
         ),
         Some(true) if runs && facts.daemon_has_port == Some(true) => {
-            findings.ok("heartbeats", format!("UDP {listen} is the daemon's"));
+            findings.ok(Subject::Heartbeats, format!("UDP {listen} is the daemon's"));
         }
         Some(true) if runs && facts.daemon_has_port == Some(false) => findings.warning(
-            "heartbeats",
+            Subject::Heartbeats,
             format!("another program has UDP {listen}, and not the daemon: a lost host is replaced later"),
             "free the port (ss -ulnp shows who has it), or set --peer-listen to a free one and restart the daemon",
         ),
         Some(true) if may_run => findings.unknown(
-            "heartbeats",
+            Subject::Heartbeats,
             format!("UDP {listen} is the daemon's, or another program's"),
             AS_ROOT,
         ),
         Some(true) => findings.warning(
-            "heartbeats",
+            Subject::Heartbeats,
             format!("another program has UDP {listen}: a lost host would be replaced later"),
             "free the port (ss -ulnp shows who has it), or set --peer-listen on all hosts",
         ),
         Some(false) if runs => findings.warning(
-            "heartbeats",
+            Subject::Heartbeats,
             format!("the daemon does not listen on UDP {listen}"),
             "look at its log for the reason, and restart it",
         ),
-        Some(false) => findings.ok("heartbeats", format!("UDP {listen} is free")),
+        Some(false) => findings.ok(Subject::Heartbeats, format!("UDP {listen} is free")),
     }
 }
 
@@ -309,31 +331,30 @@ fn judge_takeover(facts: &Facts, cost: &str, findings: &mut Findings) {
     match &facts.takeover {
         None => {}
         Some(Takeover::Quick) => {
-            findings.ok("takeover", "the kernel can mute the address of a leader that has died");
+            findings.ok(Subject::Takeover, "the kernel can mute the address of a leader that has died");
         }
-        Some(Takeover::Setting(setting)) => findings.ok("takeover", format!("{setting}: {cost}")),
-        Some(Takeover::KernelLacks(missing)) => findings.warning(
-            "takeover",
+        Some(Takeover::Setting(setting)) => findings.ok(Subject::Takeover, format!("{setting}: {cost}")),
+        Some(Takeover::KernelLacks { missing, is_module }) => findings.warning(
+            Subject::Takeover,
             format!("the kernel has no {missing}: {cost}"),
-            // Only nf_tables itself is a module. Its parts are chosen when the kernel is built.
-            match missing.ends_with("(CONFIG_NF_TABLES)") {
+            match is_module {
                 true => "load the module with modprobe nf_tables, or run a kernel that was built with this",
                 false => "for a faster takeover, run Linux 4.18 or later that was built with this; all else works without",
             },
         ),
         // The missing capabilities have their own finding, and must be fixed first.
         Some(Takeover::Forbidden) if lacks_capabilities => findings.unknown(
-            "takeover",
+            Subject::Takeover,
             "whether the kernel can mute an address is not known without CAP_NET_ADMIN and CAP_NET_RAW",
             AS_ROOT,
         ),
         Some(Takeover::Forbidden) => findings.warning(
-            "takeover",
+            Subject::Takeover,
             format!("the kernel does not let this process change nftables: {cost}"),
             "see what forbids it: a security module, or the container that this runs in",
         ),
         Some(Takeover::Refused(why)) => findings.warning(
-            "takeover",
+            Subject::Takeover,
             format!("the kernel cannot mute an address: {cost}: {why}"),
             "see that lo is up, and what `nft list ruleset` and the kernel's log say",
         ),
@@ -344,14 +365,17 @@ fn judge_clock(facts: &Facts, findings: &mut Findings) {
     match facts.clock_source.as_deref() {
         Some(source @ ("jiffies" | "refined-jiffies" | "acpi_pm" | "hpet" | "pit")) => {
             findings.warning(
-                "clock",
+                Subject::Clock,
                 format!("the kernel reads its time from {source}, which is slow or coarse"),
                 "find out why it does not trust a better one: dmesg | grep -i clocksource",
             );
         }
-        Some(source) => findings.ok("clock", format!("the kernel reads its time from {source}")),
+        Some(source) => findings.ok(
+            Subject::Clock,
+            format!("the kernel reads its time from {source}"),
+        ),
         None => findings.unknown(
-            "clock",
+            Subject::Clock,
             "the kernel does not say what it reads its time from",
             "cat /sys/devices/system/clocksource/clocksource0/current_clocksource",
         ),
@@ -360,7 +384,7 @@ fn judge_clock(facts: &Facts, findings: &mut Findings) {
     // never suspended.
     if facts.suspended > Duration::from_secs(1) {
         findings.warning(
-            "clock",
+            Subject::Clock,
             format!(
                 "this host was suspended for {} s since it was booted: it may wake with an address that is \
                  another's by then, until the daemon has run",

@@ -1,6 +1,6 @@
 //! Pure: puts the troubles of a machine of the private etcd first, and leaves out their symptoms.
 
-use super::report::{Finding, Findings, Level};
+use super::report::{Finding, Findings, Level, Subject};
 use crate::private_etcd::{Effect, Trouble};
 use crate::status::verdict::Verdict;
 
@@ -26,13 +26,14 @@ pub(super) fn judge(troubles: &[Trouble], mut others: Vec<Finding>) -> Vec<Findi
     {
         match effect {
             Effect::Refused | Effect::DiskFills | Effect::Later => {
-                causes.warning("machine", what, remedy)
+                causes.warning(Subject::Machine, what, remedy)
             }
-            Effect::DaemonDown => causes.problem("machine", what, remedy),
+            Effect::DaemonDown => causes.problem(Subject::Machine, what, remedy),
             Effect::LockedOut | Effect::MemberDown => {
-                causes.problem("machine", what, remedy);
+                causes.problem(Subject::Machine, what, remedy);
                 // The verdict names the other machines that are down.
-                others.retain(|finding| finding.about != "etcd" || finding.level == Level::Ok);
+                others
+                    .retain(|finding| finding.about != Subject::Etcd || finding.level == Level::Ok);
             }
         }
     }

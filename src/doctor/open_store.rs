@@ -2,7 +2,7 @@
 
 use vip_store::access::StoreKind;
 
-use super::report::Findings;
+use super::report::{Findings, Subject};
 
 /// Adds a finding if there are addresses at which the store takes writes without any credentials.
 pub(super) fn judge(store: StoreKind, open_at: &[String], findings: &mut Findings) {
@@ -10,7 +10,7 @@ pub(super) fn judge(store: StoreKind, open_at: &[String], findings: &mut Finding
         return;
     }
     findings.warning(
-        "access",
+        Subject::Access,
         format!("anybody who reaches {} may write to {}, and so move the address or take it down", open_at.join(" or "), store.name()),
         match store {
             StoreKind::Consul => "turn on ACLs with default_policy = \"deny\", and let requests without a token write nothing; or set client_addr to 127.0.0.1",

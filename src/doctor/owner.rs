@@ -3,7 +3,7 @@
 use vip_core::election::call::Failure;
 use vip_store::admin::Ownership;
 
-use super::report::Findings;
+use super::report::{Findings, Subject};
 use crate::wording;
 
 /// Who owns a trigger key, or why the store did not say.
@@ -13,16 +13,16 @@ pub(super) type Facts = Result<Ownership, Failure>;
 pub(super) fn judge(key: &str, facts: &Facts, findings: &mut Findings) {
     match facts {
         Ok(Ownership::Ours) => {}
-        Ok(Ownership::Foreign { whose, instead }) => findings.problem("lock", whose, format!("if this is a follower's file, add --follow to this command; {instead}")),
+        Ok(Ownership::Foreign { whose, instead }) => findings.problem(Subject::Lock, whose, format!("if this is a follower's file, add --follow to this command; {instead}")),
         Ok(Ownership::Hidden { rights }) => findings.unknown(
-            "lock",
+            Subject::Lock,
             format!(
                 "could not look whether {key} is Patroni's: the {} may not read `initialize` and `config` beside it", wording::store().account
             ),
             format!("make sure that it is not, or add {}", rights.join(" and ")),
         ),
         Err(Failure { message, .. }) => findings.unknown(
-            "lock",
+            Subject::Lock,
             format!("could not look whether {key} is another program's: {message}"),
             format!("see what is said of {} above", wording::store().name),
         ),

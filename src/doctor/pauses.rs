@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use vip_core::election::lease::{LONGEST_DIRECT_LOCK_DELAY, LeaseTerms, MAX_LOCK_DELAY};
 
-use super::report::Findings;
+use super::report::{Findings, Subject};
 use crate::config::duration::Go;
 use crate::status::GroupReport;
 
@@ -24,7 +24,7 @@ fn judge_pause(pause: Duration, terms: LeaseTerms, findings: &mut Findings) {
     let what = format!("the daemon's longest pause of the last day or two took {ms} ms");
     if pause + RESERVE.min(delay / 2) <= delay {
         return findings.ok(
-            "pauses",
+            Subject::Pauses,
             format!(
                 "{what}, which moves nothing with a lock-delay of {}",
                 Go(delay)
@@ -52,7 +52,7 @@ fn judge_pause(pause: Duration, terms: LeaseTerms, findings: &mut Findings) {
         ),
     };
     findings.warning(
-        "pauses",
+        Subject::Pauses,
         format!(
             "{what}; a leader loses the address in a pause of nearly its lock-delay, which is {}",
             Go(delay)

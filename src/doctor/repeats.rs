@@ -1,6 +1,7 @@
 //! Pure: reports an endpoint's error only once, even if every request to the store has failed with it.
 
 use super::finding::{Finding, Level};
+use super::subject::Subject;
 
 /// The errors that a text has explained so far, each with its endpoint.
 #[derive(Default)]
@@ -15,7 +16,9 @@ impl Explained {
                 .what
                 .replace(error, &format!("the error of {endpoint} above"));
         }
-        if short.level != Level::Ok && matches!(short.about, "consul" | "etcd" | "user") {
+        if short.level != Level::Ok
+            && matches!(short.about, Subject::Consul | Subject::Etcd | Subject::User)
+        {
             self.0.extend(explanation(&short.what));
         }
         short

@@ -7,6 +7,7 @@ use serde::Serialize;
 use super::arrange::{Section, one_by_one, summarized};
 pub use super::finding::{Finding, Findings, Level};
 use super::repeats::Explained;
+pub use super::subject::Subject;
 use crate::cli::style::Style;
 
 /// All findings, in the order in which they are shown.
@@ -88,7 +89,7 @@ impl Report {
 
 fn write_sections(text: &mut String, sections: &[Section<'_>], style: Style) {
     let findings = sections.iter().flat_map(|section| &section.findings);
-    let width = findings.map(|finding| finding.about.len()).max();
+    let width = findings.map(|finding| finding.about.code().len()).max();
     let width = width.unwrap_or(0);
     let mut explained = Explained::default();
     for section in sections {

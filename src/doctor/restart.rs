@@ -3,18 +3,27 @@
 use vip_core::election::cause::Cause;
 
 use super::finding::{Finding, Level};
+use super::subject::Subject;
 use crate::cli::Restart;
 
 /// The findings about access to the key. A failing health check must not block a renewal.
-const ACCESS: [&str; 7] = ["consul", "etcd", "token", "acl", "user", "lock", "leader"];
+const ACCESS: [Subject; 7] = [
+    Subject::Consul,
+    Subject::Etcd,
+    Subject::Token,
+    Subject::Acl,
+    Subject::User,
+    Subject::Lock,
+    Subject::Leader,
+];
 
 /// Keeps only the findings that stand in the way, and returns whether the unit may be restarted.
 pub(crate) fn judge(restart: Restart, findings: &mut Vec<Finding>) -> bool {
     // The verdict describes the running process, whose trouble the restart is meant to fix.
-    findings.retain(|finding| finding.about != "verdict");
+    findings.retain(|finding| finding.about != Subject::Verdict);
     // Only the store can tell half a password from a whole one.
     let is_key_read = findings.iter().any(|finding| {
-        matches!(finding.about, "lock" | "leader")
+        matches!(finding.about, Subject::Lock | Subject::Leader)
             && matches!(finding.level, Level::Ok | Level::Warning)
     });
     let is_obstacle = |finding: &Finding| match restart {
@@ -46,15 +55,15 @@ mod tests {
             Cause::UnfitCa,
         ][..];
         let (tls, none) = (&unfit[..1], &[][..]);
-        let read = (Ok, "lock", none);
+        let read = (Ok, Subject::Lock, none);
         for (found, allowed) in [
             (vec![read], [true, true]),
-            (vec![read, (Problem, "health", none)], [true, true]),
-            (vec![read, (Problem, "verdict", unfit)], [true, true]),
-            (vec![read, (Problem, "acl", none)], [false, true]),
-            (vec![read, (Warning, "etcd", tls)], [false, true]),
-            (vec![read, (Warning, "etcd", unfit)], [false, false]),
-            (vec![(Unknown, "lock", none)], [false, true]),
+            (vec![read, (Problem, Subject::Health, none)], [true, true]),
+            (vec![read, (Problem, Subject::Verdict, unfit)], [true, true]),
+            (vec![read, (Problem, Subject::Acl, none)], [false, true]),
+            (vec![read, (Warning, Subject::Etcd, tls)], [false, true]),
+            (vec![read, (Warning, Subject::Etcd, unfit)], [false, false]),
+            (vec![(Unknown, Subject::Lock, none)], [false, true]),
         ] {
             let findings = found.iter().map(|&(level, about, causes)| Finding {
                 level,

@@ -2,7 +2,7 @@
 
 use vip_store::etcd::probe::Asked;
 
-use super::report::Findings;
+use super::report::{Findings, Subject};
 use crate::private_etcd::series::{Running, Site, misfit};
 use crate::system::etcd::Version;
 
@@ -23,7 +23,7 @@ pub(super) fn judge(members: &[Asked], installed: Option<Version>, findings: &mu
     let behind = Vec::from_iter(behind.map(|it| it.machine.as_str())).join(" and ");
     if oldest < newest {
         findings.warning(
-            "members",
+            Subject::Members,
             format!("an upgrade of etcd to {newest} is half done: an earlier series runs at {behind}"),
             format!("on one such machine at a time, {}, and run: sudo systemctl restart vip-elector-etcd", oldest.next().how_to_install()),
         );
@@ -40,7 +40,7 @@ pub(super) fn judge(members: &[Asked], installed: Option<Version>, findings: &mu
     };
     if let Some(misfit) = installed.and_then(|own| misfit(Ok(own), &site, "")) {
         findings.problem(
-            "machine",
+            Subject::Machine,
             misfit,
             "do that before this machine or its etcd is restarted",
         );

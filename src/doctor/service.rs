@@ -3,7 +3,7 @@
 use vip_store::text::shell_word;
 
 use super::AS_ROOT;
-use super::report::Findings;
+use super::report::{Findings, Subject};
 use crate::private_etcd::{ETCD, KEY};
 
 /// What is known about the service that uses this configuration.
@@ -43,14 +43,14 @@ pub(super) fn open_private_key() -> String {
 pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
     match &facts.unit {
         Ok(None) => {}
-        Ok(Some((unit, true))) => findings.ok("service", format!("{unit} is enabled")),
+        Ok(Some((unit, true))) => findings.ok(Subject::Service, format!("{unit} is enabled")),
         Ok(Some((unit, false))) => findings.warning(
-            "service",
+            Subject::Service,
             format!("{unit} is not enabled: it would not start after a reboot"),
             format!("systemctl enable {}", shell_word(unit)),
         ),
         Err(why) => findings.unknown(
-            "service",
+            Subject::Service,
             format!("whether its unit is enabled is not known: {why}"),
             AS_ROOT,
         ),
@@ -59,7 +59,7 @@ pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
         && facts.never_restarts
     {
         findings.warning(
-            "service",
+            Subject::Service,
             format!(
                 "{unit} has Restart=no, so an upgrade moves the VIP, and the daemon stays down \
                  after a crash"
@@ -77,7 +77,7 @@ pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
     } in &facts.ties
     {
         findings.warning(
-            "service",
+            Subject::Service,
             format!("{unit} has {option}={store}: it stops whenever that does, as in an upgrade, and may stay stopped"),
             format!(
                 "write Wants={store} instead; `systemctl cat {}` shows the file; then run `systemctl daemon-reload`",
@@ -87,14 +87,14 @@ pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
     }
     let Some(files) = &facts.closed_files else {
         return findings.unknown(
-            "service",
+            Subject::Service,
             "whether its user can read its files is not known",
             AS_ROOT,
         );
     };
     for (option, file, obstacle) in files {
         findings.problem(
-            "service",
+            Subject::Service,
             format!("the service's user cannot read {file} ({option}): a reload fails, and so does its next start"),
             match obstacle {
                 Obstacle::Permissions if file == KEY => open_private_key(),

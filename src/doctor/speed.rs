@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use vip_core::election::lease::{LeaseTerms, MAX_LOCK_DELAY};
+use vip_store::access::StoreKind;
 
 use super::report::Findings;
 use crate::config::duration::Go;
@@ -18,22 +19,18 @@ pub(super) fn longest_answer(terms: &LeaseTerms) -> Duration {
 }
 
 /// Adds the finding about how long the store's proof `took`. As for an endpoint, half of the allowed time is worth a warning.
-pub(super) fn judge(
-    store: &'static str,
-    took: Duration,
-    terms: LeaseTerms,
-    findings: &mut Findings,
-) {
+pub(super) fn judge(kind: StoreKind, took: Duration, terms: LeaseTerms, findings: &mut Findings) {
+    let (about, store) = (kind.into(), kind.name());
     let (allowed, ms) = (longest_answer(&terms), took.as_millis());
     if took >= LONGEST_CALL {
         return findings.problem(
-            store,
+            about,
             format!("{store} is too slow for any lock-delay: it has not proven a lock within {}", Go(LONGEST_CALL)),
             format!("find out why {store} is slow: look at the disks of its servers, and at the network between them"),
         );
     }
     if took <= allowed / 2 {
-        return findings.ok(store, format!("{store} proves a lock within {} ms", ms + 1));
+        return findings.ok(about, format!("{store} proves a lock within {} ms", ms + 1));
     }
     let (option, value) = match terms.is_managed() {
         true => ("lock-delay", terms.lock_delay()),
@@ -50,8 +47,8 @@ pub(super) fn judge(
         fitting_flags(took, terms)
     );
     match took > allowed {
-        true => findings.problem(store, what, remedy),
-        false => findings.warning(store, what, remedy),
+        true => findings.problem(about, what, remedy),
+        false => findings.warning(about, what, remedy),
     }
 }
 
@@ -110,7 +107,12 @@ mod tests {
             (2500, managed(20, 20), Level::Problem, "look at the disks"),
         ] {
             let mut findings = Findings::default();
-            judge("etcd", Duration::from_millis(ms), terms, &mut findings);
+            judge(
+                StoreKind::Etcd,
+                Duration::from_millis(ms),
+                terms,
+                &mut findings,
+            );
             let found = &findings.done()[0];
             let said = found.remedy.as_deref().unwrap_or_default();
             assert!(found.level == level && said.contains(remedy), "{found:?}");

@@ -1,6 +1,6 @@
 //! Pure: the verdict of a group as findings.
 
-use super::report::{Finding, Findings};
+use super::report::{Finding, Findings, Subject};
 use crate::status::verdict::{Kind, Reason, State, Verdict};
 
 /// `is_new` says that no host has taken part yet. That nobody leads is no problem then.
@@ -16,7 +16,7 @@ pub(super) fn judge(verdict: &Verdict, is_new: bool, findings: &mut Findings) {
     }
     for reason in &verdict.reasons {
         match is_new && reason.is(Kind::NoLeader) {
-            true => findings.ok("verdict", "none yet: no host has taken part"),
+            true => findings.ok(Subject::Verdict, "none yet: no host has taken part"),
             false => add(reason, findings),
         }
     }
@@ -59,7 +59,7 @@ pub(crate) fn withdraw_ready(others: &[Reason], findings: &mut Vec<Finding>) {
     let mut problems = Findings::of(None);
     for Reason { what, .. } in others {
         problems.problem(
-            "configuration",
+            Subject::Configuration,
             format!("beside this one, {what}"),
             "correct that file, and reload its daemon",
         );
@@ -74,25 +74,28 @@ fn remedy(reason: &Reason) -> String {
     }
 }
 
-/// Returns the subject of the finding for `reason`. Subjects appear as `about` in the JSON output,
-/// so they must not change between versions.
-fn subject(reason: &Reason) -> &'static str {
+/// Returns the subject of the finding for `reason`.
+fn subject(reason: &Reason) -> Subject {
     let is_consul = crate::wording::store().name == "consul";
     let subjects: [(&[Kind], _); 7] = [
         (
             &[Kind::CutOff, Kind::NoAddress, Kind::TwoHolders],
-            "address",
+            Subject::Address,
         ),
-        (&[Kind::NoStandby, Kind::OtherAddress], "candidates"),
-        (&[Kind::ClosedPort, Kind::NoWitness], "vouching"),
-        (&[Kind::NoFollower], "followers"),
-        (&[Kind::SameName], "name"),
+        (&[Kind::NoStandby, Kind::OtherAddress], Subject::Candidates),
+        (&[Kind::ClosedPort, Kind::NoWitness], Subject::Vouching),
+        (&[Kind::NoFollower], Subject::Followers),
+        (&[Kind::SameName], Subject::Name),
         (
             &[Kind::StoreQuorum],
-            if is_consul { "servers" } else { "members" },
+            if is_consul {
+                Subject::Servers
+            } else {
+                Subject::Members
+            },
         ),
-        (&[Kind::StoreFull], "members"),
+        (&[Kind::StoreFull], Subject::Members),
     ];
     let found = subjects.into_iter().find(|(kinds, _)| reason.is_any(kinds));
-    found.map_or("verdict", |(_, subject)| subject)
+    found.map_or(Subject::Verdict, |(_, subject)| subject)
 }

@@ -11,18 +11,18 @@ use nix::unistd::Uid;
 use vip_elector::cli;
 use vip_elector::cli::style::Style;
 use vip_elector::config::{Sources, load};
-use vip_elector::doctor::report::{Findings, Level, Report};
+use vip_elector::doctor::report::{Findings, Level, Report, Subject};
 
 fn report() -> Report {
     let mut findings = Findings::of(None);
-    findings.ok("consul", "http://127.0.0.1:8500 answers within 2 ms");
-    findings.unknown("agent", "it does not say", "see its files");
-    findings.problem("acl", "the token lacks a rule", "add it");
+    findings.ok(Subject::Consul, "http://127.0.0.1:8500 answers within 2 ms");
+    findings.unknown(Subject::Agent, "it does not say", "see its files");
+    findings.problem(Subject::Acl, "the token lacks a rule", "add it");
     let mut found = findings.done();
     let mut findings = Findings::of(Some("service/demo/leader"));
-    findings.ok("lock", "it is free");
+    findings.ok(Subject::Lock, "it is free");
     findings.warning(
-        "name",
+        Subject::Name,
         "another \u{1b}[31mhost\n has it",
         "give each its own",
     );
@@ -68,17 +68,17 @@ warning  name   another  [31mhost  has it
 #[test]
 fn what_many_groups_share_stands_once_after_what_is_worse() {
     let mut findings = Findings::of(None);
-    findings.unknown("agent", "it does not say", "see its files");
+    findings.unknown(Subject::Agent, "it does not say", "see its files");
     let mut found = findings.done();
     for number in 1..=150 {
         let group = format!("vip/{number}");
         let mut findings = Findings::of(Some(&group));
-        findings.unknown("lock", format!("cannot read {group}"), "look again");
+        findings.unknown(Subject::Lock, format!("cannot read {group}"), "look again");
         let network = format!("eth0 has no address in the network of fd00::{number:x}/128");
-        findings.warning("network", network, "add a route");
+        findings.warning(Subject::Network, network, "add a route");
         if [7, 99].contains(&number) {
             let conflict = format!("somebody has 10.77.1.{number}");
-            findings.problem("address", conflict, "see who");
+            findings.problem(Subject::Address, conflict, "see who");
         }
         found.extend(findings.done());
     }

@@ -9,7 +9,7 @@ use super::commit::{Commits, Refusal};
 use super::elements::{self, Elements};
 use super::message::{Message, are_shown};
 use super::rules::Table;
-use crate::error::{Error, Operation};
+use crate::error::{Error, KernelFeature, Operation};
 
 /// How often a change is tried when elements come or end while it is being made.
 const TRIES: usize = 4;
@@ -254,7 +254,9 @@ pub fn delete_empty_fence(ruleset: &Ruleset) -> Result<bool, Error> {
 
 pub(super) fn no_socket(source: io::Error) -> Error {
     match source.raw_os_error() {
-        Some(libc::EPROTONOSUPPORT | libc::EAFNOSUPPORT) => lacks(Operation::OpenFence, NF_TABLES),
+        Some(libc::EPROTONOSUPPORT | libc::EAFNOSUPPORT) => {
+            lacks(Operation::OpenFence, KernelFeature::NfTables)
+        }
         _ => Error::refused(Operation::OpenFence, source),
     }
 }
@@ -270,23 +272,18 @@ fn explain(messages: &[Message], refusal: Refusal, operation: Operation) -> Erro
         Some(libc::EOPNOTSUPP | libc::EAFNOSUPPORT | libc::ENOENT)
     );
     match refusal.of(messages) {
-        None if is_unknown => lacks(operation, NF_TABLES),
+        None if is_unknown => lacks(operation, KernelFeature::NfTables),
         Some(libc::NFT_MSG_NEWTABLE | libc::NFT_MSG_NEWCHAIN) if is_unknown => {
-            lacks(operation, FAMILIES)
+            lacks(operation, KernelFeature::Families)
         }
         Some(libc::NFT_MSG_NEWSET | libc::NFT_MSG_NEWRULE) if is_unknown => {
-            lacks(operation, TIMEOUTS)
+            lacks(operation, KernelFeature::SetTimeouts)
         }
         _ => Error::refused(operation, refusal.source),
     }
 }
 
-const NF_TABLES: &str = "nf_tables (CONFIG_NF_TABLES)";
-const FAMILIES: &str = "nf_tables for IPv4, IPv6 or ARP (CONFIG_NF_TABLES_IPV4, _IPV6, _ARP)";
-pub(super) const TIMEOUTS: &str =
-    "sets of nf_tables whose timeouts a rule can renew (Linux 4.18, CONFIG_NF_TABLES_SET)";
-
-pub(super) fn lacks(operation: Operation, missing: &'static str) -> Error {
+pub(super) fn lacks(operation: Operation, missing: KernelFeature) -> Error {
     Error::Unsupported { operation, missing }
 }
 
@@ -299,9 +296,17 @@ mod tests {
         let messages = Table::Arp.make(|_| false);
         let first = |kind| messages.iter().position(|message| message.kind == kind);
         for (message, errno, expected) in [
-            (None, libc::EOPNOTSUPP, NF_TABLES),
-            (first(libc::NFT_MSG_NEWCHAIN), libc::ENOENT, FAMILIES),
-            (first(libc::NFT_MSG_NEWRULE), libc::EOPNOTSUPP, TIMEOUTS),
+            (None, libc::EOPNOTSUPP, "(CONFIG_NF_TABLES)"),
+            (
+                first(libc::NFT_MSG_NEWCHAIN),
+                libc::ENOENT,
+                "CONFIG_NF_TABLES_IPV4",
+            ),
+            (
+                first(libc::NFT_MSG_NEWRULE),
+                libc::EOPNOTSUPP,
+                "CONFIG_NF_TABLES_SET",
+            ),
             (None, libc::EPERM, "CAP_NET_ADMIN is missing"),
         ] {
             let source = io::Error::from_raw_os_error(errno);

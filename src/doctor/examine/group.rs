@@ -2,7 +2,7 @@
 
 use vip_store::admin::Ownership;
 
-use crate::doctor::report::{Finding, Findings};
+use crate::doctor::report::{Finding, Findings, Subject};
 use crate::doctor::{AS_ROOT, address, election, owner, verdict};
 use crate::status::verdict::{Kind, Verdict, removed};
 
@@ -34,7 +34,7 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Vec<Finding>) {
         serves_by_hand = !is_led && reasons.iter().any(|reason| reason.is(Kind::ByHand));
         // Their advice to switch the other machines on would make two holders.
         if serves_by_hand {
-            findings.retain(|finding| finding.about != "etcd");
+            findings.retain(|finding| finding.about != Subject::Etcd);
         }
         verdict::judge(&facts.verdict, group.is_new(), &mut own);
         election::judge(group, &mut own);
@@ -46,17 +46,17 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Vec<Finding>) {
             // The verdict names it, and another machine may rightly have it.
             Ok(address) if removed.contains(&address.vip.address) => {}
             Ok(address) => address::judge(address, &mut own),
-            Err(why) => own.unknown("address", why, AS_ROOT),
+            Err(why) => own.unknown(Subject::Address, why, AS_ROOT),
         }
     }
     let mut own = own.done();
     // Their advice to stop whatever has the address would come too early.
     if has_step_left {
-        own.retain(|finding| !matches!(finding.about, "address" | "rivals"));
+        own.retain(|finding| !matches!(finding.about, Subject::Address | Subject::Rivals));
     }
     // The verdict or a trouble has said why nothing can be read.
     if facts.is_private && group.lock.is_err() {
-        own.retain(|finding| !matches!(finding.about, "lock" | "candidates"));
+        own.retain(|finding| !matches!(finding.about, Subject::Lock | Subject::Candidates));
     }
     findings.extend(own);
 }

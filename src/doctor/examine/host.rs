@@ -103,7 +103,7 @@ fn judge_store(config: &Config, facts: &gather::Facts, own: &Facts<'_>, findings
         }
     }
     if let Some((took, terms)) = facts.proof_took.zip(strictest) {
-        speed::judge(config.store.name(), took, terms, findings);
+        speed::judge(config.store, took, terms, findings);
     }
 }
 
@@ -141,7 +141,7 @@ fn expected_terms(config: &Config, group: &Group, takeover: Option<&host::Takeov
         Some(host::Takeover::Quick | host::Takeover::Forbidden) if config.vouches() => {
             direct_terms(group)
         }
-        Some(host::Takeover::KernelLacks(_) | host::Takeover::Refused(_)) => {
+        Some(host::Takeover::KernelLacks { .. } | host::Takeover::Refused(_)) => {
             unfenced_terms(config, group)
         }
         Some(_) | None => terms(config, group),

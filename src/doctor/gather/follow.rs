@@ -61,6 +61,7 @@ pub(in crate::doctor) async fn look(config: &Config, source: &Source) -> Facts {
         }
     }
     Facts {
+        store: config.store,
         follow: source.settings().clone(),
         seen,
         took,

@@ -14,7 +14,7 @@ use nix::sys::stat::makedev;
 use nix::time::{ClockId, clock_gettime};
 use nix::unistd::{AccessFlags, Uid, access};
 use vip_base::error_chain::Chain;
-use vip_netlink::{Error, Fence};
+use vip_netlink::{Error, Fence, KernelFeature};
 
 use crate::config::{Config, Group, KernelLease};
 use crate::doctor::DaemonProcess;
@@ -152,7 +152,10 @@ fn takeover(config: &Config) -> Option<Takeover> {
     }
     Some(match Fence::check() {
         Ok(()) => Takeover::Quick,
-        Err(Error::Unsupported { missing, .. }) => Takeover::KernelLacks(missing),
+        Err(Error::Unsupported { missing, .. }) => Takeover::KernelLacks {
+            missing: missing.to_string(),
+            is_module: missing == KernelFeature::NfTables,
+        },
         Err(error) if error.is_permission() => Takeover::Forbidden,
         Err(error) => Takeover::Refused(Chain(&error).to_string()),
     })

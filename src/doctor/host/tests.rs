@@ -179,7 +179,10 @@ fn what_is_wrong_and_how_much() {
         ),
         (
             Facts {
-                takeover: Some(Takeover::KernelLacks("sets of nf_tables (Linux 4.18)")),
+                takeover: Some(Takeover::KernelLacks {
+                    missing: "sets of nf_tables (Linux 4.18)".to_owned(),
+                    is_module: false,
+                }),
                 ..good()
             },
             warning,
@@ -336,21 +339,17 @@ fn what_this_user_may_not_see_is_no_problem() {
 
 #[test]
 fn modprobe_is_advised_only_for_a_module() {
-    for (missing, helps) in [
-        ("nf_tables (CONFIG_NF_TABLES)", true),
-        (
-            "nf_tables for network devices (CONFIG_NF_TABLES_NETDEV)",
-            false,
-        ),
-        ("sets of nf_tables (Linux 4.18)", false),
-    ] {
+    for helps in [true, false] {
         let facts = Facts {
-            takeover: Some(Takeover::KernelLacks(missing)),
+            takeover: Some(Takeover::KernelLacks {
+                missing: "nf_tables".to_owned(),
+                is_module: helps,
+            }),
             ..good()
         };
         let mut findings = Findings::default();
         judge_takeover(&facts, "it takes longer", &mut findings);
         let remedy = findings.done().remove(0).remedy.unwrap();
-        assert_eq!(remedy.contains("modprobe"), helps, "{missing}");
+        assert_eq!(remedy.contains("modprobe"), helps);
     }
 }

@@ -284,9 +284,9 @@ fn why_there_is_no_fence_is_said_in_a_few_words() {
     let opened = AddressFence::<Kernel>::start(|| {
         Err(Error::Unsupported {
             operation: Operation::OpenFence,
-            missing: "sets of nf_tables (Linux 4.18)",
+            missing: vip_netlink::KernelFeature::NfTables,
         })
     });
     let why = opened.err().unwrap();
-    assert_eq!(why, "the kernel has no sets of nf_tables (Linux 4.18)");
+    assert_eq!(why, "the kernel has no nf_tables (CONFIG_NF_TABLES)");
 }
