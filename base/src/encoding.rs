@@ -2,21 +2,13 @@
 
 use std::borrow::Cow;
 
+use encoding_rs::{Encoding, UTF_8};
+
 /// Decodes UTF-8, and UTF-16 with a byte-order mark, as Windows writes it. The result does not
 /// include the mark. Returns `None` for any other encoding.
 pub fn decode(bytes: &[u8]) -> Option<Cow<'_, str>> {
-    let (unit, rest): (fn([u8; 2]) -> u16, _) = match bytes {
-        [0xef, 0xbb, 0xbf, rest @ ..] => return std::str::from_utf8(rest).ok().map(Cow::from),
-        [0xff, 0xfe, rest @ ..] => (u16::from_le_bytes, rest),
-        [0xfe, 0xff, rest @ ..] => (u16::from_be_bytes, rest),
-        _ => return std::str::from_utf8(bytes).ok().map(Cow::from),
-    };
-    let (pairs, []) = rest.as_chunks() else {
-        return None;
-    };
-    let units = pairs.iter().map(|pair| unit(*pair));
-    let text: Result<String, _> = char::decode_utf16(units).collect();
-    text.ok().map(Cow::from)
+    let (encoding, mark_length) = Encoding::for_bom(bytes).unwrap_or((UTF_8, 0));
+    encoding.decode_without_bom_handling_and_without_replacement(&bytes[mark_length..])
 }
 
 #[cfg(test)]
