@@ -124,29 +124,8 @@ impl ProcessContext {
             None => watch::channel(None).1,
         };
         let first_contact = *contact.borrow();
-        let session = &group.session;
-        if !self.host().has_fence && self.config.raises_lock_delay_without_fence(session) {
-            self.lock_delay_warning.call_once(|| {
-                warn!(
-                    "this host has no nftables fence, so it uses a lock-delay of {:?} instead of \
-                     the configured {:?}, and a failover takes longer; run `vip-elector doctor` \
-                     to see what the kernel lacks",
-                    terms.lock_delay(),
-                    session.shown_lock_delay()
-                );
-            });
-        }
+        self.log_start(&plan);
         let (seen, role) = (snapshot_tx.subscribe(), snapshot_tx.subscribe());
-        info!(
-            name: code::GROUP_STARTED,
-            group = group.name(),
-            value = group.trigger_value,
-            check_id = session.check_id,
-            ttl = ?session.ttl,
-            lock_delay = ?terms.direct().lock_delay(),
-            manage_vip = self.config.manage_vip,
-            "taking part in the election"
-        );
         let memory = match last {
             Some(_) => Some(SessionWriter {
                 file: self.session_file(group, session_terms(&self.config, group))?,
@@ -197,6 +176,33 @@ impl ProcessContext {
             turns: Arc::clone(&self.turns),
             lock,
         })
+    }
+
+    /// Logs the start of a group, and warns if its lock-delay is longer than the configured one.
+    fn log_start(&self, plan: &GroupPlan) {
+        let (group, terms) = (&plan.group, plan.terms);
+        let session = &group.session;
+        if !self.host().has_fence && self.config.raises_lock_delay_without_fence(session) {
+            self.lock_delay_warning.call_once(|| {
+                warn!(
+                    "this host has no nftables fence, so it uses a lock-delay of {:?} instead of \
+                     the configured {:?}, and a failover takes longer; run `vip-elector doctor` \
+                     to see what the kernel lacks",
+                    terms.lock_delay(),
+                    session.shown_lock_delay()
+                );
+            });
+        }
+        info!(
+            name: code::GROUP_STARTED,
+            group = group.name(),
+            value = group.trigger_value,
+            check_id = session.check_id,
+            ttl = ?session.ttl,
+            lock_delay = ?terms.direct().lock_delay(),
+            manage_vip = self.config.manage_vip,
+            "taking part in the election"
+        );
     }
 
     /// Returns the plan that the group runs with, and what the previous process has left of its session.

@@ -15,6 +15,7 @@ pub(super) mod service;
 mod speed;
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
@@ -77,24 +78,7 @@ pub(super) async fn look(config: &Config, store: &AdminClient, host_name: &str) 
         Any::Etcd(_) => config.access.http_auth.is_some() || config.access.tls.identity.is_some(),
     };
     let lacks_token = !has_credentials && host.daemons.iter().any(runs);
-    let (mut of_store, patience) = match store {
-        Any::Consul(client) => {
-            let consul = consul::shared(config, client, own.as_deref(), lacks_token).await;
-            let patience = consul::patience(&consul.endpoints);
-            let facts = OfConsul {
-                scripts: consul::scripts(&consul, client).await,
-                consul,
-                agent: agent::look(),
-                goes_without_token: client.goes_without_token(),
-            };
-            (Any::Consul(facts), patience)
-        }
-        Any::Etcd(client) => {
-            let facts = etcd::look(config, client).await;
-            let patience = etcd::patience(&facts.endpoints);
-            (Any::Etcd(facts), patience)
-        }
-    };
+    let (mut of_store, patience) = gather_store(config, store, own.as_deref(), lacks_token).await;
     let has_leader = match &of_store {
         Any::Consul(facts) => consul::has_leader(&facts.consul.endpoints),
         Any::Etcd(facts) => etcd::has_leader(&facts.endpoints),
@@ -180,5 +164,32 @@ pub(super) async fn look(config: &Config, store: &AdminClient, host_name: &str) 
         proof_took,
         host,
         groups,
+    }
+}
+
+/// Collects the facts about the store itself. Also returns the timeout for further requests.
+async fn gather_store(
+    config: &Config,
+    store: &AdminClient,
+    own: Option<&[IpAddr]>,
+    lacks_token: bool,
+) -> (Any<OfConsul, doctor::etcd::Facts>, Duration) {
+    match store {
+        Any::Consul(client) => {
+            let consul = consul::shared(config, client, own, lacks_token).await;
+            let patience = consul::patience(&consul.endpoints);
+            let facts = OfConsul {
+                scripts: consul::scripts(&consul, client).await,
+                consul,
+                agent: agent::look(),
+                goes_without_token: client.goes_without_token(),
+            };
+            (Any::Consul(facts), patience)
+        }
+        Any::Etcd(client) => {
+            let facts = etcd::look(config, client).await;
+            let patience = etcd::patience(&facts.endpoints);
+            (Any::Etcd(facts), patience)
+        }
     }
 }

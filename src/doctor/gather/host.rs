@@ -32,28 +32,7 @@ pub(super) fn look(config: &Config) -> Facts {
     let directories = RuntimeDirectory::all(variable.as_deref());
     let locked = locked_files();
     let processes = processes();
-    let daemon = |group: &Group| -> DaemonProcess {
-        let locked = locked.as_ref().map_err(ToString::to_string)?;
-        let mut unseen = None;
-        for lock in directories.iter().map(|one| one.lock_file(group.name())) {
-            match holder(&lock, locked) {
-                Ok(None) => {}
-                Ok(pid) => return Ok(pid),
-                Err(error) => unseen = Some(format!("{}: {error}", lock.display())),
-            }
-        }
-        // A daemon may use a runtime directory that this process does not know, so look for one
-        // that reads the same files.
-        let files = || iter::once(&group.file).chain(&config.directory);
-        let mut others = processes.iter().filter(|one| one.shown.is_here);
-        match (
-            unseen,
-            others.find(|one| one.is_daemon() && one.reads(files())),
-        ) {
-            (None, other) => Ok(other.map(|other| other.shown.pid)),
-            (Some(why), _) => Err(why),
-        }
-    };
+    let daemon = |group| daemon_of(config, group, &directories, &locked, &processes);
     let groups = config.groups.iter();
     let daemons: Vec<_> = groups
         .map(|group| (group.name().to_owned(), daemon(group)))
@@ -79,20 +58,9 @@ pub(super) fn look(config: &Config) -> Facts {
     let has_others = processes
         .iter()
         .any(|one| one.is_daemon() && !known(one.shown.pid));
-    let daemon_has_port = match &sockets {
-        Some((_, Some(sockets))) => {
-            let running = daemons
-                .iter()
-                .filter_map(|(_, daemon)| *daemon.as_ref().ok()?);
-            let has: Vec<_> = running.map(|pid| has_socket(pid, sockets)).collect();
-            match has.contains(&Some(true)) {
-                true => Some(true),
-                false if has.contains(&None) => (!has_others).then_some(true),
-                false => Some(false),
-            }
-        }
-        Some((_, None)) | None => None,
-    };
+    let daemon_has_port = sockets
+        .as_ref()
+        .and_then(|(_, sockets)| daemon_has_port(&daemons, sockets.as_ref()?, has_others));
     let unlimited = config.manage_vip && config.kernel_lease == KernelLease::Off;
     let writable = writable(directory.path());
     let user = Uid::effective();
@@ -127,6 +95,54 @@ pub(super) fn look(config: &Config) -> Facts {
         takeover: takeover(config),
         clock_source: clock_source(),
         suspended: suspended(),
+    }
+}
+
+/// Finds the daemon that runs for a group: by its lock file, or else by its command line.
+fn daemon_of(
+    config: &Config,
+    group: &Group,
+    directories: &[RuntimeDirectory],
+    locked: &io::Result<Vec<(FileId, u32)>>,
+    processes: &[SeenProcess],
+) -> DaemonProcess {
+    let locked = locked.as_ref().map_err(ToString::to_string)?;
+    let mut unseen = None;
+    for lock in directories.iter().map(|one| one.lock_file(group.name())) {
+        match holder(&lock, locked) {
+            Ok(None) => {}
+            Ok(pid) => return Ok(pid),
+            Err(error) => unseen = Some(format!("{}: {error}", lock.display())),
+        }
+    }
+    // A daemon may use a runtime directory that this process does not know, so look for one
+    // that reads the same files.
+    let files = || iter::once(&group.file).chain(&config.directory);
+    let mut others = processes.iter().filter(|one| one.shown.is_here);
+    match (
+        unseen,
+        others.find(|one| one.is_daemon() && one.reads(files())),
+    ) {
+        (None, other) => Ok(other.map(|other| other.shown.pid)),
+        (Some(why), _) => Err(why),
+    }
+}
+
+/// Returns whether one of `daemons` owns one of the `sockets`, or `None` if that cannot be known.
+/// `has_others` says that a daemon runs for other groups, and so may be the owner.
+fn daemon_has_port(
+    daemons: &[(String, DaemonProcess)],
+    sockets: &[u64],
+    has_others: bool,
+) -> Option<bool> {
+    let running = daemons
+        .iter()
+        .filter_map(|(_, daemon)| *daemon.as_ref().ok()?);
+    let has: Vec<_> = running.map(|pid| has_socket(pid, sockets)).collect();
+    match has.contains(&Some(true)) {
+        true => Some(true),
+        false if has.contains(&None) => (!has_others).then_some(true),
+        false => Some(false),
     }
 }
 

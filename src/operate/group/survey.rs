@@ -36,8 +36,8 @@ pub fn survey(
     (ttl, at): (Duration, u64),
 ) -> GroupView {
     let parts = parts(group, &seen);
-    let state = seen.lock.clone();
-    let (lock, written) = match &state {
+    let state = &seen.lock;
+    let (lock, written) = match state {
         LockState::Held { value, .. } => (Lock::Held, Some(one_line(value))),
         LockState::Released { .. } => (Lock::Released, None),
         LockState::Abandoned { .. } => (Lock::Abandoned, None),
@@ -45,69 +45,22 @@ pub fn survey(
         LockState::NotALock { .. } => (Lock::NotALock, None),
     };
     let written = written.filter(|value| !value.is_empty());
-    let holder = state.holder().cloned();
-    let hosts = Vec::from_iter(parts.iter().map(|(value, part)| {
-        HostSigns {
-            value,
-            has_lock: part
-                .sessions
-                .iter()
-                .any(|(id, _)| Some(id) == state.holder()),
-            alive: part.alive,
-            says_it_leads: part.leads_since.is_some(),
-        }
-    }));
-    let asker = Asker::Command(&seen.below, &hosts);
-    let leader = who_leads(asker, Some(&state), seen.daemon.as_ref());
-    // A name that appears only in the key may contain arbitrary text.
-    let leader = leader.map(|name| match parts.contains_key(name) {
-        true => name.to_owned(),
-        false => one_line(name),
-    });
+    let leader = leader(&seen, &parts);
     let own = seen.daemon.as_ref().map_or(own, |daemon| &daemon.value);
-    let views = parts.iter().map(|(value, part)| {
-        let leads = leader.as_ref() == Some(value);
-        let is_twin = leads && seen.daemon.as_ref().is_some_and(GroupReport::is_idle_twin);
-        view(
-            value,
-            part,
-            leads,
-            value == own && !is_twin,
-            check_id,
-            &seen,
-        )
-    });
-    let mut hosts: Vec<HostView> = views.collect();
-    if let Some(leader) = &leader
-        && !hosts.iter().any(|host| host.host == *leader)
-    {
-        hosts.push(unknown_leader(leader));
-        hosts.sort_by(|a, b| a.host.cmp(&b.host));
-    }
-    if let Some(holder) = &holder {
-        mark_other_addresses(&mut hosts, holder, &seen.below);
-    }
-    let list = leader.as_ref().and_then(|_| list_in_force(&state, &seen));
+    let mut hosts = host_views(&seen, &parts, leader.as_deref(), own, check_id);
+    let list = leader.as_ref().and_then(|_| list_in_force(state, &seen));
     let voters = list.map_or_else(Vec::new, |list| voters(list, leader.as_deref()));
-    let lock_delay = list.map(|list| list.lock_delay);
-    if lock == Lock::Abandoned {
-        for host in hosts
-            .iter_mut()
-            .filter(|host| host.role == HostRole::Leader)
-        {
-            (host.fit, host.health) = (false, without_session(&voters));
-        }
-    }
     let of_store = Facts {
         servers,
         hides_illness: check_id.is_some() && seen.known_services().next().is_none(),
         ..Facts::of(None)
     };
-    for host in hosts
-        .iter_mut()
-        .filter(|it| it.role == HostRole::Missing && !it.drained)
-    {
-        host.health = why_missing(&host.host, &of_store);
+    for host in &mut hosts {
+        if host.role == HostRole::Leader && lock == Lock::Abandoned {
+            (host.fit, host.health) = (false, without_session(&voters));
+        } else if host.role == HostRole::Missing && !host.drained {
+            host.health = why_missing(&host.host, &of_store);
+        }
     }
     let members = seen
         .below
@@ -124,7 +77,7 @@ pub fn survey(
             .as_ref()
             .map(|request| request.to.clone().unwrap_or_default()),
         voters,
-        lock_delay_ms: lock_delay.and_then(|delay| delay.as_millis().try_into().ok()),
+        lock_delay_ms: list.and_then(|list| list.lock_delay.as_millis().try_into().ok()),
         is_direct: list.is_some_and(|list| list.is_direct),
         last_move: last_move::of(seen.last_move.clone(), leader.as_deref()),
         leader,
@@ -135,7 +88,7 @@ pub fn survey(
         verdict: Verdict::default(),
         unseen: unseen(&seen),
         daemon: seen.daemon.clone(),
-        session: holder,
+        session: state.holder().cloned(),
         host_drains: Arc::clone(&seen.host_drains),
     };
     let unfit = view
@@ -145,11 +98,11 @@ pub fn survey(
     let unfit = &unfit
         .map(|host| (host.host.clone(), host.health.clone()))
         .collect();
-    view.verdict = judge(&Facts {
+    let verdict = judge(&Facts {
         leader: view.leader.as_deref(),
         own: Some(own),
         election: Some(Election {
-            lock: &state,
+            lock: state,
             entries: &seen.below,
             unfit,
             ttl,
@@ -160,15 +113,62 @@ pub fn survey(
         hides_illness: of_store.hides_illness,
         ..Facts::of(seen.daemon.as_ref())
     });
-    let known = view
-        .verdict
+    set_verdict(&mut view, verdict, own);
+    view
+}
+
+/// Returns the trigger value of the leader.
+fn leader(seen: &GroupData, parts: &BTreeMap<String, HostData>) -> Option<String> {
+    let holder = seen.lock.holder();
+    let hosts = Vec::from_iter(parts.iter().map(|(value, part)| HostSigns {
+        value,
+        has_lock: part.sessions.iter().any(|(id, _)| Some(id) == holder),
+        alive: part.alive,
+        says_it_leads: part.leads_since.is_some(),
+    }));
+    let asker = Asker::Command(&seen.below, &hosts);
+    let name = who_leads(asker, Some(&seen.lock), seen.daemon.as_ref())?;
+    // A name that appears only in the key may contain arbitrary text.
+    Some(match parts.contains_key(name) {
+        true => name.to_owned(),
+        false => one_line(name),
+    })
+}
+
+/// Returns the view of each host, sorted by trigger value. The leader is always among them.
+fn host_views(
+    seen: &GroupData,
+    parts: &BTreeMap<String, HostData>,
+    leader: Option<&str>,
+    own: &str,
+    check_id: Option<&str>,
+) -> Vec<HostView> {
+    let mut hosts = Vec::from_iter(parts.iter().map(|(value, part)| {
+        let leads = leader == Some(value);
+        let is_twin = leads && seen.daemon.as_ref().is_some_and(GroupReport::is_idle_twin);
+        let here = value == own && !is_twin;
+        view(value, part, leads, here, check_id, seen)
+    }));
+    if let Some(leader) = leader.filter(|leader| !parts.contains_key(*leader)) {
+        hosts.push(unknown_leader(leader));
+        hosts.sort_by(|a, b| a.host.cmp(&b.host));
+    }
+    if let Some(holder) = seen.lock.holder() {
+        mark_other_addresses(&mut hosts, holder, &seen.below);
+    }
+    hosts
+}
+
+/// Sets the verdict of a view, and the remarks that follow from it.
+fn set_verdict(view: &mut GroupView, verdict: Verdict, own: &str) {
+    let known = verdict
         .reasons
         .iter()
         .filter(|reason| reason.state != State::Unknown);
     view.faults = known.map(ToString::to_string).collect();
-    let here = why_not_here(&view, own);
+    view.verdict = verdict;
+    let here = why_not_here(view, own);
     view.remarks = view.faults.iter().cloned().chain(here).collect();
-    view
 }
 
 /// Returns what may be wrong with a known host of which there is no sign, and what to do.

@@ -52,40 +52,7 @@ pub(crate) fn reasons(store: &Wording, daemon: &GroupReport) -> Vec<Reason> {
             IF_STILL_HELD,
         );
     }
-    let network = daemon
-        .host_report
-        .as_ref()
-        .and_then(|report| report.network.as_ref());
-    if daemon.cut_off {
-        add(
-            if leads { Down } else { AtRisk },
-            Kind::CutOff,
-            CUT_OFF,
-            IF_CUT_OFF,
-        );
-    } else if leads && network.is_some_and(|network| network.reaches_neighbour == Some(false)) {
-        // Without a standby's word, it is unknown whether any other machine is left on that network.
-        add(Unknown, Kind::CutOff, CUT_OFF, IF_CUT_OFF);
-    }
-    if let Some(port) = network
-        .filter(|network| network.is_closed)
-        .and_then(|network| network.service_port)
-    {
-        let what = format!("another host could not reach its TCP port {port}");
-        add(
-            if leads { Unknown } else { AtRisk },
-            Kind::Firewall,
-            &what,
-            &format!(
-                "open it in the firewall of {host}{}",
-                if leads {
-                    ", or run vip-elector switchover"
-                } else {
-                    ""
-                }
-            ),
-        );
-    }
+    add_network_reasons(daemon, &mut add);
     // A leader that withholds an address says why. Moving the group would not help.
     let mut reported = daemon.host_report.iter().flat_map(|report| &report.reasons);
     let withholds = reported.any(|reason| {
@@ -143,4 +110,43 @@ pub(crate) fn reasons(store: &Wording, daemon: &GroupReport) -> Vec<Reason> {
         reasons.extend_from_slice(&report.reasons);
     }
     reasons
+}
+
+/// Calls `add` if the host is cut off from the VIP's network, or its service port is closed.
+fn add_network_reasons(daemon: &GroupReport, mut add: impl FnMut(State, Kind, &str, &str)) {
+    let (host, leads) = (&daemon.value, daemon.role == Role::Leader);
+    let network = daemon
+        .host_report
+        .as_ref()
+        .and_then(|report| report.network.as_ref());
+    if daemon.cut_off {
+        add(
+            if leads { Down } else { AtRisk },
+            Kind::CutOff,
+            CUT_OFF,
+            IF_CUT_OFF,
+        );
+    } else if leads && network.is_some_and(|network| network.reaches_neighbour == Some(false)) {
+        // Without a standby's word, it is unknown whether any other machine is left on that network.
+        add(Unknown, Kind::CutOff, CUT_OFF, IF_CUT_OFF);
+    }
+    if let Some(port) = network
+        .filter(|network| network.is_closed)
+        .and_then(|network| network.service_port)
+    {
+        let what = format!("another host could not reach its TCP port {port}");
+        add(
+            if leads { Unknown } else { AtRisk },
+            Kind::Firewall,
+            &what,
+            &format!(
+                "open it in the firewall of {host}{}",
+                if leads {
+                    ", or run vip-elector switchover"
+                } else {
+                    ""
+                }
+            ),
+        );
+    }
 }

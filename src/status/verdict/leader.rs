@@ -15,6 +15,12 @@ use crate::status::mistakes::IF_OCCUPIED;
 use crate::status::reported::Reported;
 use crate::wording::Wording;
 
+const WAIT: &str = "a standby takes over by itself; if none does, its log says why";
+
+fn down(what: &str, remedy: &str) -> Reason {
+    Down.because(Kind::NoLeader, what, remedy)
+}
+
 pub(super) fn without_session(store: &Wording, leader: &str) -> Reason {
     let (before, after) = store.bring_back;
     AtRisk.because(
@@ -42,9 +48,7 @@ fn way_out(state: &LockState) -> String {
 }
 
 pub(super) fn nobody(facts: &Facts<'_>, election: Election<'_>) -> Reason {
-    const WAIT: &str = "a standby takes over by itself; if none does, its log says why";
     let (daemon, state) = (facts.daemon, election.lock);
-    let down = |what: &str, remedy: &str| Down.because(Kind::NoLeader, what, remedy);
     if let Some(occupied) = daemon.and_then(|daemon| daemon.occupied.as_ref()) {
         return down(&format!("nobody leads: {occupied}"), IF_OCCUPIED);
     }
@@ -120,6 +124,13 @@ pub(super) fn nobody(facts: &Facts<'_>, election: Election<'_>) -> Reason {
         }
         LockState::Held { .. } => "the daemon that has the lock does not say that it leads",
     };
+    next_leader(facts, election, why)
+}
+
+/// Returns the reason for a group without a leader, by whether any host could take over. `why` says
+/// what happened to the lock.
+fn next_leader(facts: &Facts<'_>, election: Election<'_>, why: &str) -> Reason {
+    let (daemon, state) = (facts.daemon, election.lock);
     if !election.entries.candidates.is_empty() {
         let is_first = matches!(state, LockState::Abandoned { value, .. } if value == VACANT);
         let is_slow = |it: &GroupReport| it.lacks_liveness_check() && !it.addresses.is_empty();

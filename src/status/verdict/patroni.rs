@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::facts::{Facts, Patroni};
 use super::kind::Kind;
 use super::value::State::{AtRisk, Down, Unknown};
-use super::value::Verdict;
-use crate::status::Role;
+use super::value::{Reason, Verdict};
+use crate::status::{GroupReport, Role};
 
 const START: &str = "start it there: systemctl enable --now vip-elector-follow@NAME";
 
@@ -46,59 +46,10 @@ pub(super) fn judge(
         }
     }
     let Some(daemon) = facts.daemon else {
-        let (state, what) = match (is_chosen, patroni.has_address) {
-            (true, false) => (
-                Down,
-                "the address is for this host, but no follower runs here to add it",
-            ),
-            (true, true) => (
-                Unknown,
-                "this host has the address, but no follower answers here",
-            ),
-            (false, _) => (
-                Unknown,
-                "no follower answers on this host, and only a follower knows whether the address is held",
-            ),
-        };
-        reasons.push(state.because(
-            Kind::NoFollower,
-            what,
-            format!("{START}; if it runs, ask with sudo"),
-        ));
+        reasons.push(no_follower(is_chosen, patroni.has_address));
         return None;
     };
-    // If a follower is silent, it is more likely not running than behind a closed port.
-    reasons.retain(|it| !it.is(Kind::ClosedPort));
-    for member in &daemon.silent_hosts {
-        let remedy = format!(
-            "{START}; if it runs, compare ip and peer-secret-file, and let UDP of peer-listen through, both ways"
-        );
-        let (state, what) = match facts.leader == Some(member) {
-            true if daemon.unanswered.is_some() => (Down, "which should have the address"),
-            true => (AtRisk, "which should have the address"),
-            false => (AtRisk, "so the address would go there late, or not at all"),
-        };
-        reasons.insert(
-            0,
-            state.because(
-                Kind::NoFollower,
-                format!("no follower answers on {member}, {what}"),
-                remedy,
-            ),
-        );
-    }
-    if !holds && (is_chosen || !daemon.candidate) {
-        let (state, kind) = if is_chosen {
-            (Down, Kind::NoAddress)
-        } else {
-            (AtRisk, Kind::NoStandby)
-        };
-        reasons.push(state.because(
-            kind,
-            format!("{own}: {}", daemon.why.as_deref().unwrap_or_default()),
-            "if that lasts, see this follower's log",
-        ));
-    }
+    add_followers(facts, daemon, own, reasons);
     for (member, why) in patroni
         .members
         .iter()
@@ -146,4 +97,64 @@ pub(super) fn judge(
         .unchecked
         .push("interface, routes and certificates on the other members: ask there".to_owned());
     Some(patroni.failover)
+}
+
+/// Returns the reason for a host on which no follower answers.
+fn no_follower(is_chosen: bool, has_address: bool) -> Reason {
+    let (state, what) = match (is_chosen, has_address) {
+        (true, false) => (
+            Down,
+            "the address is for this host, but no follower runs here to add it",
+        ),
+        (true, true) => (
+            Unknown,
+            "this host has the address, but no follower answers here",
+        ),
+        (false, _) => (
+            Unknown,
+            "no follower answers on this host, and only a follower knows whether the address is held",
+        ),
+    };
+    state.because(
+        Kind::NoFollower,
+        what,
+        format!("{START}; if it runs, ask with sudo"),
+    )
+}
+
+/// Adds the reasons about silent followers, and about this host's follower, whose name is `own`.
+fn add_followers(facts: &Facts<'_>, daemon: &GroupReport, own: &str, reasons: &mut Vec<Reason>) {
+    let is_chosen = facts.leader == Some(own);
+    // If a follower is silent, it is more likely not running than behind a closed port.
+    reasons.retain(|it| !it.is(Kind::ClosedPort));
+    for member in &daemon.silent_hosts {
+        let remedy = format!(
+            "{START}; if it runs, compare ip and peer-secret-file, and let UDP of peer-listen through, both ways"
+        );
+        let (state, what) = match facts.leader == Some(member) {
+            true if daemon.unanswered.is_some() => (Down, "which should have the address"),
+            true => (AtRisk, "which should have the address"),
+            false => (AtRisk, "so the address would go there late, or not at all"),
+        };
+        reasons.insert(
+            0,
+            state.because(
+                Kind::NoFollower,
+                format!("no follower answers on {member}, {what}"),
+                remedy,
+            ),
+        );
+    }
+    if daemon.role != Role::Leader && (is_chosen || !daemon.candidate) {
+        let (state, kind) = if is_chosen {
+            (Down, Kind::NoAddress)
+        } else {
+            (AtRisk, Kind::NoStandby)
+        };
+        reasons.push(state.because(
+            kind,
+            format!("{own}: {}", daemon.why.as_deref().unwrap_or_default()),
+            "if that lasts, see this follower's log",
+        ));
+    }
 }

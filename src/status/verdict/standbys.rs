@@ -108,13 +108,27 @@ pub(super) fn judge(
     add_reports(facts, election, leader, reports, verdict);
     let lock_delay = own.unwrap_or(standby?).lock_delay;
     judge_vouching(facts, election, leader, reports, verdict);
+    Some(failover_time(
+        facts, election, leader, lock_delay, reports, verdict,
+    ))
+}
+
+/// Returns the longest time that a failover takes, and notes which timers it assumes.
+fn failover_time(
+    facts: &Facts<'_>,
+    election: Election<'_>,
+    leader: &str,
+    lock_delay: Duration,
+    reports: &Reports<'_>,
+    verdict: &mut Verdict,
+) -> Duration {
     let list = election.list();
     let store = facts.store;
     let wait = match list {
         // The first round of the store's election runs during the lock-delay. A split vote needs a second one.
         Some(list) if list.is_direct && store.has_known_timers => {
             let round = store.election / 2;
-            return Some(list.lock_delay.max(round) + round + TAKING);
+            return list.lock_delay.max(round) + round + TAKING;
         }
         // One late answer of a voter brings the long lock-delay back.
         Some(list) if list.is_direct => NOTICING + lock_delay.max(list.lock_delay),
@@ -122,7 +136,7 @@ pub(super) fn judge(
         None => election.ttl + lock_delay,
     };
     if store.has_known_timers {
-        return Some(store.election + wait + TAKING);
+        return store.election + wait + TAKING;
     }
     let is_beside_raft_leader = match reports
         .get(leader)
@@ -133,14 +147,14 @@ pub(super) fn judge(
     };
     // Without voters, the store's election costs the address wherever its leader was.
     if list.is_some() && !is_beside_raft_leader {
-        return Some(wait + TAKING);
+        return wait + TAKING;
     }
     verdict.unchecked.push(format!(
         "{}'s timers: the time allows {} s for it to elect another raft leader",
         store.title,
         store.election.as_secs()
     ));
-    Some(store.election + wait + TAKING)
+    store.election + wait + TAKING
 }
 
 /// An address that does not answer this standby is not down while it answers another host that asks in the same way.

@@ -111,22 +111,32 @@ impl ConsulGroup {
             }
             Err(_) => {}
         }
-        if let Err(failure) = &mut created
-            && failure.kind == FailureKind::CheckCritical
-        {
+        if let Err(failure) = &mut created {
+            self.refine(failure, is_visible, &output, deadline).await;
+        }
+        created
+    }
+
+    /// Corrects the kind of a refusal by what is known of the check of `check-id`: whether the
+    /// token can see it, and its `output` if it is critical.
+    async fn refine(
+        &self,
+        failure: &mut Failure,
+        is_visible: bool,
+        output: &str,
+        deadline: Deadline,
+    ) {
+        if failure.kind == FailureKind::CheckCritical {
             if output.is_empty() && (is_visible || !self.is_refused_for_illness(failure)) {
                 failure.kind = FailureKind::CheckPending;
             } else if !output.is_empty() && self.is_refused_for_check(failure) {
                 failure.message += &format!(": {}", shorten(output.as_bytes()));
             }
-        }
-        if let Err(failure) = &mut created
-            && failure.kind == FailureKind::CheckMissing
+        } else if failure.kind == FailureKind::CheckMissing
             && self.is_check_removed(failure, deadline).await
         {
             failure.kind = FailureKind::CheckRemoved;
         }
-        created
     }
 
     /// Returns whether Consul has refused a session because the check of `check-id` was removed.
