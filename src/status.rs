@@ -83,6 +83,9 @@ pub struct GroupReport {
     pub since: String,
     /// Why this host does not lead, as a sentence; `None` exactly while it leads.
     pub why: Option<String>,
+    /// Codes for the states in `why`, `no_voters` and `health` that other processes act on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub why_codes: Vec<String>,
     /// Since when the current obstacle has kept this host from leading, even if its description has
     /// changed since. `None` where nothing is wrong and another host simply leads.
     #[serde(default)]
@@ -196,6 +199,12 @@ pub struct GroupReport {
 }
 
 impl GroupReport {
+    /// Returns why this host does not lead or, if it leads, why it has no voters.
+    pub(crate) fn statement(&self) -> reported::Statement {
+        let text = self.why.as_deref().or(self.no_voters.as_deref());
+        reported::Statement::read(text.unwrap_or_default(), &self.why_codes)
+    }
+
     /// Returns whether a leader with this host's trigger value would be another host.
     pub(crate) fn is_idle_twin(&self) -> bool {
         self.twin.is_some() && self.role != Role::Leader

@@ -102,7 +102,7 @@ impl Facts {
         }
         let daemon = self.daemon.as_ref();
         let is_unheard = match daemon.filter(|daemon| daemon.role == Role::Leader) {
-            Some(daemon) => Reported::Unheard.is_in(daemon.no_voters.as_ref()?),
+            Some(daemon) => daemon.statement().has(Reported::Unheard),
             None => self.lock_state()?.list().is_none(),
         };
         is_unheard.then_some(leader)

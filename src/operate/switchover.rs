@@ -81,7 +81,7 @@ impl<S: Admin> Operator<'_, S> {
                 // The operator knows better than the pause that a host makes after it could not hold the address.
                 let is_pausing = |view: &&GroupView| {
                     view.host(to)
-                        .is_some_and(|host| Reported::Pausing.is_in(&host.health))
+                        .is_some_and(|host| host.states.contains(&Reported::Pausing))
                 };
                 let pausing = groups_where(&views, is_pausing);
                 self.store().enrol(&pausing, to, PATIENCE).await?;

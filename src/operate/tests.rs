@@ -159,6 +159,7 @@ pub(super) fn daemon(value: &str, role: Own, why: Option<&str>) -> GroupReport {
         role,
         since: "2026-11-22T12:03:11.250Z".to_owned(),
         why: why.map(str::to_owned),
+        why_codes: Vec::new(),
         why_since: None,
         lock_delay_left_ms: None,
         unlisted_wait_left_ms: None,
@@ -528,6 +529,7 @@ fn why_not_is_said_with_its_time() {
     // shown if its check cannot be read.
     let word = |why: &str| {
         Some(NotLeadingReason {
+            codes: Vec::new(),
             why: why.to_owned(),
             since: "2026-11-22T12:04:05.678Z".to_owned(),
         })
@@ -543,6 +545,7 @@ fn why_not_is_said_with_its_time() {
 
     let why = "this host is not healthy: http://127.0.0.1/ answered 500";
     let here = GroupReport {
+        why_codes: Vec::new(),
         why_since: Some("2026-11-22T12:04:05.678Z".to_owned()),
         healthy: Some(false),
         health: "http://127.0.0.1/ answered 500".to_owned(),

@@ -13,7 +13,7 @@ use super::group::Group;
 use super::retry::retry;
 use super::site::JoinFile;
 use super::{checks, say, system};
-use crate::status::reported::Reported;
+use crate::status::reported::{Reported, Statement};
 
 /// The host on which keepalived has the address, by the name of the group.
 type Heirs = BTreeMap<String, String>;
@@ -91,7 +91,7 @@ async fn heirs(join: &JoinFile, etcd: &Etcd<'_>, held_here: &[&Group]) -> anyhow
         for host in join.site.all().filter(|machine| !machine.is_witness) {
             let name = host.name.as_str();
             let is_in = |all: &Hosts| all.get(&group).is_some_and(|it| it.contains(name));
-            let why = records.get(name).and_then(|it| it["not_leading"].as_str());
+            let why = records.get(name).and_then(statement_in);
             ensure!(
                 is_in(&running) && (is_here || is_in(&fit) || why.is_some()),
                 "{name} does not run vip/{group} yet"
@@ -107,30 +107,49 @@ async fn heirs(join: &JoinFile, etcd: &Etcd<'_>, held_here: &[&Group]) -> anyhow
     Ok(heirs)
 }
 
+/// Returns why a host does not lead, from its record below `vip-elector/daemons/`.
+fn statement_in(record: &Value) -> Option<Statement> {
+    let codes: Vec<String> =
+        serde_json::from_value(record["not_leading_codes"].clone()).unwrap_or_default();
+    Some(Statement::read(record["not_leading"].as_str()?, &codes))
+}
+
 /// Chooses by why each host does not lead. A keepalived on a second host may be a backup, and so may any other program's peer.
-fn heir<'a>(reasons: &[(&'a str, &str)]) -> Option<&'a str> {
+fn heir<'a>(reasons: &[(&'a str, Statement)]) -> Option<&'a str> {
     let mut beside = reasons
         .iter()
-        .filter(|(_, why)| Reported::Keepalived.is_in(why));
+        .filter(|(_, why)| why.has(Reported::Keepalived));
     let (host, why) = beside.next()?;
-    (Reported::is_inheritable(why) && beside.next().is_none()).then_some(*host)
+    (why.is_inheritable() && beside.next().is_none()).then_some(*host)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::status::reported::Reported::{ForeignAddress, Keepalived};
 
     #[test]
     fn a_host_is_named_only_if_no_other_one_runs_keepalived() {
-        let (foreign, master, backup) = (
-            ForeignAddress.to_string(),
-            format!("{ForeignAddress}; {Keepalived}"),
-            format!("another machine answers; {Keepalived}"),
+        let said = |codes: &[&str]| {
+            statement_in(&serde_json::json!({ "not_leading": "", "not_leading_codes": codes }))
+                .unwrap()
+        };
+        let master = || said(&["foreign-address", "keepalived"]);
+        let backup = || said(&["keepalived"]);
+        assert_eq!(
+            heir(&[("a", said(&["drained"])), ("b", master())]),
+            Some("b")
         );
-        assert_eq!(heir(&[("a", "drained"), ("b", &master)]), Some("b"));
-        assert_eq!(heir(&[("a", &master), ("b", &backup)]), None);
-        assert_eq!(heir(&[("a", &backup)]), None);
-        assert_eq!(heir(&[("a", &foreign)]), None);
+        assert_eq!(heir(&[("a", master()), ("b", backup())]), None);
+        assert_eq!(heir(&[("a", backup())]), None);
+        assert_eq!(heir(&[("a", said(&["foreign-address"]))]), None);
+    }
+
+    #[test]
+    fn record_of_0_8_is_understood_without_codes() {
+        let record = serde_json::json!({ "not_leading": "in use; keepalived runs on this host" });
+        assert_eq!(
+            statement_in(&record).unwrap().states,
+            [Reported::Keepalived]
+        );
     }
 }

@@ -7,6 +7,7 @@ use vip_core::election::time::Timestamp;
 
 use crate::status::checks::Checks;
 use crate::status::hosts::{Host, Part};
+use crate::status::reported::Statement;
 use crate::status::snapshot::Snapshot;
 use crate::status::verdict::{Reason, State, Verdict};
 use crate::status::words::ReasonsByHost;
@@ -107,11 +108,9 @@ pub(super) fn verdict(group: &Snapshot, now: Now<'_>) -> Verdict {
         .into_iter()
         .filter(|it| it.part == Part::Out);
     let said = |host| {
-        now.words?
-            .of_host(&group.about.group, host)
-            .filter(|it| it.is_alive)?
-            .why
-            .clone()
+        let said = now.words?.of_host(&group.about.group, host)?;
+        let why = said.why.as_ref().filter(|_| said.is_alive)?;
+        Some(Statement::read(why, &said.codes))
     };
     let unfit = hosts.filter_map(|it| Some((it.host.to_owned(), said(it.host)?)));
     group

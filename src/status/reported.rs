@@ -1,88 +1,153 @@
-//! Pure: the states of a host that reports and the store only carry as sentences.
+//! Pure: the states that a host reports to other processes, as codes and as sentences.
 //!
-//! Released hosts write these words, so they cannot change. Only this file looks for them.
+//! Version 0.8 sends only the sentence, and searches it for fixed phrases. So this version sends
+//! both, and must keep those phrases in its sentences. Only [`Statement::read`] looks for them.
 
-use std::fmt;
-
-use vip_core::election::status::NoVotersReason;
 use vip_core::election::target::Blocker;
 
 /// A state of a host that a command or the verdict acts on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reported {
     Drained,
-    /// It pauses after it has lost the address several times.
+    /// The host is in hold-down after losing the VIP several times.
     Pausing,
-    /// Another program has added the address.
+    /// Another program has added the VIP on the host.
     ForeignAddress,
-    /// That program may be stopped now.
+    /// The host leads as soon as that program is stopped.
     Prepared,
-    /// It does not lead because the address is in use, and keepalived runs on it.
+    /// The VIP is in use, and keepalived runs on the host.
     Keepalived,
-    /// It leads, and no other host answers it.
+    /// The host leads, and no other host answers its heartbeats.
     Unheard,
 }
 
 impl Reported {
-    /// Returns whether a sentence about a host tells of this state.
-    pub(crate) fn is_in(self, sentence: &str) -> bool {
-        let words = self.to_string();
+    const ALL: [Self; 6] = [
+        Self::Drained,
+        Self::Pausing,
+        Self::ForeignAddress,
+        Self::Prepared,
+        Self::Keepalived,
+        Self::Unheard,
+    ];
+
+    /// Returns the code that other processes read. It never changes.
+    pub(crate) const fn code(self) -> &'static str {
         match self {
-            Self::Drained => sentence.starts_with(&words),
-            Self::Unheard => sentence == words,
-            Self::Pausing | Self::ForeignAddress | Self::Prepared | Self::Keepalived => {
-                sentence.contains(&words)
-            }
+            Self::Drained => "drained",
+            Self::Pausing => "hold-down",
+            Self::ForeignAddress => "foreign-address",
+            Self::Prepared => "prepared",
+            Self::Keepalived => "keepalived",
+            Self::Unheard => "no-host-answers",
         }
     }
 
-    /// Returns whether a sentence about a host says that another program has the address there.
-    pub(crate) fn is_inheritable(sentence: &str) -> bool {
-        Self::ForeignAddress.is_in(sentence) || Self::Prepared.is_in(sentence)
+    /// Returns the phrase by which version 0.8 states and recognises this state.
+    pub(crate) const fn phrase(self) -> &'static str {
+        match self {
+            Self::Drained => "drained",
+            Self::Pausing => "lets others go first",
+            Self::ForeignAddress => {
+                "the address is already on this host and was not put there by vip-elector; choose \
+                 another virtual IP if it is this host's own, else remove it, or stop what adds it"
+            }
+            Self::Prepared => {
+                "the address is already on this host, which leads as soon as the program that \
+                 added it is stopped"
+            }
+            Self::Keepalived => "keepalived runs on this host",
+            Self::Unheard => "no other host answers",
+        }
+    }
+
+    /// Returns the state that a blocker implies, if any.
+    pub(super) fn of_blocker(blocker: &Blocker) -> Option<Self> {
+        (*blocker == Blocker::Foreign).then_some(Self::ForeignAddress)
+    }
+
+    fn is_in(self, sentence: &str) -> bool {
+        match self {
+            Self::Drained => sentence.starts_with(self.phrase()),
+            Self::Unheard => sentence == self.phrase(),
+            Self::Pausing | Self::ForeignAddress | Self::Prepared | Self::Keepalived => {
+                sentence.contains(self.phrase())
+            }
+        }
     }
 }
 
-impl fmt::Display for Reported {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Drained => f.write_str("drained"),
-            Self::Pausing => f.write_str("lets others go first"),
-            Self::ForeignAddress => Blocker::Foreign.fmt(f),
-            Self::Prepared => f.write_str(
-                "the address is already on this host, which leads as soon as the program that added it is stopped",
-            ),
-            Self::Keepalived => f.write_str("keepalived runs on this host"),
-            Self::Unheard => NoVotersReason::NobodyAnswers.fmt(f),
+/// A sentence about a host, together with the states that it describes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Statement {
+    pub(crate) text: String,
+    pub(crate) states: Vec<Reported>,
+}
+
+impl Statement {
+    /// Parses what a host has sent. Ignores unknown codes, which a later version may send.
+    pub(crate) fn read(text: &str, codes: &[String]) -> Self {
+        let is_stated =
+            |state: &Reported| codes.iter().any(|code| code == state.code()) || state.is_in(text);
+        Self {
+            text: text.to_owned(),
+            states: Reported::ALL.into_iter().filter(is_stated).collect(),
+        }
+    }
+
+    pub(crate) fn has(&self, state: Reported) -> bool {
+        self.states.contains(&state)
+    }
+
+    /// Returns whether another program has the VIP on the host, so that the host could inherit it.
+    pub(crate) fn is_inheritable(&self) -> bool {
+        self.has(Reported::ForeignAddress) || self.has(Reported::Prepared)
+    }
+}
+
+impl From<String> for Statement {
+    fn from(text: String) -> Self {
+        Self {
+            text,
+            states: Vec::new(),
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use vip_core::election::status::NoVotersReason;
+
     use super::Reported::*;
     use super::*;
     use crate::status::why::NotLeading;
 
     #[test]
-    fn a_state_is_read_as_it_was_written() {
-        let read = |sentence: &dyn fmt::Display| {
-            let all = [Drained, Pausing, ForeignAddress, Prepared, Unheard].into_iter();
-            Vec::from_iter(all.filter(|state| state.is_in(&sentence.to_string())))
-        };
+    fn sentences_keep_the_phrases_that_0_8_recognises() {
+        let read = |sentence: &dyn ToString| Statement::read(&sentence.to_string(), &[]).states;
         let foreign = &Blocker::Foreign;
-        assert_eq!(read(&NotLeading::Blocked(foreign)), [ForeignAddress]);
-        assert_eq!(
-            read(&NotLeading::WasBlocked(foreign)),
-            [Pausing, ForeignAddress]
-        );
-        assert_eq!(read(&NotLeading::Prepared), [Prepared]);
-        assert_eq!(read(&NotLeading::Unhealthy("the pool is drained")), []);
-        // As released hosts write them.
+        for (reason, states) in [
+            (NotLeading::Blocked(foreign), &[ForeignAddress][..]),
+            (NotLeading::WasBlocked(foreign), &[Pausing, ForeignAddress]),
+            (NotLeading::Prepared, &[Prepared]),
+            (NotLeading::Unhealthy("the pool is drained"), &[]),
+        ] {
+            assert_eq!(read(&reason), states);
+            assert_eq!(reason.states(), states);
+        }
+        assert_eq!(read(&NoVotersReason::NobodyAnswers), [Unheard]);
+        // As 0.8 writes them.
         assert_eq!(read(&"drained by root@web1"), [Drained]);
         assert_eq!(
             read(&"it lets others go first for up to 10 minutes"),
             [Pausing]
         );
-        assert_eq!(read(&"no other host answers"), [Unheard]);
+    }
+
+    #[test]
+    fn codes_are_understood_whatever_the_sentence() {
+        let codes = "drained hold-down foreign-address prepared keepalived no-host-answers later";
+        let codes = Vec::from_iter(codes.split(' ').map(str::to_owned));
+        assert_eq!(Statement::read("reworded", &codes).states, Reported::ALL);
     }
 }

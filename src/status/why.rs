@@ -101,6 +101,17 @@ impl<'a> NotLeading<'a> {
         !matches!(self, Self::Follows(_))
     }
 
+    /// Returns the states that other processes act on.
+    pub(super) fn states(&self) -> Vec<Reported> {
+        let mut states =
+            Vec::from_iter(matches!(self, Self::Prepared).then_some(Reported::Prepared));
+        states.extend(matches!(self, Self::WasBlocked(_)).then_some(Reported::Pausing));
+        if let Self::Blocked(blocker) | Self::WasBlocked(blocker) = self {
+            states.extend(Reported::of_blocker(blocker));
+        }
+        states
+    }
+
     /// Returns the reason as the other hosts need to know it. `None` where the reason does not lie
     /// with this host, can already be seen in the store, or passes by itself.
     pub(super) fn for_other_hosts(&self) -> Option<String> {
@@ -165,10 +176,10 @@ impl fmt::Display for NotLeading<'_> {
                 f,
                 "it {} for up to 10 minutes, or until `vip-elector switchover` names it, because it lost the \
                  address several times; the last time, {}",
-                Reported::Pausing,
+                Reported::Pausing.phrase(),
                 wording::of_core(*blocker)
             ),
-            Self::Prepared => Reported::Prepared.fmt(f),
+            Self::Prepared => f.write_str(Reported::Prepared.phrase()),
             Self::Occupied(occupant) => write!(f, "nobody has led by this trigger key, and {occupant}"),
             Self::StillHeld(holder) => write!(f, "{STILL_HELD}: {holder}"),
             Self::Follows(leader) => write!(f, "{leader} leads"),

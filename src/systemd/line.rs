@@ -110,6 +110,7 @@ mod tests {
             role,
             since: "2026-11-22T12:03:11.000Z".to_owned(),
             why: why.map(str::to_owned),
+            why_codes: Vec::new(),
             why_since: None,
             lock_delay_left_ms: None,
             unlisted_wait_left_ms: None,

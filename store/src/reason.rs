@@ -20,6 +20,8 @@ pub(crate) fn is_due(
 pub struct NotLeadingReason {
     /// The reason as a single line; if it is too long for the store, it is cut off when it is written.
     pub why: String,
+    /// Codes for the states in `why` that other hosts act on. Version 0.8 writes none.
+    pub codes: Vec<String>,
     /// Since when the reason applies, even if its wording has changed since; in RFC 3339.
     pub since: String,
 }
@@ -35,6 +37,8 @@ pub struct HostReason {
     pub is_alive: bool,
     /// Why it would not lead, if it says so.
     pub why: Option<String>,
+    /// See [`NotLeadingReason::codes`].
+    pub codes: Vec<String>,
 }
 
 /// What a store lists about all hosts.

@@ -41,6 +41,7 @@ impl Daemon {
         board.hear_of_servers(Ok(servers(true)));
         let kept = board.clone();
         let said = HostReason {
+            codes: Vec::new(),
             host: "web3".to_owned(),
             group: "web".to_owned(),
             is_alive: true,

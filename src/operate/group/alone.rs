@@ -60,6 +60,7 @@ fn host(daemon: &GroupReport) -> HostView {
         priority: Some(daemon.priority),
         fit: daemon.healthy == Some(true),
         health: sentence(&daemon.health),
+        states: Vec::new(),
         drained: daemon.drained,
         here: true,
     }

@@ -18,7 +18,7 @@ use super::remarks::{of_sessions, why_not_here};
 use super::view::{GroupView, HostRole, HostView, Lock};
 use crate::operate::text::{moment, named, one_line, sentence, since_when, with};
 use crate::status::leader::{Asker, HostSigns, who_leads};
-use crate::status::reported::Reported;
+use crate::status::reported::{Reported, Statement};
 use crate::status::since::Since;
 use crate::status::verdict::{Election, Facts, HostReport, State, Verdict, judge};
 use crate::status::{GroupReport, Role as Own, mistakes};
@@ -96,7 +96,7 @@ pub fn survey(
         .iter()
         .filter(|host| !host.fit && (host.drained || host.role != HostRole::Missing));
     let unfit = &unfit
-        .map(|host| (host.host.clone(), host.health.clone()))
+        .map(|host| (host.host.clone(), host.statement()))
         .collect();
     let verdict = judge(&Facts {
         leader: view.leader.as_deref(),
@@ -219,6 +219,7 @@ pub(crate) fn show_host_drains(groups: &mut [GroupView], drains: &BTreeMap<Strin
             priority: None,
             fit: false,
             health: drained(Some(note)),
+            states: vec![Reported::Drained],
             drained: true,
             ..known
         };
@@ -287,7 +288,8 @@ fn view(
         node: part.node.clone(),
         priority: part.candidate.or(daemon.map(|daemon| daemon.priority)),
         fit,
-        health,
+        health: health.text,
+        states: health.states,
         drained: part.drained,
         here,
     }
@@ -307,6 +309,7 @@ fn unknown_leader(value: &str) -> HostView {
         priority: None,
         fit: true,
         health: HEALTH_UNKNOWN.to_owned(),
+        states: Vec::new(),
         drained: false,
         here: false,
     }
@@ -334,13 +337,21 @@ fn health(
     check_id: Option<&str>,
     seen: &GroupData,
     daemon: Option<&GroupReport>,
-) -> (bool, String) {
+) -> (bool, Statement) {
+    let plain = |fit, text: &str| (fit, text.to_owned().into());
     if part.drained {
         let note = seen.notes.get(value);
-        return (false, drained(note.or(seen.host_drains.get(value))));
+        let text = drained(note.or(seen.host_drains.get(value)));
+        return (
+            false,
+            Statement {
+                text,
+                states: vec![Reported::Drained],
+            },
+        );
     }
     if role == HostRole::Missing {
-        return (false, OFF.to_owned());
+        return plain(false, OFF);
     }
     let check = part.node.as_ref().and_then(|node| seen.checks.get(node));
     match (check_id, check) {
@@ -353,7 +364,7 @@ fn health(
                 .filter(|_| part.sessions.is_empty());
             let since = word.map(|word| Since::State.time("", &moment(&word.since)));
             let state = format!("check {id} is critical{}", since.unwrap_or_default());
-            return (false, with(&state, &check.output));
+            return (false, with(&state, &check.output).into());
         }
         // A host without its check would not take part, so in one that does, the check is only hidden from this token.
         (Some(id), Some(None))
@@ -362,7 +373,10 @@ fn health(
                 HostRole::Leader | HostRole::Candidate | HostRole::Witness
             ) =>
         {
-            return (false, format!("no check {id} is visible on its node"));
+            return (
+                false,
+                format!("no check {id} is visible on its node").into(),
+            );
         }
         (_, _) => {}
     }
@@ -372,45 +386,63 @@ fn health(
             .as_ref()
             .is_some_and(|report| report.failing.is_some());
         let may_lead = matches!(role, HostRole::Leader | HostRole::Candidate);
-        return (only_prefers && may_lead, sentence(&daemon.health));
+        return (
+            only_prefers && may_lead,
+            Statement::read(&sentence(&daemon.health), &daemon.why_codes),
+        );
     }
     match role {
-        _ if part.alive == Some(false) => (false, "its daemon does not answer".to_owned()),
-        HostRole::Leader if part.is_off() && daemon.is_none() => (true, HEALTH_UNKNOWN.to_owned()),
+        _ if part.alive == Some(false) => plain(false, "its daemon does not answer"),
+        HostRole::Leader if part.is_off() && daemon.is_none() => plain(true, HEALTH_UNKNOWN),
         _ if part.candidate.is_some_and(is_demoted) => {
             let report = HostReport::stored(&seen.below, value);
-            (true, sentence(HostReport::why_failing(report.as_ref())))
+            plain(true, &sentence(HostReport::why_failing(report.as_ref())))
         }
-        HostRole::Leader | HostRole::Candidate => (true, "healthy".to_owned()),
-        HostRole::Witness => (true, "vouches for the leader, and never leads".to_owned()),
+        HostRole::Leader | HostRole::Candidate => plain(true, "healthy"),
+        HostRole::Witness => plain(true, "vouches for the leader, and never leads"),
         HostRole::Standby | HostRole::Absent | HostRole::Missing => {
-            let own = daemon.filter(|daemon| !daemon.candidate && part.sessions.is_empty());
-            if let Some(why) = own.and_then(|daemon| daemon.why.as_ref()) {
-                return (false, sentence(why));
-            }
-            let why = match (&part.why_not_leading, role, part.alive) {
-                (Some(word), _, Some(true)) => since_when(&sentence(&word.why), &word.since),
-                (_, HostRole::Standby, _) => {
-                    // Other groups may still use the session and the service that are named after this one.
-                    "no standby yet: it has just started, is not healthy, lacks the right to be one, or no longer \
-                     has this group"
-                        .to_owned()
-                }
-                (_, _, Some(true)) => {
-                    "no session: it is being started, its check fails, or it no longer has this group".to_owned()
-                }
-                (_, _, None) if check_id.is_some() => {
-                    "no session: its check fails, or its daemon has died".to_owned()
-                }
-                (_, _, _) => "not running, or without a session".to_owned(),
-            };
-            (false, why)
+            (false, why_unfit(part, role, check_id, daemon))
         }
     }
 }
 
+/// Returns why a host is no candidate: in its own words if it has given any, or else as a guess.
+fn why_unfit(
+    part: &HostData,
+    role: HostRole,
+    check_id: Option<&str>,
+    daemon: Option<&GroupReport>,
+) -> Statement {
+    let own = daemon.filter(|daemon| !daemon.candidate && part.sessions.is_empty());
+    if let Some(GroupReport {
+        why: Some(why),
+        why_codes,
+        ..
+    }) = own
+    {
+        return Statement::read(&sentence(why), why_codes);
+    }
+    let why = match (&part.why_not_leading, role, part.alive) {
+        (Some(word), _, Some(true)) => {
+            let text = since_when(&sentence(&word.why), &word.since);
+            return Statement::read(&text, &word.codes);
+        }
+        (_, HostRole::Standby, _) => {
+            // Other groups may still use the session and the service that are named after this one.
+            "no standby yet: it has just started, is not healthy, lacks the right to be one, or no longer \
+                     has this group"
+        }
+        (_, _, Some(true)) => {
+            "no session: it is being started, its check fails, or it no longer has this group"
+        }
+        (_, _, None) if check_id.is_some() => "no session: its check fails, or its daemon has died",
+        (_, _, _) => "not running, or without a session",
+    };
+    why.to_owned().into()
+}
+
 pub(crate) fn drained(note: Option<&Note>) -> String {
-    let mut text = Reported::Drained.to_string();
+    let mut text = Reported::Drained.phrase().to_owned();
     if let Some(Note { by, since }) = note {
         for (word, what) in [(" by ", one_line(by)), (Since::Deed.words(), moment(since))] {
             if !what.is_empty() {

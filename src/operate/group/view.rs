@@ -11,6 +11,7 @@ use vip_store::admin::Note;
 use vip_store::history::Move;
 
 use crate::status::GroupReport;
+use crate::status::reported::{Reported, Statement};
 use crate::status::verdict::Verdict;
 
 /// The state of all groups of a configuration.
@@ -111,6 +112,9 @@ pub struct HostView {
     pub fit: bool,
     /// The health of the host in words.
     pub health: String,
+    /// The states that `health` describes.
+    #[serde(skip)]
+    pub(crate) states: Vec<Reported>,
     /// Whether an operator has drained the host.
     pub drained: bool,
     /// Whether this is the host that the command runs on.
@@ -150,6 +154,14 @@ impl HostRole {
 }
 
 impl HostView {
+    /// Returns the health of the host, with its states.
+    pub(crate) fn statement(&self) -> Statement {
+        Statement {
+            text: self.health.clone(),
+            states: self.states.clone(),
+        }
+    }
+
     /// Returns whether the host fails a check that only lowers its priority.
     pub(crate) fn is_failing(&self) -> bool {
         self.priority.is_some_and(is_demoted)

@@ -58,6 +58,7 @@ mod tests {
                 priority: Some(0),
                 fit: true,
                 health: String::new(),
+                states: Vec::new(),
                 drained: false,
                 here: false,
             };

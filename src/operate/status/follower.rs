@@ -180,6 +180,7 @@ fn view(
             priority: None,
             fit,
             health: sentence(health),
+            states: Vec::new(),
             drained: false,
             here,
         }

@@ -13,7 +13,7 @@ use crate::operate::group::view::GroupView;
 use crate::operate::wait::{self, LIMIT, UNTIL_READY, interruptible};
 use crate::operate::{Error, NAMED, Operator, listed};
 use crate::status::Role;
-use crate::status::reported::Reported;
+use crate::status::reported::{Reported, Statement};
 
 impl<S: Admin> Operator<'_, S> {
     /// Waits until the daemon would add the addresses at once. Returns `false`, and writes nothing, if no group is such a case.
@@ -63,8 +63,7 @@ impl<S: Admin> Operator<'_, S> {
                 .count()
         };
         let views = self.views_when(groups, UNTIL_READY, starting).await?;
-        let is_held =
-            |view: &GroupView| view.leader.is_none() && Reported::is_inheritable(why(view, to));
+        let is_held = |view: &GroupView| view.leader.is_none() && why(view, to).is_inheritable();
         let held = groups.iter().zip(views).filter(|(_, view)| is_held(view));
         Ok(held.map(|(group, _)| Arc::clone(group)).collect())
     }
@@ -91,7 +90,7 @@ impl<S: Admin> Operator<'_, S> {
             .map(|group| group.session.ttl * 2 + group.session.lock_delay);
         let patience = waits.max().unwrap_or_default() + LIMIT;
         let waits = |view: &&GroupView| {
-            !Reported::Prepared.is_in(why(view, to)) && view.leader.as_deref() != Some(to)
+            !why(view, to).has(Reported::Prepared) && view.leader.as_deref() != Some(to)
         };
         // If another host leads, nothing is left to wait for.
         let open = |views: &[GroupView]| {
@@ -117,10 +116,12 @@ fn is_starting(view: &GroupView) -> bool {
 }
 
 /// Returns why a host does not lead, as its daemon says here or through the store.
-fn why<'a>(view: &'a GroupView, host: &str) -> &'a str {
-    let why = match view.daemon.as_ref().filter(|daemon| daemon.value == host) {
-        Some(daemon) => daemon.why.as_deref(),
-        None => view.host(host).map(|host| host.health.as_str()),
-    };
-    why.unwrap_or_default()
+fn why(view: &GroupView, host: &str) -> Statement {
+    match view.daemon.as_ref().filter(|daemon| daemon.value == host) {
+        Some(daemon) => daemon.statement(),
+        None => view
+            .host(host)
+            .map(|host| host.statement())
+            .unwrap_or_default(),
+    }
 }

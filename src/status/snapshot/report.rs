@@ -50,6 +50,7 @@ impl Snapshot {
             role: self.role,
             since: rfc3339(self.since),
             why: self.why(),
+            why_codes: self.why_codes(),
             why_since: self
                 .reason()
                 .filter(NotLeading::is_an_obstacle)

@@ -20,6 +20,7 @@ use super::Snapshot;
 use crate::status::checks::Checks;
 use crate::status::leader::{Asker, who_leads};
 use crate::status::mistakes::{IF_SAME_NAME, IF_WITHHELD, list, withheld};
+use crate::status::reported::Statement;
 use crate::status::verdict::State::{AtRisk, Down};
 use crate::status::verdict::network::NetworkReport;
 use crate::status::verdict::servers::is_refused;
@@ -44,13 +45,18 @@ impl Snapshot {
         &self,
         now: Timestamp,
         checks: &Checks,
-        mut unfit: BTreeMap<String, String>,
+        mut unfit: BTreeMap<String, Statement>,
     ) -> GroupReport {
         let mut report = self.own_report(now, checks);
         unfit.extend(
             self.public_reason()
                 .filter(|_| !self.status.candidate)
-                .map(|reason| (report.value.clone(), reason.why)),
+                .map(|reason| {
+                    (
+                        report.value.clone(),
+                        Statement::read(&reason.why, &reason.codes),
+                    )
+                }),
         );
         let election = self.lock.as_ref().zip(self.entries.as_deref());
         let ttl = self.about.terms.ttl();

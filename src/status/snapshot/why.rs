@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use vip_base::calendar::rfc3339;
-use vip_core::election::status::LockDelay;
+use vip_core::election::health::Health;
+use vip_core::election::status::{LockDelay, NoVotersReason, VoterSupport};
 use vip_core::election::time::Timestamp;
 use vip_store::reason::NotLeadingReason;
 
@@ -83,13 +84,32 @@ impl Snapshot {
                 .for_other_hosts()
                 .map(|why| self.with_keepalived(without_output(&why)))
                 .or_else(|| self.status.cut_off.then(|| CUT_OFF.to_owned()))?,
+            codes: self.why_codes(),
             since: rfc3339(self.why_since),
         })
     }
 
+    /// Returns the codes of the states in this host's sentences about itself.
+    pub(super) fn why_codes(&self) -> Vec<String> {
+        let reason = self.reason();
+        let mut states = reason.map(|reason| reason.states()).unwrap_or_default();
+        let is_unheard = matches!(
+            self.status.backing,
+            Some(VoterSupport::Nobody(NoVotersReason::NobodyAnswers))
+        );
+        states.extend((self.status.health == Health::Drained).then_some(Reported::Drained));
+        states.extend(
+            reason
+                .filter(|_| self.is_beside_keepalived)
+                .map(|_| Reported::Keepalived),
+        );
+        states.extend(is_unheard.then_some(Reported::Unheard));
+        states.iter().map(|state| state.code().to_owned()).collect()
+    }
+
     fn with_keepalived(&self, why: String) -> String {
         match self.is_beside_keepalived {
-            true => format!("{why}; {}", Reported::Keepalived),
+            true => format!("{why}; {}", Reported::Keepalived.phrase()),
             false => why,
         }
     }

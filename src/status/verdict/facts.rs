@@ -17,6 +17,7 @@ use super::network::NetworkReport;
 use super::servers::{Running, ServerFaults};
 use super::value::Reason;
 use crate::status::GroupReport;
+use crate::status::reported::Statement;
 use crate::wording::{self, Wording};
 
 #[derive(Clone)]
@@ -48,7 +49,7 @@ pub(crate) struct Election<'a> {
     pub(crate) lock: &'a LockState,
     pub(crate) entries: &'a GroupRead,
     /// Why hosts cannot lead, as far as that is known.
-    pub(crate) unfit: &'a BTreeMap<String, String>,
+    pub(crate) unfit: &'a BTreeMap<String, Statement>,
     /// How long the session of a dead host may last.
     pub(crate) ttl: Duration,
     /// The time in seconds since 1970.

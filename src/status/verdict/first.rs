@@ -20,10 +20,10 @@ pub(super) fn step_left(facts: &Facts<'_>, election: Election<'_>) -> Option<Rea
     let lacking = lacking(facts);
     let mut unfit = election.unfit.iter();
     if let Some((host, why)) =
-        unfit.find(|(_, why)| Reported::Keepalived.is_in(why) && Reported::is_inheritable(why))
+        unfit.find(|(_, why)| why.has(Reported::Keepalived) && why.is_inheritable())
     {
         let remedy = match lacking {
-            _ if Reported::Prepared.is_in(why) => format!(
+            _ if why.has(Reported::Prepared) => format!(
                 "if it is off on all other machines, stop it on {host}: sudo systemctl disable --now keepalived"
             ),
             Some(lacking) => format!("leave it running there, and {}", lacking.remedy),
@@ -79,9 +79,7 @@ pub(super) fn without_store(facts: &Facts<'_>, why: &str) -> Option<Reason> {
     let daemon = facts
         .daemon
         .filter(|it| it.role == Role::Joining && it.occupied.is_none() && facts.leader.is_none())?;
-    Reported::Keepalived
-        .is_in(daemon.why.as_ref()?)
-        .then_some(())?;
+    daemon.statement().has(Reported::Keepalived).then_some(())?;
     let step = match facts.store.is_private {
         true => "join the other machines (sudo vip-elector join FILE); if they have joined, see sudo vip-elector doctor there".to_owned(),
         false => format!("see that this host reaches {}", facts.store.title),

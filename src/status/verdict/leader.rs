@@ -61,7 +61,7 @@ pub(super) fn nobody(facts: &Facts<'_>, election: Election<'_>) -> Reason {
         .iter()
         .filter(|(host, _)| facts.own != Some(host));
     if let LockState::Abandoned { list: Some(_), .. } = state
-        && let Some((host, _)) = others.find(|(_, why)| Reported::ForeignAddress.is_in(why))
+        && let Some((host, _)) = others.find(|(_, why)| why.has(Reported::ForeignAddress))
     {
         let what = format!("nobody leads, and somebody has added the address on {host}");
         return Unknown.because(

@@ -273,7 +273,7 @@ pub(super) fn absent(
         };
         let (what, remedy) = match election.unfit.get(host) {
             why if drained.contains(host)
-                || why.is_some_and(|why| Reported::Drained.is_in(why)) =>
+                || why.is_some_and(|why| why.has(Reported::Drained)) =>
             {
                 return Ready.because(
                     Kind::NoStandby,
@@ -282,7 +282,7 @@ pub(super) fn absent(
                 );
             }
             Some(why) => (
-                format!("cannot lead: {why}"),
+                format!("cannot lead: {}", why.text),
                 format!("mend that on {host}"),
             ),
             None if members.iter().any(|member| member.value == *host) => (

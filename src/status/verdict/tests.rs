@@ -461,7 +461,7 @@ fn a_host_that_serves_by_hand_says_that_the_others_wait_for_the_lost_leader() {
 
 #[test]
 fn a_witness_does_not_call_for_the_lost_leader_while_a_host_serves_by_hand() {
-    let why = crate::status::reported::Reported::ForeignAddress.to_string();
+    let why = crate::status::reported::Statement::read("", &["foreign-address".to_owned()]);
     let verdict = judge(&Facts {
         election: Some(Election {
             lock: &LockState::Abandoned {

@@ -122,11 +122,16 @@ impl ListedHosts {
 
 fn word(instance: Instance) -> Option<HostReason> {
     let (group, host) = place(&instance.id)?;
+    let (why, codes) = instance
+        .not_leading
+        .map(|said| (said.why, said.codes))
+        .unzip();
     Some(HostReason {
         host: host.to_owned(),
         group: group.to_owned(),
         is_alive: instance.alive,
-        why: instance.not_leading.map(|said| said.why),
+        why,
+        codes: codes.unwrap_or_default(),
     })
 }
 

@@ -171,6 +171,11 @@ impl WireInstance {
             since: said("since"),
             not_leading: said("why").map(|why| NotLeadingReason {
                 why,
+                codes: said("why-codes")
+                    .unwrap_or_default()
+                    .split_whitespace()
+                    .map(str::to_owned)
+                    .collect(),
                 since: said("why-since").unwrap_or_default(),
             }),
             node: name::node(self.node.node)?,
@@ -203,6 +208,10 @@ fn meta_of(new: NewService<'_>) -> WireMeta<'_> {
     WireMeta {
         since: new.since,
         why: new.not_leading.map(|word| fitting(&word.why)),
+        why_codes: new
+            .not_leading
+            .map(|word| word.codes.join(" "))
+            .unwrap_or_default(),
         why_since: new.not_leading.map(|word| word.since.as_str()),
     }
 }
@@ -232,6 +241,9 @@ struct WireMeta<'a> {
     since: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     why: Option<String>,
+    /// Separated by spaces, because the metadata has only strings.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    why_codes: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     why_since: Option<&'a str>,
 }
@@ -324,10 +336,34 @@ mod tests {
             ..old
         };
         assert_eq!(read("null", why, "critical"), sick);
+
+        let codes = vec!["prepared".to_owned(), "keepalived".to_owned()];
+        let coded = NotLeadingReason {
+            codes,
+            ..word("waits")
+        };
+        let service = NewService {
+            id: "",
+            name: "",
+            tag: "",
+            check: "",
+            since: "",
+            not_leading: Some(&coded),
+            notes: "",
+            ttl: Duration::ZERO,
+            abandoned_after: Duration::ZERO,
+        };
+        let meta = serde_json::to_string(&meta_of(service)).unwrap();
+        assert!(
+            meta.contains(r#""why-codes":"prepared keepalived""#),
+            "{meta}"
+        );
+        assert_eq!(read("null", &meta, "critical").not_leading, Some(coded));
     }
 
     fn word(why: &str) -> NotLeadingReason {
         NotLeadingReason {
+            codes: Vec::new(),
             why: why.to_owned(),
             since: "2026-01-02T03:04:06Z".to_owned(),
         }

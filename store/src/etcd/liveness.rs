@@ -52,6 +52,8 @@ struct Record {
     since: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     not_leading: Option<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    not_leading_codes: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     not_leading_since: Option<String>,
 }
@@ -158,6 +160,10 @@ impl Liveness {
                 .unwrap_or_default(),
             since: same_role.map_or_else(|| rfc3339(SystemTime::now()), |last| last.since),
             not_leading: why,
+            not_leading_codes: reason
+                .iter()
+                .flat_map(|reason| reason.codes.clone())
+                .collect(),
             not_leading_since: since,
         };
         // Strings always serialise.
@@ -202,6 +208,7 @@ impl Client {
                 since: Some(line(record.since, MAX_TIME)),
                 not_leading: reason.map(|(why, since)| NotLeadingReason {
                     why: line(why, MAX_REASON),
+                    codes: record.not_leading_codes,
                     since: line(since, MAX_TIME),
                 }),
                 alive: true,

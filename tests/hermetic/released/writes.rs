@@ -163,7 +163,15 @@ async fn consul_service_and_session_are_unchanged() {
         ..writer("web6")
     };
     let why = "health-command 'false' exited with status 1".to_owned();
-    let binding = binding(&consul, host, Some(NotLeadingReason { why, since }));
+    let binding = binding(
+        &consul,
+        host,
+        Some(NotLeadingReason {
+            why,
+            codes: Vec::new(),
+            since,
+        }),
+    );
 
     let call = Call::RegisterLivenessCheck { leads: false };
     let _ = binding.call(call, TIMEOUT).await;

@@ -148,6 +148,7 @@ fn a_group_is_told_with_all_its_hosts() {
     );
     let board = board([group]);
     let said = HostReason {
+        codes: Vec::new(),
         host: "web3".into(),
         group: "a".into(),
         is_alive: true,

@@ -12,6 +12,7 @@ fn host(name: &str, role: HostRole, priority: i32) -> HostView {
         priority: Some(priority),
         fit: true,
         health: "healthy".to_owned(),
+        states: Vec::new(),
         drained: false,
         here: false,
     }

@@ -17,6 +17,7 @@ fn host(name: &str, role: HostRole, health: &str) -> HostView {
         priority: Some(0),
         fit: health == "healthy",
         health: health.to_owned(),
+        states: Vec::new(),
         drained,
         here: name == "web1",
     }

@@ -7,6 +7,7 @@ use vip_core::election::lock::LockState;
 
 use super::{AtRisk, Down, Site, Unknown};
 use crate::status::reported::Reported::{ForeignAddress, Keepalived, Prepared};
+use crate::status::reported::Statement;
 use crate::status::verdict::{Election, Facts, Verdict, judge};
 use crate::wording::PRIVATE_ETCD;
 
@@ -31,7 +32,9 @@ fn before_first(mut site: Site, of_a: Option<String>) -> Verdict {
         election: Some(Election {
             lock: &LockState::Missing,
             entries: &site.entries(),
-            unfit: &BTreeMap::from_iter(of_a.map(|why| ("a".to_owned(), why))),
+            unfit: &BTreeMap::from_iter(
+                of_a.map(|why| ("a".to_owned(), Statement::read(&why, &[]))),
+            ),
             ttl: Duration::from_secs(10),
             at: 1000,
         }),
@@ -50,11 +53,14 @@ fn beside_keepalived_the_next_step_is_named() {
         (without(&[]), ForeignAddress, "vip-elector switchover a"),
         (without(&[]), Prepared, "stop it on a: "),
     ] {
-        let verdict = before_first(site, Some(format!("{state}; {Keepalived}")));
+        let verdict = before_first(
+            site,
+            Some(format!("{}; {}", state.phrase(), Keepalived.phrase())),
+        );
         let said = verdict.reasons[0].to_string();
         assert!(verdict.state == AtRisk && said.contains(step), "{said}");
     }
-    let own_address = before_first(without(&[]), Some(ForeignAddress.to_string()));
+    let own_address = before_first(without(&[]), Some(ForeignAddress.phrase().to_owned()));
     assert_eq!(own_address.state, Down);
 }
 
