@@ -12,35 +12,36 @@ use tokio::time::timeout;
 use tracing::{info, warn};
 use vip_base::clock::{self, BootClock};
 use vip_core::election::health::Health;
+use vip_core::election::peer::GroupId;
 use vip_core::follow::{Abilities, Machine};
 
 use self::takeover::Takeover;
 use super::addresses::GroupAddresses;
 use super::certificates::Reach;
 use super::ownership::Ownership;
-use super::reservations::AddressReservations;
 use super::services::Services;
+use super::shutdown::Shutdown;
 use super::stop::Stop;
 use super::threads::WorkerThreads;
-use super::{Error, checks, leftovers, open_kernel, presence, settle, setup, store};
-use crate::config::{Config, Follow, Group, KernelLease};
+use super::{Error, checks, setup, store};
+use crate::config::{Config, Follow, Group, Hooks, KernelLease};
 use crate::follow::answers::Answers;
 use crate::follow::memory::Memory;
 use crate::follow::network::Network;
 use crate::follow::peers::Peers;
-use crate::follow::{self, driver, hetzner, wire};
+use crate::follow::{self, Cluster, Source, driver, hetzner, wire};
 use crate::health;
 use crate::hooks::{self, FirstReport};
 use crate::logging::code;
 use crate::peers::own;
-use crate::runtime::disk::Disk;
 use crate::runtime::follower::FollowerFile;
 use crate::status::Role;
 use crate::status::board::GroupSnapshots;
 use crate::status::snapshot::{About, Snapshot};
 use crate::status::socket::StatusSocket;
 use crate::status::takeover::Obstacles;
-use crate::systemd::Notification;
+use crate::systemd::{Notification, Systemd};
+use crate::vip::shared_kernel::SharedKernel;
 use crate::vip::task::LeftOut;
 
 /// Runs until a signal stops the follower.
@@ -48,177 +49,83 @@ pub(super) async fn supervise(
     config: Config,
     follow: Follow,
     threads: WorkerThreads,
-    services: Services,
+    mut services: Services,
 ) -> Result<(), Error> {
-    let (directory, settings) = (services.directory.clone(), &services.settings);
-    let no_group = || Error::Crashed("a follower".to_owned());
-    let group = config.groups.first().cloned().ok_or_else(no_group)?;
+    let group = config.groups.first().cloned().ok_or_else(crashed)?;
     let (name, lock_delay) = (group.name().to_owned(), follow.terms.lock_delay);
     let clock = BootClock::open().map_err(setup("a timer"))?;
-    let (snapshot_tx, mut snapshot) = watch::channel(first_snapshot(&group, &follow));
-    services.snapshots.send_replace(GroupSnapshots {
-        present: vec![snapshot.clone()],
-        gone: Arc::default(),
-    });
-
-    // Background tasks. They end with this function, or before.
-    let mut beside = JoinSet::new();
-    let _ownership = Ownership::take(
-        &directory,
-        &StatusSocket::new(services.board.clone()),
-        &name,
-    )?;
-    let (reservations, presence) = (AddressReservations::new(), presence());
-    let mut reservation = reservations.wait(&group.addresses()).await;
-    if let Some(presence) = &presence {
-        beside.spawn(Arc::clone(presence).answer());
+    let (snapshot_tx, snapshot) = watch::channel(first_snapshot(&group, &follow));
+    let (present, gone) = (vec![snapshot.clone()], Arc::default());
+    services
+        .snapshots
+        .send_replace(GroupSnapshots { present, gone });
+    let (directory, board) = (services.directory.clone(), services.board.clone());
+    let _ownership = Ownership::take(&directory, &StatusSocket::new(board), &name)?;
+    let mut reservation = services.reservations.wait(&group.addresses()).await;
+    if let Some(presence) = &services.presence {
         reservation.hold(presence, &group, &config.access).await?;
     }
     let source = Arc::new(store::source(&config)?);
-    let disk = Disk::start().map_err(Error::Threads)?;
-    let memory = Memory::new(FollowerFile::of(&directory, &name), disk.clone());
-    let mut cluster = source.first_cluster();
-    let was_holder = memory.recall(&mut cluster);
-    cluster.own_api = source.own_api(&cluster);
-    let (cluster_tx, cluster) = watch::channel(Arc::new(cluster));
-    let (source_tx, sources) = watch::channel(Arc::clone(&source));
-    let (hint, refresh) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
-    beside.spawn(follow::keep_looking(
-        sources.clone(),
-        cluster_tx,
-        Arc::clone(&hint),
-        Arc::clone(&refresh),
-    ));
+    let memory = Memory::new(FollowerFile::of(&directory, &name), services.disk.clone());
+    let (cluster, was_holder) = ClusterWatch::start(&mut services, &source, &memory);
     info!(name: code::GROUP_STARTED, group = name, value = group.trigger_value, ?lock_delay, "following Patroni");
 
-    let kernel_lease = if follow.is_for_replicas {
-        KernelLease::Off
-    } else {
-        KernelLease::Auto
+    let kernel_lease = match follow.is_for_replicas {
+        true => KernelLease::Off,
+        false => KernelLease::Auto,
     };
-    let kernel = open_kernel(&config, kernel_lease, threads.addresses).await?;
-    leftovers::start(&mut beside, kernel.as_ref(), presence, reservations);
-    let clients = kernel.as_ref().and_then(|kernel| kernel.clients.clone());
-    match &kernel {
-        Some(kernel) => {
-            let takeover = Takeover {
-                kernel: Arc::clone(kernel),
-                group: Arc::clone(&group),
-                source: sources.clone(),
-                cluster: cluster.clone(),
-                lifetime: lock_delay,
-            };
-            takeover.first().await?;
-            beside.spawn(takeover.go_on());
-        }
-        None => drop(beside.spawn(hetzner::run(group.unmanaged.clone(), snapshot.clone()))),
-    }
-    let id = wire::id_of(group.addresses());
-    let (listen, hello) = (config.peers.filter(|_| config.manage_vip), random()?);
-    let peers =
-        listen.map(|settings| Peers::new(settings.listen, id, &source, hello, clients.clone()));
-    if let Some(peers) = &peers
-        && let Err(error) = peers.bind()
-    {
-        warn!(
-            error,
-            "followers cannot hear one another here, going on without: every move takes a lock-delay; free the port, which is \
-             tried again every second, or set peer-listen on all hosts"
-        );
-    }
+    services
+        .open_kernel(&config, kernel_lease, threads.addresses)
+        .await?;
+    services.clear_leftovers();
+    cluster
+        .take_over(&mut services, &group, lock_delay, &snapshot)
+        .await?;
+    let (kernel, id) = (services.kernel.clone(), wire::id_of(group.addresses()));
+    let peers = open_peers(&config, id, &source, kernel.as_deref())?;
 
-    let hooks = settings.hooks.subscribe();
-    let mut hooked = JoinSet::new();
-    hooked.spawn(hooks::tell(
-        hooks.clone(),
-        snapshot.clone(),
-        FirstReport::TheBeginning,
-    ));
-    let (health_tx, health) = watch::channel(Health::Unknown);
-    let (probes, tls) = (settings.health.subscribe(), settings.health_tls.subscribe());
-    beside.spawn(async move { health::run_probe(&name, probes, tls, health_tx).await });
-    services.open_control(&mut beside, &disk).await;
-    let ready = services.systemd.clone();
-    let ((reach_tx, reach), board, asked) = (
-        watch::channel(Reach::of(&config)),
-        &services.board,
-        sources.clone(),
-    );
-    beside.spawn(checks::of_store(
-        board.clone(),
-        move || asked.borrow().store().cloned(),
-        reach,
-        true,
-    ));
-    beside.spawn(checks::of_patroni(
-        board.clone(),
-        sources.clone(),
-        cluster.clone(),
-    ));
-    beside.spawn(hooks::check(board.clone(), hooks.clone()));
-    beside.spawn(checks::of_host(
-        board.clone(),
-        settings.groups.subscribe(),
-        kernel.clone(),
-        None,
-        health::GroupChecks::default(),
-    ));
+    let (hooks, mut hooked) = (services.settings.hooks.subscribe(), JoinSet::new());
+    let telling = hooks::tell(hooks.clone(), snapshot.clone(), FirstReport::TheBeginning);
+    hooked.spawn(telling);
+    let health = start_probe(&mut services, name);
+    services.open_control().await;
+    let reach_tx = cluster.start_checks(&mut services, &config);
+    let ready = report_ready(services.systemd.clone(), snapshot, lock_delay);
+    services.tasks.spawn(ready);
+    let (source_tx, lifetime) = (cluster.source_tx, config.address_lifetime);
+    let sources = source_tx.subscribe();
     let prepare = |config: &Config| Ok((store::source(config)?, Reach::of(config)));
     let replace = move |(source, reach)| {
         source_tx.send_replace(Arc::new(source));
         reach_tx.send_replace(reach);
     };
-    let lifetime = config.address_lifetime;
-    let mut shutdown = services.serve(&mut beside, config, None, prepare, replace);
-    beside.spawn(async move {
-        let _ = timeout(
-            lock_delay,
-            snapshot.wait_for(|snapshot| snapshot.role != Role::Joining),
-        )
-        .await;
-        ready.tell(&Notification::Ready);
-    });
+    let (mut shutdown, _tasks) = services.serve(config, None, prepare, replace);
 
-    let has_fence = kernel.as_ref().is_some_and(|kernel| kernel.fence.is_some());
-    let abilities = Abilities {
-        may_be_short: has_fence
-            && peers.is_some()
-            && source.has_members()
-            && !group.session.chose_lock_delay,
-        asks_network: kernel
-            .as_ref()
-            .is_some_and(|kernel| kernel.options.asks_hosts),
-        was_holder,
-    };
+    let (vips, has_peers) = (kernel.as_ref(), peers.is_some());
+    let knows_peers = has_peers && source.has_members();
+    let abilities = abilities(kernel.as_deref(), &group, knows_peers, was_holder);
     let machine = Machine::new(follow.terms, abilities, random()?);
-    let network = kernel
-        .as_ref()
-        .map(|kernel| Network::new(kernel, &group.vips));
-    let answers = kernel
-        .as_ref()
-        .filter(|_| peers.is_some())
+    let network = vips.map(|kernel| Network::new(kernel, &group.vips));
+    let answers = vips
+        .filter(|_| has_peers)
         .map(|kernel| Answers::start(kernel, &group));
     let addresses = GroupAddresses {
         group,
         id,
-        kernel: kernel.clone(),
+        kernel,
         is_watched: true,
         lifetime,
         directory,
         reservation,
     };
-    let (addresses, link) = addresses.start(
-        machine.vip_order(),
-        peers.as_ref().map(Peers::listeners),
-        LeftOut::default(),
-        &snapshot_tx,
-    );
+    let (order, listeners) = (machine.vip_order(), peers.as_ref().map(Peers::listeners));
+    let (addresses, link) = addresses.start(order, listeners, LeftOut::default(), &snapshot_tx);
     let (stop_tx, stop) = oneshot::channel();
     let world = driver::Environment {
         source: sources,
-        cluster,
-        hint,
-        refresh,
+        cluster: cluster.cluster,
+        hint: cluster.hint,
+        refresh: cluster.refresh,
         peers,
         link,
         network,
@@ -229,9 +136,152 @@ pub(super) async fn supervise(
         stop,
         snapshot_tx,
     };
-    let mut running = Box::pin(addresses.serve(driver::run(machine, world)));
+    let running = Box::pin(addresses.serve(driver::run(machine, world)));
+    run_until_stopped(running, stop_tx, &hooks, &mut shutdown).await?;
+    shutdown.finish(hooked.join_next()).await;
+    Ok(())
+}
+
+/// The channels of the task that watches Patroni's cluster.
+struct ClusterWatch {
+    /// A reload replaces the source through this.
+    source_tx: watch::Sender<Arc<Source>>,
+    cluster: watch::Receiver<Arc<Cluster>>,
+    hint: Arc<Notify>,
+    refresh: Arc<Notify>,
+}
+
+impl ClusterWatch {
+    /// Starts the task with the members that the previous process knew. Also returns whether that
+    /// process held the VIP.
+    fn start(services: &mut Services, source: &Arc<Source>, memory: &Memory) -> (Self, bool) {
+        let mut cluster = source.first_cluster();
+        let was_holder = memory.recall(&mut cluster);
+        cluster.own_api = source.own_api(&cluster);
+        let (cluster_tx, cluster) = watch::channel(Arc::new(cluster));
+        let (source_tx, sources) = watch::channel(Arc::clone(source));
+        let (hint, refresh) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
+        let task =
+            follow::keep_looking(sources, cluster_tx, Arc::clone(&hint), Arc::clone(&refresh));
+        services.tasks.spawn(task);
+        (
+            Self {
+                source_tx,
+                cluster,
+                hint,
+                refresh,
+            },
+            was_holder,
+        )
+    }
+
+    /// Takes over a VIP that another program has added, now and later. Without access to the
+    /// kernel, starts the task that routes a Hetzner address instead.
+    async fn take_over(
+        &self,
+        services: &mut Services,
+        group: &Arc<Group>,
+        lifetime: Duration,
+        snapshot: &watch::Receiver<Snapshot>,
+    ) -> Result<(), Error> {
+        let Some(kernel) = services.kernel.clone() else {
+            services
+                .tasks
+                .spawn(hetzner::run(group.unmanaged.clone(), snapshot.clone()));
+            return Ok(());
+        };
+        let takeover = Takeover {
+            kernel,
+            group: Arc::clone(group),
+            source: self.source_tx.subscribe(),
+            cluster: self.cluster.clone(),
+            lifetime,
+        };
+        takeover.first().await?;
+        services.tasks.spawn(takeover.go_on());
+        Ok(())
+    }
+
+    /// Starts the checks for the verdict. A reload updates them through the returned sender.
+    fn start_checks(&self, services: &mut Services, config: &Config) -> watch::Sender<Reach> {
+        let (reach_tx, reach) = watch::channel(Reach::of(config));
+        let (board, sources) = (&services.board, self.source_tx.subscribe());
+        let patroni = checks::of_patroni(board.clone(), sources.clone(), self.cluster.clone());
+        let store = move || sources.borrow().store().cloned();
+        services
+            .tasks
+            .spawn(checks::of_store(board.clone(), store, reach, true));
+        services.tasks.spawn(patroni);
+        services.start_checks(config, None, health::GroupChecks::default());
+        reach_tx
+    }
+}
+
+/// Opens the socket to the other followers, unless the configuration turns it off.
+fn open_peers(
+    config: &Config,
+    id: GroupId,
+    source: &Arc<Source>,
+    kernel: Option<&SharedKernel>,
+) -> Result<Option<Peers>, Error> {
+    let Some(settings) = config.peers.filter(|_| config.manage_vip) else {
+        return Ok(None);
+    };
+    let clients = kernel.and_then(|kernel| kernel.clients.clone());
+    let peers = Peers::new(settings.listen, id, source, random()?, clients);
+    if let Err(error) = peers.bind() {
+        warn!(
+            error,
+            "followers cannot hear one another here, going on without: every move takes a lock-delay; free the port, which is \
+             tried again every second, or set peer-listen on all hosts"
+        );
+    }
+    Ok(Some(peers))
+}
+
+/// `knows_peers` says that this follower has a socket to the others, and can list them.
+fn abilities(
+    kernel: Option<&SharedKernel>,
+    group: &Group,
+    knows_peers: bool,
+    was_holder: bool,
+) -> Abilities {
+    let has_fence = kernel.is_some_and(|kernel| kernel.fence.is_some());
+    Abilities {
+        may_be_short: has_fence && knows_peers && !group.session.chose_lock_delay,
+        asks_network: kernel.is_some_and(|kernel| kernel.options.asks_hosts),
+        was_holder,
+    }
+}
+
+fn start_probe(services: &mut Services, name: String) -> watch::Receiver<Health> {
+    let ((health_tx, health), settings) = (watch::channel(Health::Unknown), &services.settings);
+    let (probes, tls) = (settings.health.subscribe(), settings.health_tls.subscribe());
+    services
+        .tasks
+        .spawn(async move { health::run_probe(&name, probes, tls, health_tx).await });
+    health
+}
+
+/// Tells systemd that the follower is ready once it knows its role, at the latest after `limit`.
+async fn report_ready(systemd: Systemd, mut snapshot: watch::Receiver<Snapshot>, limit: Duration) {
+    let _ = timeout(
+        limit,
+        snapshot.wait_for(|snapshot| snapshot.role != Role::Joining),
+    )
+    .await;
+    systemd.tell(&Notification::Ready);
+}
+
+/// Runs the follower until a signal comes, then stops it through `stop_tx` and waits for its end.
+async fn run_until_stopped(
+    mut running: impl Future<Output = Result<(), Error>> + Unpin,
+    stop_tx: oneshot::Sender<()>,
+    hooks: &watch::Receiver<Hooks>,
+    shutdown: &mut Shutdown,
+) -> Result<(), Error> {
     tokio::select! {
-        ended = &mut running => return ended.and(Err(no_group())),
+        ended = &mut running => return ended.and(Err(crashed())),
         _ = shutdown.next_order() => {}
     }
     shutdown.begin(Stop::of(1, hooks.borrow().timeout, Duration::ZERO));
@@ -239,13 +289,16 @@ pub(super) async fn supervise(
     tokio::select! {
         ended = running => ended?,
         _ = shutdown.next_order() => {
-            settle(kernel.as_deref()).await;
+            shutdown.settle().await;
             return Err(Error::FollowerLeftAtOnce);
         }
     }
     shutdown.progress();
-    shutdown.finish(clients, hooked.join_next()).await;
     Ok(())
+}
+
+fn crashed() -> Error {
+    Error::Crashed("a follower".to_owned())
 }
 
 fn first_snapshot(group: &Group, follow: &Follow) -> Snapshot {

@@ -1,21 +1,26 @@
-//! Wires what an elector and a follower both have around their work: signals, status, the control socket, reloads and
-//! systemd.
+//! The start-up that an elector and a follower share: signals, host locks, the kernel, background
+//! checks, status, the control socket, reloads and systemd.
 
 use std::sync::Arc;
-
 use std::time::SystemTime;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
+use tracing::warn;
+use vip_base::clock::BootClock;
+use vip_base::runtime_thread::RuntimeThread;
 
 use super::control::ControlSocket;
+use super::host::HostLocks;
 use super::own_files::Reread;
 use super::reload::{ReloadRequest, Reloading, Settings};
+use super::reservations::AddressReservations;
 use super::shutdown::Shutdown;
-use super::store::AccessError;
-use super::{Error, setup, unblock_hangup};
-use crate::config::Config;
+use super::store::{AccessError, AdminClient};
+use super::{Error, checks, leftovers, setup, unblock_hangup};
+use crate::config::{Config, KernelLease};
+use crate::health::GroupChecks;
 use crate::logging::Logging;
 use crate::peers::own;
 use crate::runtime::RuntimeDirectory;
@@ -25,6 +30,8 @@ use crate::status::board::{Board, GroupSnapshots};
 use crate::status::serve;
 use crate::systemd::Systemd;
 use crate::vip::probe::Prober;
+use crate::vip::shared_kernel::SharedKernel;
+use crate::{hooks, interfaces};
 
 /// A process that is starting.
 pub(super) struct Services {
@@ -33,6 +40,14 @@ pub(super) struct Services {
     pub(super) board: Board,
     pub(super) snapshots: watch::Sender<GroupSnapshots>,
     pub(super) settings: Settings,
+    /// The background tasks. They are aborted when this set is dropped.
+    pub(super) tasks: JoinSet<()>,
+    /// `None` if this process cannot lock anything against other processes of this host.
+    pub(super) presence: Option<Arc<HostLocks>>,
+    pub(super) reservations: AddressReservations,
+    pub(super) disk: Disk,
+    /// `None` before [`Self::open_kernel`], and if this process manages no VIPs.
+    pub(super) kernel: Option<Arc<SharedKernel>>,
     shutdown: Shutdown,
     hangup: Signal,
     reloads: (mpsc::Sender<ReloadRequest>, mpsc::Receiver<ReloadRequest>),
@@ -61,7 +76,16 @@ impl Services {
             snapshots.subscribe(),
         );
         board.update_checks(|checks| checks.machine = own::machine());
+        let (mut tasks, presence) = (JoinSet::new(), presence());
+        if let Some(presence) = &presence {
+            tasks.spawn(Arc::clone(presence).answer());
+        }
         Ok(Self {
+            tasks,
+            presence,
+            reservations: AddressReservations::new(),
+            disk: Disk::start().map_err(Error::Threads)?,
+            kernel: None,
             systemd,
             directory: RuntimeDirectory::of(RuntimeDirectory::variable().as_deref()),
             board: board.with_reloads(refused.subscribe()),
@@ -76,22 +100,76 @@ impl Services {
         })
     }
 
+    /// Opens the access to the kernel, if there is a thread for the VIPs. Its tasks run there.
+    pub(super) async fn open_kernel(
+        &mut self,
+        config: &Config,
+        lease: KernelLease,
+        thread: Option<RuntimeThread>,
+    ) -> Result<(), Error> {
+        let open = |thread: RuntimeThread| {
+            let _on_thread = thread.runtime().enter();
+            let clock = BootClock::open().map_err(setup("a timer"))?;
+            SharedKernel::open(config.address_options, lease, clock).map_err(Error::Netlink)
+        };
+        self.kernel = thread.map(open).transpose()?.map(Arc::new);
+        let netlink = self
+            .kernel
+            .as_ref()
+            .map(|kernel| Arc::clone(&kernel.netlink));
+        interfaces::follow(netlink).await;
+        Ok(())
+    }
+
+    /// Starts to take VIPs that no group has reserved out of the fence.
+    pub(super) fn clear_leftovers(&mut self) {
+        let (locks, reservations) = (self.presence.clone(), self.reservations.clone());
+        leftovers::start(&mut self.tasks, self.kernel.as_ref(), locks, reservations);
+    }
+
+    /// Starts the checks of the hooks and of this host. Host reports go to `reporting`, if given.
+    pub(super) fn start_checks(
+        &mut self,
+        config: &Config,
+        reporting: Option<AdminClient>,
+        polled: GroupChecks,
+    ) {
+        let (board, settings) = (&self.board, &self.settings);
+        self.tasks
+            .spawn(hooks::check(board.clone(), settings.hooks.subscribe()));
+        // A witness adds no routes.
+        let routing = self
+            .kernel
+            .clone()
+            .filter(|_| !config.address_options.is_witness);
+        let groups = settings.groups.subscribe();
+        self.tasks.spawn(checks::of_host(
+            board.clone(),
+            groups,
+            routing,
+            reporting,
+            polled,
+        ));
+    }
+
     /// Opens the control socket. A reload that is asked for there waits for [`Self::serve`].
-    pub(super) async fn open_control(&self, tasks: &mut JoinSet<()>, disk: &Disk) {
-        if let Some(control) = ControlSocket::open(&self.directory, disk).await {
-            tasks.spawn(control.serve(self.reloads.0.clone(), self.settings.texts.subscribe()));
+    pub(super) async fn open_control(&mut self) {
+        if let Some(control) = ControlSocket::open(&self.directory, &self.disk).await {
+            self.tasks
+                .spawn(control.serve(self.reloads.0.clone(), self.settings.texts.subscribe()));
         }
     }
 
     /// Starts the rest. A reload makes its access to the store with `prepare`, and passes that to `replace`.
+    /// The caller must keep the returned tasks until it exits.
     pub(super) fn serve<A: Send + 'static>(
-        self,
-        tasks: &mut JoinSet<()>,
+        mut self,
         in_force: Config,
         prober: Option<Arc<Prober>>,
         prepare: fn(&Config) -> Result<A, AccessError>,
         replace: impl Fn(A) + Send + Sync + 'static,
-    ) -> Shutdown {
+    ) -> (Shutdown, JoinSet<()>) {
+        let mut tasks = self.tasks;
         tasks.spawn(self.logging.repeats().clone().run());
         tasks.spawn(self.systemd.clone().show(self.board.clone()));
         tasks.spawn(self.systemd.clone().feed(self.board.clone()));
@@ -112,6 +190,20 @@ impl Services {
             refused: self.refused,
         };
         tasks.spawn(reloading.run(self.hangup, self.reloads.1));
-        self.shutdown
+        self.shutdown.kernel = self.kernel;
+        (self.shutdown, tasks)
     }
+}
+
+/// Opens the locks against other processes of this host. If that fails, the daemon goes on without
+/// them.
+fn presence() -> Option<Arc<HostLocks>> {
+    let opened = HostLocks::open().inspect_err(|error| {
+        warn!(
+            %error,
+            "another process of this host that is configured as this one would not be noticed, going on \
+             without; let this process open Unix sockets, and /proc/self/ns/net"
+        );
+    });
+    opened.ok().map(Arc::new)
 }

@@ -1,6 +1,7 @@
 //! Driver: takes an elector or a follower from the signal that stops it to its last hook.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -8,9 +9,9 @@ use tokio::time::timeout;
 use tracing::{error, info, warn};
 
 use super::stop::{Stop, stalled};
-use crate::clients::Clients;
 use crate::logging::code;
 use crate::systemd::{Notification, Systemd};
+use crate::vip::shared_kernel::SharedKernel;
 use crate::wording;
 
 /// How long the process waits, before it exits, to close connections to addresses that another host
@@ -28,6 +29,8 @@ pub(super) struct Shutdown {
     signals: Signals,
     systemd: Systemd,
     stop: Option<Stop>,
+    /// Set once the process has opened the kernel.
+    pub(super) kernel: Option<Arc<SharedKernel>>,
 }
 
 impl Shutdown {
@@ -40,6 +43,7 @@ impl Shutdown {
             signals,
             systemd,
             stop: None,
+            kernel: None,
         })
     }
 
@@ -79,12 +83,31 @@ impl Shutdown {
         }
     }
 
+    /// Waits for the kernel's pending work before an immediate exit. A process cannot exit while
+    /// one of its threads waits for a kernel lock, and a VIP that is removed meanwhile would stay
+    /// in the fence.
+    pub(super) async fn settle(&self) {
+        if let Some(SharedKernel {
+            runtime,
+            fence: Some(fence),
+            ..
+        }) = self.kernel.as_deref()
+        {
+            let _ = runtime.spawn(tokio::task::yield_now()).await;
+            fence.hand_back(&[]).await;
+        }
+    }
+
     /// Waits for what is left when locks and addresses are released. Each hook has its own timeout.
-    pub(super) async fn finish(mut self, clients: Option<Clients>, hooks: impl Future) {
+    pub(super) async fn finish(mut self, hooks: impl Future) {
         if let Some(stop) = &self.stop {
             stop.make_time_for_hooks(&self.systemd);
         }
-        if let Some(clients) = clients {
+        if let Some(clients) = self
+            .kernel
+            .as_ref()
+            .and_then(|kernel| kernel.clients.clone())
+        {
             let _ = timeout(CLIENTS_TIMEOUT, clients.finish()).await;
         }
         tokio::select! {

@@ -1,0 +1,268 @@
+//! Wires an elector on top of the shared [`Services`], and runs its groups until they have stopped.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, Once};
+
+use tokio::sync::{Semaphore, watch};
+use tracing::info;
+use vip_base::clock::BootClock;
+use vip_base::runtime_thread::RuntimeThread;
+use vip_core::election::health::Health;
+use vip_core::election::voters::MachineId;
+use vip_store::connection::Connection;
+
+use super::certificates::Reach;
+use super::common::{HANDOVERS, ProcessContext};
+use super::descriptors::{self, OpenFiles};
+use super::groups::Groups;
+use super::history::HistoryWriter;
+use super::peer_network::PeerNetwork;
+use super::plan::Scale;
+use super::services::Services;
+use super::shutdown::{Order, Shutdown};
+use super::store::{self, StoreConnection};
+use super::supervisor::FailurePolicy;
+use super::threads::{self, WorkerThreads};
+use super::{Error, checks, enrol, group_runtime, held, moves, setup, words};
+use crate::config::{Config, Group, KernelLease};
+use crate::peers::own;
+use crate::status::socket::StatusSocket;
+use crate::systemd::Notification;
+use crate::vip::kernel::marks_addresses;
+use crate::vip::probe::Prober;
+use crate::{health, wording};
+
+/// Runs until a signal or an error stops the elector.
+pub(super) async fn supervise(
+    config: Config,
+    WorkerThreads { network, addresses }: WorkerThreads,
+    mut services: Services,
+) -> Result<(), Error> {
+    if config.manage_vip && config.kernel_lease == KernelLease::Off && !marks_addresses() {
+        return Err(Error::Unmarked);
+    }
+    OpenFiles::of(&config).check()?;
+    descriptors::raise();
+    let _directory_lock = match &services.presence {
+        Some(presence) => {
+            presence
+                .lock_directory(&config, &services.directory)
+                .await?
+        }
+        None => None,
+    };
+    let store = store::connect(&config, network.clone())?;
+    services
+        .open_kernel(&config, config.kernel_lease, addresses)
+        .await?;
+    let (health_tx, health) = watch::channel(Health::Unknown);
+    let common = Arc::new(context(&config, &services, store.clone(), health)?);
+    start_peer_network(&mut services, &common.peer_network, network.as_ref());
+    let history = Arc::new(HistoryWriter {
+        histories: Arc::clone(&common.histories),
+        store: store.admin(),
+        groups: config.groups.len().into(),
+    });
+    let writing = services.tasks.spawn(Arc::clone(&history).run());
+    let ((reach_tx, reach), admin) = (watch::channel(Reach::of(&config)), store.admin());
+    store.spawn(checks::of_store(
+        services.board.clone(),
+        move || Some(admin.clone()),
+        reach,
+        false,
+    ));
+    // A large process writes no reports: it would double the keys that every host reads.
+    let reporting = network.is_none().then(|| store.admin());
+    services.start_checks(&config, reporting, common.checks.clone());
+    services.open_control().await;
+
+    let (name, failing) = match (config.groups.as_slice(), &config.directory) {
+        ([group], None) => (group.name().to_owned(), FailurePolicy::EndsTheProcess),
+        (_, _) => ("all".to_owned(), FailurePolicy::IsTriedAgain),
+    };
+    let settings = &services.settings;
+    let (sources, tls) = (settings.health.subscribe(), settings.health_tls.subscribe());
+    let (checks, asked) = (common.checks.clone(), store.clone());
+    services
+        .tasks
+        .spawn(async move { health::run(&name, sources, tls, &checks, asked, health_tx).await });
+    let mut groups = Groups::new(Arc::clone(&common), failing, services.snapshots.clone());
+    groups.take(&config.groups).await?;
+    services.clear_leftovers();
+    start_store_tasks(&mut services, &common, network.is_some());
+
+    let (newest, systemd) = (
+        services.settings.groups.subscribe(),
+        services.systemd.clone(),
+    );
+    let replace = move |(access, reach)| {
+        store.replace_access(access);
+        reach_tx.send_replace(reach);
+    };
+    let prepare = |config: &Config| Ok((store::access(config)?, Reach::of(config)));
+    let prober = Some(Arc::clone(&common.prober));
+    let (mut shutdown, _tasks) = services.serve(config, prober, prepare, replace);
+    if common.config.lacks_health_check() {
+        info!(
+            "there is no health check: this host leads even if its service stops; set {}",
+            wording::store().health_checks
+        );
+    }
+    systemd.tell(&Notification::Ready);
+
+    let Some(ended) = run_groups(&mut groups, newest, &history, &mut shutdown).await else {
+        shutdown.settle().await;
+        return Err(Error::LeftAtOnce);
+    };
+    writing.abort();
+    let last_write = async {
+        // After an error, the key may be another program's.
+        if ended.is_ok() {
+            history.finish().await;
+        }
+    };
+    tokio::join!(shutdown.finish(groups.finish_hooks()), last_write);
+    ended
+}
+
+/// Creates what all groups share. Call this after the kernel has been opened.
+fn context(
+    config: &Config,
+    services: &Services,
+    store: StoreConnection,
+    health: watch::Receiver<Health>,
+) -> Result<ProcessContext, Error> {
+    let (kernel, settings) = (&services.kernel, &services.settings);
+    Ok(ProcessContext {
+        config: config.clone(),
+        directory: services.directory.clone(),
+        prober: Arc::new(Prober::new(kernel.clone())),
+        disk: services.disk.clone(),
+        peer_network: PeerNetwork::open(config, store.clone(), kernel.as_ref()),
+        store,
+        process: group_runtime::random(),
+        machine: machine(config),
+        kernel: kernel.clone(),
+        clock: BootClock::open().map_err(setup("a timer"))?,
+        health,
+        checks: health::GroupChecks::default(),
+        hooks: settings.hooks.subscribe(),
+        has_machine_file: settings.has_machine_file.subscribe(),
+        histories: Arc::default(),
+        reservations: services.reservations.clone(),
+        presence: services.presence.clone(),
+        socket: StatusSocket::new(services.board.clone()),
+        scale: Mutex::new(Scale::of(config, &config.groups)),
+        lock_delay_warning: Once::new(),
+        turns: Arc::new(Semaphore::new(HANDOVERS)),
+    })
+}
+
+/// Starts the tasks that exchange datagrams with the other hosts, and check the network to them.
+fn start_peer_network(
+    services: &mut Services,
+    peers: &PeerNetwork,
+    thread: Option<&RuntimeThread>,
+) {
+    let (tasks, settings) = (&mut services.tasks, &services.settings);
+    if let Some(delivering) = peers.deliver() {
+        match thread {
+            Some(thread) => tasks.spawn_on(delivering, thread.runtime()),
+            None => tasks.spawn(delivering),
+        };
+    }
+    if let Some(following) = peers.follow() {
+        tasks.spawn(following);
+    }
+    if let Some(checks) = peers.checks() {
+        let (groups, health) = (settings.groups.subscribe(), settings.health.subscribe());
+        tasks.spawn(checks.run(services.board.clone(), groups, health));
+    }
+}
+
+/// Starts the tasks that use the store outside the elections.
+fn start_store_tasks(services: &mut Services, common: &ProcessContext, is_large: bool) {
+    let Services {
+        tasks,
+        board,
+        settings,
+        ..
+    } = services;
+    let store = &common.store;
+    if is_large {
+        tasks.spawn(threads::trim_heap());
+    } else {
+        // A large process would double the keys that every host reads.
+        tasks.spawn(enrol::run(board.clone(), store.clone()));
+    }
+    if common.config.manage_vip {
+        let has_machine_file = settings.has_machine_file.subscribe();
+        tasks.spawn(held::run(
+            board.clone(),
+            store.admin(),
+            is_large,
+            has_machine_file,
+        ));
+    }
+    tasks.spawn(store.clone().follow_credentials());
+    tasks.spawn(moves::run(
+        board.clone(),
+        store.clone(),
+        settings.reclaim_after.subscribe(),
+        settings.spread.subscribe(),
+    ));
+    tasks.spawn(words::run(board.words(), store.clone()));
+}
+
+/// Starts, restarts and stops groups until all have stopped, and returns the error, if any, that
+/// ended them. Returns `None` if the process must exit without waiting for them.
+async fn run_groups(
+    groups: &mut Groups,
+    mut newest: watch::Receiver<Vec<Arc<Group>>>,
+    history: &HistoryWriter,
+    shutdown: &mut Shutdown,
+) -> Option<Result<(), Error>> {
+    let mut ended = Ok(());
+    loop {
+        let is_stopping = shutdown.has_begun();
+        tokio::select! {
+            done = groups.ended(), if is_stopping || groups.are_there() => {
+                let went_on = match done {
+                    Some(Ok(name)) => groups.remove_or_restart(&name).await,
+                    Some(Err(error)) => Err(error),
+                    None => return Some(ended),
+                };
+                ended = went_on.and(ended);
+                shutdown.progress();
+            }
+            Ok(()) = newest.changed(), if !is_stopping => {
+                let wanted = newest.borrow_and_update().clone();
+                history.groups.store(wanted.len(), Ordering::Relaxed);
+                ended = groups.take(&wanted).await;
+            }
+            order = shutdown.next_order() => match order {
+                Order::Stop => shutdown.begin(groups.stop()),
+                Order::LeaveAtOnce => return None,
+            },
+        }
+        if ended.is_err() && !shutdown.has_begun() {
+            shutdown.begin(groups.stop());
+        }
+    }
+}
+
+/// Returns the machine that this host runs on, if it vouches for the leaders of other hosts.
+fn machine(config: &Config) -> Option<MachineId> {
+    if !config.vouches() {
+        return None;
+    }
+    let machine = own::machine();
+    if machine.is_none() {
+        info!(
+            "/etc/machine-id has no id, so the hosts of a group do not vouch for one another: while {} is silent, \
+             nobody keeps the address; create it with `systemd-machine-id-setup`, then restart",
+            wording::store().name
+        );
+    }
+    machine
+}
