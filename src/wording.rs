@@ -2,7 +2,7 @@
 //!
 //! A process works with one store at a time, and a reload cannot change it. So the words are chosen once, where the
 //! configuration is read, and are not handed to each function that writes a sentence. Nothing in the election depends on them,
-//! and the verdict gets them with its facts.
+//! and the verdict and the doctor get them with their facts.
 
 use std::sync::Mutex;
 use std::time::Duration;

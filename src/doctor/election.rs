@@ -10,11 +10,15 @@ use crate::status::leader::{Asker, who_leads};
 use crate::status::reported::Reported;
 use crate::status::verdict::leader::lost_leader;
 use crate::status::{GroupReport, Role};
-use crate::wording;
+use crate::wording::Wording;
 
 /// What the store contains about the group.
 #[derive(Clone, Debug)]
 pub(crate) struct Facts {
+    /// How messages name the store.
+    pub store: &'static Wording,
+    /// The endpoints for [`Wording::aim`].
+    pub endpoints: String,
     /// The trigger key.
     pub key: String,
     /// The trigger value: what this host writes into the trigger key.
@@ -139,13 +143,13 @@ pub(crate) fn judge(facts: &Facts, findings: &mut Findings) {
         Err(failure) => findings.unknown(
             Subject::Candidates,
             failure,
-            format!("see what is said of the {} above", wording::store().account),
+            format!("see what is said of the {} above", facts.store.account),
         ),
     }
 }
 
 fn judge_lock(facts: &Facts, findings: &mut Findings) {
-    let (key, store) = (&facts.key, wording::store());
+    let (key, store) = (&facts.key, facts.store);
     let (found, node) = match &facts.lock {
         Err(failure) if facts.lacks_daemons_token && failure.kind == FailureKind::Denied => {
             return findings.unknown(Subject::Lock, failure, store.give_credentials);
@@ -190,7 +194,7 @@ fn judge_lock(facts: &Facts, findings: &mut Findings) {
                 }
                 None => format!(
                     "{}, unless another program has it, and never make it with {}",
-                    wording::aimed(delete),
+                    store.aim(delete, &facts.endpoints),
                     store.put.0
                 ),
             },
@@ -243,7 +247,7 @@ fn judge_candidates(facts: &Facts, candidates: &[Candidate], findings: &mut Find
 }
 
 fn judge_vouching(facts: &Facts, candidates: &[Candidate], findings: &mut Findings) {
-    let store = wording::store().name;
+    let store = facts.store.name;
     let cost = &format!("the leader gives the address up when {store} falls silent");
     match facts.vouching {
         Vouching::NotNeeded => return,

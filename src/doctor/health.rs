@@ -9,7 +9,7 @@ use super::report::{Findings, Subject};
 use crate::config::{Probe, ProbeTarget};
 use crate::health::{ProbeResult, UNIT_ADVICE, is_of_check, script};
 use crate::process::command::SCRIPTS_DROP_IN;
-use crate::wording;
+use crate::wording::Wording;
 
 /// What is known about this host's health.
 #[derive(Clone, Debug)]
@@ -129,11 +129,11 @@ pub(super) fn judge_stops(stops: &[String], findings: &mut Findings) {
 }
 
 /// Warns that nothing watches the service.
-pub(super) fn judge_lack(findings: &mut Findings) {
+pub(super) fn judge_lack(store: &Wording, findings: &mut Findings) {
     findings.warning(
         Subject::Health,
         "there is no health check: this host leads even if its service stops".to_owned(),
-        format!("set {}", wording::store().health_checks),
+        format!("set {}", store.health_checks),
     );
 }
 

@@ -11,6 +11,8 @@ use crate::process::privileges::DROP_IN;
 /// What is known about this host.
 #[derive(Clone, Debug)]
 pub(crate) struct Facts {
+    /// How messages name the store.
+    pub store_name: &'static str,
     /// Whether the daemon manages the virtual IPs on this host (`--manage-vip`).
     pub manage_vip: bool,
     /// Whether this process has the daemon's rights: it runs as root or as the daemon's user.
@@ -285,7 +287,7 @@ fn judge_heartbeats(facts: &Facts, findings: &mut Findings) {
             Subject::Heartbeats,
             format!(
                 "--peer-watch=off: a lost host is replaced when {} has noticed",
-                crate::wording::store().name
+                facts.store_name
             ),
         );
     };

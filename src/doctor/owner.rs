@@ -4,27 +4,27 @@ use vip_core::election::call::Failure;
 use vip_store::admin::Ownership;
 
 use super::report::{Findings, Subject};
-use crate::wording;
+use crate::wording::Wording;
 
 /// Who owns a trigger key, or why the store did not say.
 pub(super) type Facts = Result<Ownership, Failure>;
 
 /// Adds the findings that follow from the facts.
-pub(super) fn judge(key: &str, facts: &Facts, findings: &mut Findings) {
+pub(super) fn judge(key: &str, facts: &Facts, store: &Wording, findings: &mut Findings) {
     match facts {
         Ok(Ownership::Ours) => {}
         Ok(Ownership::Foreign { whose, instead }) => findings.problem(Subject::Lock, whose, format!("if this is a follower's file, add --follow to this command; {instead}")),
         Ok(Ownership::Hidden { rights }) => findings.unknown(
             Subject::Lock,
             format!(
-                "could not look whether {key} is Patroni's: the {} may not read `initialize` and `config` beside it", wording::store().account
+                "could not look whether {key} is Patroni's: the {} may not read `initialize` and `config` beside it", store.account
             ),
             format!("make sure that it is not, or add {}", rights.join(" and ")),
         ),
         Err(Failure { message, .. }) => findings.unknown(
             Subject::Lock,
             format!("could not look whether {key} is another program's: {message}"),
-            format!("see what is said of {} above", wording::store().name),
+            format!("see what is said of {} above", store.name),
         ),
     }
 }

@@ -1,10 +1,12 @@
 //! Pure: the verdict of a group as findings.
 
+use vip_store::access::StoreKind;
+
 use super::report::{Finding, Findings, Subject};
 use crate::status::verdict::{Kind, Reason, State, Verdict};
 
 /// `is_new` says that no host has taken part yet. That nobody leads is no problem then.
-pub(super) fn judge(verdict: &Verdict, is_new: bool, findings: &mut Findings) {
+pub(super) fn judge(verdict: &Verdict, is_new: bool, store: StoreKind, findings: &mut Findings) {
     if verdict.state == State::Ready {
         let unchecked = String::from_iter(
             verdict
@@ -17,15 +19,15 @@ pub(super) fn judge(verdict: &Verdict, is_new: bool, findings: &mut Findings) {
     for reason in &verdict.reasons {
         match is_new && reason.is(Kind::NoLeader) {
             true => findings.ok(Subject::Verdict, "none yet: no host has taken part"),
-            false => add(reason, findings),
+            false => add(reason, store, findings),
         }
     }
     for note in &verdict.notes {
-        findings.warning(subject(note), &note.what, remedy(note));
+        findings.warning(subject(note, store), &note.what, remedy(note));
     }
 }
 
-pub(crate) fn add(reason: &Reason, findings: &mut Findings) {
+pub(crate) fn add(reason: &Reason, store: StoreKind, findings: &mut Findings) {
     // These kinds mean that something is failing already, before any machine is lost.
     const FAILS: &[Kind] = &[
         Kind::CutOff,
@@ -37,7 +39,7 @@ pub(crate) fn add(reason: &Reason, findings: &mut Findings) {
         Kind::Route,
     ];
     let (about, what) = (
-        subject(reason),
+        subject(reason, store),
         format!("{}: {}", reason.state.name(), reason.what),
     );
     match reason.state {
@@ -75,8 +77,8 @@ fn remedy(reason: &Reason) -> String {
 }
 
 /// Returns the subject of the finding for `reason`.
-fn subject(reason: &Reason) -> Subject {
-    let is_consul = crate::wording::store().name == "consul";
+fn subject(reason: &Reason, store: StoreKind) -> Subject {
+    let is_consul = store == StoreKind::Consul;
     let subjects: [(&[Kind], _); 7] = [
         (
             &[Kind::CutOff, Kind::NoAddress, Kind::TwoHolders],

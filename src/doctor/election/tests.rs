@@ -28,6 +28,8 @@ fn facts(lock: Option<(u64, &str, Option<&str>)>, candidates: &[(&str, Option<&s
         vouches: true,
     });
     Facts {
+        store: &crate::wording::CONSUL,
+        endpoints: String::new(),
         has_nodes: true,
         key: "k".to_owned(),
         value: "web1".to_owned(),
@@ -139,7 +141,7 @@ fn only(facts: &Facts) -> (Level, String) {
         .iter()
         .flat_map(|daemon| crate::status::verdict::of_host(&crate::wording::CONSUL, daemon))
     {
-        crate::doctor::verdict::add(&reason, &mut findings);
+        crate::doctor::verdict::add(&reason, vip_store::access::StoreKind::Consul, &mut findings);
     }
     let mut found = findings.done();
     found.retain(|finding| finding.level != Level::Ok);

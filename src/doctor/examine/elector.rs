@@ -74,7 +74,7 @@ pub(in crate::doctor) fn run(
             addresses,
             owner,
             verdict: machine::rest_of(verdict.unwrap_or(&unjudged), &troubles),
-            is_private,
+            store: config.store,
         };
         group::judge(&of_group, &mut findings);
     }

@@ -30,7 +30,7 @@ pub(in crate::doctor) fn run(
     );
     fence::judge(&examination.fence, &mut findings);
     for verdict in examination.verdicts().values() {
-        verdict::judge(verdict, false, &mut findings);
+        verdict::judge(verdict, false, config.store, &mut findings);
     }
     open_store::judge(config.store, &examination.open_at, &mut findings);
     service::judge(&gather::service::look(config, &facts.host), &mut findings);

@@ -1,5 +1,6 @@
 //! Pure: the findings about one group of an elector.
 
+use vip_store::access::StoreKind;
 use vip_store::admin::Ownership;
 
 use crate::doctor::report::{Finding, Findings, Subject};
@@ -12,15 +13,14 @@ pub(super) struct Facts<'a> {
     pub(super) owner: &'a owner::Facts,
     /// Without what the troubles of this machine say.
     pub(super) verdict: Verdict,
-    /// Whether the store is the private etcd.
-    pub(super) is_private: bool,
+    pub(super) store: StoreKind,
 }
 
 /// Adds the group's findings to those of the host, and takes out what would mislead beside them.
 pub(super) fn judge(facts: &Facts<'_>, findings: &mut Vec<Finding>) {
     let group = facts.election;
     let mut own = Findings::of(Some(&group.key));
-    owner::judge(&group.key, facts.owner, &mut own);
+    owner::judge(&group.key, facts.owner, group.store, &mut own);
     let (mut serves_by_hand, mut has_step_left) = (false, false);
     if !matches!(facts.owner, Ok(Ownership::Foreign { .. })) {
         // A leader reports a copy beside its own address under the same code.
@@ -36,7 +36,7 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Vec<Finding>) {
         if serves_by_hand {
             findings.retain(|finding| finding.about != Subject::Etcd);
         }
-        verdict::judge(&facts.verdict, group.is_new(), &mut own);
+        verdict::judge(&facts.verdict, group.is_new(), facts.store, &mut own);
         election::judge(group, &mut own);
     }
     let removed = group.daemon.as_ref().map_or(&[][..], removed::addresses_of);
@@ -55,7 +55,7 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Vec<Finding>) {
         own.retain(|finding| !matches!(finding.about, Subject::Address | Subject::Rivals));
     }
     // The verdict or a trouble has said why nothing can be read.
-    if facts.is_private && group.lock.is_err() {
+    if group.store.is_private && group.lock.is_err() {
         own.retain(|finding| !matches!(finding.about, Subject::Lock | Subject::Candidates));
     }
     findings.extend(own);

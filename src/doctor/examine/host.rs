@@ -17,7 +17,6 @@ use crate::doctor::{
 };
 use crate::status::checks::Certificate;
 use crate::system::etcd::Version;
-use crate::wording;
 
 /// What is gathered beside [`gather::Facts`].
 pub(super) struct Facts<'a> {
@@ -59,7 +58,7 @@ pub(super) fn judge(
     health::judge(&own.health, &mut findings);
     health::judge_stops(&examination.stops, &mut findings);
     if config.lacks_health_check() {
-        health::judge_lack(&mut findings);
+        health::judge_lack(config.wording(), &mut findings);
     }
     host::judge(&facts.host, &mut findings);
     host::judge_listen(
@@ -70,9 +69,9 @@ pub(super) fn judge(
     for reason in own
         .certificates
         .iter()
-        .filter_map(|certificate| certificate.judge(wording::store(), SystemTime::now()))
+        .filter_map(|certificate| certificate.judge(config.wording(), SystemTime::now()))
     {
-        verdict::add(&reason, &mut findings);
+        verdict::add(&reason, config.store, &mut findings);
     }
     open_store::judge(config.store, &examination.open_at, &mut findings);
     service::judge(&own.service, &mut findings);

@@ -13,6 +13,7 @@ use crate::config::Group;
 use crate::doctor::election::{Candidate, Facts, Vouching};
 use crate::doctor::owner;
 use crate::operate::{Examined, Inspector};
+use crate::wording;
 
 /// Reads groups.
 pub(super) struct Reader<'a, S> {
@@ -63,6 +64,8 @@ impl<S: Admin> Reader<'_, S> {
             vouches: member.machine.is_some(),
         });
         Facts {
+            store: wording::store(),
+            endpoints: wording::endpoints(),
             key: group.name().to_owned(),
             value: group.trigger_value.clone(),
             host_name: self.host_name.to_owned(),

@@ -74,6 +74,7 @@ pub(super) fn look(config: &Config) -> Facts {
         is_closed.then(|| (group.file.display().to_string(), pid))
     });
     Facts {
+        store_name: config.wording().name,
         closed_files: closed_files.collect(),
         manage_vip: config.manage_vip,
         is_daemons_user: user.is_root()

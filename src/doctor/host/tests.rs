@@ -4,6 +4,7 @@ use crate::doctor::tests::{self, Bad, assert_alone};
 
 fn good() -> Facts {
     Facts {
+        store_name: "consul",
         manage_vip: true,
         is_daemons_user: true,
         missing_capabilities: Ok(Vec::new()),
