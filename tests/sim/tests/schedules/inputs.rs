@@ -16,7 +16,7 @@ fn schedules_give_every_input() {
         .iter()
         .copied()
         .filter(|input| !tally.has_given(*input));
-    // The schedules of `companion` give that one, but keep no tally of inputs.
-    let expected = [Given::Looked];
+    // `companion` gives the first, and `voter_of_short_lease_withdraws_before_it_stops` the second.
+    let expected = [Given::Looked, Given::Withdraw];
     assert_eq!(Vec::from_iter(missing), expected);
 }

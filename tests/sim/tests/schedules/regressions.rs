@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use vip_core::election::lease::DIRECT_LOCK_DELAY;
 use vip_sim::StoreKind;
-use vip_sim::fault::Fault;
+use vip_sim::fault::{Fault, Record, Target};
 use vip_sim::group::Identity;
 use vip_sim::schedule::{HostPlan, Schedule, Timed};
 use vip_sim::simulation::Simulation;
-use vip_sim::tally::Tally;
+use vip_sim::tally::{Given, Tally};
 use vip_sim::trace::Trace;
 use vip_sim::world::RunOptions;
 
@@ -99,4 +99,28 @@ fn assert_stays_right(schedule: &Schedule) -> Vec<Tally> {
         panic!("{schedule}{trace}\n{} of {PLAYS} plays fail", failed.len());
     }
     passed.into_iter().map(|(_, ended)| ended.tally).collect()
+}
+
+/// No drawn schedule has both several groups and a short lease, which a withdrawal needs.
+#[test]
+fn voter_of_short_lease_withdraws_before_it_stops() {
+    let stop = |whom| Fault::Stop { whom };
+    let (whom, record) = (Target::Leader, Record::Kept);
+    let faults = [
+        (10_000, 13_000, stop(Target::Standby)),
+        (18_000, 21_000, stop(Target::Standby)),
+        // The leader dies while its voter has withdrawn.
+        (18_020, 21_000, Fault::Kill { whom, record }),
+    ];
+    for store in [StoreKind::Consul, StoreKind::Etcd] {
+        let hosts = [0, 1, 2].map(|number| HostPlan {
+            peer_interval: Some(ms(50)),
+            ..host(number)
+        });
+        let plays = assert_stays_right(&Schedule {
+            session_classes: vec![0, 0],
+            ..schedule(store, &hosts, &faults)
+        });
+        assert!(plays.iter().any(|play| play.has_given(Given::Withdraw)));
+    }
 }
