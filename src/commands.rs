@@ -29,7 +29,7 @@ use crate::process::privileges;
 /// # Errors
 /// Why the command has failed, or the daemon has not started. A daemon that has started logs its errors.
 pub fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
-    if cli.flags.check {
+    if cli.check {
         return Ok(monitor::run(cli));
     }
     let host_name = prepare(cli)?;
@@ -42,9 +42,7 @@ pub fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         Some(Command::AclPolicy) => print(&check::acl_policy(cli, &host_name)?),
         Some(Command::Reload) => print(&Reload::find(cli)?.run()?),
         Some(Command::Doctor) => examine::run(cli, &host_name),
-        Some(Command::Status | Command::History)
-            if !(cli.flags.json || cli.flags.watch || cli.flags.open) =>
-        {
+        Some(Command::Status | Command::History) if !(cli.json || cli.watch || cli.open) => {
             operator::run_for_each(cli, &host_name)
         }
         Some(Command::Drain | Command::Resume | Command::Retire) => {
@@ -79,6 +77,11 @@ fn prepare(cli: &Cli) -> anyhow::Result<String> {
         crate::daemon::unblock_hangup()?;
     }
     typed::host_name()
+}
+
+/// Returns whether [`run`] has failed because neither a flag nor the environment names a group.
+pub fn lacks_configuration(error: &anyhow::Error) -> bool {
+    error.downcast_ref().is_some_and(Problems::lack_a_file)
 }
 
 /// Returns the exit status for an error of [`run`].

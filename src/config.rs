@@ -15,17 +15,21 @@ mod describe;
 pub mod duration;
 mod file;
 mod files;
+mod flags;
 mod folder;
 mod follow;
 mod group;
 mod hooks;
 mod ignored_checks;
+pub(crate) mod keepalived;
 mod layers;
+mod loader;
 mod machine_file;
 mod misplaced;
 mod network;
-pub(crate) mod options;
+pub mod options;
 mod origin;
+mod parse;
 mod peers;
 mod private_etcd;
 mod probe;
@@ -37,6 +41,7 @@ mod route;
 mod scale;
 mod session;
 mod short_lease;
+mod similar;
 mod store;
 mod text;
 mod texts;
@@ -60,19 +65,16 @@ pub use self::access::health::HealthTls;
 pub(crate) use self::access::patroni::LOCAL_API;
 pub(crate) use self::access::renewal::Disk;
 pub use self::address_options::AddressOptions;
-use self::describe::Lines;
-use self::file::variables::Variables;
+use self::describe::{Fixed, Lines};
+pub use self::flags::Flags;
 pub(crate) use self::folder::{Stray, has_service};
 pub(crate) use self::follow::Follow;
 pub use self::hooks::{HookKind, Hooks};
-use self::layers::ConfigLayers;
+use self::loader::{Mode, load_up_to};
 pub(crate) use self::machine_file::local_file;
-pub use self::options::CHOICES;
 pub(crate) use self::origin::Origin;
 pub use self::peers::Peers;
 pub use self::probe::{Probe, ProbeTarget};
-use self::process::Process;
-use self::report::Findings;
 pub use self::report::Problems;
 pub(crate) use self::report::{Fault, Problem, Warning, WarningKind};
 pub(crate) use self::scale::{LongTimes, MANY_GROUPS, MOST_GROUPS};
@@ -80,7 +82,6 @@ pub(crate) use self::scale::{LongTimes, MANY_GROUPS, MOST_GROUPS};
 pub(crate) use self::short_lease::ShortLeaseObstacle;
 pub(crate) use self::texts::Texts;
 pub use self::usable::load_usable;
-use crate::cli::Cli;
 use crate::wording::{self, Wording};
 
 /// A valid configuration.
@@ -144,6 +145,8 @@ pub struct Config {
     /// The files of the groups, as they were read.
     pub(crate) texts: Arc<Texts>,
     lines: Lines,
+    /// The active options that a reload cannot change.
+    fixed: Vec<Fixed>,
 }
 
 /// A trigger key and the addresses that follow it.
@@ -289,238 +292,23 @@ pub struct Sources<'a> {
 }
 
 /// Reads and checks the whole configuration. All problems are reported together.
-pub fn load(cli: &Cli, sources: &Sources<'_>) -> Result<Config, Problems> {
-    load_up_to(MOST_GROUPS, Mode::Strict, cli, sources)
+pub fn load(flags: &Flags, sources: &Sources<'_>) -> Result<Config, Problems> {
+    load_up_to(MOST_GROUPS, Mode::Strict, flags, sources)
 }
 
 /// Does the same without the token or the password, for who only wants to know which rights they need.
-pub(crate) fn load_without_secrets(cli: &Cli, sources: &Sources<'_>) -> Result<Config, Problems> {
-    load_up_to(MOST_GROUPS, Mode::WithoutSecrets, cli, sources)
+pub(crate) fn load_without_secrets(
+    flags: &Flags,
+    sources: &Sources<'_>,
+) -> Result<Config, Problems> {
+    load_up_to(MOST_GROUPS, Mode::WithoutSecrets, flags, sources)
 }
 
 /// Like [`load`], but for the flags and files that a running daemon has accepted. Version 0.8
 /// accepts empty and repeated health options, and operators must still be able to inspect and drain
 /// such a daemon after its upgrade was refused.
-pub(crate) fn load_active(cli: &Cli, sources: &Sources<'_>) -> Result<Config, Problems> {
-    load_up_to(MOST_GROUPS, Mode::Active, cli, sources)
-}
-
-/// Selects between [`load`], [`load_without_secrets`] and [`load_active`].
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Mode {
-    Strict,
-    WithoutSecrets,
-    Active,
-}
-
-fn load_up_to(
-    most: usize,
-    mode: Mode,
-    cli: &Cli,
-    sources: &Sources<'_>,
-) -> Result<Config, Problems> {
-    let mut findings = Findings::default();
-    let mut lines = Lines::default();
-    let mut texts = Texts::default();
-    let (files, variables) = match cli.follows() {
-        true => files::read_for_follower(&cli.flags, sources, &mut findings, &mut texts),
-        false => (
-            files::read(&cli.flags, sources, &mut findings, &mut lines, &mut texts),
-            Variables::new(),
-        ),
-    };
-    let environment = |name: &str| {
-        let own = (sources.environment)(name).filter(|value| !value.is_empty());
-        own.or_else(|| variables.get(name).cloned())
-    };
-    let sources = &Sources {
-        environment: &environment,
-        ..*sources
-    };
-    if files.len() > most {
-        let groups = files.len();
-        let fault = Fault::TooManyGroups { groups, most };
-        findings.problem_at(options::CONFIG_DIR.name, &Origin::Default, fault);
-    }
-    let mut layers = ConfigLayers {
-        flags: &cli.flags,
-        sources,
-        files: &files,
-        store: StoreKind::default(),
-        follows: cli.follows().then_some(Source::Key),
-        reads_secrets: mode != Mode::WithoutSecrets,
-    };
-    if cli.follows() {
-        let (store, source) = store::of_follower(&layers, &mut findings, &mut lines);
-        (layers.store, layers.follows) = (store, Some(source));
-    } else {
-        layers.store = store::resolve(&layers, &mut findings, &mut lines);
-    }
-    let follow = follow::Draft::resolve(&layers, &mut findings, &mut lines);
-
-    let process = Process::resolve(&layers, &mut findings, &mut lines);
-    let address_options =
-        address_options::Draft::resolve(&layers, process.manages(), &mut findings, &mut lines);
-    let peers = peers::resolve(
-        &layers,
-        follow
-            .as_ref()
-            .map_or(peers::LISTEN, |follow| follow.listen),
-        &mut findings,
-        &mut lines,
-    );
-    let probe = probe::resolve(&layers, &mut findings, &mut lines);
-    let health_tls = access::health::resolve(
-        &layers,
-        probe.as_ref().map(|probe| &probe.value),
-        &mut findings,
-        &mut lines,
-    );
-    ignored_checks::report(&layers, &mut findings);
-    let hooks = hooks::resolve(&layers, &mut findings, &mut lines);
-    let keeps_privileges = hooks::keeps_privileges(&layers, &mut findings, &mut lines);
-    let access = access::resolve(&layers, &mut findings, &mut lines);
-    let manage_vip = process.manages();
-    let has_address = manage_vip && !address_options.is_witness();
-    let groups = group::resolve(&layers, manage_vip, has_address, &mut findings);
-    let strays = match &files[..] {
-        [file] if manage_vip && !layers.has_many_groups() => {
-            folder::compare(file, sources, &mut findings)
-        }
-        _ => Vec::new(),
-    };
-    let long_times = relations::check(&process, &groups, probe.as_ref(), &mut findings);
-    let long_times = long_times.filter(|_| manage_vip);
-    let follow = follow.and_then(|follow| {
-        follow.finish(
-            &layers,
-            groups.first(),
-            access.as_ref(),
-            &mut findings,
-            &mut lines,
-        )
-    });
-    let is_routed = follow
-        .as_ref()
-        .is_some_and(|follow| !follow.terms.is_managed);
-
-    // A witness has the file of the other hosts, but not their service.
-    let is_witness = manage_vip && !has_address;
-
-    let groups = groups
-        .into_iter()
-        .map(|group| group.finish(manage_vip, long_times, &process, &mut lines))
-        .map(|group| {
-            group
-                .map(|group| if is_routed { group.routed() } else { group })
-                .map(|mut group| {
-                    group.session.check_id.take_if(|_| is_witness);
-                    group
-                })
-                .map(Arc::new)
-        });
-    let groups = groups.collect::<Option<Vec<_>>>().map(|mut groups| {
-        // The vector would otherwise keep the capacity of the drafts, which were much larger.
-        groups.shrink_to_fit();
-        groups
-    });
-    if let Some(follow) = &follow {
-        follow.describe(&mut lines);
-    }
-    let kernel_lease = process.kernel_lease.as_ref().map(|lease| lease.value);
-    let check_mode = process.check_mode.as_ref().map(|mode| mode.value);
-    if mode == Mode::Active {
-        findings.problems.retain(|it| {
-            !matches!(
-                it.kind,
-                Fault::EmptyCheck { .. } | Fault::RepeatedCheck { .. }
-            )
-        });
-    }
-    let Findings { problems, warnings } = findings.without_repetitions();
-    let address_lifetime = address_options.lifetime();
-    let whole = (
-        groups,
-        access,
-        check_mode,
-        kernel_lease,
-        address_options.finish(),
-        hooks,
-        process.metrics,
-        process.log,
-    );
-    match whole {
-        (
-            Some(groups),
-            Some(access),
-            Some(check_mode),
-            Some(kernel_lease),
-            Some(address_options),
-            Some(hooks),
-            Some(metrics),
-            Some(log),
-        ) if problems.is_empty() => Ok(Config {
-            etcd_wording: private_etcd::wording(&lines, layers.sources),
-            has_copied_password: matches!(
-                lines.origin(options::ETCD_PASSWORD.name),
-                Some(Origin::Credential(_))
-            ),
-            borrows_token: access.token_file.is_none()
-                && follow.is_none()
-                && matches!(lines.origin(options::TOKEN.name), Some(Origin::Key { .. })),
-            groups,
-            directory: files::directory(&cli.flags).map(Path::to_path_buf),
-            store: layers.store,
-            access,
-            renewal: Renewal::default(),
-            health_tls,
-            follow,
-            check_mode,
-            manage_vip: manage_vip && !is_routed,
-            kernel_lease,
-            address_options,
-            address_lifetime,
-            probe: probe.filter(|_| !is_witness).map(|probe| probe.value),
-            hooks,
-            keeps_privileges,
-            has_machine_file: files.iter().any(|file| file.machine_file().is_some()),
-            peers,
-            spread: process.spread.is_some_and(|spread| spread.value),
-            reclaim_after: process.reclaim_after,
-            listen: process.listen.and_then(|listen| listen.value),
-            metrics: metrics.value,
-            log,
-            warnings,
-            strays,
-            texts: Arc::new(texts),
-            lines,
-        }),
-        _ => Err(Problems(with_unknown_keys(problems, warnings))),
-    }
-}
-
-/// Adds the keys that are not known to the problems. A misspelled key is often the reason why
-/// another one is missing.
-fn with_unknown_keys(mut problems: Vec<Problem>, warnings: Vec<Warning>) -> Vec<Problem> {
-    let unknown = warnings.into_iter().filter_map(|warning| {
-        let kind = if let WarningKind::MisspeltKey { meant } = warning.kind {
-            Fault::Misspelt { meant }
-        } else if let WarningKind::Keepalived { instead } = warning.kind {
-            Fault::Keepalived { instead }
-        } else if warning.kind == WarningKind::UnknownKey {
-            Fault::UnknownKey
-        } else {
-            return None;
-        };
-        Some(Problem {
-            setting: warning.setting,
-            value: warning.value,
-            origin: warning.origin,
-            kind,
-        })
-    });
-    problems.extend(unknown);
-    problems
+pub(crate) fn load_active(flags: &Flags, sources: &Sources<'_>) -> Result<Config, Problems> {
+    load_up_to(MOST_GROUPS, Mode::Active, flags, sources)
 }
 
 impl Config {

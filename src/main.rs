@@ -21,9 +21,7 @@ fn main() -> ExitCode {
         let _ = io::stdout().write_all(names.as_bytes());
         return ExitCode::SUCCESS;
     }
-    if let Some(status) = setup::run(&arguments) {
-        return status;
-    }
+    let has_arguments = arguments.len() > 1;
     let cli = match cli::parse(arguments) {
         Ok(cli) => cli,
         Err(error) => {
@@ -42,12 +40,17 @@ fn main() -> ExitCode {
             return cli::exit_code(&error).into();
         }
     };
+    if let Some(status) = setup::run(&cli) {
+        return status;
+    }
     commands::run(&cli).unwrap_or_else(|error| {
         if cli.is_daemon() {
             commands::tell_systemd(&format!("{error:#}"));
         }
-        let in_go = cli.is_daemon() && cli.flags.log_format.as_deref() == Some("go");
-        let _ = if in_go {
+        let in_go = cli.is_daemon() && cli.flags.get("log-format") == Some("go");
+        let _ = if !has_arguments && commands::lacks_configuration(&error) {
+            print_failure(&cli::overview())
+        } else if in_go {
             let lines = logging::cannot_start_in_go(error.as_ref());
             io::stdout().write_all(lines.as_bytes())
         } else {

@@ -35,7 +35,6 @@ mod system;
 mod takeover;
 mod verdict;
 
-use std::ffi::OsString;
 use std::io::{self, Write};
 use std::process::ExitCode;
 
@@ -43,19 +42,15 @@ use anyhow::Context;
 
 pub use self::keepalived::import_bytes;
 use crate::cli::setup::Setup;
-use crate::cli::{self, output};
+use crate::cli::{Cli, output};
 
 /// Runs the command, if it is one of these.
-pub fn run(arguments: &[OsString]) -> Option<ExitCode> {
-    Some(match cli::setup::parse(arguments)?.map(carry_out) {
-        Ok(Ok(())) => ExitCode::SUCCESS,
-        Ok(Err(error)) => {
+pub fn run(cli: &Cli) -> Option<ExitCode> {
+    Some(match carry_out(cli.setup.clone()?) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
             let _ = writeln!(io::stderr(), "vip-elector: {error:#}");
             ExitCode::FAILURE
-        }
-        Err(error) => {
-            let _ = error.print();
-            cli::exit_code(&error).into()
         }
     })
 }

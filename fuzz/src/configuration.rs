@@ -153,7 +153,7 @@ impl<'a> Host<'a> {
             networks: &[],
             host_name: "node-a",
         };
-        load(cli, &sources)
+        load(&cli.flags, &sources)
     }
 
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {

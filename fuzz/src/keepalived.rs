@@ -40,7 +40,7 @@ fn assert_accepted(file: &str) {
         networks: &[],
         host_name: "lb1",
     };
-    if let Err(problems) = load(&cli, &sources) {
+    if let Err(problems) = load(&cli.flags, &sources) {
         panic!("{problems}\n{file}");
     }
 }

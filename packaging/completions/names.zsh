@@ -12,12 +12,3 @@ _vip-elector_groups() {
     compadd -- $names
 }
 
-_vip-elector_names() {
-    local -i place=${words[(i)(status|history|switchover|failover|drain|resume|retire)]}
-    case ${words[place]} in
-        status|history|failover) _vip-elector_groups ;;
-        switchover) (( CURRENT == place + 1 )) && _vip-elector_hosts || _vip-elector_groups ;;
-        drain|resume|retire) _vip-elector_hosts ;;
-    esac
-}
-

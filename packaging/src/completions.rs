@@ -4,10 +4,11 @@
 use std::sync::LazyLock;
 
 use anyhow::Context;
-use clap::builder::{PossibleValue, PossibleValuesParser};
-use clap::{Arg, ValueEnum, ValueHint};
+use clap::builder::PossibleValuesParser;
+use clap::{Arg, Command, ValueHint};
 use clap_complete::Shell;
-use vip_elector::config::CHOICES;
+use vip_elector::cli;
+use vip_elector::config::options;
 
 const BASH: &str = include_str!("../completions/names.bash");
 const FISH: &str = include_str!("../completions/names.fish");
@@ -15,27 +16,17 @@ const ZSH: &str = include_str!("../completions/names.zsh");
 
 /// Returns the completion script for a shell.
 pub fn script(shell: Shell) -> anyhow::Result<String> {
-    let mut command = vip_elector::cli::command()
-        .mut_arg("command", |it| it.hide(false).value_parser(commands()));
-    for flag in vip_elector::cli::setup_commands()
-        .iter()
-        .flat_map(|it| it.get_arguments())
-    {
-        if command
-            .get_arguments()
-            .all(|it| it.get_long() != flag.get_long())
-        {
-            command = command.arg(flag);
-        }
-    }
-    let mut command = command.mut_args(hinted);
+    let mut command = offered();
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut command, "vip-elector", &mut script);
     let script = String::from_utf8(script).context("the completions are no text")?;
     if shell == Shell::Bash {
+        // clap_complete spells the dash in the program's name in two ways, and would then never
+        // find the flags of a subcommand.
+        let script = script.replace("vip__subcmd__elector", "vip__elector");
         Ok(script + &BASH.replace("@switches@", &switches()))
     } else if shell == Shell::Fish {
-        Ok(script + &commands_for_fish() + FISH)
+        Ok(script + FISH)
     } else if shell == Shell::Zsh {
         named_in_zsh(&script)
     } else {
@@ -43,10 +34,28 @@ pub fn script(shell: Shell) -> anyhow::Result<String> {
     }
 }
 
+/// Returns the commands and flags that a help page shows. clap_complete would also offer hidden ones.
+fn offered() -> Command {
+    static PROGRAM: LazyLock<Command> = LazyLock::new(cli::command);
+    let listed = PROGRAM
+        .get_subcommands()
+        .filter(|command| !command.is_hide_set());
+    let commands = listed.map(|command| {
+        let flags = command.get_arguments().filter(|flag| !flag.is_hide_set());
+        Command::new(command.get_name())
+            .about(command.get_about().cloned().unwrap_or_default())
+            .args(flags.cloned().map(hinted))
+    });
+    Command::new("vip-elector")
+        .version(PROGRAM.get_version().unwrap_or_default())
+        .args(cli::daemon_flags().into_iter().map(hinted))
+        .subcommands(commands)
+}
+
 /// Returns the flags that may stand without a value, as a pattern of bash.
 fn switches() -> String {
-    let command = vip_elector::cli::command();
-    let flags = command.get_arguments().filter(|flag| is_switch(flag));
+    let flags = cli::daemon_flags();
+    let flags = flags.iter().filter(|flag| is_switch(flag));
     let names = flags.filter_map(|flag| Some(format!("--{}", flag.get_long()?)));
     names.collect::<Vec<_>>().join("|")
 }
@@ -60,19 +69,14 @@ fn is_switch(flag: &Arg) -> bool {
 fn named_in_zsh(script: &str) -> anyhow::Result<String> {
     let lines = script.lines().map(|line| {
         let names = [
-            ("'*::names ", "names"),
-            ("'--to=", "hosts"),
-            ("'--daemon=", "groups"),
-            ("'--trigger-key=", "groups"),
+            ("'::host ", "hosts"),
+            ("'*::groups ", "groups"),
+            ("--to=[", "hosts"),
+            ("--daemon=[", "groups"),
+            ("--trigger-key=[", "groups"),
         ];
-        let named = names.iter().find(|(begin, _)| line.starts_with(begin));
-        match named {
-            // With two colons, the function would not see the command before the names.
-            Some((_, names)) => line.replacen("'*::names ", "'*:names ", 1).replacen(
-                ":_default'",
-                &format!(":_vip-elector_{names}'"),
-                1,
-            ),
+        match names.iter().find(|(mark, _)| line.contains(mark)) {
+            Some((_, names)) => line.replacen(":_default'", &format!(":_vip-elector_{names}'"), 1),
             None => line.to_owned(),
         }
     });
@@ -84,34 +88,15 @@ fn named_in_zsh(script: &str) -> anyhow::Result<String> {
     Ok(format!("{head}{ZSH}{}{body}", &begin[1..]))
 }
 
-/// Returns what clap_complete leaves out for fish: the values of an argument without a flag.
-fn commands_for_fish() -> String {
-    let line = |value: PossibleValue| {
-        let help = value.get_help().map(ToString::to_string);
-        let help = help.unwrap_or_default().replace('\'', "\\'");
-        let name = value.get_name();
-        format!("complete -c vip-elector -n __fish_is_first_arg -f -a {name} -d '{help}'\n")
-    };
-    commands().into_iter().map(line).collect()
-}
-
-fn commands() -> Vec<PossibleValue> {
-    static SETUP: LazyLock<Vec<clap::Command>> = LazyLock::new(vip_elector::cli::setup_commands);
-    let setup = SETUP.iter().map(|it| {
-        PossibleValue::new(it.get_name()).help(it.get_about().cloned().unwrap_or_default())
-    });
-    let others = vip_elector::cli::Command::value_variants().iter();
-    others
-        .filter_map(ValueEnum::to_possible_value)
-        .chain(setup)
-        .collect()
-}
-
 /// Adds what a flag accepts: its words, or a hint chosen by the name of the flag's value.
 fn hinted(flag: Arg) -> Arg {
+    // Otherwise zsh would complete only the first group.
+    if flag.get_id() == "groups" {
+        return flag.num_args(1..);
+    }
     let long = flag.get_long().unwrap_or_default();
-    if let Some((_, words)) = CHOICES.iter().find(|(option, _)| *option == long) {
-        return flag.value_parser(PossibleValuesParser::new(*words));
+    if let Some(row) = options::flags().find(|row| row.name == long && !row.words.is_empty()) {
+        return flag.value_parser(PossibleValuesParser::new(row.words));
     }
     if is_switch(&flag) {
         return flag.value_parser(PossibleValuesParser::new(["true", "false"]));
@@ -135,19 +120,70 @@ mod tests {
     fn every_shell_completes_every_flag_and_every_command() {
         for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {
             let script = script(shell).unwrap();
-            for flag in vip_elector::cli::command().get_arguments() {
-                let Some(long) = flag.get_long() else {
-                    continue;
-                };
+            let program = cli::command();
+            let commands = program
+                .get_subcommands()
+                .filter(|command| !command.is_hide_set());
+            let mut flags = cli::daemon_flags();
+            for command in commands {
+                let name = command.get_name();
+                assert!(script.contains(name), "{shell}: {name}");
+                flags.extend(command.get_arguments().cloned());
+            }
+            for long in flags
+                .iter()
+                .filter(|flag| !flag.is_hide_set())
+                .filter_map(Arg::get_long)
+            {
                 let dashes = if shell == Shell::Fish { "-l " } else { "--" };
-                let long = format!("{dashes}{long}");
-                assert!(script.contains(&long), "{shell}: {long}");
+                assert!(
+                    script.contains(&format!("{dashes}{long}")),
+                    "{shell}: {long}"
+                );
             }
-            for command in vip_elector::cli::Command::value_variants() {
-                let value = command.to_possible_value().unwrap();
-                let command = value.get_name();
-                assert!(script.contains(command), "{shell}: {command}");
-            }
+        }
+    }
+
+    /// Returns what bash offers for the last of `words`.
+    fn complete(words: &[&str]) -> String {
+        use std::io::Write;
+        use std::process::Stdio;
+
+        let call = format!(
+            "COMP_WORDS=(vip-elector {}) COMP_CWORD={}
+             _vip_elector vip-elector \"${{COMP_WORDS[-1]}}\" \"${{COMP_WORDS[-2]}}\"
+             echo -n \"${{COMPREPLY[*]}}\"",
+            words.join(" "),
+            words.len()
+        );
+        let mut bash = std::process::Command::new("bash");
+        let mut bash = bash
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let input = script(Shell::Bash).unwrap() + &call;
+        bash.stdin
+            .take()
+            .unwrap()
+            .write_all(input.as_bytes())
+            .unwrap();
+        String::from_utf8(bash.wait_with_output().unwrap().stdout).unwrap()
+    }
+
+    #[test]
+    fn bash_offers_only_flags_of_typed_command() {
+        for (words, offers) in [
+            (&["leave", "--"][..], "--force --help"),
+            (&["reload", "--"], "--force --daemon --help"),
+            (&["check-config", "--c"], "--config --config-dir"),
+            (&["--config", "a.yml", "drain", "--u"], "--unless-last"),
+            (&["init", "--health-mode", "p"], "prefer"),
+            (&["--manage"], "--manage-vip"),
+            (&["help", "sw"], "switchover"),
+            (&["a"], "acl-policy"),
+        ] {
+            assert_eq!(complete(words), offers, "{words:?}");
         }
     }
 
@@ -155,7 +191,8 @@ mod tests {
     fn every_shell_completes_words_and_asks_the_daemon_for_names() {
         for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {
             let script = script(shell).unwrap();
-            for (option, words) in CHOICES {
+            for row in options::flags().filter(|row| !row.words.is_empty()) {
+                let (option, words) = (row.name, row.words);
                 let listed = [words.join(" "), words.join("\\t''\n")];
                 let is_there = listed.iter().any(|words| script.contains(words));
                 assert!(is_there, "{shell}: {option}");
@@ -168,14 +205,18 @@ mod tests {
             assert!(!script.contains("@switches@"), "{shell}: a mark was left");
         }
         let zsh = script(Shell::Zsh).unwrap();
-        for flag in ["--to", "--daemon", "--trigger-key"] {
-            let line = zsh
-                .lines()
-                .find(|line| line.starts_with(&format!("'{flag}=")));
-            assert!(
-                line.is_some_and(|line| line.contains(":_vip-elector_")),
-                "{flag}"
-            );
+        for mark in [
+            "--to=[",
+            "--daemon=[",
+            "--trigger-key=[",
+            ":host -- ",
+            ":groups -- ",
+        ] {
+            let lines = Vec::from_iter(zsh.lines().filter(|line| line.contains(mark)));
+            assert!(!lines.is_empty(), "{mark}");
+            for line in lines {
+                assert!(line.contains(":_vip-elector_"), "{line}");
+            }
         }
     }
 }

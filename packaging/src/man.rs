@@ -1,7 +1,7 @@
 //! Pure: the manual page. Flags and commands are described by the daemon's own help; the rest of
 //! the text is in `vip-elector.8`.
 
-use clap::{Arg, ArgAction, ValueEnum};
+use clap::{Arg, ArgAction, Command};
 use vip_elector::cli;
 
 use crate::release::Release;
@@ -13,70 +13,67 @@ pub fn page(release: &Release) -> String {
     PAGE.replace("@date@", &day(release.epoch))
         .replace("@version@", &release.version)
         .replace("@commands@\n", &commands())
-        .replace("@setup@\n", &setup())
         .replace("@options@\n", &options())
 }
 
-/// Returns the section on commands: what each one does.
+/// Returns a subsection for each command, with its arguments and its own flags.
 fn commands() -> String {
-    cli::Command::value_variants()
-        .iter()
-        .filter_map(ValueEnum::to_possible_value)
-        .map(|value| {
-            let help = value.get_help().map(ToString::to_string);
-            let (name, help) = (dashes(value.get_name()), help.unwrap_or_default());
-            format!(".TP\n\\fB{name}\\fR\n{}", sentence(&help))
-        })
-        .collect()
+    let program = cli::command();
+    let listed = program
+        .get_subcommands()
+        .filter(|command| !command.is_hide_set());
+    listed.map(command).collect()
 }
 
-/// Returns the commands that set machines up, each with its flags.
-fn setup() -> String {
-    let mut text = String::new();
-    for command in cli::setup_commands() {
-        let file = command.get_positionals().next().map_or("", |_| " FILE");
-        let about = sentence(&command.get_about().unwrap_or_default().to_string());
-        text += &format!(".SS {}{file}\n{about}", command.get_name());
-        text.extend(
-            command
-                .get_arguments()
-                .filter(|it| !it.is_positional())
-                .map(option),
-        );
+fn command(command: &Command) -> String {
+    let mut text = format!(".SS {}", dashes(command.get_name()));
+    for name in command.get_positionals().map(placeholder) {
+        text += &format!(" {name}");
     }
-    text
+    text += "\n";
+    text += &sentence(&command.get_about().unwrap_or_default().to_string());
+    for line in command
+        .get_before_help()
+        .unwrap_or_default()
+        .to_string()
+        .lines()
+    {
+        text += &format!("{}\n", escaped(line));
+    }
+    let shown = command.get_arguments().filter(|flag| !flag.is_hide_set());
+    text + &String::from_iter(shown.map(option))
 }
 
-/// Returns the section on flags. They stand below their headings, in the order of `--help`.
+/// Returns how an argument without a flag is written, such as `[GROUP...]`.
+fn placeholder(argument: &Arg) -> String {
+    let name = argument.get_value_names().and_then(|names| names.first());
+    let name = name.map_or("", |name| name.as_str());
+    let repeats = matches!(argument.get_action(), ArgAction::Append);
+    match (argument.is_required_set(), repeats) {
+        (true, _) => name.to_owned(),
+        (false, true) => format!("[{name}...]"),
+        (false, false) => format!("[{name}]"),
+    }
+}
+
+/// Returns the daemon's flags below their headings, as `vip-elector help options` lists them.
 fn options() -> String {
-    let command = cli::command();
-    let flags: Vec<&Arg> = command
-        .get_arguments()
-        .filter(|flag| flag.get_long().is_some())
-        .collect();
-    let mut headings: Vec<Option<&str>> = vec![None];
-    for flag in &flags {
-        if !headings.contains(&flag.get_help_heading()) {
-            headings.push(flag.get_help_heading());
-        }
-    }
+    let flags = cli::daemon_flags();
     let mut text = String::new();
-    for heading in headings {
-        if let Some(heading) = heading {
-            text.push_str(&format!(".SS {}\n", escaped(heading)));
-        }
-        let below = flags
-            .iter()
-            .filter(|flag| flag.get_help_heading() == heading);
-        text.extend(below.map(|flag| option(flag)));
+    for section in flags.chunk_by(|one, next| one.get_help_heading() == next.get_help_heading()) {
+        let heading = section.first().and_then(Arg::get_help_heading);
+        text += &format!(".SS {}\n", escaped(heading.unwrap_or_default()));
+        text.extend(section.iter().map(option));
     }
     text
 }
 
 fn option(flag: &Arg) -> String {
-    let short = flag
-        .get_short()
-        .map(|letter| format!("\\fB\\-{letter}\\fR, "));
+    let help = sentence(&flag.get_help().unwrap_or_default().to_string());
+    if flag.is_positional() {
+        let name = placeholder(flag).replace(['[', ']'], "");
+        return format!(".TP\n\\fI{name}\\fR\n{help}");
+    }
     let long = dashes(flag.get_long().unwrap_or_default());
     let takes_a_value = matches!(flag.get_action(), ArgAction::Set | ArgAction::Append);
     let name = flag.get_value_names().and_then(|names| names.first());
@@ -91,12 +88,7 @@ fn option(flag: &Arg) -> String {
         Some(name) => format!("=\\fI{name}\\fR"),
         None => String::new(),
     };
-    let help = flag.get_help().map(ToString::to_string).unwrap_or_default();
-    format!(
-        ".TP\n{}\\fB\\-\\-{long}\\fR{value}\n{}",
-        short.unwrap_or_default(),
-        sentence(&help)
-    )
+    format!(".TP\n\\fB\\-\\-{long}\\fR{value}\n{help}")
 }
 
 /// Turns a line of help into a sentence, followed by the default that the line gives in brackets.
@@ -159,10 +151,16 @@ mod tests {
         for mark in ["@date@", "@version@", "@commands@", "@options@"] {
             assert!(!page.contains(mark), "{mark} was left");
         }
-        for flag in cli::command().get_arguments() {
-            let Some(long) = flag.get_long() else {
-                continue;
-            };
+        let program = cli::command();
+        let commands = program
+            .get_subcommands()
+            .filter(|command| !command.is_hide_set());
+        let commands = Vec::from_iter(commands);
+        let own = commands.iter().flat_map(|command| command.get_arguments());
+        let own = own
+            .filter(|flag| !flag.is_hide_set())
+            .filter_map(Arg::get_long);
+        for long in own.chain(vip_elector::config::options::flags().map(|flag| flag.name)) {
             let entry = format!("\\fB\\-\\-{}\\fR", dashes(long));
             let after = page
                 .split(&entry)
@@ -171,12 +169,8 @@ mod tests {
             let words = after.lines().nth(1).unwrap();
             assert!(words.len() > 10, "{entry}: {words}");
         }
-        for command in cli::Command::value_variants() {
-            let name = command.to_possible_value().unwrap().get_name().to_owned();
-            assert!(
-                page.contains(&format!(".TP\n\\fB{}\\fR\n", dashes(&name))),
-                "{name}"
-            );
+        for name in commands.iter().map(|command| command.get_name()) {
+            assert!(page.contains(&format!("\n.SS {}", dashes(name))), "{name}");
         }
     }
 

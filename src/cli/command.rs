@@ -1,72 +1,340 @@
-//! Pure: the commands, and what each of them takes.
+//! Pure: the subcommands that work with a daemon's configuration, each with its flags and its help.
 
-use clap::ValueEnum;
+use clap::{Arg, ArgAction, ValueEnum, value_parser};
 
-/// What to do instead of running the daemon. The words are lines of the help and of the manual
-/// page.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+use super::flags::{add_hidden, argument, switch, with_value};
+use crate::config::options::{self, CONFIG, CONFIG_DIR, DCS_TYPE, INTERFACE, IP, TRIGGER_KEY};
+
+/// What to do instead of running the elector's daemon.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Command {
-    /// Show who leads and who could, in all groups or GROUP; exits with 0 if each is led
     Status,
-    /// Show the last moves of the address and their causes, in all groups or GROUP
     History,
-    /// Move the address to HOST, or to the best standby; of all groups, or GROUP
     Switchover,
-    /// With --force: end the long wait for a lost leader that you know to be off
     Failover,
-    /// Keep HOST, or this host, from leading, also after a restart
     Drain,
-    /// Allow HOST, or this host, to lead again
     Resume,
-    /// Forget HOST, which is gone for good, so that it is no longer missing
     Retire,
-    /// Spread many groups evenly over their hosts, by handovers
     Rebalance,
-    /// Check this host and the store, and say what to do; exits with 1 on a problem
     Doctor,
-    /// Check the configuration, and print each value with its source
     CheckConfig,
-    /// Print the rights that the daemon needs: Consul's ACL policy, or etcd's role
     AclPolicy,
-    /// Have the daemon read its files again; exits with 1, and says why, if it refuses them
     Reload,
-    /// Keep the address of --config on Patroni's leader, in place of vip-manager
     Follow,
 }
 
+/// Why a unit is to get a new process (`doctor --before`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Restart {
+    Renewal,
+    Upgrade,
+}
+
 impl Command {
+    /// All commands.
+    pub const ALL: [Self; 13] = [
+        Self::Status,
+        Self::History,
+        Self::Switchover,
+        Self::Failover,
+        Self::Drain,
+        Self::Resume,
+        Self::Retire,
+        Self::Rebalance,
+        Self::Doctor,
+        Self::CheckConfig,
+        Self::AclPolicy,
+        Self::Reload,
+        Self::Follow,
+    ];
+
     /// Returns the word that is typed.
-    pub fn name(self) -> String {
-        let value = self.to_possible_value();
-        value.map_or_else(String::new, |value| value.get_name().to_owned())
+    pub fn name(self) -> &'static str {
+        self.row().0
     }
 
-    /// Whether it uses the settings of the running daemon if no other ones are given.
-    pub(super) const fn follows_a_daemon(self) -> bool {
-        match self {
-            Self::Status
-            | Self::History
-            | Self::Switchover
-            | Self::Failover
-            | Self::Drain
-            | Self::Resume
-            | Self::Retire
-            | Self::Rebalance
-            | Self::Reload
-            | Self::Doctor
-            | Self::AclPolicy => true,
-            Self::CheckConfig | Self::Follow => false,
-        }
+    pub(super) fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|command| command.name() == name)
     }
 
-    /// How many hosts, groups or processes may be named behind it.
-    pub(super) const fn max_names(self) -> usize {
+    /// Returns whether `--trigger-key` names the group without `--ip` and `--interface`.
+    pub(super) const fn works_with_key_alone(self) -> bool {
+        !matches!(
+            self,
+            Self::Rebalance | Self::Doctor | Self::CheckConfig | Self::AclPolicy | Self::Follow
+        )
+    }
+
+    /// Returns the clap subcommand.
+    ///
+    /// Besides the flags of its help, it accepts every flag of a daemon: commands are run with the
+    /// flags of a unit or of a running process, and need the store's address and credentials.
+    pub(super) fn definition(self) -> clap::Command {
+        let (name, define) = self.row();
+        define(clap::Command::new(name))
+            .display_name("vip-elector")
+            .version(env!("CARGO_PKG_VERSION"))
+            .disable_version_flag(true)
+            .help_template(TEMPLATE)
+            .defer(|command| {
+                let version = Arg::new("version").short('V').long("version");
+                let others = [follower(), verbose(), version.action(ArgAction::Version)];
+                add_hidden(command, options::flags().map(argument).chain(others))
+            })
+    }
+
+    fn row(self) -> (&'static str, fn(clap::Command) -> clap::Command) {
         match self {
-            Self::Status | Self::History | Self::Switchover | Self::Failover => usize::MAX,
-            Self::Drain | Self::Resume | Self::Retire | Self::Reload => 1,
-            Self::Rebalance | Self::CheckConfig | Self::AclPolicy | Self::Doctor | Self::Follow => {
-                0
-            }
+            Self::Status => ("status", status),
+            Self::History => ("history", history),
+            Self::Switchover => ("switchover", switchover),
+            Self::Failover => ("failover", failover),
+            Self::Drain => ("drain", drain),
+            Self::Resume => ("resume", resume),
+            Self::Retire => ("retire", retire),
+            Self::Rebalance => ("rebalance", rebalance),
+            Self::Doctor => ("doctor", doctor),
+            Self::CheckConfig => ("check-config", check_config),
+            Self::AclPolicy => ("acl-policy", acl_policy),
+            Self::Reload => ("reload", reload),
+            Self::Follow => ("follow", follow),
         }
     }
+}
+
+/// `before_help` has the details of a command, and `after_help` its examples.
+const TEMPLATE: &str = "\
+{about-with-newline}
+{usage-heading} {usage}
+
+{before-help}{all-args}{after-help}
+
+The daemon's flags are accepted too, such as those for the store: vip-elector help options";
+
+fn status(command: clap::Command) -> clap::Command {
+    command
+        .about("Show which host leads, and whether a failover would work")
+        .before_help(
+            "Run it with sudo on a host of the group. Elsewhere, name the file or the trigger key.\n\
+             Exits with 0 if every group has a leader.",
+        )
+        .arg(groups("Show only these groups: by name, by VIP, or by the host that leads them"))
+        .arg(switch("check", "Print one line, and exit with 0 ready, 1 at risk, 2 down, 3 unknown")
+            .conflicts_with_all(["json", "watch", "list", "open"]))
+        .arg(switch("list", "Print one line for each group, with its VIPs and leader"))
+        .arg(switch("watch", "Print the status again whenever it changes"))
+        .arg(switch("open", "Open the daemon's status page in a browser"))
+        .args([wide(), json()])
+        .args(target())
+        .after_help(examples(&["sudo vip-elector status", "vip-elector status --trigger-key=service/web/leader"]))
+}
+
+fn history(command: clap::Command) -> clap::Command {
+    command
+        .about("Show the last moves of the VIP, and their causes")
+        .before_help(
+            "The store keeps the last 50 moves. A follower shows those since its own start.",
+        )
+        .args([groups("Show only these groups"), wide(), json()])
+        .args(target())
+        .after_help(examples(&["sudo vip-elector history"]))
+}
+
+fn switchover(command: clap::Command) -> clap::Command {
+    command
+        .about("Move the VIP to another host")
+        .before_help(
+            "The leader removes the VIP and hands over. The command waits for that, up to 15 s.\n\
+             If keepalived has the VIP on HOST and is stopped elsewhere, this prepares HOST to take over.",
+        )
+        .arg(host("The host that is to lead [default: the best standby]"))
+        .arg(groups("Move only these groups [default: all]"))
+        .arg(with_value("to", "HOST", "The same as the argument HOST").conflicts_with("host"))
+        .arg(switch("force", "Do not ask for confirmation"))
+        .args(target())
+        .after_help(examples(&["sudo vip-elector switchover", "sudo vip-elector switchover web2 mail"]))
+}
+
+fn failover(command: clap::Command) -> clap::Command {
+    command
+        .about("End the wait for a lost leader that you know to be powered off")
+        .before_help(
+            "If a leader is lost together with all hosts that vouched for it, the others wait for 10 minutes.\n\
+             Make sure that the leader is off: if it is only cut off, two hosts have the VIP afterwards.\n\
+             With GROUP, this also ends the wait for a new VIP that its old server has given up permanently.",
+        )
+        .arg(groups("End the wait only in these groups"))
+        .arg(switch("force", "Confirm that the previous leader is powered off"))
+        .args(target())
+        .after_help(examples(&["sudo vip-elector failover --force"]))
+}
+
+fn drain(command: clap::Command) -> clap::Command {
+    command
+        .about("Keep a host from leading until resume, also across restarts")
+        .before_help(
+            "A leader hands over first. If no other host can lead, no host has the VIP afterwards.\n\
+             In that case, or if every other host fails its health check, the command asks first on a\n\
+             terminal. In a script it warns and goes on, unless you add --unless-last.",
+        )
+        .arg(host("The host to drain [default: this host]"))
+        .arg(switch("force", "Do not ask for confirmation"))
+        .arg(switch("unless-last", "Refuse if no other healthy host can lead, or if the store's quorum needs this machine")
+            .conflicts_with("force"))
+        .args(target())
+        .after_help(examples(&["sudo vip-elector drain web1", "sudo vip-elector drain --unless-last"]))
+}
+
+fn resume(command: clap::Command) -> clap::Command {
+    command
+        .about("Allow a drained host to lead again")
+        .before_help("The host becomes a standby. The VIP does not return to it automatically.")
+        .arg(host("The host to resume [default: this host]"))
+        .arg(argument(&IP).help("Instead of a host: allow this retired VIP again"))
+        .args(target())
+        .after_help(examples(&[
+            "sudo vip-elector resume web1",
+            "sudo vip-elector resume --ip 192.0.2.10",
+        ]))
+}
+
+fn retire(command: clap::Command) -> clap::Command {
+    command
+        .about("Forget a host or a VIP that is permanently gone")
+        .before_help(
+            "A retired host is no longer reported as missing. Stop and disable vip-elector there first:\n\
+             if it runs again, the host is back.",
+        )
+        .arg(host("The host to forget"))
+        .arg(argument(&IP).help("Instead of a host: keep every host from adding this VIP, even one whose file still has it"))
+        .args(target())
+        .after_help(examples(&["sudo vip-elector retire web3", "sudo vip-elector retire --ip 192.0.2.10"]))
+}
+
+fn rebalance(command: clap::Command) -> clap::Command {
+    command
+        .about("Spread many groups evenly over their hosts")
+        .before_help("A group moves by a handover, and only to a standby with at least the leader's priority.")
+        .args([argument(&CONFIG), argument(&CONFIG_DIR), daemon()])
+        .after_help(examples(&["sudo vip-elector rebalance"]))
+}
+
+fn doctor(command: clap::Command) -> clap::Command {
+    // With this flag, `vip-elector-renew` asks whether a unit may get a new process.
+    let before = with_value(
+        "before",
+        "RESTART",
+        "Exit with 65 if the unit must not be restarted",
+    );
+    command
+        .about("Check this host and the store, and say what to fix")
+        .before_help(
+            "Changes nothing, and exits with 1 if there is a problem. With sudo, it uses the settings of the\n\
+             running daemon, and runs the health command as that daemon's user and in its sandbox.",
+        )
+        .args([verbose().help("Also show the checks that pass"), json()])
+        .args([argument(&CONFIG), follower(), daemon()])
+        .arg(before.value_parser(value_parser!(Restart)).hide(true))
+        .after_help(examples(&["sudo vip-elector doctor", "sudo vip-elector doctor --config=/etc/vip-elector/vip.yml"]))
+}
+
+fn check_config(command: clap::Command) -> clap::Command {
+    command
+        .about("Check the configuration, and print each value with its source")
+        .before_help("Contacts neither the store nor a daemon. Prints all mistakes at once, and then exits with 64.")
+        .args([argument(&CONFIG), argument(&CONFIG_DIR), follower()])
+        .after_help(examples(&["sudo vip-elector check-config", "vip-elector check-config --config=vip.yml"]))
+}
+
+fn acl_policy(command: clap::Command) -> clap::Command {
+    command
+        .about("Print the Consul ACL policy or the etcd role that the daemon needs")
+        .before_help("Without --config, it uses the file and the flags of the running daemon.")
+        .args([
+            argument(&CONFIG),
+            argument(&CONFIG_DIR),
+            follower(),
+            daemon(),
+        ])
+        .after_help(examples(&[
+            "sudo vip-elector acl-policy | consul acl policy create -name vip-elector -rules -",
+        ]))
+}
+
+fn reload(command: clap::Command) -> clap::Command {
+    let process = Arg::new("process").value_name("PID");
+    command
+        .about("Make the running daemon read its files again")
+        .before_help(
+            "The daemon applies all changes or none. If it refuses them, the command says why and exits with 1.\n\
+             systemctl reload does the same.",
+        )
+        .arg(process.help("If several daemons run on this host: the one with this process id"))
+        .args([switch("force", "Apply a new health check even if it fails"), daemon()])
+        .after_help(examples(&["sudo vip-elector reload"]))
+}
+
+fn follow(command: clap::Command) -> clap::Command {
+    command
+        .about("Keep the VIP on Patroni's leader, in place of vip-manager")
+        .before_help("The file is vip-manager's: YAML, JSON, TOML, or lines of VIP_*=. Each of its keys is also a flag.")
+        .arg(argument(&CONFIG).help("Configuration file"))
+        .args([argument(&IP), argument(&INTERFACE)])
+        .arg(argument(&TRIGGER_KEY).help("Patroni's leader key; with --dcs-type=patroni, a path of its API"))
+        .arg(argument(&DCS_TYPE).help("Where to learn who leads: etcd, consul or patroni [default: etcd]"))
+        .args(options::follower_flags().map(argument))
+        .arg(verbose())
+        .after_help(examples(&["vip-elector follow --config=/etc/default/vip-manager.yml"]))
+}
+
+/// Returns the flags that say which groups an operator's command is about.
+fn target() -> [Arg; 3] {
+    [
+        argument(&CONFIG).help("Use this file instead of the running daemon's settings"),
+        argument(&TRIGGER_KEY).help("Name the group by its key, without a file or a daemon"),
+        daemon(),
+    ]
+}
+
+fn daemon() -> Arg {
+    with_value(
+        "daemon",
+        "GROUP",
+        "If several daemons run on this host: the one that has this group",
+    )
+}
+
+pub(super) fn follower() -> Arg {
+    switch(
+        "follow",
+        "The file or the flags are those of `vip-elector follow`",
+    )
+}
+
+pub(super) fn verbose() -> Arg {
+    switch("verbose", "Log at the level debug")
+}
+
+fn json() -> Arg {
+    switch("json", "Print JSON")
+}
+
+fn wide() -> Arg {
+    switch("wide", "Show times instead of ages")
+}
+
+fn host(help: &'static str) -> Arg {
+    Arg::new("host").value_name("HOST").help(help)
+}
+
+fn groups(help: &'static str) -> Arg {
+    Arg::new("groups")
+        .value_name("GROUP")
+        .action(ArgAction::Append)
+        .help(help)
+}
+
+/// Returns the end of a command's help.
+pub(super) fn examples(lines: &[&str]) -> String {
+    format!("Examples:\n  {}", lines.join("\n  "))
 }

@@ -1,25 +1,28 @@
 //! Pure: the command lines of `init`, `join`, `leave` and `import`. They take none of the daemon's flags.
 
-use std::ffi::OsString;
 use std::path::PathBuf;
 
-use clap::{Args, CommandFactory, Parser, Subcommand};
+use clap::{Args, Subcommand};
 
-#[derive(Debug, Parser)]
-#[command(name = "vip-elector", max_term_width = 100)]
+use super::command::examples;
+
+#[derive(Clone, Debug, Subcommand)]
 pub(crate) enum Setup {
-    /// Plan an address, or import keepalived's, for machines without Consul or etcd
-    #[command(after_help = EXAMPLES)]
+    /// Create the configuration and certificates for a new cluster with its own etcd
+    #[command(after_help = examples(&INIT_EXAMPLES))]
     Init(Box<Init>),
-    /// Set this machine up from its file: a private etcd, the configuration and the services
+    /// Set this machine up from its file of init: etcd, configuration and services
+    #[command(after_help = examples(&["sudo vip-elector join lb1.join", "sudo vip-elector join --repair"]))]
     Join(Join),
-    /// Remove from this machine all that join has set up, with the data of its etcd
+    /// Remove all that join has set up on this machine, including its etcd data
+    #[command(after_help = examples(&["sudo vip-elector leave", "sudo vip-elector leave --force"]))]
     Leave {
         /// Do it; without this, only list what would be removed
         #[arg(long)]
         force: bool,
     },
-    /// Print the configuration for a keepalived.conf, and what could not be carried over
+    /// Convert a keepalived.conf, and list what could not be converted
+    #[command(after_help = examples(&["vip-elector import /etc/keepalived/keepalived.conf"]))]
     Import {
         /// keepalived's file
         file: PathBuf,
@@ -39,14 +42,13 @@ pub(crate) enum Setup {
     },
 }
 
-const EXAMPLES: &str = "\
-Examples:
-  vip-elector init --ip 192.0.2.10/24 --health-unit haproxy --health-mode prefer \\
-    --host lb1=192.0.2.11 --host lb2=192.0.2.12 --witness arb=192.0.2.13
-  vip-elector init --update ca --output renewed
-  vip-elector init --update ca --output changed --change-ip 192.0.2.10=192.0.2.20/24";
+const INIT_EXAMPLES: [&str; 3] = [
+    "vip-elector init --ip 192.0.2.10/24 --health-unit haproxy --health-mode prefer \\",
+    "  --host lb1=192.0.2.11 --host lb2=192.0.2.12 --witness arb=192.0.2.13",
+    "vip-elector init --update ca --output changed --change-ip 192.0.2.10=192.0.2.20/24",
+];
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct Init {
     /// The virtual IP, such as 192.0.2.10/24; several move together
     #[arg(long, value_name = "ADDRESS")]
@@ -135,7 +137,7 @@ impl Init {
     }
 }
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct Join {
     /// What init has written for this machine
     #[arg(required_unless_present = "repair")]
@@ -152,18 +154,4 @@ pub(crate) struct Join {
     /// Only write the files of a first set-up below this folder; needs no root
     #[arg(long, value_name = "DIR")]
     pub(crate) output: Option<PathBuf>,
-}
-
-/// Reads the arguments, if the first one behind the program's name is one of these commands.
-pub(crate) fn parse(arguments: &[OsString]) -> Option<Result<Setup, clap::Error>> {
-    Setup::has_subcommand(arguments.get(1)?.to_str()?).then(|| Setup::try_parse_from(arguments))
-}
-
-/// Returns their definitions, for the help, the manual page and the completions.
-pub fn commands() -> Vec<clap::Command> {
-    Setup::command()
-        .get_subcommands()
-        .filter(|command| !command.is_hide_set())
-        .cloned()
-        .collect()
 }

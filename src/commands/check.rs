@@ -111,7 +111,8 @@ pub(super) fn acl_policy(cli: &Cli, host_name: &str) -> anyhow::Result<String> {
     let environment = |name: &str| settings.environment(name);
     let sources = typed::sources(host_name, &environment, &read, &networks);
     // The token or the user is created from this policy, so the file with its secret may not exist yet.
-    let config = settings.reading(|| config::load_without_secrets(&settings.cli, &sources))??;
+    let config =
+        settings.reading(|| config::load_without_secrets(&settings.cli.flags, &sources))??;
     Ok(acl::policy(&config))
 }
 

@@ -23,7 +23,7 @@ const EXIT_NO_RESTART: u8 = 65;
 pub(super) fn run(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
     let typed = typed::arguments();
     // Programs read one report.
-    let each = match cli.flags.json {
+    let each = match cli.json {
         true => Vec::new(),
         false => Settings::of_each(&typed, cli)?,
     };
@@ -62,7 +62,7 @@ fn examine(
         store,
         ..
     } = target::find(settings, Purpose::Examine, host_name)?.map_err(|it| advise(it, settings))?;
-    let before = cli.flags.before;
+    let before = cli.before;
     let has = |word| config.describe().contains(word);
     // Only TLS can hold an upgrade up, and the doctor takes seconds.
     if before == Some(Restart::Upgrade) && !["https://", "ca-file", "ca-path"].into_iter().any(has)
@@ -87,8 +87,8 @@ fn examine(
         None => doctor::verdict::withdraw_ready(broken, &mut report.findings),
     }
     let may_restart = before.map(|restart| doctor::restart::judge(restart, &mut report.findings));
-    let (flags, style) = (&settings.cli.flags, Style::of_output());
-    print(&match (flags.json, flags.verbose) {
+    let style = Style::of_output();
+    print(&match (settings.cli.json, settings.cli.flags.verbose) {
         (true, _) => report.json().context("writing the report as JSON")?,
         (false, true) => report.whole_text(style),
         (false, false) => report.text(style),

@@ -7,8 +7,9 @@
 use std::path::Path;
 
 use crate::cli::Cli;
+use crate::config::options::TRIGGER_KEY;
 
-const FILE: &str = "--trigger-key";
+const FILE: &str = TRIGGER_KEY.flag;
 
 /// The key of `--trigger-key`, if that was typed.
 #[derive(Default)]
@@ -17,7 +18,8 @@ pub(super) struct KeyAlone(Option<String>);
 impl KeyAlone {
     /// Takes the key out of the flags, and names its file there instead.
     pub(super) fn take(cli: &mut Cli) -> Self {
-        let key = cli.flags.trigger_key.take();
+        let key = cli.flags.get(TRIGGER_KEY.name).map(str::to_owned);
+        cli.flags.set(TRIGGER_KEY.name, None);
         if key.is_some() {
             cli.flags.vip_manager_config = vec![FILE.into()];
         }

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use super::target::{self, Purpose};
 use super::typed;
 use crate::cli::{Cli, Command};
+use crate::config::options::IP;
 use crate::operate::{self, Settings};
 
 pub(super) fn run(cli: &Cli, address: IpAddr, host_name: &str) -> anyhow::Result<ExitCode> {
@@ -14,12 +15,12 @@ pub(super) fn run(cli: &Cli, address: IpAddr, host_name: &str) -> anyhow::Result
         each.push(Settings::of(&typed::arguments(), cli.clone())?);
     }
     let removes = cli.command == Some(Command::Retire);
-    let is_named = operate::names_a_group(cli) || cli.flags.daemon.is_some();
+    let is_named = operate::names_a_group(cli) || cli.daemon.is_some();
     let mut is_known = false;
     // A follower takes no orders.
     for mut settings in each.into_iter().filter(|it| !it.cli.follows()) {
         // Here the flag does not describe the group.
-        settings.cli.flags.ip = None;
+        settings.cli.flags.set(IP.name, None);
         let target = target::find(&settings, Purpose::Operate, host_name)??;
         let groups = &target.config.groups;
         is_known |= operate::mark(&target.store?, groups, address, removes, is_named)?;

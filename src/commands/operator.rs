@@ -13,7 +13,7 @@ use crate::private_etcd::local_trouble;
 /// Runs a command on the groups that were typed, or on those of this host's daemon.
 pub(super) fn run(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
     let settings = Settings::of(&typed::arguments(), cli.clone())?;
-    if settings.has_daemon() && cli.flags.json {
+    if settings.has_daemon() && cli.json {
         name_stopped_services(cli)?;
     }
     carry_out(&settings, host_name)
@@ -67,7 +67,7 @@ fn name_stopped_services(cli: &Cli) -> anyhow::Result<()> {
         return Ok(());
     }
     for service in operate::stopped_services(cli).unwrap_or_default() {
-        if cli.flags.list || cli.flags.json {
+        if cli.list || cli.json {
             let _ = writeln!(io::stderr(), "vip-elector: {service}");
         } else {
             print(&format!("\nAT RISK: {service}\n"))?;
@@ -84,7 +84,7 @@ fn carry_out(settings: &Settings, host_name: &str) -> anyhow::Result<ExitCode> {
         return Err(operate::Error::Refused(why.to_owned()).into());
     }
     let found = target::find(settings, Purpose::Operate, host_name)?;
-    if cli.flags.open {
+    if cli.open {
         operate::open_page(found?.config.listen)?;
         return Ok(ExitCode::SUCCESS);
     }
@@ -93,8 +93,8 @@ fn carry_out(settings: &Settings, host_name: &str) -> anyhow::Result<ExitCode> {
         terminal: io::stdout().is_terminal(),
         style: Style::of_output(),
         consent: match io::stdin().is_terminal() && io::stdout().is_terminal() {
-            _ if cli.flags.force => Consent::Given,
-            _ if cli.flags.unless_last => Consent::Refused,
+            _ if cli.force => Consent::Given,
+            _ if cli.unless_last => Consent::Refused,
             true => Consent::ToBeAsked,
             false => Consent::Assumed,
         },
@@ -163,7 +163,7 @@ fn carry_out(settings: &Settings, host_name: &str) -> anyhow::Result<ExitCode> {
 
 /// Returns what a command for operators is to do.
 fn order(cli: &Cli) -> OperatorCommand {
-    let (to, host, groups) = (&cli.flags.to, cli.names.first(), cli.groups().to_vec());
+    let (to, host, groups) = (&cli.to, cli.names.first(), cli.groups().to_vec());
     match cli.command {
         Some(Command::Switchover) => OperatorCommand::Switchover {
             to: to.as_ref().or(host).cloned(),
@@ -171,7 +171,7 @@ fn order(cli: &Cli) -> OperatorCommand {
         },
         Some(Command::Failover) => OperatorCommand::Failover {
             groups,
-            force: cli.flags.force,
+            force: cli.force,
         },
         Some(Command::Drain) => OperatorCommand::Drain(host.cloned()),
         Some(Command::Resume) => OperatorCommand::Resume(host.cloned()),
@@ -188,10 +188,10 @@ fn order(cli: &Cli) -> OperatorCommand {
         )
         | None => OperatorCommand::Status(StatusOptions {
             groups,
-            list: cli.flags.list,
-            json: cli.flags.json,
-            watch: cli.flags.watch,
-            wide: cli.flags.wide,
+            list: cli.list,
+            json: cli.json,
+            watch: cli.watch,
+            wide: cli.wide,
         }),
     }
 }

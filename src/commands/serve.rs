@@ -7,6 +7,7 @@ use anyhow::Context;
 
 use super::typed::{self, load};
 use crate::cli::{Cli, EXIT_USAGE};
+use crate::config::options::DCS_TYPE;
 use crate::config::{Config, Disk, list_directory};
 use crate::process::{memory, privileges, reader};
 use crate::systemd::Systemd;
@@ -95,7 +96,7 @@ fn reload(cli: &Cli, host_name: &str, store: &str) -> anyhow::Result<Config> {
     if !cli.follows() && !config.as_ref().is_ok_and(|it| !it.groups.is_empty()) {
         // When the last file of a directory is gone, none names the store any more, and it stays.
         let mut same_store = cli.clone();
-        same_store.flags.dcs_type = Some(store.to_owned());
+        same_store.flags.set(DCS_TYPE.name, [store]);
         let empty = load(&same_store, host_name).ok();
         config = empty.filter(|it| it.groups.is_empty()).map_or(config, Ok);
     }

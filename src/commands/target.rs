@@ -5,6 +5,7 @@ use std::path::Path;
 
 use super::key_alone::KeyAlone;
 use super::typed;
+use crate::config::options::MANAGE_VIP;
 use crate::config::{self, Config, Problems};
 use crate::daemon::store::{self, AccessError, AdminClient};
 use crate::operate::{self, Settings};
@@ -49,14 +50,14 @@ pub(super) fn find(
         Purpose::Operate if cli.follows() => (KeyAlone::default(), Vec::new()),
         Purpose::Operate => {
             // These commands hold no address, and the interface may not exist on this host.
-            cli.flags.manage_vip = Some("false".to_owned());
+            cli.flags.set(MANAGE_VIP.name, ["false"]);
             (KeyAlone::take(&mut cli), Vec::new())
         }
     };
     let read = |path: &Path| key.read(path).map_or_else(|| fs::read(path), Ok);
     let environment = |name: &str| settings.environment(name).filter(|_| !key.hides(name));
     let sources = typed::sources(host_name, &environment, &read, &networks);
-    let mut loaded = settings.reading(|| config::load_usable(&cli, &sources))?;
+    let mut loaded = settings.reading(|| config::load_usable(&cli.flags, &sources))?;
     let mistakes = loaded.as_ref().map_or_else(Some, |(_, some)| some.as_ref());
     // The daemon may have had more rights at its start.
     let broken_file = mistakes
@@ -94,6 +95,6 @@ pub(super) fn managed(settings: &Settings, host_name: &str) -> Option<Config> {
             Some(&mistakes),
         )
     };
-    let loaded = settings.reading(|| config::load(&settings.cli, &sources));
+    let loaded = settings.reading(|| config::load(&settings.cli.flags, &sources));
     loaded.ok()?.map_or_else(in_force, Some)
 }

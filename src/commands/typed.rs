@@ -17,7 +17,7 @@ pub(super) fn load(cli: &Cli, host_name: &str) -> Result<Config, Problems> {
     let read = |path: &Path| std::fs::read(path);
     let networks = config::networks();
     let sources = sources(host_name, &config::process_environment, &read, &networks);
-    config::load(cli, &sources)
+    config::load(&cli.flags, &sources)
 }
 
 /// Returns the command line of this process.

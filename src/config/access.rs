@@ -21,14 +21,14 @@ use vip_store::secret::{self, TokenFileError};
 use super::credentials;
 use super::describe::{Lines, MASK};
 use super::file::Entry;
-use super::layers::{ConfigLayers, secret_flag};
+use super::layers::ConfigLayers;
 use super::options::{
     ADDR, CA_FILE, CA_PATH, CLIENT_CERT, HTTP_AUTH_FILE, NAMESPACE, PARTITION, SSL_VERIFY,
     TLS_SERVER_NAME, TOKEN, TOKEN_FILE,
 };
 use super::origin::{Sourced, Written};
+use super::parse::boolean;
 use super::report::{Fault, Findings, WarningKind};
-use super::resolver::boolean;
 
 /// Resolves everything that is needed to talk to the store. Returns `None` only if a problem was
 /// reported.
@@ -147,7 +147,7 @@ enum Source {
 }
 
 fn written_token(layers: &ConfigLayers<'_>, findings: &mut Findings) -> Option<Source> {
-    if let Some(token) = secret_flag(TOKEN.flag, layers.flags.token.as_ref()) {
+    if let Some(token) = layers.other_flag(&TOKEN) {
         findings.warning_at(TOKEN.name, &token.origin, WarningKind::InProcessList);
         return Some(Source::Value(token));
     }

@@ -7,11 +7,11 @@ use std::time::Duration;
 use vip_core::vip::announce::Announcing;
 
 use super::describe::Lines;
-use super::duration::Go;
+use super::duration::{self, Go};
 use super::options::{ANNOUNCE_COUNT, ANNOUNCE_INTERVAL, ANNOUNCE_REFRESH, MANAGE_VIP, OwnOption};
 use super::origin::{Sourced, Written};
+use super::parse::{duration_within, number_within};
 use super::report::{Fault, Findings, WarningKind};
-use super::resolver::{Time, number_within, time_within};
 
 const COUNTS: RangeInclusive<u32> = 1..=100;
 const INTERVALS: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_secs(60);
@@ -30,8 +30,8 @@ pub(super) struct WrittenAnnouncing {
 /// The parsed settings. A field is `None` if it was not set, or if a problem was reported.
 pub(super) struct Draft {
     count: Option<Sourced<u32>>,
-    interval: Option<Sourced<Time>>,
-    refresh: Option<Sourced<Time>>,
+    interval: Option<Sourced<Duration>>,
+    refresh: Option<Sourced<Duration>>,
 }
 
 impl WrittenAnnouncing {
@@ -71,11 +71,11 @@ impl WrittenAnnouncing {
     /// Parses the settings.
     pub(super) fn read(self, findings: &mut Findings) -> Draft {
         let count = self.count.and_then(|written| {
-            let meaning = number_within(COUNTS)(&written.value);
+            let meaning = number_within(COUNTS, &written.value);
             findings.accept(ANNOUNCE_COUNT.name, &written, meaning)
         });
         let interval = self.interval.and_then(|written| {
-            let meaning = time_within(INTERVALS)(&written.value);
+            let meaning = duration_within(INTERVALS, &written.value);
             findings.accept(ANNOUNCE_INTERVAL.name, &written, meaning)
         });
         let refresh = self.refresh.and_then(|written| {
@@ -93,8 +93,8 @@ impl Draft {
     /// Returns the settings for `address`, with defaults for those that are not set.
     pub(super) fn for_address(&self, address: IpAddr) -> Announcing {
         let default = Announcing::of(address);
-        let refresh = |time: &Sourced<Time>| {
-            let every = time.value.duration;
+        let refresh = |time: &Sourced<Duration>| {
+            let every = time.value;
             (!every.is_zero()).then_some(every)
         };
         Announcing {
@@ -105,16 +105,17 @@ impl Draft {
             interval: self
                 .interval
                 .as_ref()
-                .map_or(default.interval, |time| time.value.duration),
+                .map_or(default.interval, |time| time.value),
             refresh: self.refresh.as_ref().map_or(default.refresh, refresh),
         }
     }
 
     /// Describes the settings that were written, each on its own line.
     pub(super) fn describe(&self, lines: &mut Lines) {
+        let show = |time: &Duration| Go(*time).to_string();
         lines.add_to_group(ANNOUNCE_COUNT.name, self.count.as_ref(), u32::to_string);
-        lines.add_to_group(ANNOUNCE_INTERVAL.name, self.interval.as_ref(), Time::show);
-        lines.add_to_group(ANNOUNCE_REFRESH.name, self.refresh.as_ref(), Time::show);
+        lines.add_to_group(ANNOUNCE_INTERVAL.name, self.interval.as_ref(), show);
+        lines.add_to_group(ANNOUNCE_REFRESH.name, self.refresh.as_ref(), show);
     }
 }
 
@@ -139,10 +140,10 @@ pub(super) fn unusual(address: IpAddr, announcing: Announcing) -> String {
         .concat()
 }
 
-fn refresh(text: &str) -> Result<Time, Fault> {
-    match Time::parse(text) {
-        Ok(none) if none.duration.is_zero() => Ok(none),
-        _ => time_within(REFRESHES)(text).map_err(|fault| {
+fn refresh(text: &str) -> Result<Duration, Fault> {
+    match duration::parse(text) {
+        Ok(none) if none.is_zero() => Ok(none),
+        _ => duration_within(REFRESHES, text).map_err(|fault| {
             if matches!(fault, Fault::TimeRange { .. }) {
                 Fault::AnnounceRefresh
             } else {

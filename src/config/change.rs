@@ -10,7 +10,7 @@ use secrecy::ExposeSecret;
 
 use super::duration::Go;
 use super::options::{self, OwnOption};
-use super::{AddressOptions, Config, Follow, Group, Session, Vip, announce};
+use super::{Config, Follow, Group, Session, Vip, announce};
 
 /// A changed setting that cannot be applied without a restart or a new start of the group, and the
 /// reason for that.
@@ -26,7 +26,8 @@ impl Config {
     /// Returns all changes in `next` that need a restart of the process; empty if `next` can be
     /// applied as it is. Changes to the groups are ignored here.
     pub fn restart_for(&self, next: &Self) -> Vec<Change> {
-        // All fields are named, so that adding a field forces a decision here.
+        // All fields are named, so that adding a field forces a decision here. An option that was
+        // read through `Reader` needs no comparison of its own, because `fixed` has its value.
         let Self {
             groups: _,
             directory: _,
@@ -40,14 +41,14 @@ impl Config {
             follow,
             check_mode,
             manage_vip,
-            kernel_lease,
-            address_options,
-            address_lifetime,
+            kernel_lease: _,
+            address_options: _,
+            address_lifetime: _,
             probe: _,
             hooks: _,
             keeps_privileges,
             has_machine_file: _,
-            peers,
+            peers: _,
             spread: _,
             reclaim_after: _,
             listen: _,
@@ -57,6 +58,7 @@ impl Config {
             strays: _,
             texts: _,
             lines: _,
+            fixed,
         } = self;
         let mut changes = Changes::default();
         let (from, to) = (Some(store.name()), Some(next.store.name()));
@@ -77,28 +79,18 @@ impl Config {
             let why = "systemd has copied the password at the start";
             changes.compare(options::ETCD_USER.name, why, &from, &to);
         }
-        changes.choice(&options::CHECK_MODE, *check_mode, next.check_mode);
+        changes.option(&options::CHECK_MODE, *check_mode, next.check_mode);
         changes.switch(&options::MANAGE_VIP, *manage_vip, next.manage_vip);
         changes.switch(
             &options::KEEP_PRIVILEGES,
             *keeps_privileges,
             next.keeps_privileges,
         );
-        if *manage_vip && next.manage_vip {
-            changes.choice(&options::KERNEL_LEASE, *kernel_lease, next.kernel_lease);
-            changes.address_options(address_options, &next.address_options);
-            changes.time(
-                &options::ADDRESS_LIFETIME,
-                *address_lifetime,
-                next.address_lifetime,
-            );
-        }
-        let (from, to) = (peers.is_some(), next.peers.is_some());
-        changes.choice(&options::PEER_WATCH, from, to);
-        if let (Some(from), Some(to)) = (peers, &next.peers) {
-            let (listen, interval) = (Some(from.listen), Some(from.interval));
-            changes.value(&options::PEER_LISTEN, &listen, &Some(to.listen));
-            changes.time(&options::PEER_INTERVAL, interval, Some(to.interval));
+        // An option that is active on one side only is covered by the option that turns it on.
+        for from in fixed {
+            if let Some(to) = next.fixed.iter().find(|to| to.name == from.name) {
+                changes.compare(from.name, from.why, &from.value, &to.value);
+            }
         }
         if let (Some(from), Some(to), [group], [other]) =
             (follow, &next.follow, &*self.groups, &*next.groups)
@@ -222,51 +214,16 @@ impl Changes {
         }
     }
 
-    fn address_options(&mut self, from: &AddressOptions, to: &AddressOptions) {
-        let AddressOptions {
-            ipv6_dad,
-            is_source,
-            carrier_delay,
-            probe,
-            asks_hosts,
-            resets_clients,
-            vouches,
-            is_witness,
-            gives_up_unanswered,
-        } = *from;
-        self.choice(&options::IPV6_DAD, ipv6_dad, to.ipv6_dad);
-        self.choice(&options::VIP_SOURCE, is_source, to.is_source);
-        self.time(
-            &options::CARRIER_DELAY,
-            Some(carrier_delay),
-            Some(to.carrier_delay),
-        );
-        let show = |is_auto, time: Option<Duration>| match is_auto {
-            true => Some(super::address_options::AUTO.to_owned()),
-            false => Some(Go(time.unwrap_or_default()).to_string()),
-        };
-        self.value(
-            &options::PROBE_BEFORE_TAKEOVER,
-            &show(asks_hosts, probe),
-            &show(to.asks_hosts, to.probe),
-        );
-        self.choice(&options::RESET_CLIENTS, resets_clients, to.resets_clients);
-        self.choice(&options::VOUCH, vouches, to.vouches);
-        self.switch(&options::WITNESS, is_witness, to.is_witness);
-        let (from, to) = (gives_up_unanswered, to.gives_up_unanswered);
-        self.switch(&options::GIVE_UP_WHEN_UNREACHABLE, from, to);
+    fn option<T>(&mut self, option: &OwnOption<T>, from: T, to: T) {
+        self.value(option, &option.show(&from), &option.show(&to));
     }
 
-    fn choice<T: Copy + PartialEq>(&mut self, option: &OwnOption<T>, from: T, to: T) {
-        self.value(option, &Some(option.word(from)), &Some(option.word(to)));
-    }
-
-    fn switch(&mut self, option: &OwnOption, from: bool, to: bool) {
+    fn switch<T>(&mut self, option: &OwnOption<T>, from: bool, to: bool) {
         let show = |is| Some(if is { "on" } else { "off" });
         self.value(option, &show(from), &show(to));
     }
 
-    fn time(&mut self, option: &OwnOption, from: Option<Duration>, to: Option<Duration>) {
+    fn time(&mut self, option: &OwnOption<Duration>, from: Option<Duration>, to: Option<Duration>) {
         self.value(option, &from.map(Go), &to.map(Go));
     }
 

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use super::options::OwnOption;
+use super::options::{OwnOption, Reload};
 use super::origin::{Origin, Sourced, Written};
 use super::text::plain;
 
@@ -28,6 +28,18 @@ pub(super) struct Lines {
     lines: Vec<Line>,
     /// The files from which certificates and passwords were read, each with its option.
     files: Vec<(&'static str, String, Origin)>,
+    /// The active options that a reload cannot change.
+    pub(super) fixed: Vec<Fixed>,
+}
+
+/// The value of an option that only a restart can change.
+#[derive(Clone, Debug)]
+pub(super) struct Fixed {
+    pub(super) name: &'static str,
+    /// Why a reload cannot change the option.
+    pub(super) why: &'static str,
+    /// `None` if the option is not set.
+    pub(super) value: Option<String>,
 }
 
 impl Lines {
@@ -50,13 +62,18 @@ impl Lines {
         self.add_indented("  ", name, value, show);
     }
 
-    /// Adds an option that takes one of a few words.
-    pub(super) fn add_choice<T: Copy + PartialEq>(
-        &mut self,
-        option: &OwnOption<T>,
-        value: Option<&Sourced<T>>,
-    ) {
-        self.add(option.name, value, |value| option.word(*value).to_owned());
+    /// Adds the line of an option, unless the value stands for "not set".
+    pub(super) fn add_option<T>(&mut self, option: &OwnOption<T>, found: Option<&Sourced<T>>) {
+        let shown = found.and_then(|found| Some(found.with_value(option.show(&found.value)?)));
+        self.add(option.name, shown.as_ref(), Clone::clone);
+    }
+
+    /// Keeps the value of an option in [`Self::fixed`], if its row says that it needs a restart.
+    pub(super) fn fix<T>(&mut self, option: &OwnOption<T>, found: Option<&Sourced<T>>) {
+        if let (Reload::NeedsRestart(why), Some(found)) = (option.reload, found) {
+            let (name, value) = (option.name, option.show(&found.value));
+            self.fixed.push(Fixed { name, why, value });
+        }
     }
 
     fn add_indented<T>(

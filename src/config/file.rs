@@ -16,11 +16,11 @@ use vip_base::encoding::decode;
 
 pub(super) use self::addresses::AddressEntry;
 use self::yaml::{Content, Node};
+use super::keepalived::instead_of;
 use super::options::{self, ADDRESSES, CONFIG, MACHINE_FILE, OWN_OPTIONS, VIP_MANAGER_CONFIG};
 use super::origin::{Origin, Written};
 use super::report::{Fault, Findings, WarningKind};
-use crate::cli::keepalived::instead_of;
-use crate::cli::similar::similar;
+use super::similar::similar;
 use crate::config::text::{has_gap, is_about_health, is_command, is_template};
 
 /// The settings of vip-manager that vip-elector uses, each with its older names: those that

@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use super::describe::Lines;
 use super::file::File;
 use super::file::variables::{self, Variables};
-use super::options::{CONFIG, CONFIG_DIR, VIP_MANAGER_CONFIG};
+use super::flags::Flags;
+use super::options::{CONFIG, CONFIG_DIR, IP, VIP_MANAGER_CONFIG};
 use super::origin::{Origin, Written};
 use super::report::{Fault, Findings, WarningKind};
 use super::texts::Texts;
 use super::{Sources, machine_file};
-use crate::cli::Flags;
 
 /// Stand for the file of a group that is described by environment variables or by flags alone.
 const ENVIRONMENT: &str = "VIP_*";
@@ -32,7 +32,7 @@ pub(super) fn read(
         .collect();
     match directory(flags) {
         Some(directory) => paths.extend(listed(directory, sources, findings, lines)),
-        None if paths.is_empty() && flags.ip.is_some() => {
+        None if paths.is_empty() && flags.get(IP.name).is_some() => {
             return vec![File::without_settings(Path::new(FLAGS))];
         }
         None if paths.is_empty() => {

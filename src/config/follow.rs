@@ -13,12 +13,12 @@ use vip_store::renewal::Reread;
 use super::access::patroni;
 use super::describe::Lines;
 use super::duration::Go;
+use super::group;
 use super::layers::ConfigLayers;
 use super::misplaced::refuse;
-use super::options::{LOCK_DELAY, MANAGE_VIP, PEER_SECRET_FILE, ROWS, Role};
+use super::options::{LOCK_DELAY, MANAGE_VIP, PEER_LISTEN, PEER_SECRET_FILE, ROWS, Role};
 use super::origin::{Origin, Sourced, Written};
 use super::report::{Fault, Findings, WarningKind};
-use super::{group, peers};
 
 /// The paths at which only Patroni's leader answers 200.
 const OF_THE_LEADER: [&str; 7] = [
@@ -69,7 +69,7 @@ impl Draft {
         lines: &mut Lines,
     ) -> Option<Self> {
         // A follower always manages its address, so it may be told to.
-        let is_implied = layers.flags.manage_vip.as_deref() == Some("true");
+        let is_implied = layers.flags.get(MANAGE_VIP.name) == Some("true");
         refuse(layers, findings, |option| match option.scope.role? {
             Role::Elector if is_implied && option.name == MANAGE_VIP.name => None,
             Role::Elector => layers.follows.is_some().then_some(Fault::OfElection),
@@ -90,7 +90,7 @@ impl Draft {
             });
         lines.add("interval", interval.as_ref(), |it| Go(*it).to_string());
         let is_for_replicas = source == Source::Patroni && is_for_replicas(layers, findings);
-        let mut listen = peers::LISTEN;
+        let mut listen = PEER_LISTEN.syntax.default;
         // The follower of an address for replicas runs beside that of the primary's.
         listen.set_port(listen.port() + u16::from(is_for_replicas));
         if layers

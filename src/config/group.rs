@@ -10,7 +10,7 @@ use vip_store::access::StoreKind;
 use super::address::{self, WrittenAddress};
 use super::describe::Lines;
 use super::file::{Conversion, File, is_placeholder};
-use super::layers::{ConfigLayers, OF_ONE_GROUP, filled_flag};
+use super::layers::{ConfigLayers, OF_ONE_GROUP};
 use super::options::{ADDRESSES, HOSTNAME, LABEL, MANAGE_VIP, ROUTES};
 use super::origin::{Origin, Sourced, Written};
 use super::process::Process;
@@ -322,7 +322,7 @@ impl Reader<'_> {
             let status = status.map(|it| it.to_string()).ok_or(Fault::HttpStatus);
             return self.findings.accept("trigger-value", &written, status);
         }
-        let typed = filled_flag(HOSTNAME.flag, self.layers.flags.hostname.as_ref());
+        let typed = self.layers.other_flag(&HOSTNAME);
         if let (Some(typed), Some(compared)) = (&typed, &compared)
             && typed.value != compared.value
         {

@@ -5,9 +5,9 @@ use std::time::Duration;
 use super::describe::{Lines, display_command};
 use super::layers::ConfigLayers;
 use super::options::{HOOK_TIMEOUT, KEEP_PRIVILEGES, ON_ADDRESS, ON_FAULT, ON_LEADER, ON_STANDBY};
-use super::origin::Written;
+use super::parse::boolean;
 use super::report::Findings;
-use super::resolver::{Resolver, Time, boolean, time_within};
+use super::resolver::{Reader, Resolver};
 
 /// The role of this host, which selects the hook to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,48 +77,28 @@ impl Hooks {
     }
 }
 
-const TIMEOUT: Duration = Duration::from_secs(10);
-const LEAST_TIMEOUT: Duration = Duration::from_millis(100);
-const MAX_TIMEOUT: Duration = Duration::from_secs(60 * 60);
-
-/// Returns `None` only if a problem was reported.
 pub(super) fn resolve(
     layers: &ConfigLayers<'_>,
     findings: &mut Findings,
     lines: &mut Lines,
-) -> Option<Hooks> {
-    let mut resolver = Resolver { layers, findings };
-    let on_leader = resolver.text(&ON_LEADER);
-    let on_standby = resolver.text(&ON_STANDBY);
-    let on_fault = resolver.text(&ON_FAULT);
-    let on_address = resolver.text(&ON_ADDRESS);
-    let timeout = resolver.option(
-        &HOOK_TIMEOUT,
-        Time::default(TIMEOUT),
-        time_within(LEAST_TIMEOUT..=MAX_TIMEOUT),
+) -> Hooks {
+    let commands = [ON_LEADER, ON_STANDBY, ON_FAULT, ON_ADDRESS].map(|option| {
+        let command = Resolver { layers, findings }.text(&option);
+        lines.add(option.name, command.as_ref(), |text| display_command(text));
+        command.map(|command| command.value)
+    });
+    let mut reader = Reader::new(layers, findings, lines).only_if(
+        commands.iter().any(Option::is_some),
+        "on-leader, on-standby, on-fault or on-address",
     );
-    let show = |command: &String| display_command(command);
-    lines.add(ON_LEADER.name, on_leader.as_ref(), show);
-    lines.add(ON_STANDBY.name, on_standby.as_ref(), show);
-    lines.add(ON_FAULT.name, on_fault.as_ref(), show);
-    lines.add(ON_ADDRESS.name, on_address.as_ref(), show);
-    if [&on_leader, &on_standby, &on_fault, &on_address]
-        .iter()
-        .any(|it| it.is_some())
-    {
-        lines.add(HOOK_TIMEOUT.name, timeout.as_ref(), Time::show);
-    } else {
-        let without = "on-leader, on-standby, on-fault or on-address";
-        resolver.warn_without_effect(HOOK_TIMEOUT.name, timeout.as_ref(), without);
+    let [on_leader, on_standby, on_fault, on_address] = commands;
+    Hooks {
+        on_leader,
+        on_standby,
+        on_fault,
+        on_address,
+        timeout: reader.get(&HOOK_TIMEOUT),
     }
-    let text = |written: Option<Written>| written.map(|written| written.value);
-    Some(Hooks {
-        on_leader: text(on_leader),
-        on_standby: text(on_standby),
-        on_fault: text(on_fault),
-        on_address: text(on_address),
-        timeout: timeout?.value.duration,
-    })
 }
 
 /// The variable is for the drop-in `scripts.conf`, which fits every unit.

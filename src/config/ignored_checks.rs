@@ -14,7 +14,8 @@ const LISTS: [&OwnOption; 3] = [&HEALTH_INTERFACE, &HEALTH_PORT, &HEALTH_UNIT];
 
 /// Checks the flags and variables. Problems within a file are reported when it is parsed.
 pub(super) fn report(layers: &ConfigLayers<'_>, findings: &mut Findings) {
-    for option in ROWS {
+    let is_check = |name: &str| name.starts_with("health-") || name == CHECK_ID.name;
+    for option in ROWS.iter().filter(|option| is_check(option.name)) {
         report_repetition(option, layers, findings);
     }
     for option in [&CHECK_ID, &HEALTH_COMMAND, &HEALTH_URL] {
@@ -25,29 +26,23 @@ pub(super) fn report(layers: &ConfigLayers<'_>, findings: &mut Findings) {
         of_flag(option, true, layers, findings);
         of_variables(option, layers, findings);
     }
-    for option in [
-        &HEALTH_FALL,
-        &HEALTH_INTERVAL,
-        &HEALTH_RISE,
-        &HEALTH_TIMEOUT,
-    ] {
-        of_variables(option, layers, findings);
-    }
+    of_variables(&HEALTH_FALL, layers, findings);
+    of_variables(&HEALTH_INTERVAL, layers, findings);
+    of_variables(&HEALTH_RISE, layers, findings);
+    of_variables(&HEALTH_TIMEOUT, layers, findings);
 }
 
 /// Reports a repeated flag whose last value drops an earlier one.
 fn report_repetition(option: &OwnOption, layers: &ConfigLayers<'_>, findings: &mut Findings) {
-    let (Some(last), Some(values)) = (
-        layers.flag(option),
-        layers.flags.check_values.get(option.flag),
-    ) else {
+    let Some(last) = layers.flag(option) else {
         return;
     };
     let is_list = LISTS.iter().any(|list| list.name == option.name);
     let is_separator = |letter| is_list && separates_words(letter);
     let is_kept =
         |word: &str| word.trim().is_empty() || last.value.split(is_separator).any(|it| it == word);
-    if values.iter().all(|it| it.split(is_separator).all(is_kept)) {
+    let mut values = layers.flags.all(option.name);
+    if values.all(|value| value.split(is_separator).all(is_kept)) {
         return;
     }
     let advice = if is_list {
@@ -101,7 +96,7 @@ fn of_flag(option: &OwnOption, is_list: bool, layers: &ConfigLayers<'_>, finding
 }
 
 /// vip-manager's settings have variables, so one may well expect them for ours.
-fn of_variables(option: &OwnOption, layers: &ConfigLayers<'_>, findings: &mut Findings) {
+fn of_variables<T>(option: &OwnOption<T>, layers: &ConfigLayers<'_>, findings: &mut Findings) {
     let name = option.name.replace('-', "_").to_uppercase();
     for prefix in ["VIP_", "VIP_ELECTOR_"] {
         // A unit may pass it on, as in `--check-id=$VIP_CHECK_ID`.

@@ -2,16 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use secrecy::{ExposeSecret, SecretString};
 use vip_core::follow::Source;
 use vip_store::access::StoreKind;
 
 use super::file::{Entry, File, SETTINGS};
-use super::options::{DCS_TYPE, OwnOption};
+use super::flags::Flags;
+use super::options::{DCS_TYPE, Flag, INTERFACE, IP, OwnOption, TRIGGER_KEY, follower_flags};
 use super::origin::{Origin, Written};
 use super::report::{Fault, Findings, WarningKind};
 use super::{Sources, files};
-use crate::cli::Flags;
 
 /// All settings as they were written, by level.
 pub(super) struct ConfigLayers<'a> {
@@ -31,18 +30,6 @@ pub(super) struct ConfigLayers<'a> {
 pub(super) const OF_ONE_GROUP: [&str; 5] =
     ["ip", "netmask", "interface", "trigger-key", "trigger-value"];
 
-/// Returns a flag that was given and is not empty. `--check-id=$CHECK_ID` is empty if the variable
-/// is not set.
-pub(super) fn filled_flag(name: &'static str, typed: Option<&String>) -> Option<Written> {
-    let filled = typed.filter(|text| !text.is_empty());
-    filled.map(|text| Written::new(text.clone(), Origin::Flag(name)))
-}
-
-/// The same for a flag that may hold a secret.
-pub(super) fn secret_flag(name: &'static str, typed: Option<&SecretString>) -> Option<Written> {
-    filled_flag(name, typed.map(|it| it.expose_secret().to_owned()).as_ref())
-}
-
 impl<'a> ConfigLayers<'a> {
     /// Returns the levels as they apply to one group, without the files of other groups.
     pub(super) fn of_group(&self, file: &'a File) -> Self {
@@ -59,13 +46,20 @@ impl<'a> ConfigLayers<'a> {
 
     /// Returns the flag of an option, if it was given.
     pub(super) fn flag<T>(&self, option: &OwnOption<T>) -> Option<Written> {
-        let typed = (option.typed)(self.flags);
-        typed.map(|text| Written::new(text.clone(), Origin::Flag(option.flag)))
+        let typed = self.flags.get(option.name)?;
+        Some(Written::new(typed.to_owned(), Origin::Flag(option.flag)))
     }
 
-    /// Returns the flag of an option, if it was given and is not empty.
-    pub(super) fn filled_flag(&self, option: &OwnOption) -> Option<Written> {
-        filled_flag(option.flag, (option.typed)(self.flags))
+    /// Returns the flag of an option, if it was given and is not empty. `--check-id=$CHECK_ID` is
+    /// empty if the variable is not set.
+    pub(super) fn filled_flag<T>(&self, option: &OwnOption<T>) -> Option<Written> {
+        self.flag(option).filter(|typed| !typed.value.is_empty())
+    }
+
+    /// Like [`Self::filled_flag`], for a flag that has no key in the `vip-elector:` mapping.
+    pub(super) fn other_flag(&self, flag: &Flag) -> Option<Written> {
+        let typed = self.flags.get(flag.name).filter(|text| !text.is_empty())?;
+        Some(Written::new(typed.to_owned(), Origin::Flag(flag.flag)))
     }
 
     /// Returns an environment variable. An empty one counts as not set, as in Consul and
@@ -78,25 +72,18 @@ impl<'a> ConfigLayers<'a> {
 
     /// Returns a setting of vip-manager as the flags have it that describe a group without a file.
     fn typed(&self, setting: &str) -> Option<Written> {
-        let ip = self.flags.ip.as_ref();
-        let (address, prefix) = match ip.map(|ip| ip.split_once('/')) {
-            Some(Some((address, prefix))) => (Some(address), Some(prefix)),
-            Some(None) => (ip.map(String::as_str), None),
-            None => (None, None),
+        let ip = self.flags.get(IP.name);
+        let (address, prefix) = match ip.and_then(|ip| ip.split_once('/')) {
+            Some((address, prefix)) => (Some(address), Some(prefix)),
+            None => (ip, None),
         };
         let (flag, text) = match setting {
-            "ip" => ("--ip", address),
-            "netmask" if prefix.is_some() => ("--ip", prefix),
-            "dcs-type" => return filled_flag(DCS_TYPE.flag, self.flags.dcs_type.as_ref()),
-            "interface" => ("--interface", self.flags.interface.as_deref()),
-            "trigger-key" => ("--trigger-key", self.flags.trigger_key.as_deref()),
-            _ => {
-                return self
-                    .flags
-                    .follow
-                    .setting(setting)
-                    .and_then(|(flag, text)| filled_flag(flag, Some(&text)));
-            }
+            "ip" => (IP.flag, address),
+            "netmask" if prefix.is_some() => (IP.flag, prefix),
+            "dcs-type" => return self.other_flag(&DCS_TYPE),
+            "interface" => (INTERFACE.flag, self.flags.get(INTERFACE.name)),
+            "trigger-key" => (TRIGGER_KEY.flag, self.flags.get(TRIGGER_KEY.name)),
+            _ => return self.other_flag(follower_flags().find(|flag| flag.name == setting)?),
         };
         text.map(|text| Written::new(text.to_owned(), Origin::Flag(flag)))
     }

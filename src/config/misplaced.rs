@@ -1,10 +1,8 @@
 //! Pure: refuses the options that are set where they do not apply.
 
 use super::file::File;
-use super::layers::{ConfigLayers, secret_flag};
-use super::options::{
-    ETCD_PASSWORD, ETCD_PASSWORD_FILE, ETCD_USER, FlagOnly, OwnOption, ROWS, TOKEN, TOKEN_FILE,
-};
+use super::layers::ConfigLayers;
+use super::options::{ETCD_PASSWORD, ETCD_PASSWORD_FILE, OwnOption, ROWS, TOKEN, TOKEN_FILE};
 use super::report::{Fault, Findings};
 
 /// Reports each place where an option is set that has a `fault`. The values are left out, because some are secrets.
@@ -13,18 +11,13 @@ pub(super) fn refuse(
     findings: &mut Findings,
     fault: impl Fn(&OwnOption) -> Option<Fault>,
 ) {
-    // No row reads a flag that holds a secret. Each applies where the option beside it does.
-    let flags = layers.flags;
-    let secrets = [
-        (ETCD_PASSWORD_FILE, ETCD_PASSWORD, &flags.etcd_password),
-        (ETCD_USER, FlagOnly::new(ETCD_USER.flag), &flags.etcd_user),
-        (TOKEN_FILE, TOKEN, &flags.token),
-    ];
+    // These flags have no row. Each applies wherever the option that names its file does.
+    let secrets = [(ETCD_PASSWORD_FILE, ETCD_PASSWORD), (TOKEN_FILE, TOKEN)];
     for option in ROWS.iter().filter(|it| fault(it).is_some()) {
         let secret = secrets
             .iter()
-            .filter(|(beside, ..)| beside.name == option.name)
-            .filter_map(|(_, it, typed)| Some((it.name, secret_flag(it.flag, typed.as_ref())?)));
+            .filter(|(file, _)| file.name == option.name)
+            .filter_map(|(_, flag)| Some((flag.name, layers.other_flag(flag)?)));
         let in_file = |file: &File| file.own(option.name)?.single_value();
         let in_files = layers.files.iter().filter_map(in_file);
         let own = layers.filled_flag(option).into_iter().chain(in_files);

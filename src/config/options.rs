@@ -1,21 +1,34 @@
-//! Pure: the table of our own options. Each has one row: its name, its flag, the words that it takes,
-//! whether a reload may change it, and where it applies.
+//! Pure: the table of all options. An option's row is the only place that declares it.
 //!
-//! The help of a flag is in `cli.rs`. The default and the limits of an option are in the file that is
-//! named after its subject.
+//! A row has the form `CONSTANT: Type = "name" in Section("VALUE"), reload, scope, syntax;`.
+//!
+//! - `in Section("VALUE")` gives the option a flag, and the doc comment is that flag's help.
+//! - `reload` says what it takes to apply a new value, and `scope` which roles and stores have it.
+//! - `syntax` has the default and the limits. `Reader::get` returns such an option's value, adds its
+//!   line to `check-config`, and makes a reload refuse a change if the row says `NeedsRestart`.
+//!   Without `Type` and `syntax`, the option is text, such as a path or a command.
 
 mod row;
 mod scope;
+mod syntax;
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::time::Duration;
 
 use tracing::Level;
+use vip_core::election::lease::MAX_KERNEL_LIFETIME;
 
-pub(crate) use self::row::FlagOnly;
-pub(super) use self::row::OwnOption;
+pub use self::row::Flag;
 use self::row::Reload::{Applies, NeedsRestart, RestartsGroup};
-use self::row::{list_words, option_table, typed_by};
+pub(crate) use self::row::Section;
+pub(super) use self::row::{OwnOption, Reload};
+use self::row::{flag_table, option_table};
 pub(super) use self::scope::Role;
 use self::scope::{BOTH, ELECTOR, FOLLOWER};
-use super::{CheckMode, KernelLease, LogFormat, MetricsDetail};
+use self::syntax::{Syntax, TEXT, choice, custom, duration, number, switch};
+use super::duration::Go;
+use super::report::Fault;
+use super::{CheckMode, KernelLease, LogFormat, MetricsDetail, parse};
 
 // Why a reload cannot change an option.
 pub(super) const LOCATION: &str = "the sessions and the keys are there";
@@ -31,120 +44,276 @@ const PROBE: &str = "etcd runs no checks, so use --health-url or --health-comman
 const PREFIX: &str = "begin the trigger key with a prefix of your own instead";
 const USER: &str = "use --etcd-user with --etcd-password-file, or a client certificate";
 
-// CONSTANT = "name" in field_of_flags, what a reload does, where it applies, Type { "word" => meaning };
-// An option without `in` has no flag. Messages list the options and their words in this order.
+const ANY_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
+const ZERO: Duration = Duration::ZERO;
+const HOUR: Duration = secs(60 * 60);
+const DAY: Duration = secs(24 * 60 * 60);
+
+// Messages list the options in this order. The limits of `ttl`, `lock-delay` and `liveness-ttl`
+// depend on other settings, so `relations.rs` checks them.
 option_table! {
-    ADDR = "addr" in addr, Applies, BOTH.on_consul("use --etcd-endpoints or dcs-endpoints");
-    ADDRESS_LIFETIME = "address-lifetime" in address_lifetime, NeedsRestart(ADDRESS), BOTH;
+    /// Address of Consul, or several with commas [default: the file's, else 127.0.0.1:8500]
+    ADDR = "addr" in Consul("URL"), Applies, BOTH.on_consul("use --etcd-endpoints or dcs-endpoints");
+    /// How long the kernel keeps the muted VIP of a dead daemon, in whole seconds up to 15s; the
+    /// daemon refreshes it after half that time [default: as short as possible]
+    ADDRESS_LIFETIME: Option<Duration> = "address-lifetime" in Vip("DURATION"), NeedsRestart(ADDRESS), BOTH, custom(
+        None,
+        |text| parse::seconds_within(secs(1)..=secs(MAX_KERNEL_LIFETIME), text).map(Some),
+        |lifetime| Some(Go((*lifetime)?).to_string()),
+    );
     ADDRESSES = "addresses", RestartsGroup(ADDRESS), BOTH;
     ANNOUNCE_COUNT = "announce-count", RestartsGroup(ADDRESS), BOTH;
     ANNOUNCE_INTERVAL = "announce-interval", RestartsGroup(ADDRESS), BOTH;
     ANNOUNCE_REFRESH = "announce-refresh", RestartsGroup(ADDRESS), BOTH;
-    CA_FILE = "ca-file" in ca_file, Applies, BOTH.on_consul("use --etcd-ca-file");
-    CA_PATH = "ca-path" in ca_path, Applies, BOTH.on_consul("use --etcd-ca-file");
-    CARRIER_DELAY = "carrier-delay" in carrier_delay, NeedsRestart(ADDRESS), BOTH;
-    CHECK_ID = "check-id" in check_id, RestartsGroup(SESSION), ELECTOR.on_consul(PROBE);
-    CHECK_MODE = "check-mode" in check_mode, NeedsRestart(SESSION), ELECTOR.on_consul(PROBE), CheckMode {
-        "session" => CheckMode::Session,
-        "watch" => CheckMode::Watch
-    };
-    CLIENT_CERT = "client-cert" in client_cert, Applies, BOTH.on_consul("use --etcd-cert-file");
-    CLIENT_KEY = "client-key" in client_key, Applies, BOTH.on_consul("use --etcd-key-file");
-    ETCD_CA_FILE = "etcd-ca-file" in etcd_ca_file, Applies, BOTH.on_etcd(CA_FILE.flag);
-    ETCD_CERT_FILE = "etcd-cert-file" in etcd_cert_file, Applies, BOTH.on_etcd(CLIENT_CERT.flag);
-    ETCD_ENDPOINTS = "etcd-endpoints" in etcd_endpoints, Applies, BOTH.on_etcd(ADDR.flag);
-    ETCD_KEY_FILE = "etcd-key-file" in etcd_key_file, Applies, BOTH.on_etcd(CLIENT_KEY.flag);
-    ETCD_PASSWORD_FILE = "etcd-password-file" in etcd_password_file, Applies, BOTH.on_etcd(TOKEN_FILE.flag);
-    // Its flag may hold a password, and is kept as a secret.
-    ETCD_USER = "etcd-user", Applies, BOTH.on_etcd(TOKEN_FILE.flag);
-    GIVE_UP_WHEN_UNREACHABLE = "give-up-when-unreachable" in give_up_when_unreachable, NeedsRestart(ELECTION), ELECTOR;
-    HEALTH_CA_FILE = "health-ca-file" in health_ca_file, Applies, BOTH;
-    HEALTH_COMMAND = "health-command" in health_command, Applies, BOTH;
-    HEALTH_FALL = "health-fall" in health_fall, Applies, BOTH;
-    HEALTH_INTERFACE = "health-interface" in health_interface, Applies, BOTH;
-    HEALTH_INTERVAL = "health-interval" in health_interval, Applies, BOTH;
-    HEALTH_MODE = "health-mode" in health_mode, Applies, ELECTOR, bool { "require" => false, "prefer" => true };
-    HEALTH_PORT = "health-port" in health_port, Applies, BOTH;
-    HEALTH_RISE = "health-rise" in health_rise, Applies, BOTH;
-    HEALTH_SSL_VERIFY = "health-ssl-verify" in health_ssl_verify, Applies, BOTH;
-    HEALTH_TIMEOUT = "health-timeout" in health_timeout, Applies, BOTH;
-    HEALTH_UNIT = "health-unit" in health_unit, Applies, BOTH;
-    HEALTH_URL = "health-url" in health_url, Applies, BOTH;
-    HOOK_TIMEOUT = "hook-timeout" in hook_timeout, Applies, BOTH;
-    HTTP_AUTH_FILE = "http-auth-file" in http_auth_file, Applies, BOTH.on_consul(USER);
-    IPV6_DAD = "ipv6-dad" in ipv6_dad, NeedsRestart(ADDRESS), BOTH, bool { "on" => true, "off" => false };
-    KEEP_PRIVILEGES = "keep-privileges" in keep_privileges, NeedsRestart(PRIVILEGES), BOTH;
-    KERNEL_LEASE = "kernel-lease" in kernel_lease, NeedsRestart(ADDRESS), ELECTOR, KernelLease {
-        "auto" => KernelLease::Auto,
-        "off" => KernelLease::Off
-    };
+    /// CA that issued Consul's certificate, PEM [default: the system's CAs]
+    CA_FILE = "ca-file" in Consul("FILE"), Applies, BOTH.on_consul("use --etcd-ca-file");
+    /// Directory of CA files, instead of --ca-file
+    CA_PATH = "ca-path" in Consul("DIR"), Applies, BOTH.on_consul("use --etcd-ca-file");
+    /// How long the interface may lack a carrier before another host takes over, up to 60s
+    CARRIER_DELAY: Duration = "carrier-delay" in Vip("DURATION"), NeedsRestart(ADDRESS), BOTH,
+        duration!(millis(300), ZERO..=secs(60));
+    /// Consul check that must pass for this host to lead
+    CHECK_ID = "check-id" in Health("ID"), RestartsGroup(SESSION), ELECTOR.on_consul(PROBE);
+    /// session: a failing Consul check ends the session; watch: the daemon watches the check, and
+    /// hands over without the lock-delay
+    CHECK_MODE: CheckMode = "check-mode" in Health("MODE"), NeedsRestart(SESSION), ELECTOR.on_consul(PROBE),
+        choice!(CheckMode::Session; "session" => CheckMode::Session, "watch" => CheckMode::Watch);
+    /// Client certificate for Consul, PEM; needs --client-key
+    CLIENT_CERT = "client-cert" in Consul("FILE"), Applies, BOTH.on_consul("use --etcd-cert-file");
+    /// Private key of --client-cert, PEM
+    CLIENT_KEY = "client-key" in Consul("FILE"), Applies, BOTH.on_consul("use --etcd-key-file");
+    /// CA that issued etcd's certificate, PEM [default: the file's, else the system's CAs]
+    ETCD_CA_FILE = "etcd-ca-file" in Etcd("FILE"), Applies, BOTH.on_etcd(CA_FILE.flag);
+    /// Client certificate for etcd, PEM; needs --etcd-key-file
+    ETCD_CERT_FILE = "etcd-cert-file" in Etcd("FILE"), Applies, BOTH.on_etcd(CLIENT_CERT.flag);
+    /// Addresses of etcd, with commas; TLS unless they begin with http://
+    /// [default: the file's, else http://127.0.0.1:2379]
+    ETCD_ENDPOINTS = "etcd-endpoints" in Etcd("URL"), Applies, BOTH.on_etcd(ADDR.flag);
+    /// Private key of --etcd-cert-file, PEM
+    ETCD_KEY_FILE = "etcd-key-file" in Etcd("FILE"), Applies, BOTH.on_etcd(CLIENT_KEY.flag);
+    /// File with the password of --etcd-user
+    ETCD_PASSWORD_FILE = "etcd-password-file" in Etcd("FILE"), Applies, BOTH.on_etcd(TOKEN_FILE.flag);
+    /// User in etcd, or user:password
+    ETCD_USER = "etcd-user" in Etcd("NAME"), Applies, BOTH.on_etcd(TOKEN_FILE.flag);
+    /// Hand over, once, if no other host can reach the VIP
+    GIVE_UP_WHEN_UNREACHABLE: bool = "give-up-when-unreachable" in Vip("BOOL"), NeedsRestart(ELECTION), ELECTOR,
+        switch(false);
+    /// CA that issued the certificate of --health-url, PEM [default: the system's CAs]
+    HEALTH_CA_FILE = "health-ca-file" in Health("FILE"), Applies, BOTH;
+    /// Only lead while this shell command exits with 0
+    HEALTH_COMMAND = "health-command" in Health("COMMAND"), Applies, BOTH;
+    /// Failures in a row that make this host unhealthy, 1 to 100
+    HEALTH_FALL: u32 = "health-fall" in Health("NUMBER"), Applies, BOTH, number!(3, 1..=100);
+    /// Only lead while this interface is up and has a carrier; several with commas
+    HEALTH_INTERFACE = "health-interface" in Health("NAME"), Applies, BOTH;
+    /// Time between health checks, 50ms to 1h
+    HEALTH_INTERVAL: Duration = "health-interval" in Health("DURATION"), Applies, BOTH,
+        duration!(secs(1), millis(50)..=HOUR);
+    /// require: an unhealthy host never leads; prefer: it leads while no host is healthy
+    HEALTH_MODE: bool = "health-mode" in Health("MODE"), Applies, ELECTOR,
+        choice!(false; "require" => false, "prefer" => true);
+    /// Only lead while this TCP port accepts: PORT on 127.0.0.1, or ADDR:PORT; several with commas
+    HEALTH_PORT = "health-port" in Health("PORT"), Applies, BOTH;
+    /// Successes in a row that make this host healthy again, 1 to 100
+    HEALTH_RISE: u32 = "health-rise" in Health("NUMBER"), Applies, BOTH, number!(2, 1..=100);
+    /// Whether to verify the certificate of --health-url [default: true]
+    HEALTH_SSL_VERIFY = "health-ssl-verify" in Health("BOOL"), Applies, BOTH;
+    /// Timeout of a health check; a command that takes longer is killed
+    HEALTH_TIMEOUT: Duration = "health-timeout" in Health("DURATION"), Applies, BOTH,
+        duration!(secs(1), millis(1)..=HOUR);
+    /// Only lead while this systemd unit runs; several with commas
+    HEALTH_UNIT = "health-unit" in Health("UNIT"), Applies, BOTH;
+    /// Only lead while this HTTP or HTTPS URL answers with 2xx
+    HEALTH_URL = "health-url" in Health("URL"), Applies, BOTH;
+    /// Timeout of each hook, after which it is killed
+    HOOK_TIMEOUT: Duration = "hook-timeout" in Hooks("DURATION"), Applies, BOTH,
+        duration!(secs(10), millis(100)..=HOUR);
+    /// File with user:password for HTTP basic authentication
+    HTTP_AUTH_FILE = "http-auth-file" in Consul("FILE"), Applies, BOTH.on_consul(USER);
+    /// Duplicate address detection before an IPv6 VIP is used: on or off
+    IPV6_DAD: bool = "ipv6-dad" in Vip("MODE"), NeedsRestart(ADDRESS), BOTH,
+        choice!(false; "on" => true, "off" => false);
+    /// Drop no privileges, so that hooks and the health command have all those of this process
+    KEEP_PRIVILEGES = "keep-privileges" in Hooks("BOOL"), NeedsRestart(PRIVILEGES), BOTH;
+    /// auto: the kernel removes the VIP if the daemon is killed or frozen; off: it does not
+    KERNEL_LEASE: KernelLease = "kernel-lease" in Vip("MODE"), NeedsRestart(ADDRESS), ELECTOR,
+        choice!(KernelLease::Auto; "auto" => KernelLease::Auto, "off" => KernelLease::Off);
     LABEL = "label", RestartsGroup(ADDRESS), BOTH;
-    LISTEN = "listen" in listen, Applies, BOTH;
-    LIVENESS_TTL = "liveness-ttl" in liveness_ttl, RestartsGroup(SESSION), ELECTOR;
-    LOCK_DELAY = "lock-delay" in lock_delay, RestartsGroup(SESSION), BOTH;
-    LOG_FORMAT = "log-format" in log_format, Applies, BOTH, LogFormat {
+    /// Serve /metrics, /livez, /readyz, /leader and /status over HTTP, preferably on 127.0.0.1
+    LISTEN: Option<SocketAddr> = "listen" in Monitoring("ADDR:PORT"), Applies, BOTH, custom(
+        None,
+        parse::listen_address,
+        |listen| Some(listen.map_or("off".to_owned(), |address| address.to_string())),
+    );
+    /// Time until the store detects a killed or frozen daemon; 0s: only after --ttl
+    LIVENESS_TTL: Duration = "liveness-ttl" in Detection("DURATION"), RestartsGroup(SESSION), ELECTOR,
+        duration!(secs(3), ZERO..=Duration::MAX);
+    /// How long a leader may be silent before another host takes over, up to 60s [default: 850ms
+    /// with --manage-vip, or 3s while no other host vouches for the leader; without --manage-vip,
+    /// vip-manager's interval plus 1s]
+    LOCK_DELAY: Duration = "lock-delay" in Election("DURATION"), RestartsGroup(SESSION), BOTH,
+        duration!(secs(3), ZERO..=Duration::MAX);
+    /// text, json, go (like the Go vip-elector) or journald; auto: journald if standard output is
+    /// connected to the journal, else text
+    LOG_FORMAT: LogFormat = "log-format" in Monitoring("FORMAT"), Applies, BOTH, choice!(
+        LogFormat::Auto;
         "auto" => LogFormat::Auto,
         "text" => LogFormat::Text,
         "json" => LogFormat::Json,
         "go" => LogFormat::Go,
         "journald" => LogFormat::Journald
-    };
-    LOG_LEVEL = "log-level" in log_level, Applies, BOTH, Level {
+    );
+    /// error, warn, info, debug or trace
+    LOG_LEVEL: Level = "log-level" in Monitoring("LEVEL"), Applies, BOTH, choice!(
+        Level::INFO;
         "error" => Level::ERROR,
         "warn" => Level::WARN,
         "info" => Level::INFO,
         "debug" => Level::DEBUG,
         "trace" => Level::TRACE
-    };
+    );
     MACHINE_FILE = "machine-file", Applies, ELECTOR;
-    MANAGE_VIP = "manage-vip" in manage_vip, NeedsRestart(ADDRESS), ELECTOR;
-    METRICS = "metrics" in metrics, Applies, BOTH, MetricsDetail {
-        "groups" => MetricsDetail::Groups,
-        "summary" => MetricsDetail::Summary
-    };
-    NAMESPACE = "namespace" in namespace, NeedsRestart(LOCATION), BOTH.on_consul(PREFIX);
-    ON_ADDRESS = "on-address" in on_address, Applies, BOTH;
-    ON_FAULT = "on-fault" in on_fault, Applies, BOTH;
-    ON_LEADER = "on-leader" in on_leader, Applies, BOTH;
-    ON_STANDBY = "on-standby" in on_standby, Applies, BOTH;
-    PARTITION = "partition" in partition, NeedsRestart(LOCATION), BOTH.on_consul(PREFIX);
+    /// Add the VIP to the interface, so that vip-manager is not needed
+    MANAGE_VIP: bool = "manage-vip" in Vip("BOOL"), NeedsRestart(ADDRESS), ELECTOR, switch(false);
+    /// groups: /metrics has series for each group; summary: only sums over all groups
+    METRICS: MetricsDetail = "metrics" in Monitoring("DETAIL"), Applies, BOTH,
+        choice!(MetricsDetail::Groups; "groups" => MetricsDetail::Groups, "summary" => MetricsDetail::Summary);
+    /// Namespace in Consul Enterprise
+    NAMESPACE = "namespace" in Consul("NAME"), NeedsRestart(LOCATION), BOTH.on_consul(PREFIX);
+    /// Shell command to run each time the VIP is added, also after something has removed it
+    ON_ADDRESS = "on-address" in Hooks("COMMAND"), Applies, BOTH;
+    /// Shell command to run when this host cannot lead: unhealthy, no store, or VIP blocked
+    ON_FAULT = "on-fault" in Hooks("COMMAND"), Applies, BOTH;
+    /// Shell command to run when this host leads and has the VIP
+    ON_LEADER = "on-leader" in Hooks("COMMAND"), Applies, BOTH;
+    /// Shell command to run when this host no longer leads, or another host leads
+    ON_STANDBY = "on-standby" in Hooks("COMMAND"), Applies, BOTH;
+    /// Admin partition in Consul Enterprise
+    PARTITION = "partition" in Consul("NAME"), NeedsRestart(LOCATION), BOTH.on_consul(PREFIX);
     PATRONI_CA_FILE = "patroni-ca-file", Applies, FOLLOWER;
     PATRONI_CERT_FILE = "patroni-cert-file", Applies, FOLLOWER;
     PATRONI_KEY_FILE = "patroni-key-file", Applies, FOLLOWER;
     PATRONI_URL = "patroni-url", Applies, FOLLOWER;
-    PEER_INTERVAL = "peer-interval" in peer_interval, NeedsRestart(OTHERS), ELECTOR;
-    PEER_LISTEN = "peer-listen" in peer_listen, NeedsRestart(OTHERS), BOTH;
+    /// Time between heartbeats, 10ms to 10s
+    PEER_INTERVAL: Duration = "peer-interval" in Detection("DURATION"), NeedsRestart(OTHERS), ELECTOR,
+        duration!(millis(50), millis(10)..=secs(10));
+    /// UDP address that receives heartbeats
+    PEER_LISTEN: SocketAddr = "peer-listen" in Detection("ADDR:PORT"), NeedsRestart(OTHERS), BOTH, custom(
+        SocketAddr::new(ANY_ADDRESS, 8547),
+        |text| parse::peer_address(text, ANY_ADDRESS),
+        |address| Some(address.to_string()),
+    );
     PEER_SECRET_FILE = "peer-secret-file", Applies, FOLLOWER;
-    PEER_WATCH = "peer-watch" in peer_watch, NeedsRestart(OTHERS), BOTH, bool { "on" => true, "off" => false };
-    PREEMPT = "preempt" in preempt, RestartsGroup(ELECTION), ELECTOR;
-    PREEMPT_DELAY = "preempt-delay" in preempt_delay, RestartsGroup(ELECTION), ELECTOR;
-    PRIORITY = "priority" in priority, RestartsGroup(OTHERS), ELECTOR;
-    PROBE_BEFORE_TAKEOVER = "probe-before-takeover" in probe_before_takeover, NeedsRestart(ADDRESS), BOTH;
-    RECLAIM_AFTER = "reclaim-after" in reclaim_after, Applies, ELECTOR;
-    RESET_CLIENTS = "reset-clients" in reset_clients, NeedsRestart(ADDRESS), BOTH, bool { "on" => true, "off" => false };
+    /// Heartbeats between the hosts, which detect a dead leader sooner than the store: on or off
+    PEER_WATCH: bool = "peer-watch" in Detection("MODE"), NeedsRestart(OTHERS), BOTH,
+        choice!(true; "on" => true, "off" => false);
+    /// Hand over to a standby of higher priority, even while this host is healthy
+    PREEMPT: bool = "preempt" in Election("BOOL"), RestartsGroup(ELECTION), ELECTOR, switch(false);
+    /// How long a host must have been a standby before --preempt hands over to it
+    PREEMPT_DELAY: Duration = "preempt-delay" in Election("DURATION"), RestartsGroup(ELECTION), ELECTOR,
+        duration!(secs(60), ZERO..=DAY);
+    /// The standby with the highest priority leads next; -1000 to 1000
+    PRIORITY: i32 = "priority" in Election("NUMBER"), RestartsGroup(OTHERS), ELECTOR, number!(0, -1000..=1000);
+    /// Probe the network before adding the VIP. auto: wait while another host of the group has it;
+    /// up to 2s: probe that long for any machine that has it; 0s: do not probe
+    PROBE_BEFORE_TAKEOVER: Option<Duration> = "probe-before-takeover" in Vip("DURATION"), NeedsRestart(ADDRESS), BOTH, custom(
+        None,
+        |text| (text != "auto").then(|| parse::duration_within(ZERO..=secs(2), text)).transpose(),
+        |probe| Some(probe.map_or("auto".to_owned(), |time| Go(time).to_string())),
+    );
+    /// As a standby, take over from a leader of lower priority after this time [default: never]
+    RECLAIM_AFTER: Option<Duration> = "reclaim-after" in Election("DURATION"), Applies, ELECTOR, custom(
+        None,
+        |text| (text != "never").then(|| parse::duration_within(ZERO..=DAY, text)).transpose(),
+        |time| Some(Go((*time)?).to_string()),
+    );
+    /// Reset the clients' connections when the VIP moves, so that they reconnect at once: on or off
+    RESET_CLIENTS: bool = "reset-clients" in Vip("MODE"), NeedsRestart(ADDRESS), BOTH,
+        choice!(true; "on" => true, "off" => false);
     ROUTES = "routes", RestartsGroup(ADDRESS), BOTH;
-    SERVICE_PORT = "service-port" in service_port, Applies, ELECTOR;
-    SPREAD = "spread" in spread, Applies, ELECTOR;
-    SSL_VERIFY = "ssl-verify" in ssl_verify, Applies, BOTH;
-    TLS_SERVER_NAME = "tls-server-name" in tls_server_name, Applies, BOTH;
-    TOKEN_FILE = "token-file" in token_file, Applies, BOTH.on_consul(USER);
-    TTL = "ttl" in ttl, RestartsGroup(SESSION), ELECTOR;
-    VIP_SOURCE = "vip-source" in vip_source, NeedsRestart(ADDRESS), BOTH, bool { "avoid" => false, "allow" => true };
-    VOUCH = "vouch" in vouch, NeedsRestart(ADDRESS), ELECTOR, bool { "auto" => true, "off" => false };
-    WITNESS = "witness" in witness, NeedsRestart(ADDRESS), ELECTOR;
+    /// TCP port of the service behind the VIP, to which the other hosts connect to check it; 0: they
+    /// only probe the VIP
+    SERVICE_PORT: u16 = "service-port" in Vip("PORT"), Applies, ELECTOR, number!(0, 0..=u16::MAX);
+    /// After 10 minutes, hand groups over to hosts of equal priority that lead fewer
+    SPREAD: bool = "spread" in Election("BOOL"), Applies, ELECTOR, switch(false);
+    /// Whether to verify the store's certificate; false is only for tests [default: true]
+    SSL_VERIFY = "ssl-verify" in Tls("BOOL"), Applies, BOTH;
+    /// Name that the store's certificate must have [default: the host in its address]
+    TLS_SERVER_NAME = "tls-server-name" in Tls("NAME"), Applies, BOTH;
+    /// File with the ACL token
+    TOKEN_FILE = "token-file" in Consul("FILE"), Applies, BOTH.on_consul(USER);
+    /// TTL of the session, 10s to 24h
+    TTL: Duration = "ttl" in Election("DURATION"), RestartsGroup(SESSION), ELECTOR,
+        duration!(secs(10), ZERO..=Duration::MAX);
+    /// Whether this host may use an IPv6 VIP for its own connections: avoid or allow
+    VIP_SOURCE: bool = "vip-source" in Vip("MODE"), NeedsRestart(ADDRESS), BOTH,
+        choice!(false; "avoid" => false, "allow" => true);
+    /// Hosts vouch for the leader, so that it keeps the VIP while the store is unreachable: auto or off
+    VOUCH: bool = "vouch" in Election("MODE"), NeedsRestart(ADDRESS), ELECTOR,
+        choice!(true; "auto" => true, "off" => false);
+    /// Only vouch for leaders, and never lead: for a third machine beside two hosts
+    WITNESS: bool = "witness" in Election("BOOL"), NeedsRestart(ADDRESS), ELECTOR, switch(false);
 }
 
 // The flags that have no key in the `vip-elector:` mapping.
-pub(super) const CONFIG: FlagOnly = FlagOnly::new("--config");
-pub(super) const CONFIG_DIR: FlagOnly = FlagOnly::new("--config-dir");
-pub(super) const DCS_TYPE: FlagOnly = FlagOnly::new("--dcs-type");
-pub(super) const ETCD_PASSWORD: FlagOnly = FlagOnly::new("--etcd-password");
-pub(super) const HOSTNAME: FlagOnly = FlagOnly::new("--hostname");
-pub(super) const TOKEN: FlagOnly = FlagOnly::new("--token");
-pub(crate) const VIP_MANAGER_CONFIG: FlagOnly = FlagOnly::new("--vip-manager-config");
+flag_table! {
+    /// Configuration file; repeat the flag for several groups
+    CONFIG = "config" in Files("FILE");
+    /// The same as --config, by the Go vip-elector's name
+    VIP_MANAGER_CONFIG = "vip-manager-config" in Files("FILE");
+    /// Directory of configuration files (*.yml, *.yaml), one for each group
+    CONFIG_DIR = "config-dir" in Files("DIR");
+    /// The virtual IP (VIP) with its prefix length, such as 192.0.2.10/24
+    IP = "ip" in NoFile("ADDRESS");
+    /// The network interface for the VIP
+    INTERFACE = "interface" in NoFile("NAME");
+    /// The key in the store that the leader holds; it names the group
+    TRIGGER_KEY = "trigger-key" in NoFile("KEY");
+    /// The store: consul or etcd [default: the file's, else consul]
+    DCS_TYPE = "dcs-type" in NoFile("STORE");
+    /// Value written into the trigger key [default: trigger-value, else the host name]
+    HOSTNAME = "hostname" in Election("NAME");
+    /// ACL token; every local user can read a command line, so prefer --token-file
+    TOKEN = "token" in Consul("TOKEN");
+    /// Password of --etcd-user; every local user can read a command line, so prefer
+    /// --etcd-password-file
+    ETCD_PASSWORD = "etcd-password" in Etcd("PASSWORD");
+    /// Addresses of the store, with commas, or the address of Patroni's API
+    DCS_ENDPOINTS = "dcs-endpoints" in Follower("URL");
+    /// This host's name in Patroni; with --dcs-type=patroni, an HTTP status
+    /// [default: the host name, or 200]
+    TRIGGER_VALUE = "trigger-value" in Follower("VALUE");
+    /// Prefix length of --ip
+    NETMASK = "netmask" in Follower("BITS");
+    /// The same as --token
+    CONSUL_TOKEN = "consul-token" in Follower("TOKEN");
+    /// basic: add the VIP to the interface; hetzner: have a failover IP routed here [default: basic]
+    MANAGER_TYPE = "manager-type" in Follower("TYPE");
+    /// Longest time between two reads; it can only make them more frequent
+    INTERVAL = "interval" in Follower("MS");
+    /// Ignored, as in vip-manager
+    RETRY_NUM = "retry-num" in Follower("NUMBER");
+    /// Ignored, as in vip-manager
+    RETRY_AFTER = "retry-after" in Follower("MS");
+}
 
-/// The options that take one of a few words, and these words, for the completions of the shells.
-pub const CHOICES: [(&str, &[&str]); row::count_choices(ROWS)] = row::choices(ROWS);
+/// Returns every flag that configures an elector or a follower.
+pub fn flags() -> impl Iterator<Item = &'static Flag> {
+    OTHER_FLAGS.iter().chain(OPTION_FLAGS.iter().flatten())
+}
+
+/// Returns vip-manager's flags, which only a follower accepts.
+pub(crate) fn follower_flags() -> impl Iterator<Item = &'static Flag> {
+    flags().filter(|flag| flag.section == Section::Follower)
+}
+
+const fn secs(seconds: u64) -> Duration {
+    Duration::from_secs(seconds)
+}
+
+const fn millis(milliseconds: u64) -> Duration {
+    Duration::from_millis(milliseconds)
+}
 
 #[cfg(test)]
 mod tests;

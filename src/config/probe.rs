@@ -13,8 +13,9 @@ use super::options::{
     HEALTH_RISE, HEALTH_TIMEOUT, HEALTH_UNIT, HEALTH_URL,
 };
 use super::origin::{Sourced, Written};
+use super::parse::{localhost_port, socket_address};
 use super::report::{Fault, Findings, WarningKind};
-use super::resolver::{Resolver, Time, localhost_port, number_within, socket_address, time_within};
+use super::resolver::{Reader, Resolver};
 use super::text::is_template;
 
 /// What the probe checks, how often, and how many equal results in a row change this host's health.
@@ -53,66 +54,40 @@ pub enum ProbeTarget {
     LocalPort(u16),
 }
 
-const INTERVAL: Duration = Duration::from_secs(1);
-const TIMEOUT: Duration = Duration::from_secs(1);
-const FALL: u32 = 3;
-const RISE: u32 = 2;
-const LEAST_INTERVAL: Duration = Duration::from_millis(50);
-const LEAST_TIMEOUT: Duration = Duration::from_millis(1);
-const MAX_INTERVAL: Duration = Duration::from_secs(60 * 60);
-
 /// Returns `None` if no probe is set, or if a problem was reported.
 pub(super) fn resolve(
     layers: &ConfigLayers<'_>,
     findings: &mut Findings,
     lines: &mut Lines,
 ) -> Option<Sourced<Probe>> {
-    let mut resolver = Resolver { layers, findings };
-    let targets = targets(&mut resolver);
-    let mut time = |option, default, least| {
-        let default = Time::default(default);
-        resolver.option(option, default, time_within(least..=MAX_INTERVAL))
-    };
-    let interval = time(&HEALTH_INTERVAL, INTERVAL, LEAST_INTERVAL);
-    let timeout = time(&HEALTH_TIMEOUT, TIMEOUT, LEAST_TIMEOUT);
-    let mut count = |option, default| resolver.option(option, default, number_within(1..=100));
-    let fall = count(&HEALTH_FALL, FALL);
-    let rise = count(&HEALTH_RISE, RISE);
-    let prefers = resolver.choice(&HEALTH_MODE, false);
-
-    if targets.is_empty() {
-        let without = "health-unit, health-port, health-interface, health-url or health-command";
-        resolver.warn_without_effect(HEALTH_INTERVAL.name, interval.as_ref(), without);
-        resolver.warn_without_effect(HEALTH_TIMEOUT.name, timeout.as_ref(), without);
-        resolver.warn_without_effect(HEALTH_FALL.name, fall.as_ref(), without);
-        resolver.warn_without_effect(HEALTH_RISE.name, rise.as_ref(), without);
-        resolver.warn_without_effect(HEALTH_MODE.name, prefers.as_ref(), without);
-        return None;
-    }
-    let targets: Vec<_> = targets.into_iter().collect::<Option<_>>()?;
-    for target in &targets {
+    let targets = targets(&mut Resolver { layers, findings });
+    for target in targets.iter().flatten() {
         lines.add(target.value.option(), Some(target), ProbeTarget::text);
     }
+    let mut reader = Reader::new(layers, findings, lines).only_if(
+        !targets.is_empty(),
+        "health-unit, health-port, health-interface, health-url or health-command",
+    );
+    let interval = reader.sourced(&HEALTH_INTERVAL);
+    let timeout = reader.sourced(&HEALTH_TIMEOUT);
+    let fall = reader.sourced(&HEALTH_FALL);
+    let rise = reader.sourced(&HEALTH_RISE);
+    let only_prefers = reader.sourced(&HEALTH_MODE)?.value;
+    if !only_prefers {
+        lines.remove(HEALTH_MODE.name);
+    }
+    let targets: Vec<_> = targets.into_iter().collect::<Option<_>>()?;
     let what = match targets.as_slice() {
         [one] => one.value.clone(),
         all => ProbeTarget::All(all.iter().map(|one| one.value.clone()).collect()),
     };
-    lines.add(HEALTH_INTERVAL.name, interval.as_ref(), Time::show);
-    lines.add(HEALTH_TIMEOUT.name, timeout.as_ref(), Time::show);
-    lines.add(HEALTH_FALL.name, fall.as_ref(), u32::to_string);
-    lines.add(HEALTH_RISE.name, rise.as_ref(), u32::to_string);
-    lines.add(
-        HEALTH_MODE.name,
-        prefers.as_ref().filter(|it| it.value),
-        |_| "prefer".to_owned(),
-    );
     Some(targets.first()?.with_value(Probe {
         what,
-        interval: interval?.value.duration,
-        timeout: timeout?.value.duration,
+        interval: interval?.value,
+        timeout: timeout?.value,
         fall: fall?.value,
         rise: rise?.value,
-        only_prefers: prefers?.value,
+        only_prefers,
     }))
 }
 

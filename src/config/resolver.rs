@@ -1,17 +1,22 @@
 //! Pure: looks up one of our own options and parses it, or returns its default.
 
-use std::fmt::Display;
-use std::net::{IpAddr, SocketAddr};
-use std::ops::RangeInclusive;
-use std::str::FromStr;
 use std::time::Duration;
 
-use super::duration::{self, Go};
+use super::describe::Lines;
+use super::duration::Go;
 use super::layers::ConfigLayers;
 use super::options::OwnOption;
 use super::origin::{Origin, Sourced, Written};
 use super::report::{Fault, Findings, WarningKind};
-use super::text::{parse_bool, separates_words};
+use super::text::separates_words;
+
+/// Reads options of the whole process, and does all that their rows in `options.rs` ask for.
+pub(super) struct Reader<'a> {
+    pub(super) resolver: Resolver<'a>,
+    lines: &'a mut Lines,
+    /// The setting that is missing for the options to have an effect, if any.
+    missing: Option<&'static str>,
+}
 
 /// Looks up options and reports what is wrong with them.
 pub(super) struct Resolver<'a> {
@@ -25,31 +30,84 @@ pub(super) struct Time {
     pub(super) text: String,
 }
 
-impl Resolver<'_> {
-    /// Returns the parsed value of an option: that of its flag, else that of the files, else its
-    /// default. Returns `None` only if a problem was reported.
-    pub(super) fn option<T, W>(
-        &mut self,
-        option: &OwnOption<W>,
-        default: T,
-        meaning: impl FnOnce(&str) -> Result<T, Fault>,
-    ) -> Option<Sourced<T>> {
-        let typed = self.layers.flag(option);
-        match typed.or_else(|| self.layers.in_files(option, self.findings)) {
-            Some(written) => self
-                .findings
-                .accept(option.name, &written, meaning(&written.value)),
-            None => Some(Sourced::default(default)),
+impl<'a> Reader<'a> {
+    pub(super) fn new(
+        layers: &'a ConfigLayers<'a>,
+        findings: &'a mut Findings,
+        lines: &'a mut Lines,
+    ) -> Self {
+        Self {
+            resolver: Resolver { layers, findings },
+            lines,
+            missing: None,
         }
     }
 
-    /// The same for an option that takes one of a few words.
-    pub(super) fn choice<T: Copy + PartialEq>(
+    /// Unless `is_met`, the options that are read next have no effect. They are then not described,
+    /// and setting one causes a warning that names `requirement`.
+    pub(super) fn only_if(self, is_met: bool, requirement: &'static str) -> Self {
+        let missing = (!is_met).then_some(requirement);
+        Self { missing, ..self }
+    }
+
+    /// Returns the value of an option. If it is invalid, reports that and returns the default.
+    pub(super) fn get<T: Copy>(&mut self, option: &OwnOption<T>) -> T {
+        let found = self.sourced(option);
+        found.map_or(option.syntax.default, |found| found.value)
+    }
+
+    /// Like [`Self::get`], but also returns the origin, and `None` if the value is invalid.
+    pub(super) fn sourced<T: Copy>(&mut self, option: &OwnOption<T>) -> Option<Sourced<T>> {
+        let found = self.resolver.option(option);
+        self.record(option, found.as_ref());
+        found
+    }
+
+    /// Describes a value for `check-config`, and keeps it for the comparison at a reload.
+    pub(super) fn record<T>(&mut self, option: &OwnOption<T>, found: Option<&Sourced<T>>) {
+        if let Some(missing) = self.missing {
+            return self
+                .resolver
+                .warn_without_effect(option.name, found, missing);
+        }
+        self.lines.add_option(option, found);
+        self.lines.fix(option, found);
+    }
+}
+
+impl Resolver<'_> {
+    /// Returns the parsed value of an option: that of its flag, else that of the files, else its
+    /// default. Returns `None` only if a problem was reported.
+    pub(super) fn option<T: Copy>(&mut self, option: &OwnOption<T>) -> Option<Sourced<T>> {
+        self.option_with(option, option.syntax.default, option.syntax.parse)
+    }
+
+    /// Like [`Self::option`], but also keeps the text of a duration, for later messages.
+    pub(super) fn time(&mut self, option: &OwnOption<Duration>) -> Option<Sourced<Time>> {
+        self.option_with(option, Time::default(option.syntax.default), |text| {
+            let (duration, text) = ((option.syntax.parse)(text)?, text.to_owned());
+            Ok(Time { duration, text })
+        })
+    }
+
+    /// Like [`Self::option`], but with another default and parser than those of the row.
+    pub(super) fn option_with<T, W>(
         &mut self,
-        option: &OwnOption<T>,
+        option: &OwnOption<W>,
         default: T,
+        parse: impl FnOnce(&str) -> Result<T, Fault>,
     ) -> Option<Sourced<T>> {
-        self.option(option, default, |text| option.parse(text))
+        // For an option that is not set by default, an empty flag counts as not given.
+        let typed = match option.show(&option.syntax.default) {
+            Some(_) => self.layers.flag(option),
+            None => self.layers.filled_flag(option),
+        };
+        match typed.or_else(|| self.layers.in_files(option, self.findings)) {
+            Some(written) => self
+                .findings
+                .accept(option.name, &written, parse(&written.value)),
+            None => Some(Sourced::default(default)),
+        }
     }
 
     /// Returns the text of an option that has no default. An empty flag counts as not given.
@@ -101,66 +159,5 @@ impl Time {
             duration,
             text: Go(duration).to_string(),
         }
-    }
-
-    pub(super) fn parse(text: &str) -> Result<Self, Fault> {
-        let duration = duration::parse(text).map_err(Fault::Duration)?;
-        Ok(Self {
-            duration,
-            text: text.to_owned(),
-        })
-    }
-
-    /// Formats the duration for the operator.
-    pub(super) fn show(&self) -> String {
-        Go(self.duration).to_string()
-    }
-}
-
-pub(super) fn boolean(text: &str) -> Result<bool, Fault> {
-    parse_bool(text).ok_or(Fault::NotOneOf {
-        known: "true or false",
-    })
-}
-
-/// Parses `ADDR:PORT`, or a port alone, which is then on `usual`. The port is never 0.
-pub(super) fn socket_address(text: &str, usual: IpAddr) -> Option<SocketAddr> {
-    let alone = text.parse().map(|port| SocketAddr::new(usual, port));
-    let address = alone.or_else(|_| text.parse()).ok();
-    address.filter(|it| it.port() != 0)
-}
-
-/// Parses `localhost:PORT`. The name is not looked up, so nothing depends on DNS. The port is never 0.
-pub(super) fn localhost_port(text: &str) -> Option<u16> {
-    let (host, port) = text.split_once(':')?;
-    let port = port.parse().ok().filter(|port| *port != 0);
-    port.filter(|_| host.eq_ignore_ascii_case("localhost"))
-}
-
-/// Returns a parser for durations within a range.
-pub(super) fn time_within(
-    range: RangeInclusive<Duration>,
-) -> impl FnOnce(&str) -> Result<Time, Fault> {
-    move |text| {
-        let time = Time::parse(text)?;
-        if range.contains(&time.duration) {
-            Ok(time)
-        } else {
-            let (least, most) = (Go(*range.start()), Go(*range.end()));
-            Err(Fault::TimeRange { least, most })
-        }
-    }
-}
-
-/// Returns a parser for whole numbers within a range.
-pub(super) fn number_within<N: FromStr + Display + PartialOrd>(
-    range: RangeInclusive<N>,
-) -> impl FnOnce(&str) -> Result<N, Fault> {
-    move |text| {
-        let number = text.parse().ok().filter(|number| range.contains(number));
-        number.ok_or_else(|| Fault::NumberRange {
-            least: range.start().to_string(),
-            most: range.end().to_string(),
-        })
     }
 }

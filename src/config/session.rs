@@ -16,7 +16,7 @@ use super::options::{
 };
 use super::origin::{Origin, Sourced};
 use super::report::{Findings, WarningKind};
-use super::resolver::{Resolver, Time, boolean, number_within, time_within};
+use super::resolver::{Resolver, Time};
 use super::{CheckMode, Config, KernelLease, LongTimes, Session};
 
 /// The options as they were read. A field is `None` only if a problem was reported, except for
@@ -30,12 +30,10 @@ pub(super) struct SessionOptions {
     pub(super) liveness_ttl: Option<Sourced<Time>>,
     pub(super) priority: Option<Sourced<i32>>,
     preempt: Option<Sourced<bool>>,
-    preempt_delay: Option<Sourced<Time>>,
+    preempt_delay: Option<Sourced<Duration>>,
     /// Zero means that nobody connects to the service.
     service_port: Option<Sourced<u16>>,
 }
-
-const DEFAULT_TTL: Duration = Duration::from_secs(10);
 
 // Consul's limits: <https://developer.hashicorp.com/consul/api-docs/session>. They hold on etcd, too, so that a
 // group behaves alike on both.
@@ -45,13 +43,9 @@ pub(super) const MAX_TTL: Duration = Duration::from_secs(24 * 60 * 60);
 /// The time that vip-manager needs, in addition to its interval, to remove an address.
 const LOCK_DELAY_BEYOND_INTERVAL: Duration = Duration::from_secs(1);
 /// Long enough for the kernel's own expiry of the address to be in time without the daemon.
-const LOCK_DELAY_MANAGED: Duration = Duration::from_secs(3);
+const LOCK_DELAY_MANAGED: Duration = LOCK_DELAY.syntax.default;
 /// The shortest lock-delay with which Consul alone can confirm a lease again before it ends.
 pub(crate) const LEAST_WITHOUT_VOTERS: Duration = Duration::from_secs(1);
-const DEFAULT_LIVENESS_TTL: Duration = Duration::from_secs(3);
-const PRIORITIES: std::ops::RangeInclusive<i32> = -1000..=1000;
-const DEFAULT_PREEMPT_DELAY: Duration = Duration::from_secs(60);
-pub(super) const MAX_PREEMPT_DELAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 impl Session {
     /// Returns the configured lock-delay, but at least 3 s. It applies on a host without the fence,
@@ -104,21 +98,13 @@ impl SessionOptions {
         let mut terms = Self {
             removal_time,
             check_id: resolver.text(&CHECK_ID),
-            ttl: resolver.option(&TTL, Time::default(DEFAULT_TTL), Time::parse),
-            lock_delay: resolver.option(&LOCK_DELAY, Time::default(lock_delay), Time::parse),
-            liveness_ttl: resolver.option(
-                &LIVENESS_TTL,
-                Time::default(DEFAULT_LIVENESS_TTL),
-                Time::parse,
-            ),
-            priority: resolver.option(&PRIORITY, 0, number_within(PRIORITIES)),
-            preempt: resolver.option(&PREEMPT, false, boolean),
-            preempt_delay: resolver.option(
-                &PREEMPT_DELAY,
-                Time::default(DEFAULT_PREEMPT_DELAY),
-                time_within(Duration::ZERO..=MAX_PREEMPT_DELAY),
-            ),
-            service_port: resolver.option(&SERVICE_PORT, 0, number_within(0..=u16::MAX)),
+            ttl: resolver.time(&TTL),
+            lock_delay: resolver.time(&LOCK_DELAY.with_default(lock_delay)),
+            liveness_ttl: resolver.time(&LIVENESS_TTL),
+            priority: resolver.option(&PRIORITY),
+            preempt: resolver.option(&PREEMPT),
+            preempt_delay: resolver.option(&PREEMPT_DELAY),
+            service_port: resolver.option(&SERVICE_PORT),
         };
         // The Go tool passes such a TTL on to etcd, so a unit that was written for it must start.
         if let Some(ttl) = &mut terms.ttl
@@ -186,7 +172,7 @@ impl SessionOptions {
 
     /// Returns `None` if preemption is turned off, or if a problem was reported.
     pub(super) fn preempt_after(&self) -> Option<Duration> {
-        let delay = self.preempt_delay.as_ref()?.value.duration;
+        let delay = self.preempt_delay.as_ref()?.value;
         self.preempts().then_some(delay)
     }
 
@@ -246,7 +232,9 @@ impl SessionOptions {
         lines.add_to_group(PRIORITY.name, self.priority.as_ref(), i32::to_string);
         lines.add_to_group(PREEMPT.name, self.preempt.as_ref(), bool::to_string);
         if self.preempts() {
-            lines.add_to_group(PREEMPT_DELAY.name, self.preempt_delay.as_ref(), Time::show);
+            lines.add_to_group(PREEMPT_DELAY.name, self.preempt_delay.as_ref(), |delay| {
+                Go(*delay).to_string()
+            });
         }
     }
 

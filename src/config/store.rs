@@ -7,7 +7,7 @@ use super::describe::Lines;
 use super::file::File;
 use super::layers::ConfigLayers;
 use super::misplaced::refuse;
-use super::options::DCS_TYPE;
+use super::options::{DCS_TYPE, IP};
 use super::origin::{Sourced, Written};
 use super::report::{Fault, Findings, WarningKind};
 
@@ -19,7 +19,7 @@ pub(super) fn resolve(
 ) -> StoreKind {
     let store = match layers.vip_environment(DCS_TYPE.name, findings) {
         Some(written) => findings.accept(DCS_TYPE.name, &written, kind(&written.value)),
-        None if layers.flags.ip.is_some() => None,
+        None if layers.flags.get(IP.name).is_some() => None,
         None => of_files(layers, findings),
     };
     match store {

@@ -255,7 +255,7 @@ mod tests {
         );
         let arguments = ["vip-elector", "--vip-manager-config=/a.yml", "--manage-vip"];
         let config = load(
-            &cli::parse(arguments.map(Into::into)).unwrap(),
+            &cli::parse(arguments.map(Into::into)).unwrap().flags,
             &Sources {
                 environment: &|_| None,
                 read: &|_| Ok(file.clone().into()),

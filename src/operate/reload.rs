@@ -45,7 +45,7 @@ impl Reload {
                 return Ok(Self {
                     named,
                     found,
-                    is_forced: cli.flags.force,
+                    is_forced: cli.force,
                 });
             }
             sleep(PACE);
@@ -82,7 +82,7 @@ fn find(cli: &Cli) -> Result<Option<u32>, SettingsError> {
     pids.extend(daemons.seen.iter().map(|daemon| daemon.pid));
     let found = match cli.process() {
         Some(named) => pids.take(&named),
-        None if cli.flags.daemon.is_some() || pids.len() == daemons.seen.len() => {
+        None if cli.daemon.is_some() || pids.len() == daemons.seen.len() => {
             choose(daemons.seen, cli)?.map(|daemon| daemon.pid)
         }
         None if pids.len() == 1 => pids.pop_first(),

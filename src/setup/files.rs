@@ -257,7 +257,11 @@ pub(super) fn load(join: &JoinFile, group: &Group) -> Result<Config, Vec<String>
     };
     let typed =
         cli::parse(["vip-elector", "--config", &configuration(&group.name)].map(Into::into));
-    config::load(&typed.map_err(|error| vec![error.to_string()])?, &sources).map_err(|problems| {
+    config::load(
+        &typed.map_err(|error| vec![error.to_string()])?.flags,
+        &sources,
+    )
+    .map_err(|problems| {
         // Without the line of a file that does not exist yet.
         let words = |problem| {
             config::Problem {

@@ -190,7 +190,7 @@ fn objections(cli: &Cli, group: &Group) -> Vec<String> {
         networks: &[],
         host_name: "host",
     };
-    let problems = config::load(cli, &sources)
+    let problems = config::load(&cli.flags, &sources)
         .err()
         .into_iter()
         .flat_map(|problems| problems.0);

@@ -208,7 +208,7 @@ fn load_with(name: &str, written: &[File], is_strict: bool) -> anyhow::Result<Co
         networks: &config::networks(),
         host_name: &host_name.to_string_lossy(),
     };
-    let config = config::load(&typed, &sources)?;
+    let config = config::load(&typed.flags, &sources)?;
     // `join` may be about to enable the services of both.
     if let Some(Stray::Copy(what)) = config.strays.first() {
         anyhow::bail!("{what}");

@@ -1,8 +1,8 @@
 //! Tests of the command line.
 
-use clap::ValueEnum;
-use secrecy::ExposeSecret;
-use vip_elector::cli::{Cli, Command, EXIT_USAGE, command, exit_code, parse};
+mod released;
+
+use vip_elector::cli::{Cli, Command, EXIT_USAGE, command, daemon_flags, exit_code, parse};
 
 fn typed(arguments: &[&str]) -> Result<Cli, clap::Error> {
     parse(
@@ -19,54 +19,71 @@ fn good(arguments: &[&str]) -> Cli {
     }
 }
 
-#[test]
-fn help() {
-    // The width is fixed, because the terminal in which the test runs must not matter.
-    let help = command().term_width(100).render_help().to_string();
-    insta::assert_snapshot!(help);
+/// Returns the help that the arguments ask for. Without a terminal, clap uses a width of 100.
+fn help_for(arguments: &[&str]) -> String {
+    let help = typed(arguments).unwrap_err();
+    assert_eq!(exit_code(&help), 0, "{help}");
+    help.to_string()
+}
+
+/// Returns the commands that users are told of.
+fn listed_commands() -> Vec<clap::Command> {
+    let root = command();
+    let listed = root
+        .get_subcommands()
+        .filter(|command| !command.is_hide_set());
+    listed.cloned().collect()
 }
 
 #[test]
-fn short_help_fits_one_screen() {
-    // Without a terminal, clap uses a width of 100.
-    let help = typed(&["-h"]).unwrap_err().to_string();
-    assert!(help.lines().count() <= 24, "{help}");
-    insta::assert_snapshot!(help);
+fn help_fits_50_lines() {
+    let help = help_for(&["--help"]);
+    assert!(help.lines().count() <= 50, "{help}");
+    assert!(help.lines().all(|line| line.len() <= 100), "{help}");
+    assert_eq!(help_for(&["-h"]), help);
+    assert_eq!(help_for(&["help"]), help);
+    insta::assert_snapshot!("help", help);
 }
 
 #[test]
-fn every_command_is_in_the_help() {
-    for help in [&["-h"], &["--help"]].map(|flag| typed(flag).unwrap_err().to_string()) {
-        for command in Command::value_variants() {
-            let value = command.to_possible_value().unwrap();
-            let words = value.get_help().map(ToString::to_string);
-            let words = words.unwrap_or_else(|| panic!("{} has no help", value.get_name()));
-            let line = help
-                .lines()
-                .find(|line| line.starts_with(&format!("  {} ", value.get_name())));
-            assert!(line.is_some_and(|line| line.ends_with(&words)), "{help}");
-        }
+fn help_lists_every_command() {
+    let help = help_for(&["--help"]);
+    for command in listed_commands() {
+        let about = command.get_about().unwrap().to_string();
+        let begin = format!("  {} ", command.get_name());
+        let line = help.lines().find(|line| line.starts_with(&begin));
+        assert!(line.is_some_and(|line| line.ends_with(&about)), "{begin}");
     }
 }
 
 #[test]
-fn every_flag_has_help_and_a_heading() {
-    const WITHOUT_A_HEADING: [&str; 7] = [
-        "command",
-        "config",
-        "names",
-        "vip_manager_config",
-        "config_dir",
-        "help",
-        "version",
-    ];
-    for flag in command().get_arguments() {
-        let id = flag.get_id().as_str();
-        let help = flag.get_help().map(ToString::to_string).unwrap_or_default();
-        assert!(!help.is_empty(), "--{id} has no help");
-        let heading = flag.get_help_heading().is_some();
-        assert!(heading || WITHOUT_A_HEADING.contains(&id), "--{id}");
+fn help_options_explains_every_flag_of_daemon() {
+    let help = help_for(&["help", "options"]);
+    for flag in daemon_flags() {
+        let long = flag.get_long().unwrap();
+        assert!(help.contains(&format!(" --{long}")), "--{long}");
+        assert!(flag.get_help().unwrap().to_string().len() > 15, "--{long}");
     }
+    assert_eq!(help_for(&["options"]), help);
+    insta::assert_snapshot!("help_options", help);
+}
+
+#[test]
+fn no_arguments_print_help_and_exit_with_64() {
+    let run = |variables: &[(&str, &str)]| {
+        let mut program = std::process::Command::new(env!("CARGO_BIN_EXE_vip-elector"));
+        let output = program
+            .env_clear()
+            .envs(variables.iter().copied())
+            .output()
+            .unwrap();
+        assert_eq!(output.status.code(), Some(64));
+        String::from_utf8(output.stderr).unwrap()
+    };
+    assert_eq!(run(&[]), help_for(&["--help"]));
+    // A configuration in the environment is read, and its mistakes are reported.
+    let refusal = run(&[("VIP_TRIGGER_KEY", "web"), ("VIP_DCS_TYPE", "nosuch")]);
+    assert!(refusal.contains("VIP_DCS_TYPE"), "{refusal}");
 }
 
 #[test]
@@ -87,7 +104,7 @@ fn the_version_is_a_switch_as_in_go() {
     let asked = typed(&["-version=true"]).unwrap_err();
     assert_eq!((asked.to_string(), exit_code(&asked)), (version, 0));
     let flags = good(&["--version=false", "--ttl=10s"]).flags;
-    assert_eq!(flags.ttl.as_deref(), Some("10s"));
+    assert_eq!(flags.get("ttl"), Some("10s"));
 }
 
 #[test]
@@ -125,20 +142,20 @@ fn the_flags_of_the_go_tool_with_one_dash_and_two() {
             flags.vip_manager_config,
             [std::path::Path::new("/etc/vip-manager.yml")]
         );
-        assert_eq!(flags.check_id.as_deref(), Some("vip-http"));
-        assert_eq!(flags.ttl.as_deref(), Some("10s"));
-        assert_eq!(flags.lock_delay.as_deref(), Some("1s"));
-        assert_eq!(flags.addr.as_deref(), Some("127.0.0.1:8500"));
-        assert_eq!(flags.token.unwrap().expose_secret(), "t");
-        assert_eq!(flags.hostname.as_deref(), Some("h"));
+        assert_eq!(flags.get("check-id"), Some("vip-http"));
+        assert_eq!(flags.get("ttl"), Some("10s"));
+        assert_eq!(flags.get("lock-delay"), Some("1s"));
+        assert_eq!(flags.get("addr"), Some("127.0.0.1:8500"));
+        assert_eq!(flags.get("token"), Some("t"));
+        assert_eq!(flags.get("hostname"), Some("h"));
     }
 }
 
 #[test]
 fn a_value_may_follow_its_flag() {
     let flags = good(&["-check-id", "vip-http", "--ttl", "10s"]).flags;
-    assert_eq!(flags.check_id.as_deref(), Some("vip-http"));
-    assert_eq!(flags.ttl.as_deref(), Some("10s"));
+    assert_eq!(flags.get("check-id"), Some("vip-http"));
+    assert_eq!(flags.get("ttl"), Some("10s"));
 }
 
 #[test]
@@ -150,7 +167,7 @@ fn manage_vip_with_and_without_a_value() {
         ("--manage-vip=false", "false"),
     ] {
         assert_eq!(
-            good(&[argument]).flags.manage_vip.as_deref(),
+            good(&[argument]).flags.get("manage-vip"),
             Some(value),
             "{argument}"
         );
@@ -165,22 +182,22 @@ fn manage_vip_with_and_without_a_value() {
 #[test]
 fn a_priority_may_be_negative_and_stand_apart() {
     for arguments in [&["--priority=-5"][..], &["-priority", "-5"]] {
-        let priority = good(arguments).flags.priority;
-        assert_eq!(priority.as_deref(), Some("-5"), "{arguments:?}");
+        let flags = good(arguments).flags;
+        assert_eq!(flags.get("priority"), Some("-5"), "{arguments:?}");
     }
 }
 
 #[test]
 fn preempt_with_and_without_a_value() {
     for (argument, value) in [("--preempt", "true"), ("-preempt=false", "false")] {
-        assert_eq!(good(&[argument]).flags.preempt.as_deref(), Some(value));
+        assert_eq!(good(&[argument]).flags.get("preempt"), Some(value));
     }
 }
 
 #[test]
 fn a_flag_given_twice_counts_as_last_written() {
     assert_eq!(
-        good(&["--ttl=10s", "-ttl=20s"]).flags.ttl.as_deref(),
+        good(&["--ttl=10s", "-ttl=20s"]).flags.get("ttl"),
         Some("20s")
     );
 }
@@ -199,7 +216,7 @@ fn check_config_takes_flags_before_and_after() {
             [std::path::Path::new("a")],
             "{arguments:?}"
         );
-        assert_eq!(cli.flags.ttl.as_deref(), Some("5s"), "{arguments:?}");
+        assert_eq!(cli.flags.get("ttl"), Some("5s"), "{arguments:?}");
     }
 }
 
@@ -224,9 +241,9 @@ fn a_host_may_follow_what_is_done_with_it() {
     }
     let groups = good(&["status", "web", "--json", "vip/db"]).names;
     assert_eq!(groups, ["web", "vip/db"]);
-    let flags = good(&["status", "--json", "-watch", "--trigger-key=k"]).flags;
-    assert!(flags.json && flags.watch);
-    assert_eq!(flags.trigger_key.as_deref(), Some("k"));
+    let cli = good(&["status", "--json", "-watch", "--trigger-key=k"]);
+    assert!(cli.json && cli.watch);
+    assert_eq!(cli.flags.get("trigger-key"), Some("k"));
 }
 
 #[test]
@@ -264,8 +281,8 @@ fn what_is_written_behind_the_flags_of_a_unit_is_ignored_as_in_go() {
             (None, behind.len()),
             "{behind:?}"
         );
-        assert_eq!(cli.flags.check_id.as_deref(), Some("#"));
-        assert_eq!(cli.flags.ttl, None);
+        assert_eq!(cli.flags.get("check-id"), Some("#"));
+        assert_eq!(cli.flags.get("ttl"), None);
     }
     assert_eq!(good(&UNIT).ignored, 0);
     // If these were accepted, the first would start a daemon by mistake, and the others one without
@@ -284,6 +301,7 @@ fn mistakes() {
     for (name, arguments) in [
         ("unknown_flag", &["--tll=10s"][..]),
         ("unknown_flag_one_dash", &["-tll=10s"]),
+        ("unknown_flag_before_value", &["--tll", "10s", "status"]),
         ("flag_without_value", &["--ttl"]),
         ("unknown_command", &["chek-config"]),
         ("name_without_use", &["doctor", "web1"]),
@@ -310,12 +328,49 @@ fn mistakes() {
 
 #[test]
 fn each_command_has_a_help_of_its_own() {
-    let pages = Command::value_variants().iter().map(|command| {
-        let help = typed(&[&command.name(), "--help"]).unwrap_err();
-        assert_eq!(exit_code(&help), 0);
-        help.to_string()
+    let pages = listed_commands().into_iter().map(|command| {
+        let help = help_for(&[command.get_name(), "--help"]);
+        assert_eq!(help_for(&["help", command.get_name()]), help);
+        assert_eq!(help_for(&["-h", command.get_name()]), help);
+        help
     });
     insta::assert_snapshot!(Vec::from_iter(pages).join("\n"));
+}
+
+#[test]
+fn examples_in_help_are_accepted() {
+    let root = command();
+    let pages = root
+        .get_subcommands()
+        .filter(|page| !page.is_hide_set() || page.get_name() == "options");
+    for page in pages {
+        let text = page
+            .get_after_help()
+            .unwrap()
+            .to_string()
+            .replace("\\\n", "");
+        let (_, examples) = text.split_once("Examples:\n").unwrap();
+        for example in examples.lines() {
+            let (_, call) = example.split_once("vip-elector ").unwrap();
+            let words = call.split_whitespace().take_while(|word| *word != "|");
+            good(&Vec::from_iter(words));
+        }
+    }
+}
+
+#[test]
+fn init_refuses_repeated_check_and_flags_of_daemon() {
+    for mistake in [
+        &["init", "--health-url=http://a/", "--health-url=http://b/"][..],
+        &["init", "--ttl=10s"],
+        &["--config=a.yml", "leave"],
+    ] {
+        assert_eq!(
+            exit_code(&typed(mistake).unwrap_err()),
+            EXIT_USAGE,
+            "{mistake:?}"
+        );
+    }
 }
 
 #[test]

@@ -28,7 +28,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use vip_elector::cli::{self, Cli};
-use vip_elector::config::{Config, Problems, Sources, load, load_usable};
+use vip_elector::config::{Config, Flags, Problems, Sources, load, load_usable};
 use vip_elector::status::takeover::outlook;
 
 const FILE: &str = "/etc/vip-manager.yml";
@@ -111,9 +111,9 @@ impl Host {
         self.with(load_usable)
     }
 
-    fn with<T>(&self, load: impl FnOnce(&Cli, &Sources<'_>) -> T) -> T {
+    fn with<T>(&self, load: impl FnOnce(&Flags, &Sources<'_>) -> T) -> T {
         load(
-            &self.cli(),
+            &self.cli().flags,
             &Sources {
                 environment: &|name| self.environment.get(name).cloned(),
                 read: &|path| self.files.get(path).cloned().ok_or_else(missing),

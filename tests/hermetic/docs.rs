@@ -110,28 +110,7 @@ fn every_option_has_its_line() {
     let text = page("docs/configuration.md");
     let lines = text.lines().filter(|line| line.starts_with("| `"));
     let names: String = lines.filter_map(|line| line.split(" | ").next()).collect();
-    let of_commands = [
-        "trigger-key",
-        "to",
-        "json",
-        "verbose",
-        "watch",
-        "list",
-        "check",
-        "wide",
-        "force",
-        "unless-last",
-        "daemon",
-        "open",
-        "help",
-        "version",
-    ];
-    let command = cli::command();
-    let shown = command.get_arguments().filter(|flag| !flag.is_hide_set());
-    let flags = shown
-        .filter_map(|flag| flag.get_long())
-        .filter(|flag| !of_commands.contains(flag))
-        .map(str::to_owned);
+    let flags = vip_elector::config::options::flags().map(|flag| flag.name.to_owned());
     let options = options_of_the_file();
     assert!(options.len() > 40, "{options:?}");
     let missing: Vec<_> = flags
@@ -170,7 +149,8 @@ fn every_variable_of_a_store_is_named() {
 
 #[test]
 fn the_commands_of_the_manual_are_there() {
-    let (command, setup) = (cli::command(), cli::setup_commands());
+    let mut command = cli::command();
+    command.build();
     let mut wrong = Vec::new();
     for (path, text) in pages() {
         let blocks = text.split("```").skip(1).step_by(2);
@@ -183,7 +163,9 @@ fn the_commands_of_the_manual_are_there() {
         });
         for call in calls {
             let words = call.split(['#', '|']).next().unwrap_or_default();
-            let own = setup.iter().find(|it| words.starts_with(it.get_name()));
+            let own = words
+                .split(' ')
+                .find_map(|word| command.find_subcommand(word));
             let command = own.unwrap_or(&command);
             for word in words.split_whitespace() {
                 let Some(flag) = word.strip_prefix("--") else {

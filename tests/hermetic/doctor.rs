@@ -162,7 +162,7 @@ fn who_may_not_read_the_configuration_is_told_from_who_has_none() {
             networks: &[],
             host_name: "a",
         };
-        let problems = load(&cli, &sources).unwrap_err();
+        let problems = load(&cli.flags, &sources).unwrap_err();
         assert_eq!(problems.lack_permission(), expected, "{problems}");
     }
 }

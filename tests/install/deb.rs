@@ -116,6 +116,6 @@ fn a_shell_completes(root: &Root) -> Result<(), String> {
          COMP_WORDS=(vip-elector --manage) COMP_CWORD=1
          $(complete -p vip-elector | sed \"s/.*-F //; s/ .*//\") vip-elector --manage vip-elector; echo ${COMPREPLY[*]}'",
     )?;
-    assert_eq!(completed, "--manage-vip --manager-type\n");
+    assert_eq!(completed, "--manage-vip\n");
     Ok(())
 }

@@ -8,7 +8,7 @@ use vip_store::secret::{self, TokenFileError};
 
 use super::super::credentials;
 use super::super::describe::{Lines, MASK};
-use super::super::layers::{ConfigLayers, secret_flag};
+use super::super::layers::ConfigLayers;
 use super::super::options::{
     ETCD_CA_FILE, ETCD_CERT_FILE, ETCD_ENDPOINTS, ETCD_PASSWORD, ETCD_PASSWORD_FILE, ETCD_USER,
     SSL_VERIFY, TLS_SERVER_NAME,
@@ -54,7 +54,8 @@ fn login(
     findings: &mut Findings,
     lines: &mut Lines,
 ) -> Option<SecretString> {
-    let user = secret_flag(ETCD_USER.flag, layers.flags.etcd_user.as_ref())
+    let user = layers
+        .filled_flag(&ETCD_USER)
         .or_else(|| layers.for_follower(ETCD_USER.name, findings))
         .or_else(|| layers.environment("ETCDCTL_USER"))
         .or_else(|| layers.in_files(&ETCD_USER, findings));
@@ -109,7 +110,7 @@ fn written_password(
         let (_, password) = user.value.split_once(':')?;
         (!password.is_empty()).then(|| Source::Value(user.with_value(password.to_owned())))
     };
-    let typed = secret_flag(ETCD_PASSWORD.flag, layers.flags.etcd_password.as_ref());
+    let typed = layers.other_flag(&ETCD_PASSWORD);
     let file = &ETCD_PASSWORD_FILE;
     typed
         .map(Source::Value)

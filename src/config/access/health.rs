@@ -6,9 +6,9 @@ use vip_store::renewal::Reread;
 use super::super::describe::Lines;
 use super::super::layers::ConfigLayers;
 use super::super::options::{HEALTH_CA_FILE, HEALTH_SSL_VERIFY};
+use super::super::parse::boolean;
 use super::super::probe::{Probe, ProbeTarget};
 use super::super::report::Findings;
-use super::super::resolver::boolean;
 use super::{tls, warn_without_tls};
 
 #[derive(Clone, Debug)]

@@ -19,7 +19,7 @@ use super::super::options::{
 use super::super::report::Findings;
 use super::super::{Config, Sources};
 use super::{etcd, secret_file, tls};
-use crate::cli::Flags;
+use crate::config::Flags;
 
 /// How a running daemon reads files.
 #[derive(Clone, Copy)]

@@ -18,8 +18,8 @@ use super::super::options::{
     OwnOption, SSL_VERIFY, TLS_SERVER_NAME,
 };
 use super::super::origin::{Sourced, Written};
+use super::super::parse::boolean;
 use super::super::report::{Fault, Findings};
-use super::super::resolver::boolean;
 
 /// Where one file of a client certificate may be named.
 struct Place {

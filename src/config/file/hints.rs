@@ -4,7 +4,7 @@ use vip_base::encoding::decode;
 
 use super::super::report::Fault;
 use super::super::text::{block_lines, is_command};
-use crate::cli::keepalived::instead_of;
+use crate::config::keepalived::instead_of;
 
 /// Returns the cause of the parser's error at `line` of `text`, if it is a common one. Quotes no value, which could be a secret.
 pub(super) fn for_error_at(text: &str, line: u64) -> Option<String> {

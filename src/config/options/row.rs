@@ -1,27 +1,21 @@
-//! Pure: what a row of the option table holds, and the macro that writes the rows.
+//! Pure: what a row of the option table holds, and the macros that write the rows.
 
 use super::scope::Scope;
-use crate::cli::Flags;
-use crate::config::report::Fault;
+use super::syntax::Syntax;
 
-/// An option of the `vip-elector:` mapping. `T` is what its words mean, if it takes one of a few.
-pub(in crate::config) struct OwnOption<T: 'static = ()> {
+/// An option of the `vip-elector:` mapping. `T` is its parsed value, or `()` if the code that reads
+/// the option parses the text itself.
+pub(crate) struct OwnOption<T = ()> {
     /// The key in the mapping, and the name in messages.
-    pub(in crate::config) name: &'static str,
+    pub(crate) name: &'static str,
     /// The name with two dashes before it.
     pub(in crate::config) flag: &'static str,
-    /// Returns the value of the flag; always `None` for an option that has no flag.
-    pub(in crate::config) typed: fn(&Flags) -> Option<&String>,
     pub(in crate::config) reload: Reload,
     pub(in crate::config) scope: Scope,
-    pub(super) words: &'static [&'static str],
-    /// The meaning of each word.
-    pub(super) meanings: &'static [T],
-    /// The words as a message lists them: `on or off`.
-    pub(super) listed: &'static str,
+    pub(in crate::config) syntax: Syntax<T>,
 }
 
-/// What it takes to put a new value of an option into force.
+/// What it takes to apply a new value of an option.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::config) enum Reload {
     /// A reload applies it while the elections run.
@@ -32,26 +26,51 @@ pub(in crate::config) enum Reload {
     NeedsRestart(&'static str),
 }
 
-/// The names of a flag that is no option of the mapping.
-pub(crate) struct FlagOnly {
-    pub(crate) name: &'static str,
+/// A flag, and what the help says about it.
+#[derive(Clone, Copy)]
+pub struct Flag {
+    /// The name without dashes.
+    pub name: &'static str,
     /// The name with two dashes before it.
     pub(crate) flag: &'static str,
+    /// The values that the flag accepts, if there are only a few.
+    pub words: &'static [&'static str],
+    pub(crate) section: Section,
+    /// The placeholder for the value in the help. The value of a `BOOL` flag may be left out.
+    pub(crate) value_name: &'static str,
+    /// The row's doc comment.
+    pub(super) doc: &'static str,
+    pub(super) default: fn() -> Option<String>,
 }
 
-impl<T: Copy + PartialEq> OwnOption<T> {
-    /// Returns what a word means.
-    pub(in crate::config) fn parse(&self, text: &str) -> Result<T, Fault> {
-        let mut choices = self.words.iter().zip(self.meanings);
-        let found = choices.find_map(|(word, meaning)| (*word == text).then_some(*meaning));
-        found.ok_or(Fault::NotOneOf { known: self.listed })
+/// A heading in the list of all flags, which has this order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Section {
+    Files,
+    NoFile,
+    Election,
+    Vip,
+    Health,
+    Hooks,
+    Detection,
+    Consul,
+    Etcd,
+    Tls,
+    Monitoring,
+    /// vip-manager's flags, which only a follower accepts.
+    Follower,
+}
+
+impl<T> OwnOption<T> {
+    /// Returns the option with a default that depends on other settings.
+    pub(in crate::config) fn with_default(mut self, default: T) -> Self {
+        self.syntax.default = default;
+        self
     }
 
-    /// Returns the word that means `value`.
-    pub(in crate::config) fn word(&self, value: T) -> &'static str {
-        let mut choices = self.words.iter().zip(self.meanings);
-        let found = choices.find_map(|(word, meaning)| (*meaning == value).then_some(*word));
-        found.unwrap_or_default()
+    /// Returns `value` as it is written in a file; `None` if it stands for "not set".
+    pub(in crate::config) fn show(&self, value: &T) -> Option<String> {
+        (self.syntax.show)(value)
     }
 }
 
@@ -65,80 +84,105 @@ impl Reload {
     }
 }
 
-impl FlagOnly {
-    pub(in crate::config) const fn new(flag: &'static str) -> Self {
-        let (_, name) = flag.split_at("--".len());
-        Self { name, flag }
-    }
-}
-
-/// Returns how many rows have words.
-pub(super) const fn count_choices(mut rows: &[OwnOption]) -> usize {
-    let mut count = 0;
-    while let [OwnOption { words, .. }, rest @ ..] = rows {
-        count += !words.is_empty() as usize;
-        rows = rest;
-    }
-    count
-}
-
-/// Returns the rows that have words. `N` is what [`count_choices`] returns.
-pub(super) const fn choices<const N: usize>(
-    mut rows: &[OwnOption],
-) -> [(&'static str, &'static [&'static str]); N] {
-    let mut choices: [(&str, &[&str]); N] = [("", &[]); N];
-    let mut count = 0;
-    while let [OwnOption { name, words, .. }, rest @ ..] = rows {
-        if !words.is_empty() {
-            choices[count] = (name, words);
-            count += 1;
+impl Flag {
+    /// Returns the help text, followed by the row's default unless the text explains it.
+    pub(crate) fn help(&self) -> String {
+        let text = self.doc.trim();
+        match (self.default)() {
+            Some(default) if default != "false" && !text.contains("[default: ") => {
+                format!("{text} [default: {default}]")
+            }
+            Some(_) | None => text.to_owned(),
         }
-        rows = rest;
     }
-    choices
 }
 
-/// Defines a constant for each row, and the lists `OWN_OPTIONS` and `ROWS` of all rows.
+impl Section {
+    pub(crate) const fn heading(self) -> &'static str {
+        match self {
+            Self::Files => "Configuration files",
+            Self::NoFile => "Instead of a file",
+            Self::Election => "Election",
+            Self::Vip => "Virtual IP",
+            Self::Health => "Health",
+            Self::Hooks => "Hooks",
+            Self::Detection => "Failure detection",
+            Self::Consul => "Consul",
+            Self::Etcd => "etcd",
+            Self::Tls => "Consul and etcd",
+            Self::Monitoring => "Monitoring and logging",
+            Self::Follower => "Following Patroni",
+        }
+    }
+}
+
+/// Defines a constant for each option, and the lists `OWN_OPTIONS`, `ROWS` and `OPTION_FLAGS`.
 macro_rules! option_table {
     ($(
-        $constant:ident = $name:literal $(in $($field:ident).+)?, $reload:expr, $scope:expr
-        $(, $type:ty { $($word:literal => $meaning:expr),+ })?;
+        $(#[doc = $doc:literal])*
+        $constant:ident $(: $type:ty)? = $name:literal $(in $section:ident($value_name:literal))?,
+        $reload:expr, $scope:expr $(, $syntax:expr)?;
     )*) => {
-        $(pub(super) const $constant: OwnOption$(<$type>)? = OwnOption {
-            name: $name,
-            flag: concat!("--", $name),
-            typed: typed_by!($($($field).+)?),
-            reload: $reload,
-            scope: $scope,
-            words: &[$($($word),+)?],
-            meanings: &[$($($meaning),+)?],
-            listed: list_words!($($($word),+)?),
-        };)*
+        $(
+            pub(crate) const $constant: OwnOption$(<$type>)? = OwnOption {
+                name: $name,
+                flag: concat!("--", $name),
+                reload: $reload,
+                scope: $scope,
+                syntax: option_table!(@syntax $($syntax)?),
+            };
+        )*
 
         /// The keys that are allowed in the `vip-elector:` mapping.
         pub(super) const OWN_OPTIONS: &[&str] = &[$($name),*];
 
-        /// All rows, without the meanings of their words, because those differ in type.
+        /// All options, without their syntax, which differs in type.
         pub(super) const ROWS: &[OwnOption] = &[$({
-            let OwnOption { name, flag, typed, reload, scope, words, listed, .. } = $constant;
-            OwnOption { name, flag, typed, reload, scope, words, listed, meanings: &[] }
+            let OwnOption { name, flag, reload, scope, .. } = $constant;
+            OwnOption { name, flag, reload, scope, syntax: TEXT }
         }),*];
+
+        /// The flag of each option; `None` for an option that only a file can set.
+        const OPTION_FLAGS: &[Option<Flag>] = &[$(
+            option_table!(@flag $constant, concat!($($doc),*) $(, $section, $value_name)?)
+        ),*];
+    };
+    (@syntax) => { TEXT };
+    (@syntax $syntax:expr) => { $syntax };
+    (@flag $constant:ident, $doc:expr) => { None };
+    (@flag $constant:ident, $doc:expr, $section:ident, $value_name:literal) => {
+        Some(Flag {
+            name: $constant.name,
+            flag: $constant.flag,
+            words: $constant.syntax.words,
+            section: Section::$section,
+            value_name: $value_name,
+            doc: $doc,
+            default: || $constant.show(&$constant.syntax.default),
+        })
     };
 }
 
-macro_rules! typed_by {
-    () => {
-        |_| None
-    };
-    ($($field:ident).+) => {
-        |flags| flags.$($field).+.as_ref()
+/// Defines a constant for each flag, and the list `OTHER_FLAGS`.
+macro_rules! flag_table {
+    ($(
+        $(#[doc = $doc:literal])+
+        $constant:ident = $name:literal in $section:ident($value_name:literal);
+    )*) => {
+        $(
+            pub(crate) const $constant: Flag = Flag {
+                name: $name,
+                flag: concat!("--", $name),
+                words: &[],
+                section: Section::$section,
+                value_name: $value_name,
+                doc: concat!($($doc),+),
+                default: || None,
+            };
+        )*
+
+        const OTHER_FLAGS: &[Flag] = &[$($constant),*];
     };
 }
 
-macro_rules! list_words {
-    () => { "" };
-    ($one:literal, $last:literal) => { concat!($one, " or ", $last) };
-    ($one:literal, $($more:literal),+) => { concat!($one, ", ", list_words!($($more),+)) };
-}
-
-pub(super) use {list_words, option_table, typed_by};
+pub(super) use {flag_table, option_table};

@@ -1,10 +1,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use super::row::Reload;
 use super::*;
-use crate::cli;
-use crate::config::{Config, Sources, load};
+use crate::config::{Config, Flags, Sources, load};
 
 /// Texts of which each option that a reload cannot change takes at least two.
 const VALUES: [&str; 15] = [
@@ -36,7 +34,8 @@ fn with(name: &str, value: &str) -> Option<Config> {
     let file = format!(
         "{{dcs-type: consul, trigger-key: k, ip: 192.0.2.10, netmask: 24, interface: eth0, vip-elector: {own:?}}}"
     );
-    let arguments = ["vip-elector", VIP_MANAGER_CONFIG.flag, "/a.yml"];
+    let mut flags = Flags::default();
+    flags.vip_manager_config.push("/a.yml".into());
     let sources = Sources {
         environment: &|_| None,
         read: &|path| match path == Path::new("/a.yml") {
@@ -48,14 +47,16 @@ fn with(name: &str, value: &str) -> Option<Config> {
         networks: &[],
         host_name: "web1",
     };
-    load(&cli::parse(arguments.map(Into::into)).unwrap(), &sources).ok()
+    load(&flags, &sources).ok()
 }
 
-/// `change.rs` compares the fields by hand, and could leave one out.
+/// `change.rs` compares a group's fields and some others one by one, and could leave one out.
 #[test]
 fn a_reload_does_with_each_option_what_its_row_says() {
     for row in ROWS {
-        let (name, words, reload) = (row.name, row.words, row.reload);
+        let (name, reload) = (row.name, row.reload);
+        let flag = flags().find(|flag| flag.name == name);
+        let words = flag.map_or(&[][..], |flag| flag.words);
         let values = words.iter().chain(&VALUES);
         let mut valid = values.filter_map(|value| with(name, value));
         let (Some(before), Some(after)) = (valid.next(), valid.next()) else {
@@ -76,9 +77,20 @@ fn a_reload_does_with_each_option_what_its_row_says() {
 #[test]
 fn a_value_is_named_by_the_word_of_its_row() {
     fn same<T: Copy>(option: &OwnOption<T>, name: fn(T) -> &'static str) {
-        let names: Vec<_> = option.meanings.iter().copied().map(name).collect();
-        assert_eq!(names, option.words);
+        for word in option.syntax.words {
+            assert_eq!((option.syntax.parse)(word).ok().map(name), Some(*word));
+        }
     }
     same(&CHECK_MODE, CheckMode::name);
     same(&KERNEL_LEASE, KernelLease::name);
+}
+
+#[test]
+fn every_default_is_accepted_as_the_help_prints_it() {
+    let defaults = flags().filter_map(|flag| Some((flag.name, (flag.default)()?)));
+    let defaults = Vec::from_iter(defaults);
+    assert!(defaults.len() > 25, "{defaults:?}");
+    for (name, default) in defaults {
+        assert!(with(name, &default).is_some(), "{name}: {default}");
+    }
 }

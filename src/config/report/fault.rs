@@ -7,8 +7,8 @@ use vip_store::secret::TokenFileError;
 
 use super::super::duration::{self, Go};
 use super::super::origin::Origin;
-use crate::cli::keepalived::instead_of;
-use crate::cli::similar::similar;
+use crate::config::keepalived::instead_of;
+use crate::config::similar::similar;
 
 /// What is wrong with a value, and how to correct it.
 #[derive(Debug, Error)]

@@ -14,6 +14,7 @@ use super::control::Control;
 use super::in_force;
 use super::settings::Settings;
 use crate::cli::Cli;
+use crate::config::options::MANAGE_VIP;
 use crate::config::{self, Config, Problems, Sources, Texts};
 use crate::operate::text::one_line;
 use crate::runtime::control::FILES;
@@ -48,9 +49,9 @@ pub(crate) fn configuration_in_force(
             // Another user could have forged the files, so neither our rights nor our variables count.
             let settings = Settings::of_process(control.pid, typed, &cli)?;
             let named = std::mem::replace(&mut cli.flags, settings.cli.flags.clone());
+            cli.flags.set(MANAGE_VIP.name, named.get(MANAGE_VIP.name));
             cli.flags.vip_manager_config = named.vip_manager_config;
             cli.flags.config_dir = named.config_dir;
-            cli.flags.manage_vip = named.manage_vip;
             files.load(&settings, &cli, sources)?
         };
         let _ = writeln!(io::stderr(), "vip-elector: {said}");
@@ -116,7 +117,7 @@ impl DaemonFiles {
             ..*sources
         };
         settings
-            .reading(|| config::load_active(cli, &sources))
+            .reading(|| config::load_active(&cli.flags, &sources))
             .ok()?
             .ok()
     }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use vip_store::access::Endpoint;
 
 use crate::cli::{self, FOLLOWER_FILES};
+use crate::config::options::{DCS_TYPE, MANAGE_VIP};
 use crate::config::{Config, list_directory};
 use crate::operate::text::sentence;
 use crate::private_etcd::Look;
@@ -178,9 +179,9 @@ fn check(about: &Unit) -> Option<String> {
         .map(|path| file(path.display()));
     let folder = flags.config_dir.iter();
     let folder = folder.map(|path| format!(" --config-dir={}", path.display()));
-    let manages = flags.manage_vip.iter();
+    let manages = flags.get(MANAGE_VIP.name).into_iter();
     let manages = manages.map(|value| format!(" --manage-vip={value}"));
-    let store = flags.dcs_type.iter();
+    let store = flags.get(DCS_TYPE.name).into_iter();
     let store = store.map(|value| format!(" --dcs-type={value}"));
     let flags: String = files.chain(folder).chain(manages).chain(store).collect();
     (!flags.is_empty()).then(|| format!("vip-elector check-config{flags}"))

@@ -25,6 +25,7 @@ use super::control::directories;
 use super::daemons::{RunningDaemon, running};
 use super::service::{installed_files, stopped_units, why_none_runs};
 use crate::cli::{self, Cli, Command};
+use crate::config::options::TRIGGER_KEY;
 use crate::config::process_environment;
 use crate::operate::pick;
 use crate::operate::text::one_line;
@@ -108,7 +109,7 @@ impl Settings {
     /// When a daemon runs whose settings this user may not use, or several do.
     pub(crate) fn of(typed: &[OsString], cli: Cli) -> Result<Self, SettingsError> {
         match names_a_group(&cli) {
-            true if cli.flags.daemon.is_some() => return Err(SettingsError::NotNeeded),
+            true if cli.daemon.is_some() => return Err(SettingsError::NotNeeded),
             true => return Ok(Self { cli, daemon: None }),
             false => {}
         }
@@ -232,7 +233,11 @@ pub(crate) fn not_root(cli: &Cli) -> SettingsError {
         let why = "this root may not see how vip-elector was started, as in a container";
         return SettingsError::NoneRuns(why.to_owned(), String::new());
     }
-    let command = cli.command.map(Command::name).into_iter();
+    let command = cli
+        .command
+        .map(Command::name)
+        .map(str::to_owned)
+        .into_iter();
     let words = Vec::from_iter(command.chain(cli.names.iter().map(|name| one_line(name))));
     SettingsError::NotRoot {
         command: words.join(" "),
@@ -252,12 +257,12 @@ pub(crate) fn names_a_group(cli: &Cli) -> bool {
         .any(is_named);
     has_file
         || cli.follows()
-        || flags.trigger_key.is_some()
-        || flags.daemon.is_none() && ["VIP_TRIGGER_KEY", "VIP_KEY"].into_iter().any(is_set)
+        || flags.get(TRIGGER_KEY.name).is_some()
+        || cli.daemon.is_none() && ["VIP_TRIGGER_KEY", "VIP_KEY"].into_iter().any(is_set)
 }
 
 fn is_about_host(cli: &Cli) -> bool {
-    !names_a_group(cli) && cli.flags.daemon.is_none() && cli.groups().is_empty()
+    !names_a_group(cli) && cli.daemon.is_none() && cli.groups().is_empty()
 }
 
 /// Returns a reason for each enabled service that does not run, if the command is about the whole host; `None` if systemd does not answer.
@@ -273,7 +278,7 @@ pub(crate) fn choose(
     found: Vec<RunningDaemon>,
     cli: &Cli,
 ) -> Result<Option<RunningDaemon>, SettingsError> {
-    let named: Vec<String> = match (&cli.flags.daemon, cli.command) {
+    let named: Vec<String> = match (&cli.daemon, cli.command) {
         (Some(group), _) => vec![group.clone()],
         (None, _) if found.len() < 2 => return Ok(found.into_iter().next()),
         (None, _) => cli.groups().to_vec(),
@@ -342,8 +347,8 @@ impl Startup {
         }
         let mut cli = cli::parse(all.into_iter().chain(typed.iter().skip(1).cloned())).ok()?;
         // A typed flag overrides the daemon's on purpose, which does not count as a repetition.
-        let typed = cli::parse(typed.iter().cloned()).map(|it| it.flags.check_values);
-        cli.flags.check_values.extend(typed.unwrap_or_default());
+        let typed = cli::parse(typed.iter().cloned()).map(|typed| typed.flags);
+        cli.flags.override_with(typed.unwrap_or_default());
         let files = cli
             .flags
             .vip_manager_config
@@ -409,14 +414,14 @@ mod tests {
         assert_eq!(cli.command, Some(Command::Status));
         assert_eq!(cli.names, ["web"]);
         assert_eq!(cli.flags.vip_manager_config, [Path::new("/srv/vip.yml")]);
-        assert_eq!(cli.flags.ttl.as_deref(), Some("30s"));
-        assert_eq!(cli.flags.check_id.as_deref(), Some(""));
+        assert_eq!(cli.flags.get("ttl"), Some("30s"));
+        assert_eq!(cli.flags.get("check-id"), Some(""));
 
         let without_file =
             b"vip-elector\0--ip=192.0.2.10/24\0--interface=eth0\0--trigger-key=web\0";
         let daemon = self::startup(without_file);
         let chosen = daemon.with(&typed(&["vip-elector", "status", "--daemon=web"]));
-        assert_eq!(chosen.unwrap().flags.trigger_key.as_deref(), Some("web"));
+        assert_eq!(chosen.unwrap().flags.get("trigger-key"), Some("web"));
     }
 
     #[test]

@@ -308,7 +308,11 @@ fn config(groups: usize) -> Config {
     };
     let files = (0..groups).map(|number| format!("--vip-manager-config=/{number}.yml"));
     let typed = ["vip-elector".to_owned()].into_iter().chain(files);
-    config::load(&crate::cli::parse(typed.map(Into::into)).unwrap(), &sources).unwrap()
+    config::load(
+        &crate::cli::parse(typed.map(Into::into)).unwrap().flags,
+        &sources,
+    )
+    .unwrap()
 }
 
 /// Returns whether the command has succeeded, for how many seconds it has run, and how often it has read.

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use std::rc::Rc;
 
 use super::notes::{Difference, Note};
-use crate::cli::keepalived::advice;
+use crate::config::keepalived::advice;
 
 /// How those directives begin that only concern VRRP or keepalived itself, or do nothing unless another one uses them.
 const HARMLESS: &str = "accept advert_int auth debug enable_script_security garp_ global_tracking gna_ init_fail lvs_id \

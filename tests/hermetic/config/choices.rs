@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use vip_elector::cli::command;
-use vip_elector::config::CHOICES;
+use vip_elector::cli::daemon_flags;
+use vip_elector::config::options;
 
 use super::Host;
 
@@ -20,17 +20,16 @@ fn taken(option: &str) -> Option<BTreeSet<String>> {
 #[test]
 fn every_option_with_a_few_words_has_them_in_the_completions() {
     let mut seen = 0;
-    for flag in command().get_arguments() {
+    for flag in daemon_flags() {
         let is_switch = |names: &[clap::builder::Str]| names.iter().any(|name| name == "BOOL");
-        // Those of commands are no options of the daemon, and a file has the others itself.
-        let others = ["Operation", "Instead of a file", "Following Patroni"].map(Some);
+        // The values of these flags are not checked against a row.
+        let others = ["Configuration files", "Instead of a file"].map(Some);
         let is_option = !others.contains(&flag.get_help_heading());
-        let is_option = is_option && flag.get_action().takes_values();
         let Some(long) = flag.get_long().filter(|_| is_option) else {
             continue;
         };
-        let offered = CHOICES.iter().find(|(option, _)| *option == long);
-        let offered = offered.map(|(_, words)| words.iter().map(ToString::to_string).collect());
+        let offered = options::flags().find(|row| row.name == long && !row.words.is_empty());
+        let offered = offered.map(|row| row.words.iter().map(ToString::to_string).collect());
         let taken = taken(long);
         if flag.get_value_names().is_some_and(is_switch) {
             let both = ["false", "true"].map(str::to_owned);
@@ -40,7 +39,8 @@ fn every_option_with_a_few_words_has_them_in_the_completions() {
         assert_eq!(offered, taken, "--{long}");
         seen += usize::from(taken.is_some());
     }
-    assert_eq!(seen, CHOICES.len());
+    let choices = options::flags().filter(|row| !row.words.is_empty());
+    assert_eq!(seen, choices.count());
 }
 
 #[test]

@@ -264,7 +264,7 @@ fn real_files_are_read() {
             .map(Into::into),
     );
     let config = load(
-        &cli.expect("the flags are right"),
+        &cli.expect("the flags are right").flags,
         &Sources {
             environment: &|name| match name {
                 "CONSUL_HTTP_TOKEN_FILE" => Some(at("token")),

@@ -356,8 +356,16 @@ fn programs(arguments: &Arguments) -> anyhow::Result<Programs> {
         Some(path) => std::path::absolute(path)?,
         None => compile::daemon(Profile::Release)?,
     };
-    let help = Command::new(&daemon).arg("--help").output();
-    let help = help.with_context(|| format!("cannot run {}", daemon.display()))?;
+    // Up to 0.8, `--help` listed all flags.
+    let mut help = Vec::new();
+    for arguments in [&["help", "options"][..], &["--help"]] {
+        let output = Command::new(&daemon).args(arguments).output();
+        help.extend(
+            output
+                .with_context(|| format!("cannot run {}", daemon.display()))?
+                .stdout,
+        );
+    }
     let wanted = |stack| stacks(arguments).contains(&stack);
     let unwanted = || Err("not asked for".to_owned());
     let other = arguments.with.as_ref().map(|path| {
@@ -369,7 +377,7 @@ fn programs(arguments: &Arguments) -> anyhow::Result<Programs> {
         light: arguments.light,
         daemon,
         other: other.transpose()?,
-        help: String::from_utf8_lossy(&help.stdout).into_owned(),
+        help: String::from_utf8_lossy(&help).into_owned(),
         keepalived: if arguments.init || wanted(Stack::Keepalived) || wanted(Stack::KeepalivedFast)
         {
             parts::keepalived().map_err(|error| chain(&error))

@@ -48,7 +48,7 @@ pub(super) struct Programs {
     pub(super) daemon: PathBuf,
     /// The daemon of another version, if one was named.
     pub(super) other: Option<PathBuf>,
-    /// The output of the daemon's `--help`, which shows the flags that it knows.
+    /// The daemon's help, which shows the flags that it knows.
     pub(super) help: String,
     /// The path of keepalived, or why there is none.
     pub(super) keepalived: Result<PathBuf, String>,

@@ -1,23 +1,5 @@
 //! Pure: what to write in place of a directive of keepalived's. The option with the most similar name may mean the opposite.
 
-use clap::error::{ContextKind, ContextValue, ErrorKind};
-
-/// Puts the advice in place of clap's tips, if the flag that is not known is a directive.
-pub(super) fn with_advice(mut error: clap::Error) -> clap::Error {
-    if error.kind() == ErrorKind::UnknownArgument
-        && let Some(ContextValue::String(flag)) = error.get(ContextKind::InvalidArg)
-        && let Some(instead) = instead_of(flag.trim_start_matches('-'))
-    {
-        let tip = format!("that is a directive of keepalived's; {instead}");
-        error.remove(ContextKind::SuggestedArg);
-        error.insert(
-            ContextKind::Suggested,
-            ContextValue::StyledStrs(vec![tip.into()]),
-        );
-    }
-    error
-}
-
 /// Returns the advice for `word`, if that is a common directive.
 pub(crate) fn instead_of(word: &str) -> Option<&'static str> {
     advice(word).map(|advice| advice.instead)

@@ -1,7 +1,7 @@
 //! Pure: finds the known word that somebody probably meant.
 
 /// Returns the known word that is most like `typed`; `None` if none is much like it.
-pub(crate) fn similar<'a>(
+pub(super) fn similar<'a>(
     typed: &str,
     known: impl IntoIterator<Item = &'a str>,
 ) -> Option<&'a str> {

@@ -1,0 +1,73 @@
+//! Pure: finds combinations of flags and names that make no sense, and that clap cannot describe.
+
+use super::{Cli, Command};
+use crate::config::options::{INTERFACE, IP, TRIGGER_KEY, follower_flags};
+
+const RELOAD: &str =
+    "reload is for a daemon that runs; to choose one, name either its process id or --daemon=GROUP";
+
+/// Returns the message for the first such combination.
+pub(super) fn find(cli: &Cli) -> Option<String> {
+    if cli.marked().is_some() && (cli.marked_address().is_none() || !cli.names.is_empty()) {
+        return Some("--ip takes one address here, such as 192.0.2.10, and no host".to_owned());
+    }
+    let has_ip = cli.flags.get(IP.name).is_some();
+    if cli.command == Some(Command::Retire) && cli.names.is_empty() && !has_ip {
+        return Some("name the host that is gone: vip-elector retire HOST".to_owned());
+    }
+    match cli.follows() {
+        true => of_follower(cli).map(str::to_owned),
+        false => of_elector(cli),
+    }
+}
+
+fn of_follower(cli: &Cli) -> Option<&'static str> {
+    let flags = &cli.flags;
+    if cli.command.is_none() {
+        return Some("to follow Patroni, write `vip-elector follow --config FILE`");
+    }
+    if cli.command == Some(Command::Reload) {
+        return Some(RELOAD);
+    }
+    let has_other_files = !flags.vip_manager_config.is_empty() || flags.config_dir.is_some();
+    (has_other_files || flags.config.len() > 1)
+        .then_some("a follower has one file: name it with --config, and run a process for each")
+}
+
+fn of_elector(cli: &Cli) -> Option<String> {
+    let flags = &cli.flags;
+    let has = |name| flags.get(name).is_some();
+    if flags.verbose && cli.command != Some(Command::Doctor) {
+        return Some("--verbose belongs to doctor and follow".to_owned());
+    }
+    if let Some(flag) = follower_flags().find(|flag| has(flag.name)) {
+        return Some(format!("{} belongs to `vip-elector follow`", flag.flag));
+    }
+    let has_files = !flags.vip_manager_config.is_empty() || flags.config_dir.is_some();
+    if cli.command == Some(Command::Reload) {
+        let is_process = cli.process().is_some() && cli.daemon.is_none();
+        if has_files || has(TRIGGER_KEY.name) || !(cli.names.is_empty() || is_process) {
+            return Some(RELOAD.to_owned());
+        }
+    }
+    let of_group = [
+        (TRIGGER_KEY.flag, has(TRIGGER_KEY.name)),
+        (IP.flag, has(IP.name) && cli.marked().is_none()),
+        (INTERFACE.flag, has(INTERFACE.name)),
+    ];
+    let given = Vec::from_iter(of_group.iter().filter(|(_, is_given)| *is_given));
+    if has_files && let Some((flag, _)) = given.first() {
+        return Some(format!(
+            "{flag} is for where there is no configuration file"
+        ));
+    }
+    let key_suffices =
+        has(TRIGGER_KEY.name) && cli.command.is_some_and(Command::works_with_key_alone);
+    if (1..of_group.len()).contains(&given.len()) && !key_suffices {
+        let why = "to hold an address without a configuration file, name --ip, --interface and --trigger-key";
+        return Some(why.to_owned());
+    }
+    // A daemon may have been started with --ip, and its flags stand before those of a command.
+    (cli.daemon.is_some() && has(TRIGGER_KEY.name) && !has(IP.name))
+        .then(|| "--daemon and --trigger-key exclude each other".to_owned())
+}

@@ -1,0 +1,116 @@
+//! Pure: the top-level clap command, which is also the elector's daemon, and its help.
+
+use clap::Subcommand;
+use clap::builder::Styles;
+
+use super::command::{Command, follower, verbose};
+use super::flags::{add_hidden, argument, daemon_flags};
+use super::setup::Setup;
+use crate::config::options::{self, CONFIG, CONFIG_DIR, HEALTH_PORT, HEALTH_UNIT, MANAGE_VIP};
+
+/// clap's subcommand that prints the help of another one.
+pub(super) const HELP: &str = "help";
+
+/// The topic that lists all flags of the daemon: `vip-elector help options`.
+pub(super) const OPTIONS: &str = "options";
+
+/// The commands as `--help` lists them.
+const GROUPS: [(&str, &[&str]); 4] = [
+    ("Inspect:", &["status", "history", "doctor", "check-config"]),
+    (
+        "Operate:",
+        &[
+            "switchover",
+            "failover",
+            "drain",
+            "resume",
+            "retire",
+            "rebalance",
+            "reload",
+        ],
+    ),
+    (
+        "Set up:",
+        &["init", "join", "leave", "import", "acl-policy"],
+    ),
+    ("Run beside Patroni:", &["follow"]),
+];
+
+/// The daemon's flags that `--help` lists.
+const COMMON: [&str; 5] = [
+    CONFIG.name,
+    CONFIG_DIR.name,
+    MANAGE_VIP.name,
+    HEALTH_UNIT.name,
+    HEALTH_PORT.name,
+];
+
+const USAGE: &str = "\
+vip-elector [OPTIONS]          run the daemon
+       vip-elector COMMAND [OPTIONS]";
+
+const MORE: &str = "\
+More help:
+  vip-elector help COMMAND  a command's flags and examples
+  vip-elector help options  all flags of the daemon
+  man vip-elector           the manual page";
+
+const OPTIONS_END: &str = "\
+Durations look like 10s, 1m30s, 1.5s or 250ms. One dash (-check-id=web) works as well as two.
+
+Flags override the environment, which overrides the file; but CONSUL_HTTP_ADDR and
+ETCDCTL_ENDPOINTS apply only if the file has no endpoint. The daemon reads Consul's CONSUL_*
+variables, etcd's ETCDCTL_* variables, and vip-manager's VIP_* variables; see man vip-elector.
+
+Examples:
+  vip-elector --config=/etc/vip-elector/vip.yml --manage-vip --health-unit=haproxy
+  vip-elector --vip-manager-config=/etc/vip-manager.yml --check-id=vip-http
+  vip-elector --dcs-type=etcd --ip=192.0.2.10/24 --interface=eth0 --trigger-key=/vip/web";
+
+/// Returns the definition of the whole command line. Flags that a help page hides are added only
+/// when clap builds that command.
+pub fn command() -> clap::Command {
+    let root = clap::Command::new("vip-elector").subcommands(Command::ALL.map(Command::definition));
+    let root = Setup::augment_subcommands(root).subcommand(options_topic());
+    let common = options::flags().filter(|flag| COMMON.contains(&flag.name));
+    let template = template(&root);
+    root.bin_name("vip-elector")
+        .version(env!("CARGO_PKG_VERSION"))
+        .about("Decides through Consul or etcd which host holds a virtual IP (VIP), and moves it there")
+        .long_about(None)
+        .override_usage(USAGE)
+        .help_template(template)
+        .max_term_width(100)
+        .args(common.map(argument))
+        .defer(|root| {
+            // `conflicts.rs` says where a follower's flags belong.
+            add_hidden(root, options::flags().map(argument).chain([follower(), verbose()]))
+        })
+}
+
+fn options_topic() -> clap::Command {
+    clap::Command::new(OPTIONS)
+        .hide(true)
+        .about("All flags of the daemon. Most can also be set below `vip-elector:` in the file")
+        .override_usage("vip-elector [OPTIONS]")
+        .after_help(OPTIONS_END)
+        .disable_help_flag(true)
+        .defer(|topic| topic.args(daemon_flags()))
+}
+
+/// Returns the layout of `--help`. clap cannot list subcommands under several headings.
+fn template(root: &clap::Command) -> String {
+    let (header, literal) = (
+        *Styles::styled().get_header(),
+        *Styles::styled().get_literal(),
+    );
+    let mut text = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
+    for (heading, names) in GROUPS {
+        text += &format!("\n{header}{heading}{header:#}\n");
+        for command in names.iter().filter_map(|name| root.find_subcommand(name)) {
+            let (name, about) = (command.get_name(), command.get_about().unwrap_or_default());
+            text += &format!("  {literal}{name:12}{literal:#}  {about}\n");
+        }
+    }
+    text + &format!("\n{header}Common options of the daemon:{header:#}\n{{options}}\n\n{MORE}")
+}

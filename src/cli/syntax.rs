@@ -1,0 +1,81 @@
+//! Pure: prepares the arguments for clap, which knows neither the syntax of Go's flag package nor
+//! flags that stand before their subcommand.
+
+use std::ffi::OsString;
+
+use super::command::Command;
+use super::root;
+use crate::config::options;
+
+/// The similarity above which clap suggests a command for a mistyped word.
+const SIMILAR: f64 = 0.7;
+
+/// Rewrites Go's syntax: a long name after one dash, and a value for a switch. No short flag of ours
+/// has more than one letter, so a second dash is never wrong. What follows `--` is left alone.
+pub(super) fn with_two_dashes(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
+    let mut only_values = false;
+    let mut taken = Vec::new();
+    for argument in arguments {
+        only_values |= argument == "--";
+        let argument = match argument.to_str() {
+            Some(text) if !only_values && is_long_after_one_dash(text) => format!("-{text}").into(),
+            Some(_) | None => argument,
+        };
+        match argument.to_str().filter(|_| !only_values) {
+            Some("--version=true") => taken.push("--version".into()),
+            Some("--verbose=true") => taken.push("--verbose".into()),
+            Some("--version=false" | "--verbose=false") => {}
+            Some(_) | None => taken.push(argument),
+        }
+    }
+    taken
+}
+
+/// Returns the position of the first argument that is neither a flag nor a flag's value.
+pub(super) fn first_word(arguments: &[OsString]) -> Option<usize> {
+    let mut rest = arguments.iter().enumerate().skip(1);
+    while let Some((position, argument)) = rest.next() {
+        match argument.as_encoded_bytes() {
+            b"--" => return rest.next().map(|(position, _)| position),
+            [b'-', b'-', name @ ..] if takes_value(name) => _ = rest.next(),
+            [b'-', _, ..] => {}
+            _ => return Some(position),
+        }
+    }
+    None
+}
+
+pub(super) fn is_command(word: &str) -> bool {
+    word == root::HELP || root::command().find_subcommand(word).is_some()
+}
+
+/// Returns whether `word` is probably a mistyped command, which must not start a daemon.
+pub(super) fn resembles_command(word: &str) -> bool {
+    let is_similar = |command: &Command| strsim::jaro(command.name(), word) > SIMILAR;
+    Command::ALL.iter().any(is_similar)
+}
+
+/// Returns whether the flag with this name takes the next argument as its value.
+fn takes_value(name: &[u8]) -> bool {
+    let has_name = |argument: &clap::Arg| argument.get_long().map(str::as_bytes) == Some(name);
+    match options::flags().find(|flag| flag.name.as_bytes() == name) {
+        Some(flag) => flag.value_name != "BOOL",
+        None if name.contains(&b'=') => false,
+        None => Command::ALL.iter().any(|command| {
+            let definition = command.definition();
+            let found = definition
+                .get_arguments()
+                .find(|argument| has_name(argument));
+            found.is_some_and(|argument| argument.get_action().takes_values())
+        }),
+    }
+}
+
+fn is_long_after_one_dash(text: &str) -> bool {
+    let mut letters = text.chars();
+    letters.next() == Some('-')
+        && letters
+            .next()
+            .is_some_and(|first| first.is_ascii_alphabetic())
+        && letters.next().is_some_and(|second| second != '=')
+}

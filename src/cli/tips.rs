@@ -1,0 +1,41 @@
+//! Pure: better tips than clap's for an unknown flag.
+
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+
+use super::command::Command;
+use crate::config::keepalived::instead_of;
+use crate::config::options;
+
+/// Replaces clap's tips if the unknown flag belongs to other commands, or is a directive of
+/// keepalived. clap would suggest the most similar flag, which may mean the opposite.
+pub(super) fn improve(mut error: clap::Error) -> clap::Error {
+    if error.kind() == ErrorKind::UnknownArgument
+        && let Some(ContextValue::String(flag)) = error.get(ContextKind::InvalidArg)
+        && let Some(tip) = flag.strip_prefix("--").and_then(tip)
+    {
+        error.remove(ContextKind::SuggestedArg);
+        let tips = ContextValue::StyledStrs(vec![tip.into()]);
+        error.insert(ContextKind::Suggested, tips);
+    }
+    error
+}
+
+fn tip(name: &str) -> Option<String> {
+    // The daemon has these too, so a list of commands would mislead.
+    if options::flags().any(|flag| flag.name == name) {
+        return None;
+    }
+    let has_flag = |command: &Command| {
+        let definition = command.definition();
+        let mut flags = definition.get_arguments();
+        flags.any(|flag| flag.get_long() == Some(name))
+    };
+    let owners = Vec::from_iter(Command::ALL.into_iter().filter(has_flag).map(Command::name));
+    match owners.is_empty() {
+        true => Some(format!(
+            "that is a directive of keepalived's; {}",
+            instead_of(name)?
+        )),
+        false => Some(format!("--{name} belongs to {}", owners.join(", "))),
+    }
+}

@@ -1,0 +1,57 @@
+//! Pure: the flags that configure the daemon, as they were typed.
+//!
+//! Values stay text here, so that a wrong duration and a wrong file are reported together.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use secrecy::{ExposeSecret, SecretString};
+
+/// The configuration flags of one command line.
+#[derive(Clone, Debug, Default)]
+pub struct Flags {
+    /// A follower's file (`--config`).
+    pub(crate) config: Vec<PathBuf>,
+    /// An elector's files, one for each group (`--config` or `--vip-manager-config`).
+    pub vip_manager_config: Vec<PathBuf>,
+    /// A directory with further files of an elector.
+    pub config_dir: Option<PathBuf>,
+    /// Whether the flags and files are a follower's.
+    pub follow: bool,
+    /// Whether `--verbose` was given, which makes a follower log more.
+    pub verbose: bool,
+    /// All values of every other flag, in order, by the flag's name without dashes. Some are
+    /// secrets, so `Debug` shows none of them.
+    values: BTreeMap<&'static str, Vec<SecretString>>,
+}
+
+impl Flags {
+    /// Returns the value of the flag `name`. If the flag was repeated, the last value applies.
+    pub fn get(&self, name: &str) -> Option<&str> {
+        self.all(name).next_back()
+    }
+
+    /// Returns every value of the flag `name`, in order.
+    pub(crate) fn all(&self, name: &str) -> impl DoubleEndedIterator<Item = &str> {
+        let values = self.values.get(name).into_iter().flatten();
+        values.map(ExposeSecret::expose_secret)
+    }
+
+    /// Replaces all values of the flag `name`. No values means that the flag was not given.
+    pub(crate) fn set<'a>(
+        &mut self,
+        name: &'static str,
+        values: impl IntoIterator<Item = &'a str>,
+    ) {
+        let values = Vec::from_iter(values.into_iter().map(SecretString::from));
+        match values.is_empty() {
+            true => self.values.remove(name),
+            false => self.values.insert(name, values),
+        };
+    }
+
+    /// Replaces the values of each flag that `other` has. The files stay as they are.
+    pub(crate) fn override_with(&mut self, other: Self) {
+        self.values.extend(other.values);
+    }
+}

@@ -1,0 +1,80 @@
+//! Pure: the kinds of values that the rows of the option table take.
+
+use crate::config::parse::boolean;
+use crate::config::report::Fault;
+
+/// An option's default, and how its value is parsed and printed.
+pub(in crate::config) struct Syntax<T> {
+    pub(in crate::config) default: T,
+    pub(in crate::config) parse: fn(&str) -> Result<T, Fault>,
+    /// Returns `None` for the value that stands for "not set".
+    pub(super) show: fn(&T) -> Option<String>,
+    /// The accepted texts, if there are only a few.
+    pub(super) words: &'static [&'static str],
+}
+
+/// Any text, without a default.
+pub(super) const TEXT: Syntax<()> = custom((), |_| Ok(()), |()| None);
+
+/// `true` or `false`.
+pub(super) const fn switch(default: bool) -> Syntax<bool> {
+    custom(default, boolean, |value| Some(value.to_string()))
+}
+
+/// A value with a parser of its own.
+pub(super) const fn custom<T>(
+    default: T,
+    parse: fn(&str) -> Result<T, Fault>,
+    show: fn(&T) -> Option<String>,
+) -> Syntax<T> {
+    Syntax {
+        default,
+        parse,
+        show,
+        words: &[],
+    }
+}
+
+/// A duration within a range: `duration!(default, least..=most)`.
+macro_rules! duration {
+    ($default:expr, $range:expr) => {
+        custom(
+            $default,
+            |text| parse::duration_within($range, text),
+            |duration| Some(Go(*duration).to_string()),
+        )
+    };
+}
+
+/// A whole number within a range: `number!(default, least..=most)`.
+macro_rules! number {
+    ($default:expr, $range:expr) => {
+        custom(
+            $default,
+            |text| parse::number_within($range, text),
+            |number| Some(number.to_string()),
+        )
+    };
+}
+
+/// One of a few words: `choice!(default; "word" => value, ...)`. Messages list them in this order.
+macro_rules! choice {
+    (@list $one:literal, $last:literal) => { concat!($one, " or ", $last) };
+    (@list $one:literal, $($more:literal),+) => { concat!($one, ", ", choice!(@list $($more),+)) };
+    ($default:expr; $($word:literal => $value:expr),+) => {
+        Syntax {
+            default: $default,
+            parse: |text| match text {
+                $($word => Ok($value),)+
+                _ => Err(Fault::NotOneOf { known: choice!(@list $($word),+) }),
+            },
+            show: |value| {
+                let found = [$(($word, $value)),+].into_iter().find(|(_, known)| known == value);
+                found.map(|(word, _)| word.to_owned())
+            },
+            words: &[$($word),+],
+        }
+    };
+}
+
+pub(super) use {choice, duration, number};

@@ -1,0 +1,90 @@
+//! Pure: parses the text of an option's value.
+
+use std::fmt::Display;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::ops::RangeInclusive;
+use std::str::FromStr;
+use std::time::Duration;
+
+use super::duration::{self, Go};
+use super::report::Fault;
+use super::text::parse_bool;
+
+pub(super) fn boolean(text: &str) -> Result<bool, Fault> {
+    parse_bool(text).ok_or(Fault::NotOneOf {
+        known: "true or false",
+    })
+}
+
+pub(super) fn duration_within(
+    range: RangeInclusive<Duration>,
+    text: &str,
+) -> Result<Duration, Fault> {
+    let duration = duration::parse(text).map_err(Fault::Duration)?;
+    let (least, most) = (Go(*range.start()), Go(*range.end()));
+    match range.contains(&duration) {
+        true => Ok(duration),
+        false => Err(Fault::TimeRange { least, most }),
+    }
+}
+
+/// Like [`duration_within`], but refuses fractions of a second.
+pub(super) fn seconds_within(
+    range: RangeInclusive<Duration>,
+    text: &str,
+) -> Result<Duration, Fault> {
+    let duration = duration_within(range, text)?;
+    match duration.subsec_nanos() {
+        0 => Ok(duration),
+        _ => Err(Fault::NotOneOf {
+            known: "a whole number of seconds",
+        }),
+    }
+}
+
+pub(super) fn number_within<N: FromStr + Display + PartialOrd>(
+    range: RangeInclusive<N>,
+    text: &str,
+) -> Result<N, Fault> {
+    let number = text.parse().ok().filter(|number| range.contains(number));
+    number.ok_or_else(|| Fault::NumberRange {
+        least: range.start().to_string(),
+        most: range.end().to_string(),
+    })
+}
+
+/// Parses `ADDR:PORT`, or a port alone, which is then on `usual`. The port is never 0.
+pub(super) fn socket_address(text: &str, usual: IpAddr) -> Option<SocketAddr> {
+    let alone = text.parse().map(|port| SocketAddr::new(usual, port));
+    let address = alone.or_else(|_| text.parse()).ok();
+    address.filter(|address| address.port() != 0)
+}
+
+/// Parses `localhost:PORT`. The name is not looked up, so nothing depends on DNS. The port is never 0.
+pub(super) fn localhost_port(text: &str) -> Option<u16> {
+    let (host, port) = text.split_once(':')?;
+    let port = port.parse().ok().filter(|port| *port != 0);
+    port.filter(|_| host.eq_ignore_ascii_case("localhost"))
+}
+
+/// Parses the address of the status port; `None` for `off`.
+pub(super) fn listen_address(text: &str) -> Result<Option<SocketAddr>, Fault> {
+    if text == "off" {
+        return Ok(None);
+    }
+    // A port alone must not open the status to the network.
+    let local = Ipv4Addr::LOCALHOST.into();
+    let named = localhost_port(text).map(|port| SocketAddr::new(local, port));
+    let address = named.or_else(|| socket_address(text, local));
+    address
+        .filter(|address| !address.ip().is_multicast())
+        .map(Some)
+        .ok_or(Fault::Listen)
+}
+
+/// Parses the UDP address for heartbeats. A port alone is on `usual`.
+pub(super) fn peer_address(text: &str, usual: IpAddr) -> Result<SocketAddr, Fault> {
+    socket_address(text, usual)
+        .filter(|address| !address.ip().is_multicast())
+        .ok_or(Fault::PeerListen)
+}
