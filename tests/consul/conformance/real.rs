@@ -161,6 +161,7 @@ fn known(kind: FailureKind, message: &str) -> FailureKind {
         FailureKind::Denied | FailureKind::Unavailable => panic!("{message}"),
         FailureKind::SessionGone
         | FailureKind::CheckMissing
+        | FailureKind::CheckRemoved
         | FailureKind::CheckCritical
         | FailureKind::CheckPending
         | FailureKind::Held
