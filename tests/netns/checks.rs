@@ -79,7 +79,12 @@ pub(crate) fn trials() -> Vec<Trial> {
             agent_back,
         ),
     ];
-    let with_acl: [(&str, &str, Test); 2] = [
+    let with_acl: [(&str, &str, Test); 3] = [
+        (
+            "servers_losing_node_with_hidden_check_moves_nothing",
+            "",
+            servers_lose_node,
+        ),
         ("removing_hidden_check_moves_vip", "", deregistered),
         (
             "hiding_check_from_token_moves_nothing",
@@ -199,6 +204,28 @@ fn check_becomes_hidden(cluster: &mut Cluster) -> Outcome {
     sleep(Duration::from_secs(6));
     assert_eq!(cluster.removals(since..Instant::now())?, 0);
     fails(cluster)
+}
+
+/// Removes the leader's node from the catalog, and adds it again without its checks, as Consul's
+/// servers do for a node that is still a member.
+fn servers_lose_node(cluster: &mut Cluster) -> Outcome {
+    let (since, server) = (Instant::now(), cluster.hosts()[0].agent());
+    let entry: Value = server.get(&format!("/v1/catalog/node/{LEADER}"))?;
+    server.put(
+        "/v1/catalog/deregister",
+        &json!({ "Node": LEADER }).to_string(),
+    )?;
+    sleep(Duration::from_secs(2));
+    let node = json!({
+        "Node": LEADER,
+        "ID": entry["Node"]["ID"],
+        "Address": entry["Node"]["Address"],
+        "Check": { "CheckID": "serfHealth", "Name": "Serf Health Status", "Status": "passing" },
+    });
+    server.put("/v1/catalog/register", &node.to_string())?;
+    sleep(Duration::from_secs(5));
+    assert_eq!(cluster.removals(since..Instant::now())?, 0);
+    Ok(())
 }
 
 fn probe_fails(cluster: &mut Cluster) -> Outcome {

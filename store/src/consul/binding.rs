@@ -9,6 +9,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
+use tokio::time::Instant;
 use tracing::debug;
 use vip_core::election::call::{Answer, Call, Failure, FailureKind};
 use vip_core::election::candidate::{AddressesId, GroupRead};
@@ -38,6 +39,8 @@ pub struct ConsulGroup {
     /// health. It is only forgotten when the agent of that node is gone and no session is left
     /// there.
     session_node: Mutex<Option<String>>,
+    /// When Consul last refused a session for an unknown node; `None` once a session was created.
+    node_lost_at: Mutex<Option<Instant>>,
     /// The sessions that are in use. Their node must have the liveness check.
     sessions: Mutex<BTreeSet<SessionId>>,
 }
@@ -62,6 +65,7 @@ impl ConsulGroup {
             addresses: published.addresses,
             vips: published.vips,
             session_node: Mutex::new(None),
+            node_lost_at: Mutex::default(),
             sessions: Mutex::default(),
         }
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::MutexGuard;
 use std::time::Duration;
 
+use tokio::time::Instant;
 use vip_base::lock::lock;
 use vip_core::election::call::{Failure, FailureKind};
 use vip_core::election::cause::Cause;
@@ -92,9 +93,13 @@ impl ConsulGroup {
                 }
                 self.set_session_node(home);
                 self.sessions().insert(id.clone());
+                *lock(&self.node_lost_at) = None;
             }
-            // The node may come back under another name.
-            Err(failure) if failure.has(&Cause::UnknownNode) => self.forget_session_node(),
+            Err(failure) if failure.has(&Cause::UnknownNode) => {
+                *lock(&self.node_lost_at) = Some(Instant::now());
+                // The node may come back under another name.
+                self.forget_session_node();
+            }
             // Consul has lost the node. So the answer came from the agent of another node, unless
             // the agent of the lost node still answers.
             Err(failure) if failure.has(&Cause::CriticalCheck(SERF_HEALTH.to_owned())) => {
@@ -142,8 +147,8 @@ impl ConsulGroup {
     /// Returns whether Consul has refused a session because the check of `check-id` was removed.
     ///
     /// Such a refusal needs no right to read the check. It does not count while the agent may be
-    /// restarting, or if the agent still lists the check: servers that have lost the node, as in a
-    /// restore, lack its checks until the agent's next sync.
+    /// restarting, while the servers wait for the agent's next sync, or if the agent still lists
+    /// the check.
     async fn is_check_removed(&self, refusal: &Failure, deadline: Deadline) -> bool {
         let id = self.settings.check_id.as_deref();
         // The servers register `serfHealth` themselves, and no agent lists it.
@@ -156,7 +161,16 @@ impl ConsulGroup {
             Ok(check) => check.is_none(),
             Err(failure) => failure.kind == FailureKind::Denied,
         };
-        is_unlisted && !self.may_agent_be_restarting()
+        is_unlisted && !self.may_agent_be_restarting() && !self.awaits_agent_sync()
+    }
+
+    /// Returns whether the servers have lost this host's node while its agent was running, as in a
+    /// restore. They then lack the node's checks until the agent's periodic sync, which may take
+    /// minutes. An agent that has restarted syncs at once.
+    fn awaits_agent_sync(&self) -> bool {
+        let interrupted_at = self.client.interrupted_at();
+        let lost_at = *lock(&self.node_lost_at);
+        lost_at.is_some_and(|lost_at| interrupted_at.is_none_or(|at| lost_at >= at + GRACE))
     }
 
     /// Returns whether Consul has refused a session because the check of `check-id` is critical,
