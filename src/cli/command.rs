@@ -116,7 +116,7 @@ fn status(command: clap::Command) -> clap::Command {
         .about("Show which host leads, and whether a failover would work")
         .before_help(
             "Run it with sudo on a host of the group. Elsewhere, name the file or the trigger key.\n\
-             Exits with 0 if every group has a leader.",
+             Exits with 1 if a group has no leader, or its verdict is down.",
         )
         .arg(groups("Show only these groups: by name, by VIP, or by the host that leads them"))
         .arg(switch("check", "Print one line, and exit with 0 ready, 1 at risk, 2 down, 3 unknown")

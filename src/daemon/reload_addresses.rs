@@ -57,7 +57,7 @@ pub(super) async fn check(
         let dropped = dropped_vips(&snapshot.borrow(), group, new.has_machine_file)?;
         Some(format!(
             "{} would give up {} for a VIP that is in use: {occupant}; correct the file, or take \
-             that IP off the other machine first",
+             that IP off the other machine first (a restart with this file would drop the VIP)",
             group.name(),
             list(&dropped)
         ))

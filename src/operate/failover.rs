@@ -59,7 +59,7 @@ impl<S: Admin> Operator<'_, S> {
     ) -> Result<(), Error> {
         let (waits, mut failed) = self.waits(groups, is_named).await?;
         if waits.is_empty() && failed.is_empty() {
-            self.say("nothing was changed: no host waits for longer than the lock-delay; see `vip-elector status`");
+            self.say("nothing was changed: no host waits for a lost leader beyond the lock-delay; see `vip-elector status`");
         }
         self.say_each(
             waits
