@@ -116,7 +116,7 @@ async fn a_session_depends_on_its_check() {
             name: "a".to_owned(),
             liveness: false,
         };
-        let message = host.fails(create(), FailureKind::CheckMissing).await;
+        let message = host.fails(create(), FailureKind::CheckRemoved).await;
         assert!(
             message.contains(&format!("Missing check '{id}' registration")),
             "{message}"
