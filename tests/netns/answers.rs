@@ -77,15 +77,20 @@ pub(crate) fn asked(host: &Host, path: &str) -> Tried<Answer> {
     )
 }
 
-/// Asks for the report through the Unix socket, as `vip-elector status` does.
-pub(crate) fn report(host: &Host, key: &str) -> Tried<Report> {
+/// Requests `path` through the Unix socket of the group `key`.
+pub(crate) fn get_from_socket(host: &Host, key: &str, path: &str) -> Tried<Answer> {
     let name = format!("{}.sock", key.replace('/', "_2f"));
     let socket = host.directory().join("run").join(name);
-    let socket = socket.to_string_lossy();
-    let answer = curl(
+    let url = format!("http://localhost{path}");
+    curl(
         host.command("curl"),
-        &["--unix-socket", &socket, "http://localhost/status"],
-    )?;
+        &["--unix-socket", &socket.to_string_lossy(), &url],
+    )
+}
+
+/// Asks for the report through the Unix socket, as `vip-elector status` does.
+pub(crate) fn report(host: &Host, key: &str) -> Tried<Report> {
+    let answer = get_from_socket(host, key, "/status")?;
     assert_eq!(
         (answer.code, answer.kind.as_str()),
         (200, "application/json")

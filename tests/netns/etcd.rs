@@ -13,7 +13,7 @@ use vip_lab::{chain, drill, parts};
 
 use crate::adoption::{lock, restarted};
 use crate::pauses::until_direct;
-use crate::takeover::until_backed;
+use crate::takeover::{until_backed, until_leader_sees_all};
 use crate::{DAEMON, site_daemon};
 
 type Tried<T = ()> = Result<T, Box<dyn Error>>;
@@ -116,6 +116,7 @@ fn handed_over(cluster: &mut Cluster, leader: &str) -> Tried {
     let mut leader = leader.to_owned();
     for fault in [Fault::Stop, Fault::Switchover] {
         until("all hosts to stand ready", LIMIT, || cluster.ready())?;
+        until_leader_sees_all(cluster, &leader)?;
         let log = cluster.host(&leader)?.log().clone();
         let from = log.len();
         leader = replaced(cluster, &leader, fault)?;

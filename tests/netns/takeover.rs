@@ -12,7 +12,7 @@ use vip_lab::drill;
 use vip_lab::time::until;
 
 use crate::DAEMON;
-use crate::answers::report;
+use crate::answers::{get_from_socket, report};
 
 type Test = fn(&mut Cluster, &str) -> Result<(), Box<dyn Error>>;
 
@@ -86,6 +86,24 @@ pub(crate) fn until_all_stand(cluster: &Cluster, leader: &str) -> Result<(), Box
     })?)
 }
 
+/// Waits until the leader has read that every other host is a candidate. The leader's view can lag
+/// the store by 200 ms after a cold start, and a leader that knows of no candidate releases the lock
+/// instead of handing it over.
+pub(crate) fn until_leader_sees_all(cluster: &Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
+    until_all_stand(cluster, leader)?;
+    let host = cluster.host(leader)?;
+    let expected = format!("}} {}", cluster.hosts().len());
+    Ok(until("the leader to see all candidates", LIMIT, || {
+        let metrics = get_from_socket(host, cluster.key(), "/metrics");
+        let metrics = metrics.map_err(|error| error.to_string())?.body;
+        let mut lines = metrics.lines();
+        match lines.find(|line| line.starts_with("vip_elector_candidates{")) {
+            Some(line) if line.ends_with(&expected) => Ok(()),
+            line => Err(format!("its metric is {line:?}")),
+        }
+    })?)
+}
+
 /// Waits until `host` is a voter. A leader's first list may name only the host that answered first, and a host
 /// that has never heard the leader does not miss it. So a test that leaves only one standby waits for this.
 pub(crate) fn until_voter(cluster: &Cluster, host: &str) -> Result<(), Box<dyn Error>> {
@@ -118,7 +136,7 @@ fn holder(cluster: &Cluster, through: &str) -> Result<Option<String>, Box<dyn Er
 }
 
 fn handed_over(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
-    until_all_stand(cluster, leader)?;
+    until_leader_sees_all(cluster, leader)?;
     let from = cluster.host(leader)?.log().len();
     let outcome = drill::run(cluster, Fault::Stop, leader, |_| {})?;
     assert!(outcome.is_good(), "{outcome:?}");
@@ -160,7 +178,7 @@ fn handed_over(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>
 }
 
 fn ill(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
-    until_all_stand(cluster, leader)?;
+    until_leader_sees_all(cluster, leader)?;
     let host = cluster.host(leader)?;
     let start = Instant::now();
     std::fs::write(host.directory().join("sick"), "")?;
