@@ -34,6 +34,7 @@ use std::time::Duration;
 use thiserror::Error;
 use vip_core::election::call::{Failure, FailureKind};
 use vip_store::admin::Admin;
+use vip_store::text::shell_word;
 
 pub(crate) use self::consent::Consent;
 use self::group::alone;
@@ -379,7 +380,7 @@ impl<S: Admin> Operator<'_, S> {
                     && !matches!(done, Ok(true))
                 {
                     self.say(&format!(
-                        "{group} is a group, and the next leader comes first: vip-elector switchover HOST {group}"
+                        "{group} is a group, and the next leader comes first: vip-elector switchover HOST {}", shell_word(group)
                     ));
                 }
                 done

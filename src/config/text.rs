@@ -1,5 +1,7 @@
 //! Pure: finds booleans, placeholders and gaps in a text of the configuration, and makes such a text safe to print.
 
+use vip_store::text::is_unprintable;
+
 /// Parses a boolean like Go's `strconv.ParseBool`, which Consul uses for its variables.
 pub(super) fn parse_bool(text: &str) -> Option<bool> {
     match text {
@@ -19,7 +21,7 @@ pub(super) fn is_template(text: &str) -> bool {
 pub(super) fn plain(text: &str) -> String {
     let mut plain = String::with_capacity(text.len());
     for c in text.chars() {
-        if c.is_control() {
+        if is_unprintable(c) {
             plain.extend(c.escape_default());
         } else {
             plain.push(c);

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use vip_core::election::target::Blocker;
+use vip_store::text::shell_word;
 
 use super::report::{Findings, Subject};
 use super::{AS_ROOT, DaemonProcess};
@@ -98,7 +99,10 @@ fn judge_link(facts: &Facts, findings: &mut Findings) {
         Some(Blocker::InterfaceDown) => findings.problem(
             Subject::Interface,
             format!("{interface} is down, or has no carrier: this host cannot lead"),
-            format!("ip link set {interface} up, and look at the cable"),
+            format!(
+                "ip link set {} up, and look at the cable",
+                shell_word(interface)
+            ),
         ),
         Some(
             Blocker::Foreign | Blocker::Refused(_) | Blocker::Ipv6Disabled | Blocker::SlowConsul,
@@ -165,7 +169,7 @@ fn judge_network(facts: &Facts, findings: &mut Findings) {
         findings.problem(
             Subject::Kernel,
             format!("{interface} answers ARP only for networks that it has an address in (arp_ignore=2)"),
-            format!("give {interface} an address in the network of {address}, or sysctl -w net.ipv4.conf.{interface}.arp_ignore=1"),
+            format!("give {interface} an address in the network of {address}, or sysctl -w net.ipv4.conf.{}.arp_ignore=1", shell_word(interface)),
         );
     }
 }
@@ -246,7 +250,7 @@ fn judge_foreign(facts: &Facts, carried: &VipCopy, findings: &mut Findings) {
             format!(
                 "{address} is on {interface} already, and vip-elector did not put it there: {result}"
             ),
-            format!("stop what adds it, then ip address del {address}/{prefix} dev {interface}"),
+            format!("stop what adds it, then ip address del {address}/{prefix} dev {}", shell_word(interface)),
         ),
     }
 }
@@ -385,12 +389,18 @@ fn judge_settings(facts: &Facts, findings: &mut Findings) {
         Some(8..) => findings.problem(
             Subject::Kernel,
             format!("{interface} answers no ARP (arp_ignore=8): nobody would find {address}"),
-            format!("sysctl -w net.ipv4.conf.{interface}.arp_ignore=1, and that of all"),
+            format!(
+                "sysctl -w net.ipv4.conf.{}.arp_ignore=1, and that of all",
+                shell_word(interface)
+            ),
         ),
         None if address.is_ipv4() => findings.unknown(
             Subject::Kernel,
             format!("whether {interface} answers ARP cannot be read"),
-            format!("see that it does: sysctl net.ipv4.conf.{interface}.arp_ignore"),
+            format!(
+                "see that it does: sysctl net.ipv4.conf.{}.arp_ignore",
+                shell_word(interface)
+            ),
         ),
         Some(_) | None => {}
     }
@@ -398,7 +408,10 @@ fn judge_settings(facts: &Facts, findings: &mut Findings) {
         findings.problem(
             Subject::Kernel,
             format!("{interface} has no IPv6 (disable_ipv6=1)"),
-            format!("sysctl -w net.ipv6.conf.{interface}.disable_ipv6=0"),
+            format!(
+                "sysctl -w net.ipv6.conf.{}.disable_ipv6=0",
+                shell_word(interface)
+            ),
         );
     }
 }

@@ -5,6 +5,7 @@ use std::fmt::Write;
 use serde::Serialize;
 use vip_core::election::cause::Cause;
 use vip_store::explanation::Explanation;
+use vip_store::text::printable;
 
 use super::subject::Subject;
 use crate::cli::style::{Colour, Style};
@@ -75,19 +76,12 @@ impl Finding {
             text,
             "{level}  {:width$}  {}",
             self.about.label(),
-            plain(&self.what)
+            printable(&self.what)
         );
         if let Some(remedy) = &self.remedy {
-            let _ = writeln!(text, "{:7}  {:width$}  -> {}", "", "", plain(remedy));
+            let _ = writeln!(text, "{:7}  {:width$}  -> {}", "", "", printable(remedy));
         }
     }
-}
-
-/// Replaces control characters, because text from other programs must not be able to control the
-/// terminal.
-fn plain(text: &str) -> String {
-    let shown = |c: char| if c.is_control() { ' ' } else { c };
-    text.chars().map(shown).collect()
 }
 
 /// Collects findings about one group, or about what all groups share.

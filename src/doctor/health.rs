@@ -3,6 +3,7 @@
 
 use vip_core::election::cause::Cause;
 use vip_store::explanation::Explanation;
+use vip_store::text::shell_word;
 
 use super::AS_ROOT;
 use super::report::{Findings, Subject};
@@ -150,12 +151,19 @@ fn remedy(what: &ProbeTarget, why: &Explanation) -> String {
             format!("start what should answer there, or correct --{option}")
         }
         ProbeTarget::Unit(unit) if why.causes.contains(&Cause::UnitStarting) => {
-            format!("it is starting; if that does not end, see `systemctl status {unit}`")
+            format!(
+                "it is starting; if that does not end, see `systemctl status {}`",
+                shell_word(unit)
+            )
         }
         ProbeTarget::Unit(unit) => format!(
-            "systemctl start {unit}, and see `systemctl status {unit}`; or correct --{option}"
+            "systemctl start {0}, and see `systemctl status {0}`; or correct --{option}",
+            shell_word(unit)
         ),
-        ProbeTarget::Interface(name) => format!("see `ip link show {name}`, or correct --{option}"),
+        ProbeTarget::Interface(name) => format!(
+            "see `ip link show {}`, or correct --{option}",
+            shell_word(name)
+        ),
         ProbeTarget::Command(_) => format!("correct the service or --{option}; {SCRIPTS_DROP_IN}"),
     }
 }

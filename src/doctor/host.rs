@@ -4,6 +4,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use vip_store::text::shell_word;
+
 use super::report::{Findings, Subject};
 use super::{AS_ROOT, DaemonProcess};
 use crate::process::privileges::DROP_IN;
@@ -151,7 +153,7 @@ fn judge_files(facts: &Facts, findings: &mut Findings) {
         findings.problem(
             Subject::Configuration,
             format!("process {pid} may not read {file} any more: a reload fails, and so does its next start"),
-            format!("let its user read it again, with chown or chmod: ls -l {file}"),
+            format!("let its user read it again, with chown or chmod: ls -l {}", shell_word(file)),
         );
     }
 }

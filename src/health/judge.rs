@@ -8,6 +8,7 @@ use vip_core::election::health::Health;
 use vip_store::admin::{Check, CheckState};
 use vip_store::consul::agent::Scripts;
 use vip_store::consul::rule::Rule;
+use vip_store::text::is_unprintable;
 
 use crate::config::{CheckMode, duration};
 use crate::process::output;
@@ -251,7 +252,7 @@ fn bad(what: &str, why: &str) -> Health {
 
 fn quoting(what: &str, why: &str) -> String {
     let mut line = why.split_whitespace().collect::<Vec<_>>().join(" ");
-    line.retain(|c| !c.is_control());
+    line.retain(|c| !is_unprintable(c));
     if let Some((end, _)) = line.char_indices().nth(SHOWN) {
         line.truncate(end);
         line.push('…');

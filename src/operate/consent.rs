@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::io::{self, BufRead, Write};
 
 use vip_store::admin::Admin;
+use vip_store::text::shell_word;
 
 use super::group::view::GroupView;
 use super::pick::listed;
@@ -79,7 +80,8 @@ impl<S: Admin> Operator<'_, S> {
                 let _ = writeln!(
                     io::stderr(),
                     "vip-elector: WARNING: {host} is the last host that can lead. After this drain NO HOST HAS THE ADDRESS, until: \
-                     vip-elector resume {host}. With --unless-last, such a drain is refused"
+                     vip-elector resume {}. With --unless-last, such a drain is refused",
+                    shell_word(host)
                 );
                 return Ok(());
             }
@@ -119,7 +121,8 @@ impl<S: Admin> Operator<'_, S> {
             Consent::Given | Consent::Assumed => {
                 let _ = writeln!(
                     io::stderr(),
-                    "vip-elector: WARNING: {risk}. To undo it: vip-elector resume {host}. With --unless-last, such a drain is refused"
+                    "vip-elector: WARNING: {risk}. To undo it: vip-elector resume {}. With --unless-last, such a drain is refused",
+                    shell_word(host)
                 );
                 Ok(())
             }

@@ -47,7 +47,10 @@ impl NoSwitchover {
             }
             Self::LeadsAlready { to } => format!("{to} leads {group} already"),
             Self::Drained { to } => {
-                format!("{to} is drained; end that first with: vip-elector resume {to}")
+                format!(
+                    "{to} is drained; end that first with: vip-elector resume {}",
+                    shell_word(to)
+                )
             }
             Self::NotFit { to, health } => format!("{to} cannot lead: {health}"),
             Self::NoSuchHost { to, known } => no_such_host(group, to, known),

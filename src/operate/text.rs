@@ -1,6 +1,7 @@
 //! Pure: texts from outside, each as one short line.
 
 use vip_base::calendar::whole_seconds;
+use vip_store::text::is_unprintable;
 
 use crate::status::since::Since;
 
@@ -64,7 +65,7 @@ pub(super) fn sentence(text: &str) -> String {
 
 fn line(text: &str, most: usize) -> String {
     let mut line = text.split_whitespace().collect::<Vec<_>>().join(" ");
-    line.retain(|letter| !letter.is_control());
+    line.retain(|letter| !is_unprintable(letter));
     if let Some((end, _)) = line.char_indices().nth(most) {
         line.truncate(end);
         line.push('…');

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use vip_base::calendar::{rfc3339, whole_seconds};
+use vip_store::text::shell_word;
 use vip_store::validity::Validity;
 
 use super::last_words::LastWords;
@@ -293,11 +294,11 @@ fn of_member(member: &Member) -> Vec<Trouble> {
 }
 
 pub(super) fn of_closed_program(path: &Path, effect: Effect) -> Trouble {
-    let path = path.display();
+    let (word, path) = (shell_word(&path.to_string_lossy()), path.display());
     effect.because(
         format!("the service {ETCD} does not use {path}, because its user may not run that program"),
         // The site may have moved on to a series that refuses it.
-        format!("if it has the series that this machine is to run, open it with `sudo chmod 755 {path}`, and also the folders in `namei -l {path}`"),
+        format!("if it has the series that this machine is to run, open it with `sudo chmod 755 {word}`, and also the folders in `namei -l {word}`"),
     )
 }
 

@@ -6,6 +6,7 @@ use std::process::ExitStatus;
 
 use tokio::net::unix::pipe::Receiver;
 use tracing::warn;
+use vip_store::text::printable;
 
 use super::command::{Running, check_exit_status};
 use super::shell;
@@ -113,8 +114,7 @@ impl<F: FnMut(&str)> Output<F> {
             );
         }
         let last = String::from_utf8_lossy(&self.last);
-        let last = last.trim().chars().take(QUOTED);
-        let said = last.map(|c| if c.is_control() { ' ' } else { c }).collect();
+        let said = printable(last.trim()).chars().take(QUOTED).collect();
         let code = ended.as_ref().ok().and_then(ExitStatus::code);
         let result = ended.and_then(check_exit_status);
         result.map_err(|why| Failed { why, code, said })

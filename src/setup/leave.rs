@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{anyhow, ensure};
 use vip_store::admin::Admin;
+use vip_store::text::shell_word;
 
 use super::certificates::Holder;
 use super::files::{self, ETCD};
@@ -70,7 +71,8 @@ pub(super) async fn run(is_forced: bool) -> anyhow::Result<()> {
         && let Err(why) = retire(&groups).await
     {
         say(format!(
-            "warning: cannot tell the others that this host leaves: {why:#}\nif they miss this host, run there: sudo vip-elector retire {name}"
+            "warning: cannot tell the others that this host leaves: {why:#}\nif they miss this host, run there: sudo vip-elector retire {}",
+            shell_word(name)
         ));
     }
     system::unmute(|_| true).await?;

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use vip_base::error_chain::Chain;
 use vip_netlink::{Address, Lifetime, Link, Netlink, Tables, is_covered};
+use vip_store::text::shell_word;
 
 use crate::config::Vip;
 
@@ -37,8 +38,9 @@ pub(crate) fn find(tables: &Tables, vip: &Vip, named: &[IpAddr]) -> Result<Optio
         let (address, prefix, interface) = (copy.address, copy.prefix, &link.name);
         return Err(format!(
             "{address}/{prefix} is on {interface} already, and is not taken over, because {why}. If it is this host's own address, \
-             correct ip in the file. If not, stop what adds it, remove it with `ip address del {address}/{prefix} dev {interface}`, \
-             and start again: it would stay here when another host leads"
+             correct ip in the file. If not, stop what adds it, remove it with `ip address del {address}/{prefix} dev {}`, \
+             and start again: it would stay here when another host leads",
+            shell_word(interface)
         ));
     }
     Ok(found)

@@ -57,20 +57,27 @@ pub fn shorten(text: &[u8]) -> String {
     cut(&words.join(" "), SHOWN)
 }
 
-/// Returns a text as one word of a command that an operator may paste into a shell.
+/// Quotes a name for the shell, unless it is safe without quotes. Every name in a command that a
+/// message advises goes through this function.
 pub fn shell_word(text: &str) -> String {
-    match text
-        .chars()
-        .all(|c| c.is_alphanumeric() || "/_-.,:@=+%".contains(c))
-    {
+    let is_safe = |c: char| c.is_alphanumeric() || "/_-.,:@=+%".contains(c);
+    match !text.is_empty() && text.chars().all(is_safe) {
         true => text.to_owned(),
         false => format!("'{}'", text.replace('\'', r"'\''")),
     }
 }
 
+/// Returns whether a character can change how the text around it is displayed: a C0 or C1 control,
+/// a line or paragraph separator, or a bidirectional control.
+pub fn is_unprintable(c: char) -> bool {
+    c.is_control()
+        || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}')
+        || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// Replaces each [unprintable](is_unprintable) character with a space.
 pub fn printable(text: &str) -> String {
-    let shown = |c: char| if c.is_control() { ' ' } else { c };
-    text.chars().map(shown).collect()
+    text.replace(is_unprintable, " ")
 }
 
 pub fn cut(line: &str, most: usize) -> String {
@@ -100,6 +107,13 @@ mod tests {
     fn a_key_is_one_word_for_a_shell() {
         assert_eq!(shell_word("vip/db:1@a"), "vip/db:1@a");
         assert_eq!(shell_word("a b;'c"), r"'a b;'\''c'");
+        assert_eq!(shell_word(""), "''");
+    }
+
+    #[test]
+    fn c1_and_bidirectional_controls_are_replaced() {
+        assert_eq!(printable("a\u{9b}b\u{202e}c\u{2066}d"), "a b c d");
+        assert_eq!(printable("wéb שרת"), "wéb שרת");
     }
 
     #[test]

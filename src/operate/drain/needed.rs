@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use vip_store::admin::Admin;
+use vip_store::text::shell_word;
 
 use crate::operate::consent::Consent;
 use crate::operate::group::inspect::PATIENCE;
@@ -31,7 +32,10 @@ impl<S: Admin> Operator<'_, S> {
         let mut hosts = BTreeSet::from_iter(self.stand_ins(host, views));
         if self.place.consent == Consent::Refused {
             let state = match views.iter().all(|view| refuse::is_drained(view, host)) {
-                true => format!("was drained before; to end that: vip-elector resume {host}"),
+                true => format!(
+                    "was drained before; to end that: vip-elector resume {}",
+                    shell_word(host)
+                ),
                 false => {
                     "was not drained: leave --unless-last out to drain it all the same".to_owned()
                 }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use vip_store::text::shell_word;
+
 use crate::operate::group::view::GroupView;
 use crate::operate::handovers::succession::{Succession, Successor};
 use crate::operate::pick::listed;
@@ -31,7 +33,10 @@ pub(super) fn stands(host: &str, only: Option<&GroupView>) -> String {
         Some(view) => format!("{} ({}/drain/{host})", wording::store().title, view.group),
         None => wording::store().name.to_owned(),
     };
-    format!("it stays drained in {place}; to end that: vip-elector resume {host}")
+    format!(
+        "it stays drained in {place}; to end that: vip-elector resume {}",
+        shell_word(host)
+    )
 }
 
 /// Says who leads the only group. `now` shows why nobody does.

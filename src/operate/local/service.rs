@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use vip_store::access::Endpoint;
+use vip_store::text::shell_word;
 
 use crate::cli::{self, FOLLOWER_FILES};
 use crate::config::options::{DCS_TYPE, MANAGE_VIP};
@@ -105,7 +106,7 @@ fn unit_of(file: &Path) -> Option<String> {
 
 fn stopped(about: &Unit) -> Option<Reason> {
     let why = why(about).filter(|_| about.is_enabled())?;
-    let unit = about.get("Id");
+    let unit = shell_word(about.get("Id"));
     let remedy = format!("if this host is not to run it: systemctl disable --now {unit}");
     Some(State::AtRisk.because(Kind::NoStandby, why, remedy))
 }
@@ -147,19 +148,20 @@ fn failed_start(about: &Unit) -> Option<String> {
 fn why(about: &Unit) -> Option<String> {
     let runs = matches!(about.get("ActiveState"), "active" | "reloading");
     let unit = loaded(about).filter(|_| !runs)?;
+    let word = shell_word(unit);
     match failed_start(about) {
         Some(failure) => {
-            let check = check(about).unwrap_or_else(|| format!("systemctl status {unit}"));
+            let check = check(about).unwrap_or_else(|| format!("systemctl status {word}"));
             Some(format!(
                 "{failure}; correct that, and it starts by itself; to see all mistakes: {check}"
             ))
         }
         None if about.get("ActiveState") == "activating" => Some(format!(
-            "{unit} is starting; if that does not end, see `systemctl status {unit}`"
+            "{unit} is starting; if that does not end, see `systemctl status {word}`"
         )),
         // The package has this unit for everybody.
         None if unit == DAEMONS[0] && !Path::new("/etc/vip-manager.yml").exists() => None,
-        None => Some(format!("{unit} is not started: systemctl start {unit}")),
+        None => Some(format!("{unit} is not started: systemctl start {word}")),
     }
 }
 
@@ -172,13 +174,11 @@ fn check(about: &Unit) -> Option<String> {
     // Variables are for systemd to replace.
     let words = words.split(' ').filter(|word| !word.starts_with('$'));
     let flags = cli::parse(words.map(Into::into)).ok()?.flags;
-    let file = |path| format!(" --vip-manager-config={path}");
-    let files = flags
-        .vip_manager_config
-        .iter()
-        .map(|path| file(path.display()));
+    let word = |path: &PathBuf| shell_word(&path.to_string_lossy());
+    let files = flags.vip_manager_config.iter();
+    let files = files.map(|path| format!(" --vip-manager-config={}", word(path)));
     let folder = flags.config_dir.iter();
-    let folder = folder.map(|path| format!(" --config-dir={}", path.display()));
+    let folder = folder.map(|path| format!(" --config-dir={}", word(path)));
     let manages = flags.get(MANAGE_VIP.name).into_iter();
     let manages = manages.map(|value| format!(" --manage-vip={value}"));
     let store = flags.get(DCS_TYPE.name).into_iter();

@@ -19,6 +19,7 @@ use std::path::PathBuf;
 
 use nix::unistd::geteuid;
 use thiserror::Error;
+use vip_store::text::shell_word;
 
 use super::PATIENCE;
 use super::control::directories;
@@ -130,7 +131,7 @@ impl Settings {
             let lines = files
                 .iter()
                 .take(LISTED)
-                .map(|file| format!("\n  --config={}", file.display()));
+                .map(|file| format!("\n  --config={}", shell_word(&file.to_string_lossy())));
             return Err(SettingsError::NoneRuns(why, lines.collect()));
         };
         let _ = writeln!(io::stderr(), "vip-elector: {why}; using {}", file.display());
@@ -302,7 +303,7 @@ fn listed(known: &[(Vec<String>, RunningDaemon)]) -> String {
     let line = |(groups, daemon): &(Vec<String>, RunningDaemon)| {
         let first = groups
             .first()
-            .map_or_else(String::new, |group| one_line(group));
+            .map_or_else(String::new, |group| shell_word(&one_line(group)));
         let more = match groups.len() {
             0 | 1 => String::new(),
             count => format!(" and {} more", count - 1),

@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::rc::Rc;
 
+use vip_store::text::is_unprintable;
+
 use super::notes::{Difference, Note};
 use crate::config::keepalived::advice;
 
@@ -237,7 +239,7 @@ pub(super) fn duration(time: i64) -> String {
 pub(super) fn printable(text: &str) -> String {
     let mut plain = String::new();
     for letter in text.chars() {
-        if is_unreadable(letter) {
+        if is_unreadable(letter) || is_unprintable(letter) {
             plain.extend(letter.escape_default())
         } else {
             plain.push(letter)

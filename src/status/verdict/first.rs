@@ -112,7 +112,8 @@ pub(super) fn lacking(facts: &Facts<'_>) -> Option<Reason> {
         }
         (_, on) if !on.is_empty() => {
             let remedy = format!(
-                "on {on}, install {name}.yml and run `sudo systemctl enable --now vip-elector@{name}`, or join with a file that has this address"
+                "on {on}, install {name}.yml and run `sudo systemctl enable --now vip-elector@{}`, or join with a file that has this address",
+                shell_word(name)
             );
             (on, remedy)
         }

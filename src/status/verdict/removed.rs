@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use vip_core::election::machine::removed::is_removed;
+use vip_store::text::shell_word;
 
 use super::facts::{Election, Facts};
 use super::kind::Kind;
@@ -53,7 +54,8 @@ fn reason(store: &Wording, state: State, host: &str, removed: &[IpAddr], result:
     );
     if store.is_private {
         remedy += &format!(
-            "; after `init --update`, run `sudo vip-elector join {host}.join` there with the newest file instead"
+            "; after `init --update`, run `sudo vip-elector join {}.join` there with the newest file instead",
+            shell_word(host)
         );
     }
     state.because(Kind::Removed, what, remedy)
