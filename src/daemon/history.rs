@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
-use tracing::{debug, info};
+use tracing::{debug, info, warn};
 use vip_base::lock::lock;
 use vip_core::election::call::FailureKind;
 use vip_core::sharing::OPERATIONS;
@@ -62,8 +62,16 @@ impl HistoryWriter {
                 sleep(quiet * 2).await;
                 self.read_again(&mut moves).await;
             }
-            for (group, it) in moves {
-                info!(target: TRANSITION, group, from = it.from, cause = it.why(), "this host took the lead");
+            for (group, moved) in moves {
+                let (from, cause) = (&moved.from, moved.why());
+                match moved.is_failover() {
+                    true => {
+                        warn!(target: TRANSITION, group, from, cause, "this host took the lead")
+                    }
+                    false => {
+                        info!(target: TRANSITION, group, from, cause, "this host took the lead")
+                    }
+                }
             }
             if let Some(pause) = again {
                 sleep(pause).await;

@@ -185,8 +185,8 @@ fn log_takeover(group: &str, before: &Status, after: &Status) {
                 "for the lock-delay, its lock was taken; if that host is healthy, raise --lock-delay"
             }
             false => {
-                "and no other host hears it, its session was ended; if that host is healthy, let \
-                      UDP of --peer-listen through between the hosts, and see its switch port"
+                "and no other host hears it, its session was ended or its lock freed; if that host \
+                 is healthy, let UDP of --peer-listen through between the hosts, and see its switch port"
             }
         };
         warn!(

@@ -97,8 +97,15 @@ impl MoveObserver {
             self.see_leader(&holder.value, at);
             self.sign = Sign::None;
         }
-        if after.deposed.is_some() {
+        if let Some((leader, silence)) = &after.deposed {
             self.sign = self.sign.max(Sign::Silent);
+            // Another host may take the free lock, and sees no difference from a release.
+            if !leads {
+                note(Event::Deposed {
+                    leader: leader.value.clone(),
+                    silent_since: at.checked_sub(*silence).unwrap_or(at),
+                });
+            }
         }
         self.is_beginning |= leads && !led;
         // A leader that could not add the address is on record, too: its successor names it.

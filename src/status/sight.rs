@@ -64,7 +64,8 @@ impl ObservedHosts {
         self.guard = state.list();
         self.free = match state {
             LockState::Held { .. } => None,
-            LockState::Released { .. } => Some("it gave the lock up"),
+            // The leader has released the lock, or a voter has freed it because the leader is dead.
+            LockState::Released { .. } => Some("the lock became free"),
             LockState::Missing | LockState::Abandoned { .. } => {
                 Some("its session in the store ended")
             }

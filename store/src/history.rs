@@ -1,6 +1,7 @@
 //! Pure: the last moves of a group, as the key `<trigger key>/history` has them. No election depends on it.
 //!
 //! A new leader adds the move with what it has seen. The old one adds why it has stopped leading, before or after that.
+//! If a third host has deposed the old leader, only that host knows the cause, and adds it.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -40,6 +41,13 @@ impl Move {
     pub fn why(&self) -> &str {
         self.cause.as_deref().unwrap_or(NO_REASON)
     }
+
+    /// Returns whether the previous leader has failed, and so has not logged the move itself.
+    pub fn is_failover(&self) -> bool {
+        self.from.as_deref().is_some_and(|from| {
+            self.why().contains(&fell_silent(from)) || self.cause == Sign::Lost.cause(Some(from))
+        })
+    }
 }
 
 /// What a host has to add to a history.
@@ -55,6 +63,12 @@ pub enum Event {
     Ended(String),
     /// The same, by a drain. Only the drain's key says whose it is.
     Drained,
+    /// The host has ended the tenure of another host without taking the lock itself.
+    Deposed {
+        leader: String,
+        /// When that leader was last heard.
+        silent_since: SystemTime,
+    },
 }
 
 /// What a new leader has seen of the end of the last one. A later variant says more than an earlier one.
@@ -76,7 +90,7 @@ impl Sign {
         Some(match (self, from) {
             (Self::Forced, _) => "forced by `vip-elector failover --force`".to_owned(),
             (Self::None | Self::Lost, None) => "first leader on record".to_owned(),
-            (Self::Silent, Some(from)) => format!("{from} fell silent"),
+            (Self::Silent, Some(from)) => fell_silent(from),
             (Self::Lost, Some(from)) => format!("{from} lost the lock without a handover"),
             (Self::None | Self::Adopted | Self::Released | Self::Silent, _) => return None,
         })
@@ -196,6 +210,13 @@ impl History {
                     self.end(host, &format!("{host} was drained by {by}"))
                 }
                 (Event::Drained, None) => self.end(host, &format!("{host} was drained")),
+                (
+                    Event::Deposed {
+                        leader,
+                        silent_since,
+                    },
+                    _,
+                ) => self.depose(leader, &rfc3339(*silent_since)),
             }
         }
     }
@@ -244,6 +265,16 @@ impl History {
         );
     }
 
+    /// Records that `leader` fell silent at `since`. It may lead again by now, so the time
+    /// identifies the move.
+    fn depose(&mut self, leader: &str, since: &str) {
+        let mut later = self.moves.iter_mut().filter(|moved| *moved.at > *since);
+        match later.find(|moved| moved.from.as_deref() == Some(leader)) {
+            Some(moved) => extend(&mut moved.cause, &fell_silent(leader)),
+            None => self.end(leader, &fell_silent(leader)),
+        }
+    }
+
     fn end(&mut self, host: &str, why: &str) {
         let since = self.moves.iter_mut().rev().take_while(|it| it.to != host);
         let cause = match since.filter(|it| it.from.as_deref() == Some(host)).last() {
@@ -255,6 +286,10 @@ impl History {
         };
         extend(cause, why);
     }
+}
+
+fn fell_silent(leader: &str) -> String {
+    format!("{leader} fell silent")
 }
 
 fn extend(cause: &mut Option<String>, more: &str) {

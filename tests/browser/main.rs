@@ -205,7 +205,7 @@ fn it_says_who_leads_and_keeps_up() {
     for what in [
         "unfit",
         "began to lead",
-        "stopped leading: it gave the lock up",
+        "stopped leading: the lock became free",
         "was a standby already",
     ] {
         assert!(web3.contains(what), "{what}: {web3}");

@@ -43,6 +43,56 @@ fn either_leader_may_write_first() {
     assert_eq!(after(&[("b", &new), ("a", &old)]), ["a>b ill"]);
 }
 
+fn deposed(leader: &str, second: u64) -> Event {
+    Event::Deposed {
+        leader: leader.to_owned(),
+        silent_since: time(second),
+    }
+}
+
+#[test]
+fn witness_adds_cause_before_or_after_new_leader() {
+    let (witness, new) = ([deposed("a", 4)], [began(5, Some("a"), Sign::Released)]);
+    assert_eq!(
+        after(&[("c", &witness), ("b", &new)]),
+        ["a>b a fell silent"]
+    );
+    assert_eq!(
+        after(&[("b", &new), ("c", &witness)]),
+        ["a>b a fell silent"]
+    );
+}
+
+#[test]
+fn late_cause_from_witness_is_not_added_to_next_move() {
+    let writes: [(_, &[_]); 4] = [
+        ("a", &[began(5, Some("a"), Sign::Released)]),
+        ("c", &[deposed("a", 4)]),
+        ("a", &[ended("stopped")]),
+        ("b", &[began(9, Some("a"), Sign::None)]),
+    ];
+    assert_eq!(after(&writes), ["a>a a fell silent", "a>b stopped"]);
+}
+
+#[test]
+fn move_is_failover_only_if_previous_leader_failed() {
+    for (from, cause, is_failover) in [
+        (Some("a"), Some("a fell silent"), true),
+        (Some("a"), Some("a lost the lock without a handover"), true),
+        (Some("a"), Some("a was drained"), false),
+        (Some("a"), None, false),
+        (None, Some("first leader on record"), false),
+    ] {
+        let moved = Move {
+            at: String::new(),
+            from: from.map(str::to_owned),
+            to: "b".to_owned(),
+            cause: cause.map(str::to_owned),
+        };
+        assert_eq!(moved.is_failover(), is_failover, "{moved:?}");
+    }
+}
+
 #[test]
 fn a_reason_is_not_given_to_another_move() {
     let back = [ended("ill"), began(5, Some("old"), Sign::None)];

@@ -50,6 +50,11 @@ impl Standby {
             return None;
         }
         let (sent, request) = self.under_way.take()?;
+        if let (Request::TakeOver { holder, .. }, Ok(_)) = (&request, &result) {
+            let silent_since = core.vouching.last_at().unwrap_or(sent.issued_at);
+            let silence = now.since(silent_since);
+            core.notes.record_deposed(holder.clone(), silence);
+        }
         match request {
             Request::Proof => {
                 core.problems.record(StoreOperation::Reading, &result);
@@ -71,12 +76,8 @@ impl Standby {
                 core.problems.record(StoreOperation::Locking, &result);
                 self.acquired(core, now, sent, index, voters, result)
             }
-            Request::TakeOver { holder, index, .. } => {
+            Request::TakeOver { index, .. } => {
                 core.problems.record(StoreOperation::Locking, &result);
-                let silent_since = core.vouching.last_at().unwrap_or(sent.issued_at);
-                if result.is_ok() {
-                    core.notes.record_deposed(holder, now.since(silent_since));
-                }
                 self.acquired(core, now, sent, index, VotersChange::Deleted, result)
             }
             Request::Reclaim { index, .. } => {
