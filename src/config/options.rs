@@ -33,7 +33,7 @@ use super::{CheckMode, KernelLease, LogFormat, MetricsDetail, parse};
 // Why a reload cannot change an option.
 pub(super) const LOCATION: &str = "the sessions and the keys are there";
 const SESSION: &str = "the session was made with it";
-pub(super) const ADDRESS: &str = "the address is held by it";
+pub(super) const ADDRESS: &str = "the VIP must be removed and added again";
 const OTHERS: &str = "the other hosts were told of it";
 const PRIVILEGES: &str = "privileges are given up at the start";
 pub(super) const ELECTION: &str = "the election was begun with it";

@@ -303,7 +303,10 @@ impl GroupHandle {
             Some(changes) if changes.is_empty() => return,
             Some(changes) => {
                 for change in changes {
-                    warn!(group = self.name, "this group starts over: {change}");
+                    warn!(
+                        group = self.name,
+                        "restarting this group to change {change}"
+                    );
                 }
             }
             None => info!(group = self.name, "this group is wanted again"),

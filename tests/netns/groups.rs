@@ -62,8 +62,8 @@ fn come_and_go(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     let mark = daemon.log.len();
     site.reload(&daemon)?;
     for said in [
-        "this group starts over: ttl from 10s to 20s, because the session was made with it group=\"vips/a\"",
-        "this group starts over: priority from 0 to 7, because the other hosts were told of it group=\"vips/a\"",
+        "restarting this group to change ttl from 10s to 20s, because the session was made with it group=\"vips/a\"",
+        "restarting this group to change priority from 0 to 7, because the other hosts were told of it group=\"vips/a\"",
     ] {
         daemon.log.wait_for(said, mark, LIMIT)?;
     }

@@ -51,7 +51,7 @@ fn an_address_more_is_another_list() {
     assert_eq!(
         said,
         "starts over: addresses from 192.168.0.9/24 on bond0 to 192.168.0.9/24 on bond0, 2001:db8::1/128 on bond0, \
-         because the address is held by it\n"
+         because the VIP must be removed and added again\n"
     );
 }
 
@@ -62,7 +62,7 @@ fn an_address_that_is_announced_otherwise() {
     assert_eq!(
         said,
         "starts over: addresses from 192.168.0.9/24 on bond0 to 192.168.0.9/24 on bond0, announce-count 1, \
-         announce-interval 1s, announce-refresh 0s, because the address is held by it\n"
+         announce-interval 1s, announce-refresh 0s, because the VIP must be removed and added again\n"
     );
 }
 
