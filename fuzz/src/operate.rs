@@ -128,7 +128,7 @@ fn order(agent: &Agent, choice: u8) {
         b'r' => agent.run(client.resume(KEY, "web2", TIMEOUT)),
         b'w' => agent.run(client.withdraw_switchover(KEY, 7, TIMEOUT)),
         _ => {
-            let asked = client.ask_for_switchover(KEY, Some("web2"), TIMEOUT);
+            let asked = client.ask_for_switchover(KEY, Some("web2"), "ada@web1", TIMEOUT);
             let (asked, took) = agent.run(asked);
             (asked.map(drop), took)
         }

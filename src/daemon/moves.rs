@@ -35,7 +35,11 @@ pub(super) async fn run(
                 .map(|group| standing(&group.borrow())),
         );
         for Standing { group, own, .. } in reclaim.due(now, after, &groups) {
-            match store.request_switchover(group, own, CALL_TIMEOUT).await {
+            let by = format!("reclaim-after on {own}");
+            match store
+                .request_switchover(group, own, &by, CALL_TIMEOUT)
+                .await
+            {
                 Ok(()) => info!(
                     group,
                     "asked for a switchover, because this host has a higher priority and reclaim-after"
@@ -52,7 +56,11 @@ pub(super) async fn run(
                 group,
                 to, "handing this group over, because {to} leads fewer than {from}"
             );
-            if let Err(error) = store.request_switchover(&group, &to, CALL_TIMEOUT).await {
+            let by = format!("spread on {from}");
+            if let Err(error) = store
+                .request_switchover(&group, &to, &by, CALL_TIMEOUT)
+                .await
+            {
                 debug!(group, error = error.message, "cannot ask for the handover");
             }
         }

@@ -29,8 +29,8 @@ pub(crate) struct MoveObserver {
     is_beginning: bool,
     /// When the store has taken the lock from this host, until a failing check is found.
     lost_at: Option<SystemTime>,
-    /// The candidates with a higher priority than this host.
-    pub(crate) preferred: Vec<String>,
+    /// The index of the switchover request in the last read of the group.
+    pub(crate) request: Option<u64>,
     /// What a follower has seen, newest last.
     pub(crate) followed: Vec<Move>,
 }
@@ -124,7 +124,7 @@ impl MoveObserver {
             after
                 .ending
                 .iter()
-                .filter_map(|ending| ended(host, ending, &self.preferred))
+                .filter_map(|ending| ended(host, ending, self.request))
                 .for_each(note);
         }
         if self.lost_at.is_some_and(|lost| at < lost + SOON)
@@ -154,7 +154,7 @@ impl MoveObserver {
 }
 
 /// Returns what only the host knows that has stopped leading.
-fn ended(host: &str, ending: &Ending, preferred: &[String]) -> Option<Event> {
+fn ended(host: &str, ending: &Ending, request: Option<u64>) -> Option<Event> {
     let store = wording::store().name;
     Some(Event::Ended(match ending {
         Ending::Drained => return Some(Event::Drained),
@@ -166,10 +166,7 @@ fn ended(host: &str, ending: &Ending, preferred: &[String]) -> Option<Event> {
             wording::of_core(why)
         ),
         Ending::Unhealthy(why) => format!("{host} was not healthy: {}", plain_reason(why)),
-        Ending::Switchover(to) if preferred.contains(to) => {
-            format!("a switchover was asked for, by hand or by reclaim-after on {to}")
-        }
-        Ending::Switchover(_) => "a switchover was asked for".to_owned(),
+        Ending::Switchover(_) => return Some(Event::Switchover(request)),
         Ending::Preempted(by) => format!("{by} has a higher priority"),
         Ending::Unanswered(_) => format!("the address answered no standby while {host} had it"),
         Ending::Stopping => {

@@ -214,7 +214,7 @@ impl<S: Admin> Operator<'_, S> {
             .map(|it| (it.as_ref(), it.succession.to.as_deref()));
         let written = self
             .store()
-            .ask_for_switchovers(&Vec::from_iter(wanted), PATIENCE)
+            .ask_for_switchovers(&Vec::from_iter(wanted), self.place.who, PATIENCE)
             .await;
         for (request, written) in requests.iter_mut().zip(written) {
             match written {

@@ -87,7 +87,7 @@ async fn take_step(
     let Some(index) = *warning else {
         *warning = Some(
             store
-                .ask_for_switchover(key, Some(QUORUM_ENDS), REQUEST_TIMEOUT)
+                .ask_for_switchover(key, Some(QUORUM_ENDS), own, REQUEST_TIMEOUT)
                 .await?,
         );
         return Ok(false);

@@ -299,11 +299,7 @@ impl Snapshot {
                     .iter()
                     .filter(|one| !group.drained.contains(&one.value));
                 self.ready = ready.map(|one| (one.value.clone(), one.priority)).collect();
-                let preferred = self
-                    .ready
-                    .iter()
-                    .filter(|(_, priority)| *priority > self.about.priority);
-                self.moves.preferred = preferred.map(|(host, _)| host.clone()).collect();
+                self.moves.request = group.request.as_ref().map(|request| request.index);
                 self.roster = Roster::of(group, &self.about.value);
                 said.entries = self.sight.news(group);
                 said.is_news = self.entries.as_ref().is_some_and(|before| {

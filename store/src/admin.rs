@@ -130,15 +130,17 @@ pub trait Admin {
     async fn list_checks(&self, node: &str, timeout: Duration) -> Result<Vec<Check>, Failure>;
 
     /// Asks the leader of a group to hand over to the host `to`, or else to the best candidate. Returns the index
-    /// of the request. Fails with `Changed` if there is a request already.
+    /// of the request. Fails with `Changed` if there is a request already. The history will name `by`
+    /// as the requester.
     async fn ask_for_switchover(
         &self,
         group: &str,
         to: Option<&str>,
+        by: &str,
         timeout: Duration,
     ) -> Result<u64, Failure> {
         let asked = self
-            .ask_for_switchovers(&[(group, to)], timeout)
+            .ask_for_switchovers(&[(group, to)], by, timeout)
             .await
             .pop();
         asked.unwrap_or_else(|| Err(unsupported("ask for a switchover")))
@@ -148,6 +150,7 @@ pub trait Admin {
     async fn ask_for_switchovers(
         &self,
         orders: &[(&str, Option<&str>)],
+        by: &str,
         timeout: Duration,
     ) -> Vec<Result<u64, Failure>>;
 

@@ -104,7 +104,7 @@ impl<C: Connection, E: Connection> Connection for Any<C, E> {
         prove_abandoned(locks: &[ProvenLock]) -> ();
         watch_host_drains(index: u64, wait: Duration, timeout: Duration) -> Result<HostDrains, Failure>;
         list_hosts(timeout: Duration) -> Result<ListedHosts, Failure>;
-        request_switchover(key: &str, to: &str, timeout: Duration) -> Result<(), Failure>;
+        request_switchover(key: &str, to: &str, by: &str, timeout: Duration) -> Result<(), Failure>;
         enrol_host(keys: &[&str], value: &str, timeout: Duration) -> Result<(), Failure>;
         store_leader(timeout: Duration) -> Result<Option<IpAddr>, Failure>;
     }
@@ -176,8 +176,8 @@ impl<C: Admin, E: Admin> Admin for Any<C, E> {
         own_node(timeout: Duration) -> Option<String>;
         read_check(node: &str, id: &str, timeout: Duration) -> Result<Option<Check>, Failure>;
         list_checks(node: &str, timeout: Duration) -> Result<Vec<Check>, Failure>;
-        ask_for_switchover(group: &str, to: Option<&str>, timeout: Duration) -> Result<u64, Failure>;
-        ask_for_switchovers(orders: &[(&str, Option<&str>)], timeout: Duration) -> Vec<Result<u64, Failure>>;
+        ask_for_switchover(group: &str, to: Option<&str>, by: &str, timeout: Duration) -> Result<u64, Failure>;
+        ask_for_switchovers(orders: &[(&str, Option<&str>)], by: &str, timeout: Duration) -> Vec<Result<u64, Failure>>;
         withdraw_switchover(group: &str, index: u64, timeout: Duration) -> Result<(), Failure>;
         drain(group: &str, host: &str, note: &Note, stand_ins: &[&str], timeout: Duration) -> Result<(), Failure>;
         drain_each(groups: &[&str], host: &str, note: &Note, timeout: Duration) -> Result<(), Failure>;

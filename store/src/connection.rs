@@ -61,11 +61,12 @@ pub trait Connection: Clone + Send + Sync + 'static {
     ) -> impl Future<Output = Result<ListedHosts, Failure>> + Send;
 
     /// Asks the leader of `key` to hand over to the host with the trigger value `to`. Fails with `Changed`
-    /// if there is a request already.
+    /// if there is a request already. The history will name `by` as the requester.
     fn request_switchover(
         &self,
         key: &str,
         to: &str,
+        by: &str,
         timeout: Duration,
     ) -> impl Future<Output = Result<(), Failure>> + Send;
 

@@ -11,6 +11,7 @@
 //! <trigger key>/reports/<trigger value>      what this host adds to the verdict, as JSON
 //! <trigger key>/switchover                   the trigger value of the host that should lead;
 //!                                            empty for the best candidate; or `store/quorum-ends`
+//! <trigger key>/switchover-by                who wrote the last such request, as JSON
 //! <trigger key>/witnesses/<trigger value>    a host that vouches and never leads, like a candidate
 //! <trigger key>/voters                       the hosts that vouch for the leader, as JSON
 //! vip-elector/drain/<trigger value>          this host must not lead in any group
@@ -118,6 +119,12 @@ pub fn voters_key(trigger_key: &str) -> String {
 /// Returns the key of the switchover request.
 pub fn request_key(trigger_key: &str) -> String {
     format!("{trigger_key}/{SWITCHOVER}")
+}
+
+/// Returns the key that says who has asked for a switchover. It is written in one transaction with
+/// the request, so it describes only the request that has the same index.
+pub(crate) fn requester_key(trigger_key: &str) -> String {
+    format!("{trigger_key}/{SWITCHOVER}-by")
 }
 
 /// Returns the key whose existence drains a host.

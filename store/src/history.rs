@@ -63,12 +63,23 @@ pub enum Event {
     Ended(String),
     /// The same, by a drain. Only the drain's key says whose it is.
     Drained,
+    /// The same, by the switchover request with this index.
+    Switchover(Option<u64>),
     /// The host has ended the tenure of another host without taking the lock itself.
     Deposed {
         leader: String,
         /// When that leader was last heard.
         silent_since: SystemTime,
     },
+}
+
+/// Who has asked a leader to step down, as far as the store says.
+#[derive(Default)]
+pub(crate) struct Requesters {
+    pub(crate) drain: Option<String>,
+    /// The index of the last request that has named its author, and that author. Version 0.8 and
+    /// requests that are written manually name none, and leave an older note in place.
+    pub(crate) switchover: Option<(u64, String)>,
 }
 
 /// What a new leader has seen of the end of the last one. A later variant says more than an earlier one.
@@ -187,8 +198,8 @@ impl History {
         self.moves.iter().find(|it| it.to == host && it.at == at)
     }
 
-    /// Adds the events of a host, oldest first. `drainer` is who has drained it.
-    pub(crate) fn add(&mut self, host: &str, events: &[Event], drainer: Option<&str>) {
+    /// Adds the events of a host, oldest first.
+    pub(crate) fn add(&mut self, host: &str, events: &[Event], requesters: &Requesters) {
         // A write that was not answered may have been carried out.
         let written = events
             .iter()
@@ -198,25 +209,31 @@ impl History {
             .skip(written.map_or(0, |it| it + 1))
             .peekable();
         while let Some(event) = events.next() {
-            match (event, drainer) {
-                (Event::Began { at, after, sign }, _) => {
+            match event {
+                Event::Began { at, after, sign } => {
                     let at = rfc3339(*at);
                     let successor = events.peek().and_then(|_| self.successor(host, &at));
                     let place = successor.unwrap_or(self.moves.len());
                     self.begin(place, host, at, after.as_ref(), *sign);
                 }
-                (Event::Ended(why), _) => self.end(host, why),
-                (Event::Drained, Some(by)) => {
-                    self.end(host, &format!("{host} was drained by {by}"))
+                Event::Ended(why) => self.end(host, why),
+                Event::Drained => {
+                    let by = requesters.drain.iter().map(|by| format!(" by {by}"));
+                    self.end(
+                        host,
+                        &format!("{host} was drained{}", String::from_iter(by)),
+                    );
                 }
-                (Event::Drained, None) => self.end(host, &format!("{host} was drained")),
-                (
-                    Event::Deposed {
-                        leader,
-                        silent_since,
-                    },
-                    _,
-                ) => self.depose(leader, &rfc3339(*silent_since)),
+                Event::Switchover(request) => {
+                    let note = requesters.switchover.iter();
+                    let note = note.filter(|(index, _)| Some(*index) == *request);
+                    let by = String::from_iter(note.map(|(_, by)| format!(" by {by}")));
+                    self.end(host, &format!("a switchover was asked for{by}"));
+                }
+                Event::Deposed {
+                    leader,
+                    silent_since,
+                } => self.depose(leader, &rfc3339(*silent_since)),
             }
         }
     }

@@ -90,7 +90,8 @@ fn operators_see_the_group_and_move_its_leader() {
     let left = ["holder", "hosts/web1", "hosts/web2"].map(|name| format!("{KEY}/{name}"));
     let keys = keys
         .split_whitespace()
-        .filter(|it| !it.contains("/reports/") && !it.ends_with("/history"));
+        .filter(|it| !it.contains("/reports/") && !it.ends_with("/history"))
+        .filter(|key| !key.ends_with("/switchover-by"));
     assert_eq!(Vec::from_iter(keys), left);
     assert_eq!(member.value(&left[0]), r#"{"value":""}"#);
 }

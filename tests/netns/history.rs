@@ -122,8 +122,16 @@ fn causes(cluster: &mut Cluster, a: &str) -> Tried {
     }
 
     run(cluster, a, &["switchover", a])?;
-    moved(cluster, Some(b), a, "switchover")?;
+    moved(cluster, Some(b), a, "a switchover was asked for by ")?;
     ready(cluster)?;
+
+    // These requests name no author, and the note of the previous request is still there.
+    let request = format!("{}/switchover", cluster.key());
+    for (from, to) in [(a, &**b), (b, a)] {
+        cluster.host(a)?.store_client().write(&request, to)?;
+        moved(cluster, Some(from), to, "\"a switchover was asked for\"")?;
+        ready(cluster)?;
+    }
 
     run(cluster, a, &["drain"])?;
     moved(cluster, Some(a), b, &format!("{a} was drained by "))?;

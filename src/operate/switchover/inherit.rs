@@ -81,7 +81,9 @@ impl<S: Admin> Operator<'_, S> {
             }
             None => {}
         }
-        Ok(store.ask_for_switchover(name, Some(to), PATIENCE).await?)
+        Ok(store
+            .ask_for_switchover(name, Some(to), self.place.who, PATIENCE)
+            .await?)
     }
 
     async fn until_prepared(&self, groups: &[Arc<Group>], to: &str) -> Result<(), Error> {

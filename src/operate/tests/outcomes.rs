@@ -159,6 +159,7 @@ impl Admin for Store {
     async fn ask_for_switchovers(
         &self,
         orders: &[(&str, Option<&str>)],
+        _: &str,
         _: Duration,
     ) -> Vec<Result<u64, Failure>> {
         self.requests

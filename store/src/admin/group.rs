@@ -1,8 +1,10 @@
 //! Pure: a group as the commands of operators read it from any store.
 
 use std::collections::BTreeMap;
+use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
+use vip_base::calendar::rfc3339;
 use vip_core::election::candidate::GroupRead;
 use vip_core::election::lock::LockState;
 use vip_core::election::session::SessionId;
@@ -77,7 +79,7 @@ pub struct GroupEntries {
     pub last_move: Option<Move>,
 }
 
-/// Who has drained a host, and when.
+/// Who has drained a host or asked for a switchover, and when.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Note {
     /// The user and the host that ran the command.
@@ -111,7 +113,15 @@ impl GroupEntries {
 }
 
 impl Note {
-    /// Returns the content of a drain's key.
+    /// Returns the note of a command that `by` runs now.
+    pub fn now(by: &str) -> Self {
+        Self {
+            by: by.to_owned(),
+            since: rfc3339(SystemTime::now()),
+        }
+    }
+
+    /// Returns the content of the note's key.
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         // Strings always serialise.
         serde_json::to_vec(self).unwrap_or_default()

@@ -7,9 +7,10 @@ use vip_core::sharing::OPERATIONS;
 
 use super::AnyAdmin;
 use crate::admin::Note;
-use crate::entries::{drain_key, host_drain_key};
+use crate::entries::{drain_key, host_drain_key, requester_key};
+use crate::etcd::lock::index_at;
 use crate::follow::Key;
-use crate::history::{Event, History, key};
+use crate::history::{Event, History, Requesters, key};
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -32,19 +33,24 @@ impl AnyAdmin {
         news: &[(&str, &str, &[Event])],
         groups: usize,
     ) -> Vec<Result<History, Failure>> {
-        let drainers = self.drainers(news).await;
+        let mut drainers = self.drainers(news).await.into_iter();
+        let mut switchovers = self.switchover_requesters(news).await.into_iter();
         let found = self
             .look_up(news.iter().map(|(group, ..)| key(group)).collect())
             .await;
         let (mut results, mut places, mut writes) = (Vec::new(), Vec::new(), Vec::new());
         for (place, (&(group, host, events), found)) in news.iter().zip(found).enumerate() {
+            let requesters = Requesters {
+                drain: drainers.next().flatten(),
+                switchover: switchovers.next().flatten(),
+            };
             results.push(found.map(|found| {
                 let before = found
                     .as_ref()
                     .and_then(|it| History::parse(&it.value))
                     .unwrap_or_default();
                 let mut history = before.clone();
-                history.add(host, events, drainers.get(place).and_then(Option::as_deref));
+                history.add(host, events, &requesters);
                 if history != before {
                     let (value, index) = (history.to_bytes(groups), found.map_or(0, |it| it.index));
                     places.push(place);
@@ -80,10 +86,7 @@ impl AnyAdmin {
         else {
             return Vec::new();
         };
-        let by = |found: Result<Option<Key>, Failure>| {
-            let note: Note = serde_json::from_slice(&found.ok()??.value).ok()?;
-            Some(note.by).filter(|it| !it.is_empty())
-        };
+        let by = |found: Result<Option<Key>, Failure>| author(&found.ok()??);
         let everywhere = self
             .look_up(vec![host_drain_key(drained)])
             .await
@@ -100,10 +103,39 @@ impl AnyAdmin {
         .collect()
     }
 
+    /// Returns for each group who has last asked for a switchover, and at which index. Returns
+    /// nothing if no event is a switchover.
+    async fn switchover_requesters(
+        &self,
+        news: &[(&str, &str, &[Event])],
+    ) -> Vec<Option<(u64, String)>> {
+        let mut events = news.iter().flat_map(|(.., events)| *events);
+        if !events.any(|event| matches!(event, Event::Switchover(_))) {
+            return Vec::new();
+        }
+        let keys = news.iter().map(|(group, ..)| requester_key(group));
+        let requester = |found: Result<Option<Key>, Failure>| {
+            let key = found.ok()??;
+            let index = match self {
+                Self::Consul(_) => key.index,
+                Self::Etcd(_) => index_at(key.index),
+            };
+            Some((index, author(&key)?))
+        };
+        let found = self.look_up(keys.collect()).await;
+        found.into_iter().map(requester).collect()
+    }
+
     async fn look_up(&self, keys: Vec<String>) -> Vec<Result<Option<Key>, Failure>> {
         match self {
             Self::Consul(it) => it.read_keys(&keys, TIMEOUT).await,
             Self::Etcd(it) => it.read_keys(&keys, TIMEOUT).await,
         }
     }
+}
+
+/// Returns who has written a [`Note`].
+fn author(key: &Key) -> Option<String> {
+    let note: Note = serde_json::from_slice(&key.value).ok()?;
+    Some(note.by).filter(|by| !by.is_empty())
 }

@@ -161,9 +161,10 @@ impl Admin for Client {
     async fn ask_for_switchovers(
         &self,
         orders: &[(&str, Option<&str>)],
+        by: &str,
         timeout: Duration,
     ) -> Vec<Result<u64, Failure>> {
-        Client::ask_for_switchovers(self, orders, timeout).await
+        Client::ask_for_switchovers(self, orders, by, timeout).await
     }
 
     async fn withdraw_switchover(

@@ -94,9 +94,10 @@ impl Connection for ConsulConnection {
         &self,
         key: &str,
         to: &str,
+        by: &str,
         timeout: Duration,
     ) -> Result<(), Failure> {
-        let asked = self.client.ask_for_switchover(key, Some(to), timeout);
+        let asked = self.client.ask_for_switchover(key, Some(to), by, timeout);
         asked.await.map(drop)
     }
 

@@ -6,7 +6,7 @@ use vip_core::election::call::Failure;
 use vip_core::election::lock::FORCED;
 use vip_core::sharing::OPERATIONS;
 
-use crate::admin::Admin;
+use crate::admin::{Admin, Note};
 use crate::consul::client::Client;
 use crate::consul::error;
 use crate::consul::kv::Entry;
@@ -15,7 +15,7 @@ use crate::consul::request::Operation;
 use crate::consul::txn::{Keys, Op, Part, Write};
 use crate::entries::{
     HOST_DRAINS, describe_known, drain_key, host_drain_key, known_key, report_key, request_key,
-    voters_key,
+    requester_key, voters_key,
 };
 
 const UNSHOWN: &str = "consul's answer does not show the request";
@@ -30,9 +30,10 @@ impl Client {
         &self,
         key: &str,
         to: Option<&str>,
+        by: &str,
         timeout: Duration,
     ) -> Result<u64, Failure> {
-        Admin::ask_for_switchover(self, key, to, timeout).await
+        Admin::ask_for_switchover(self, key, to, by, timeout).await
     }
 
     /// Withdraws a request if it is still the one that was written at `index`.
@@ -221,15 +222,31 @@ impl Client {
     pub(crate) async fn ask_for_switchovers(
         &self,
         orders: &[(&str, Option<&str>)],
+        by: &str,
         timeout: Duration,
     ) -> Vec<Result<u64, Failure>> {
         let doing = "ask for a switchover";
-        let keys: Vec<&str> = orders.iter().map(|(key, _)| *key).collect();
-        let requests: Vec<String> = keys.iter().map(|key| request_key(key)).collect();
-        let writes = orders.iter().zip(&requests).map(|((_, to), request)| {
-            Op::Cas(plain(request, to.unwrap_or_default().as_bytes()), 0)
-        });
-        let written = self.order_each(&keys, writes, doing, timeout).await;
+        let note = Note::now(by).to_bytes();
+        let names = orders
+            .iter()
+            .map(|(key, _)| [requester_key(key), request_key(key)]);
+        let names = Vec::from_iter(names);
+        let parts = orders
+            .iter()
+            .zip(&names)
+            .map(|(&(key, to), [requester, request])| Part {
+                operation: Operation::TransactGroup,
+                key,
+                doing,
+                operations: vec![
+                    Op::Set(plain(requester, &note)),
+                    Op::Cas(plain(request, to.unwrap_or_default().as_bytes()), 0),
+                ],
+            });
+        let mut written = Vec::new();
+        for parts in Vec::from_iter(parts).chunks(OPERATIONS / 2) {
+            written.extend(self.transact_together(parts, timeout).await);
+        }
         let index = |keys: Keys| {
             let written = keys.last().map(|(_, entry)| entry.modify_index);
             written.ok_or_else(|| error::unavailable(doing, UNSHOWN))

@@ -20,7 +20,7 @@ use crate::admin::{
 };
 use crate::entries::{
     HOST_DRAINS, describe_known, drain_key, host_drain_key, known_key, report_key, request_key,
-    voters_key,
+    requester_key, voters_key,
 };
 use crate::owner::{Owner, patroni_siblings};
 use crate::servers::{Servers, StoreHealth};
@@ -165,9 +165,11 @@ impl Admin for Client {
     async fn ask_for_switchovers(
         &self,
         orders: &[(&str, Option<&str>)],
+        by: &str,
         timeout: Duration,
     ) -> Vec<Result<u64, Failure>> {
-        let requests = orders.iter().map(|(group, to)| request(group, *to));
+        let note = Note::now(by);
+        let requests = orders.iter().map(|(group, to)| request(group, *to, &note));
         self.order_each(ASKING, requests.collect(), timeout).await
     }
 
@@ -381,11 +383,14 @@ fn index(doing: &str, revision: Result<Option<u64>, Failure>) -> Result<u64, Fai
     revision?.map(index_at).ok_or_else(changed)
 }
 
-fn request(group: &str, to: Option<&str>) -> Txn {
+fn request(group: &str, to: Option<&str>, note: &Note) -> Txn {
     let key = request_key(group);
     Txn::new(
         vec![Compare::missing(&key)],
-        vec![Op::put(&key, to.unwrap_or_default(), NO_LEASE)],
+        vec![
+            Op::put(&requester_key(group), note.to_bytes(), NO_LEASE),
+            Op::put(&key, to.unwrap_or_default(), NO_LEASE),
+        ],
     )
 }
 

@@ -90,10 +90,11 @@ impl Connection for EtcdConnection {
         &self,
         key: &str,
         to: &str,
+        by: &str,
         timeout: Duration,
     ) -> Result<(), Failure> {
         self.client
-            .ask_for_switchover(key, Some(to), timeout)
+            .ask_for_switchover(key, Some(to), by, timeout)
             .await
             .map(drop)
     }

@@ -20,9 +20,9 @@ fn ended(why: &str) -> Event {
 /// Returns the moves that follow the first leader `a`. Each write is made twice, as after an answer that was lost.
 fn after(writes: &[(&str, &[Event])]) -> Vec<String> {
     let mut history = History::default();
-    history.add("a", &[began(1, None, Sign::Lost)], None);
+    history.add("a", &[began(1, None, Sign::Lost)], &Requesters::default());
     for (host, events) in writes.iter().flat_map(|write| [write, write]) {
-        history.add(host, events, None);
+        history.add(host, events, &Requesters::default());
         history = History::parse(&history.to_bytes(1)).unwrap();
     }
     let said = |moved: &Move| {
@@ -126,7 +126,10 @@ fn many_groups_keep_fewer_moves_and_always_the_last() {
         history.add(
             host,
             &[began(second, None, Sign::None), Event::Drained],
-            Some("root@a"),
+            &Requesters {
+                drain: Some("root@a".to_owned()),
+                switchover: None,
+            },
         );
     }
     for (groups, kept) in [(1, 50), (40, 50), (1000, 1)] {
@@ -135,7 +138,11 @@ fn many_groups_keep_fewer_moves_and_always_the_last() {
     }
     for second in 80..140 {
         let long = ended(&format!("{second}{}", "語".repeat(9000)));
-        history.add("a", &[long, began(second, None, Sign::None)], None);
+        history.add(
+            "a",
+            &[long, began(second, None, Sign::None)],
+            &Requesters::default(),
+        );
     }
     assert!(History::parse(&history.to_bytes(1)).is_some());
 }
@@ -178,5 +185,23 @@ fn the_history_of_a_released_version_is_read_and_written() {
         );
         assert_eq!(history.moves[0].why(), "first leader on record");
         assert_eq!(history.to_bytes(1), content);
+    }
+}
+
+#[test]
+fn switchover_names_only_the_author_of_its_own_request() {
+    let requesters = Requesters {
+        drain: None,
+        switchover: Some((7, "ada@a".to_owned())),
+    };
+    for (request, cause) in [
+        (Some(7), "a switchover was asked for by ada@a"),
+        (Some(9), "a switchover was asked for"),
+        (None, "a switchover was asked for"),
+    ] {
+        let mut history = History::default();
+        history.add("a", &[Event::Switchover(request)], &requesters);
+        history.add("b", &[began(5, Some("a"), Sign::None)], &requesters);
+        assert_eq!(history.moves[0].why(), cause);
     }
 }

@@ -145,7 +145,7 @@ async fn drains_known_hosts_and_reports_are_unchanged() {
 #[tokio::test]
 async fn switchover_request_is_unchanged() {
     let consul = Consul::start("{}");
-    let _ = Admin::ask_for_switchover(&consul.client, KEY, Some("web3"), TIMEOUT).await;
+    let _ = Admin::ask_for_switchover(&consul.client, KEY, Some("web3"), "ada@web1", TIMEOUT).await;
     let key = format!("{KEY}/switchover");
     for keys in Keys::later(PREVIOUS, "switchover") {
         assert_eq!(consul.written(&key), keys.text(&key));

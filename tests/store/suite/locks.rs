@@ -229,7 +229,10 @@ pub(super) async fn a_held_lock_is_taken_over_only_if_its_holder_has_not_written
 
 pub(super) async fn a_request_for_a_switchover_is_not_overwritten(server: impl Server) {
     let host = Host::new(&server, "host1");
-    let request = |to| host.connection.request_switchover(KEY, to, LIMIT);
+    let request = |to| {
+        host.connection
+            .request_switchover(KEY, to, "ada@host1", LIMIT)
+    };
     request("host2").await.unwrap();
     assert_eq!(
         request("host3").await.unwrap_err().kind,
