@@ -389,6 +389,16 @@ pub enum FailureKind {
     Refused,
 }
 
+impl FailureKind {
+    /// Returns whether the store has accepted the request, but the session or key did not fit.
+    pub(crate) const fn is_conflict(self) -> bool {
+        matches!(
+            self,
+            Self::SessionGone | Self::Held | Self::LockDelayed | Self::Changed
+        )
+    }
+}
+
 /// A request that is under way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Pending {

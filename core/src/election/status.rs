@@ -9,7 +9,7 @@ use core::fmt;
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 
-use crate::election::call::FailureKind;
+use crate::election::call::{Failure, FailureKind};
 use crate::election::cause::Cause;
 use crate::election::health::Health;
 use crate::election::lease::Lease;
@@ -54,7 +54,7 @@ pub struct Status {
     pub drained: bool,
     /// Whether this host is registered as a candidate.
     pub candidate: bool,
-    /// The features that a session of this machine had to do without, each with the reason.
+    /// The features that this host does without at present, each with the reason.
     pub lost: BTreeMap<Feature, String>,
     /// The trigger value of the host to which we handed the lock over in the last step.
     pub handed_to: Option<String>,
@@ -355,6 +355,16 @@ pub struct StoreProblem {
 }
 
 impl StoreProblem {
+    /// Returns the problem of an operation that has failed.
+    pub fn new(doing: StoreOperation, failure: Failure) -> Self {
+        Self {
+            doing,
+            kind: failure.kind,
+            message: failure.message,
+            causes: failure.causes,
+        }
+    }
+
     /// Returns the rank of this trouble. If there are several, the one with the highest rank is
     /// shown.
     pub(crate) fn severity(&self) -> u8 {

@@ -27,6 +27,7 @@ mod properties;
 mod reachability;
 mod removed;
 mod restored;
+mod rights;
 mod selector;
 mod setback;
 mod slow;

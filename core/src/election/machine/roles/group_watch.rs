@@ -79,6 +79,8 @@ impl GroupWatch {
             // Only the next session would try again, and a host that is ill may never get one.
             Err(failure) if failure.is_final() && !core.sessions.is_lacking() => {
                 core.problems.disable(Feature::Candidates, failure);
+                // The watch starts over if the feature is enabled again.
+                (self.watch, self.index) = (Attempt::Due(now), 0);
                 return Some(false);
             }
             Ok(_) | Err(_) => {

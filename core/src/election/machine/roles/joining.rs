@@ -41,8 +41,7 @@ pub(crate) struct Joining {
 
 impl Joining {
     pub(crate) fn new(core: &mut MachineContext, now: Timestamp) -> Self {
-        // The token may have been given more rights since the last session was created.
-        core.problems.enable_all();
+        core.problems.end_session();
         core.health.recheck_drain();
         Self {
             attempt: Attempt::Due(now),
@@ -201,6 +200,8 @@ impl Joining {
                 | FailureKind::Held
                 | FailureKind::LockDelayed
                 | FailureKind::Changed => {
+                    // The rights may be back before the next attempt, for the liveness check too.
+                    core.problems.enable_all();
                     self.give_up_searching(core);
                     Attempt::Due(now + self.backoff.next(&mut core.rng))
                 }

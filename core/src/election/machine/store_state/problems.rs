@@ -1,12 +1,13 @@
 //! Pure: tracks the failures of store requests, and the features that the store has refused.
 //!
 //! Invariant: there is at most one current problem for each kind of operation. A refused feature
-//! stays disabled until this host asks for a new session; the first reason for it is kept for good.
+//! stays disabled until this host asks for a new session, or the store accepts a request that it
+//! has denied before. The liveness check is never enabled during a session that is not bound to it.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
-use alloc::vec::Vec;
+
 use core::time::Duration;
 
 use crate::election::call::{Answer, Failure, FailureKind};
@@ -17,81 +18,62 @@ pub(crate) struct StoreProblems {
     current: BTreeMap<StoreOperation, StoreProblem>,
     /// The features that the current session does without.
     disabled: BTreeSet<Feature>,
-    /// The features that any session has done without, each with the reason.
+    /// The features that the status reports as lost, each with the reason. An entry outlasts its
+    /// entry in `disabled` while this host has no session, so that a retry is not logged again.
     lost: BTreeMap<Feature, String>,
 }
 
 impl StoreProblems {
     /// Records that an answer took so long that a leader could not hold the address on it.
     pub(crate) fn record_slow_answer(&mut self, store: &str, took: Duration, limit: Duration) {
-        let (doing, kind) = (StoreOperation::Reading, FailureKind::Refused);
-
         let message = format!(
             "{store} answers after {} ms, and with this lock-delay the address can be held on answers that take {} ms at \
              most; find out why {store} is slow, or raise --lock-delay",
             took.as_millis(),
             limit.as_millis()
         );
-        let trouble = StoreProblem {
-            doing,
-            kind,
-            message,
-            causes: Vec::new(),
-        };
-        self.current.insert(doing, trouble);
+        let failure = Failure::new(FailureKind::Refused, message);
+        self.record(StoreOperation::Reading, &Err(failure));
     }
 
     /// Records the result of a request, under what we were doing.
     pub(crate) fn record(&mut self, doing: StoreOperation, result: &Result<Answer, Failure>) {
-        let Err(failure) = result else {
-            self.current.remove(&doing);
-            if !matches!(doing, StoreOperation::Watching | StoreOperation::Living) {
-                // An agent that has carried out a request is reachable, and has a server. A watch does
-                // not show that: any server answers it, even one that has lost its leader. Nor does
-                // the liveness check, which the agent keeps by itself.
-                self.current
-                    .retain(|_, trouble| trouble.kind != FailureKind::Unavailable);
+        match result {
+            Ok(_) => {
+                self.end(doing);
+                // A watch does not show that the store is back: any server answers it, even one that
+                // has lost its leader. Nor does the liveness check, which the agent keeps by itself.
+                if !matches!(doing, StoreOperation::Watching | StoreOperation::Living) {
+                    self.current
+                        .retain(|_, problem| problem.kind != FailureKind::Unavailable);
+                }
             }
-            return;
-        };
-        match failure.kind {
-            // These are answers, not troubles.
-            FailureKind::SessionGone
-            | FailureKind::Held
-            | FailureKind::LockDelayed
-            | FailureKind::Changed => {
-                self.current.remove(&doing);
-            }
+            Err(failure) if failure.kind.is_conflict() => self.end(doing),
             // A watch is only a hint. Whether the store is reachable shows in the requests that must
             // be answered.
-            FailureKind::Unavailable if doing == StoreOperation::Watching => {}
-            FailureKind::CheckMissing
-            | FailureKind::CheckCritical
-            | FailureKind::CheckRemoved
-            | FailureKind::CheckPending
-            | FailureKind::Denied
-            | FailureKind::Unavailable
-            | FailureKind::Refused => {
-                let Failure {
-                    kind,
-                    message,
-                    causes,
-                } = failure.clone();
-                self.current.insert(
-                    doing,
-                    StoreProblem {
-                        doing,
-                        kind,
-                        message,
-                        causes,
-                    },
-                );
+            Err(failure)
+                if failure.kind == FailureKind::Unavailable
+                    && doing == StoreOperation::Watching => {}
+            Err(failure) => {
+                self.current
+                    .insert(doing, StoreProblem::new(doing, failure.clone()));
             }
         }
     }
 
-    /// Does without a feature for as long as this session lives. The next session tries it again,
-    /// because people may have changed the rights by then.
+    /// Ends the problem of an operation that the store has accepted. If the store had denied it, the
+    /// rights have changed, so all other denials are out of date too.
+    fn end(&mut self, doing: StoreOperation) {
+        let is_denial = |problem: &StoreProblem| problem.kind == FailureKind::Denied;
+        if self.current.remove(&doing).as_ref().is_some_and(is_denial) {
+            self.current.retain(|_, problem| !is_denial(problem));
+            self.disabled
+                .retain(|feature| *feature == Feature::Liveness);
+            self.lost.retain(|feature, _| *feature == Feature::Liveness);
+        }
+    }
+
+    /// Does without a feature that the store has refused.
     pub(crate) fn disable(&mut self, feature: Feature, failure: &Failure) {
         self.disabled.insert(feature);
         self.current.remove(&feature.doing());
@@ -109,15 +91,24 @@ impl StoreProblems {
         self.current.contains_key(&StoreOperation::Renewing)
     }
 
-    /// Enables all features again, because the token may have been given more rights.
+    /// Enables all features for the next session, because the token may have been given more rights.
     pub(crate) fn enable_all(&mut self) {
         self.disabled.clear();
+    }
+
+    /// Forgets what the store has refused to the previous session. The next one may take long to get.
+    pub(crate) fn end_session(&mut self) {
+        self.current
+            .retain(|_, problem| problem.kind == FailureKind::Unavailable);
+        self.enable_all();
     }
 
     /// Forgets what was learned without a session, because it may be out of date.
     pub(crate) fn begin_session(&mut self) {
         self.current.clear();
         self.disabled.remove(&Feature::Candidates);
+        self.lost
+            .retain(|feature, _| self.disabled.contains(feature));
     }
 
     pub(crate) fn worst(&self) -> Option<&StoreProblem> {
@@ -163,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn refused_feature_is_retried_but_stays_reported() {
+    fn retried_feature_stays_reported_until_session_begins() {
         let mut problems = StoreProblems::default();
         problems.disable_if_refused(Feature::Voters, &Err(failure(FailureKind::Unavailable)));
         assert!(problems.allows(Feature::Voters));
@@ -172,5 +163,7 @@ mod tests {
         problems.enable_all();
         assert!(problems.allows(Feature::Voters));
         assert!(problems.lost_features().contains_key(&Feature::Voters));
+        problems.begin_session();
+        assert!(problems.lost_features().is_empty());
     }
 }

@@ -1,0 +1,125 @@
+//! Tests of a token that loses its rights and gets them back.
+
+use super::takeover::{options, others};
+use super::*;
+
+fn denied() -> Result<Answer, Failure> {
+    Err(failure(FailureKind::Denied))
+}
+
+fn created() -> Result<Answer, Failure> {
+    Ok(Answer::Created(SessionId::new("next")))
+}
+
+/// Returns a standby whose entry, group watch and renewal have all been denied.
+fn standby_without_rights() -> Bench {
+    let mut bench = Bench::with(options(), others());
+    bench.answer(Kind::RegisterCandidate, denied());
+    bench.pass(T / 3);
+    bench.answer(Kind::RenewSession, denied());
+    bench.pass(ms(100));
+    let status = bench.machine.status();
+    assert!(status.lost.contains_key(&Feature::Candidates));
+    assert_eq!(status.trouble.unwrap().kind, FailureKind::Denied);
+    bench
+}
+
+#[test]
+fn new_session_reports_no_feature_that_only_earlier_session_lacked() {
+    let mut bench = standby_without_rights();
+    bench.answer(Kind::RenewSession, Err(failure(FailureKind::SessionGone)));
+    bench.answer(Kind::DestroySession, Ok(Answer::Done));
+    bench.answer(Kind::CreateSession, created());
+    let status = bench.machine.status();
+    assert_eq!((status.lost.len(), status.trouble), (0, None));
+}
+
+#[test]
+fn surviving_session_becomes_candidate_when_rights_return() {
+    let mut bench = standby_without_rights();
+    bench.answer(Kind::RenewSession, Ok(Answer::Done));
+    assert!(bench.machine.status().lost.is_empty());
+    bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
+    assert!(bench.machine.status().candidate);
+}
+
+#[test]
+fn denied_group_watch_resumes_when_rights_return() {
+    let mut bench = Bench::with(options(), others());
+    bench.pass(T / 3);
+    bench.answer(Kind::WatchGroup, denied());
+    bench.answer(Kind::RenewSession, denied());
+    bench.pass(ms(100));
+    assert!(!bench.asks(Kind::WatchGroup));
+    bench.answer(Kind::RenewSession, Ok(Answer::Done));
+    assert!(bench.asks(Kind::WatchGroup));
+}
+
+#[test]
+fn feature_that_is_still_denied_is_reported_again_and_not_retried() {
+    let mut bench = standby_without_rights();
+    bench.answer(Kind::RenewSession, Ok(Answer::Done));
+    bench.answer(Kind::RegisterCandidate, denied());
+    bench.pass(T / 3);
+    bench.answer(Kind::RenewSession, Ok(Answer::Done));
+    assert!(!bench.asks(Kind::RegisterCandidate));
+    let lost = bench.machine.status().lost;
+    assert!(lost.contains_key(&Feature::Candidates));
+}
+
+#[test]
+fn denied_acquire_is_forgotten_when_rights_return() {
+    let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+    bench.answer_read(released(6));
+    bench.answer(Kind::Acquire, denied());
+    bench.answer(Kind::Watch, Ok(Answer::Lock(held(7, "theirs"))));
+    bench.pass(T / 3);
+    bench.answer(Kind::RenewSession, denied());
+    bench.pass(ms(100));
+    bench.answer(Kind::RenewSession, Ok(Answer::Done));
+    assert_eq!(bench.machine.status().trouble, None);
+}
+
+#[test]
+fn denial_for_ended_session_does_not_hide_critical_check() {
+    let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+    bench.answer_read(released(6));
+    bench.answer(Kind::Acquire, denied());
+    bench.answer(Kind::Watch, Ok(Answer::Lock(held(7, "theirs"))));
+    bench.pass(T / 3);
+    bench.answer(Kind::RenewSession, Err(failure(FailureKind::SessionGone)));
+    bench.answer(Kind::DestroySession, Ok(Answer::Done));
+    let kind = FailureKind::CheckCritical;
+    bench.answer(Kind::CreateSession, Err(failure(kind)));
+    assert_eq!(bench.machine.status().trouble.unwrap().kind, kind);
+}
+
+/// Returns a host without a session whose liveness check has been denied.
+fn joining_without_liveness_check() -> Bench {
+    let mut params = params(LeaseTerms::companion(D, T));
+    params.options.liveness_ttl = Some(D);
+    let mut bench = Bench::of(params);
+    bench.answer_read(missing(5));
+    bench.answer(Kind::RegisterLivenessCheck, denied());
+    bench
+}
+
+#[test]
+fn liveness_check_is_retried_after_denied_session() {
+    let mut bench = joining_without_liveness_check();
+    bench.answer(Kind::CreateSession, denied());
+    bench.pass(ms(100));
+    bench.answer(Kind::RegisterLivenessCheck, Ok(Answer::Done));
+    bench.answer(Kind::CreateSession, created());
+    assert!(bench.machine.status().lost.is_empty());
+}
+
+#[test]
+fn session_without_liveness_check_reports_that_until_it_ends() {
+    let mut bench = joining_without_liveness_check();
+    bench.answer(Kind::CreateSession, created());
+    bench.answer(Kind::Read, denied());
+    bench.pass(ms(100));
+    bench.answer_read(held(6, "theirs"));
+    assert!(bench.machine.status().lost.contains_key(&Feature::Liveness));
+}
