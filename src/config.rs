@@ -76,7 +76,7 @@ pub(crate) use self::origin::Origin;
 pub use self::peers::Peers;
 pub use self::probe::{Probe, ProbeTarget};
 pub use self::report::Problems;
-pub(crate) use self::report::{Fault, Problem, Warning, WarningKind};
+pub(crate) use self::report::{Fault, Problem, Warning, WarningKind, capped};
 pub(crate) use self::scale::{LongTimes, MANY_GROUPS, MOST_GROUPS};
 
 pub(crate) use self::short_lease::ShortLeaseObstacle;

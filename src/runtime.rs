@@ -37,9 +37,6 @@ const NAME: &str = "vip-elector";
 /// How many instances of the template are looked at. No host has more.
 const MAX_INSTANCES: usize = 256;
 
-/// How many bytes of a record are read. No record is longer.
-const MAX_RECORD: u64 = 64 * 1024;
-
 /// The runtime directory.
 #[derive(Clone, Debug)]
 pub struct RuntimeDirectory {
@@ -191,16 +188,13 @@ pub(crate) fn checksum(text: &str) -> u64 {
 
 /// Reads a record. Returns `None` if it is missing, unreadable or invalid.
 fn read<T: DeserializeOwned>(path: &Path) -> Option<T> {
-    use io::Read;
-    let mut text = Vec::new();
     let file = fs::OpenOptions::new()
         .read(true)
         // Somebody may have put a named pipe there, and opening it must not block.
         .custom_flags(nix::libc::O_NONBLOCK)
         .open(path)
         .ok()?;
-    file.take(MAX_RECORD).read_to_end(&mut text).ok()?;
-    serde_json::from_slice(&text).ok()
+    serde_json::from_slice(&vip_base::file::read_opened(&file).ok()?).ok()
 }
 
 /// Replaces a record, so that a reader sees either the old one or the new one, and never a part.

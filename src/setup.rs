@@ -35,14 +35,17 @@ mod system;
 mod takeover;
 mod verdict;
 
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::process::ExitCode;
 
 use anyhow::Context;
+use vip_store::text::printable;
 
 pub use self::keepalived::import_bytes;
 use crate::cli::setup::Setup;
 use crate::cli::{Cli, output};
+use crate::config::capped;
 
 /// Runs the command, if it is one of these.
 pub fn run(cli: &Cli) -> Option<ExitCode> {
@@ -104,15 +107,9 @@ fn try_again(error: anyhow::Error) -> anyhow::Error {
 
 /// Fails with all problems at once, if there are any.
 fn refuse(problems: &[String]) -> anyhow::Result<()> {
-    let mut lines = Vec::new();
-    for problem in problems
-        .iter()
-        .map(|problem| vip_store::text::printable(problem))
-    {
-        if !lines.contains(&problem) {
-            lines.push(problem);
-        }
-    }
+    let mut seen = BTreeSet::new();
+    let lines = problems.iter().map(|problem| printable(problem));
+    let lines = capped(lines.filter(|line| seen.insert(line.clone())));
     anyhow::ensure!(
         lines.is_empty(),
         "nothing has changed:\n  - {}",

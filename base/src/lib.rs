@@ -5,5 +5,6 @@ pub mod calendar;
 pub mod clock;
 pub mod encoding;
 pub mod error_chain;
+pub mod file;
 pub mod lock;
 pub mod runtime_thread;

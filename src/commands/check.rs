@@ -1,10 +1,10 @@
 //! `check-config` and `acl-policy`: what follows from a configuration, without a store.
 
-use std::fs;
 use std::path::Path;
 use std::time::SystemTime;
 
 use vip_base::calendar::rfc3339;
+use vip_base::file;
 use vip_core::election::candidate::GroupRead;
 use vip_store::access::Endpoint;
 use vip_store::validity::Validity;
@@ -107,7 +107,7 @@ fn of_kernel(config: &Config) -> String {
 /// Returns the policy for the daemon's token. A running daemon may have flags that need rules, too.
 pub(super) fn acl_policy(cli: &Cli, host_name: &str) -> anyhow::Result<String> {
     let settings = Settings::of(&typed::arguments(), cli.clone())?;
-    let (read, networks) = (|path: &Path| fs::read(path), config::networks());
+    let (read, networks) = (|path: &Path| file::read(path), config::networks());
     let environment = |name: &str| settings.environment(name);
     let sources = typed::sources(host_name, &environment, &read, &networks);
     // The token or the user is created from this policy, so the file with its secret may not exist yet.

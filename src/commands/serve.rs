@@ -81,7 +81,7 @@ pub(super) fn run(cli: &Cli, host_name: String) -> anyhow::Result<ExitCode> {
 
 fn for_daemon(config: Config) -> Config {
     let disk = Disk {
-        read: |path| reader::at(path, |path| std::fs::read(path)),
+        read: |path| reader::at(path, |path| vip_base::file::read(path)),
         list: |path| reader::at(path, list_directory),
     };
     config.renewed_from(disk).without_description()

@@ -1,7 +1,8 @@
 //! Applier: gives a command its configuration and its store, from what was typed or from a running daemon.
 
-use std::fs;
 use std::path::Path;
+
+use vip_base::file;
 
 use super::key_alone::KeyAlone;
 use super::typed;
@@ -54,7 +55,7 @@ pub(super) fn find(
             (KeyAlone::take(&mut cli), Vec::new())
         }
     };
-    let read = |path: &Path| key.read(path).map_or_else(|| fs::read(path), Ok);
+    let read = |path: &Path| key.read(path).map_or_else(|| file::read(path), Ok);
     let environment = |name: &str| settings.environment(name).filter(|_| !key.hides(name));
     let sources = typed::sources(host_name, &environment, &read, &networks);
     let mut loaded = settings.reading(|| config::load_usable(&cli.flags, &sources))?;
@@ -83,7 +84,7 @@ pub(super) fn find(
 
 /// Returns the configuration with the addresses and routes that [`Purpose::Operate`] leaves out, as the files have them now.
 pub(super) fn managed(settings: &Settings, host_name: &str) -> Option<Config> {
-    let (read, networks) = (|path: &Path| fs::read(path), config::networks());
+    let (read, networks) = (|path: &Path| file::read(path), config::networks());
     let environment = |name: &str| settings.environment(name);
     let sources = typed::sources(host_name, &environment, &read, &networks);
     let in_force = |mistakes| {

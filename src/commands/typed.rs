@@ -14,7 +14,7 @@ use crate::config::{self, Config, Problems, Sources};
 
 /// Loads the whole configuration, without asking a running daemon.
 pub(super) fn load(cli: &Cli, host_name: &str) -> Result<Config, Problems> {
-    let read = |path: &Path| std::fs::read(path);
+    let read = |path: &Path| vip_base::file::read(path);
     let networks = config::networks();
     let sources = sources(host_name, &config::process_environment, &read, &networks);
     config::load(&cli.flags, &sources)

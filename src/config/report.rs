@@ -11,9 +11,19 @@ use std::{fmt, io};
 
 pub(crate) use self::caution::WarningKind;
 pub(crate) use self::fault::Fault;
+use vip_base::error_chain::Chain;
+use vip_store::text::cut;
+
 use super::origin::{Origin, Sourced, Written};
 use super::text::is_template;
 use super::text::plain;
+
+/// How many characters of a value or key a message quotes.
+pub(super) const MAX_QUOTED: usize = 200;
+/// The longest explanation, in characters. Only one that repeats a huge value is longer.
+const MAX_MESSAGE: usize = 1500;
+/// How many errors are listed. docs/configuration.md states it.
+const MAX_LISTED: usize = 30;
 
 /// A message about one value.
 #[derive(Clone, Debug)]
@@ -125,27 +135,15 @@ impl<K: fmt::Display> fmt::Display for Report<K> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&plain(&self.setting))?;
         if let Some(value) = &self.value {
-            write!(f, " {}", Quoted(value))?;
+            match value.char_indices().nth(MAX_QUOTED) {
+                Some((end, _)) => write!(f, " {:?}…", &value[..end])?,
+                None => write!(f, " {value:?}")?,
+            }
         }
         if self.origin != Origin::Default {
             write!(f, " ({})", plain(&self.origin.to_string()))?;
         }
-        write!(f, " {}", plain(&self.kind.to_string()))
-    }
-}
-
-/// A value in quotes. A long one is cut off.
-struct Quoted<'a>(&'a str);
-
-/// The number of characters of a value that are shown.
-const SHOWN: usize = 200;
-
-impl fmt::Display for Quoted<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.0.char_indices().nth(SHOWN) {
-            Some((end, _)) => write!(f, "{:?}…", &self.0[..end]),
-            None => write!(f, "{:?}", self.0),
-        }
+        write!(f, " {}", plain(&cut(&self.kind.to_string(), MAX_MESSAGE)))
     }
 }
 
@@ -155,22 +153,22 @@ impl Error for Problem {
     }
 }
 
-/// Formats each problem on its own line, with its causes.
+/// Formats each problem on its own line, with its causes. The list is [capped].
 impl fmt::Display for Problems {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (number, problem) in self.0.iter().enumerate() {
-            if number > 0 {
-                f.write_str("\n")?;
-            }
-            write!(f, "{problem}")?;
-            let mut cause = problem.source();
-            while let Some(error) = cause {
-                write!(f, ": {}", plain(&error.to_string()))?;
-                cause = error.source();
-            }
-        }
-        Ok(())
+        let line = |problem: &Problem| plain(&Chain(problem).to_string());
+        f.write_str(&capped(self.0.iter().map(line)).join("\n"))
     }
+}
+
+/// Returns the first [`MAX_LISTED`] errors, followed by the number of the others. One mistake in a
+/// generated file can cause thousands of errors.
+pub(crate) fn capped(errors: impl IntoIterator<Item = String>) -> Vec<String> {
+    let mut errors = errors.into_iter();
+    let mut listed = Vec::from_iter(errors.by_ref().take(MAX_LISTED));
+    let more = errors.count();
+    listed.extend((more > 0).then(|| format!("and {more} more; fix the errors above first")));
+    listed
 }
 
 impl Error for Problems {}

@@ -3,11 +3,11 @@
 //! Such a script exits with 0, so without keepalived its host would keep the address beside a dead service.
 
 use std::fs::{self, File};
-use std::io::{self, Read};
+use std::io;
 use std::path::Path;
 
 /// How much of a file is read, how many files, and how many of their variables.
-const MOST_BYTES: u64 = 256 * 1024;
+const MOST_BYTES: usize = 256 * 1024;
 const MOST_FILES: usize = 16;
 const MOST_NAMES: usize = 32;
 
@@ -53,7 +53,7 @@ pub(crate) fn read(path: &Path) -> io::Result<String> {
     let (about, mut bytes) = (fs::metadata(path)?, Vec::new());
     // A pipe, a device or a file of the kernel may never end. None of them has a length.
     if about.is_file() && about.len() > 0 {
-        File::open(path)?.take(MOST_BYTES).read_to_end(&mut bytes)?;
+        bytes = vip_base::file::read_start(&File::open(path)?, MOST_BYTES)?;
     }
     if bytes.contains(&0) {
         bytes.clear();

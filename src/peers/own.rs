@@ -32,7 +32,7 @@ pub fn fresh_secret() -> Result<Secret, NoRandomness> {
 /// Returns what tells this machine from every other one, however they are called: a hash of its
 /// machine id (machine-id(5)), which itself should not leave the host. `None` if it has none.
 pub(crate) fn machine() -> Option<MachineId> {
-    let id = std::fs::read_to_string("/etc/machine-id").ok()?;
+    let id = vip_base::file::read_text("/etc/machine-id").ok()?;
     let id = id.trim();
     if id.len() != 32 || !id.bytes().all(|digit| digit.is_ascii_hexdigit()) {
         return None;

@@ -10,6 +10,7 @@ use std::time::{Duration, SystemTime};
 
 use nix::time::ClockId;
 use openssl::x509::X509;
+use vip_base::file;
 use vip_store::access::Tls;
 use vip_store::validity::Validity;
 
@@ -47,14 +48,14 @@ pub(super) fn facts(daemon: Option<&str>, members: &[SocketAddr]) -> Facts {
 
 /// An owner may have switched that off. The name of the setting differs between etcd's series.
 fn checks_source() -> bool {
-    let settings = fs::read_to_string(SETTINGS).unwrap_or_default();
+    let settings = file::read_text(SETTINGS).unwrap_or_default();
     !settings.lines().any(|line| {
         line.starts_with("ETCD_") && line.ends_with("PEER_SKIP_CLIENT_SAN_VERIFICATION=true")
     })
 }
 
 fn own_address() -> Option<IpAddr> {
-    address_in(&X509::from_pem(&fs::read(CERTIFICATE).ok()?).ok()?)
+    address_in(&X509::from_pem(&file::read(CERTIFICATE).ok()?).ok()?)
 }
 
 /// Returns the address from which this machine would connect to another one, unless that is `own`. etcd refuses a peer that
@@ -78,7 +79,7 @@ pub(crate) fn address_in(certificate: &X509) -> Option<IpAddr> {
 fn validity(path: &str) -> Option<Validity> {
     Validity::of_ca(&Tls {
         verify: true,
-        roots: vec![fs::read(path).ok()?],
+        roots: vec![file::read(path).ok()?],
         identity: None,
         server_name: None,
     })

@@ -76,7 +76,7 @@ pub(super) fn run(flags: &Init) -> anyhow::Result<()> {
     }
     if written
         .iter()
-        .any(|(_, text)| text.len() > system::MAX_FILE)
+        .any(|(_, text)| text.len() > vip_base::file::MAX_SIZE)
     {
         problems.push(
             "the files would be too large for join; name fewer addresses or hosts".to_owned(),

@@ -12,7 +12,7 @@ mod scripts;
 mod translation;
 
 use std::fs::{self, File};
-use std::io::{self, Read};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, bail, ensure};
@@ -175,7 +175,10 @@ fn translate(path: &Path, root: &Directive, inspect: Inspect<'_>) -> anyhow::Res
         problems.push("the file has no `vrrp_instance`, so there is no address to move".to_owned());
         problems.extend(notes.iter().take(10).map(Note::to_string));
     }
-    ensure!(problems.is_empty(), refusal(path, &problems.join("\n")));
+    ensure!(
+        problems.is_empty(),
+        refusal(path, &config::capped(problems).join("\n"))
+    );
     Ok(Import { groups, notes })
 }
 
@@ -216,11 +219,7 @@ impl Files for Disk {
         if !fs::metadata(path)?.is_file() {
             return Err(io::Error::other("it is no regular file"));
         }
-        let mut bytes = Vec::new();
-        File::open(path)?
-            .take(MOST_BYTES as u64 + 1)
-            .read_to_end(&mut bytes)?;
-        Ok(bytes)
+        vip_base::file::read_start(&File::open(path)?, MOST_BYTES + 1)
     }
 
     // The library's own walk cannot be stopped in a circle of links.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
-use std::io::{Read, Write};
+use std::io::Write;
 use std::net::IpAddr;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::Path;
@@ -24,7 +24,6 @@ use crate::vip::fence::leftovers;
 use crate::{cli, operate};
 
 const LOCK: &str = "/run/vip-elector-setup.lock";
-pub(super) const MAX_FILE: usize = 4 << 20;
 
 /// Runs a program, and returns what it has printed.
 pub(super) fn run(program: &str, arguments: &[&str]) -> anyhow::Result<String> {
@@ -131,7 +130,7 @@ pub(super) fn installed_groups() -> BTreeMap<String, String> {
     let paths = list_directory(Path::new("/etc/vip-elector")).unwrap_or_default();
     let groups = paths.iter().filter_map(|path| {
         let name = path.file_name()?.to_str()?.strip_suffix(".yml")?;
-        let text = fs::read_to_string(path).ok()?;
+        let text = vip_base::file::read_text(path).ok()?;
         files::is_for_site(&text).then(|| (name.to_owned(), text))
     });
     groups.collect()
@@ -198,7 +197,7 @@ fn load_with(name: &str, written: &[File], is_strict: bool) -> anyhow::Result<Co
         environment: &|_| None,
         read: &|path| match written.iter().find(|(name, _)| *path == **name) {
             Some((_, text)) => Ok(text.clone().into()),
-            None => fs::read(path),
+            None => vip_base::file::read(path),
         },
         list: &|folder| match is_strict {
             true => list_directory(folder),
@@ -217,16 +216,8 @@ fn load_with(name: &str, written: &[File], is_strict: bool) -> anyhow::Result<Co
 }
 
 pub(super) fn read(path: &Path) -> anyhow::Result<String> {
-    let mut bytes = Vec::new();
-    fs::File::open(path)
-        .and_then(|file| file.take(MAX_FILE as u64 + 1).read_to_end(&mut bytes))
-        .with_context(|| format!("reading {}", path.display()))?;
-    ensure!(
-        bytes.len() <= MAX_FILE,
-        "{} is larger than {} MiB, which no file of a set-up is; name the right one",
-        path.display(),
-        MAX_FILE >> 20
-    );
+    let bytes =
+        vip_base::file::read(path).with_context(|| format!("reading {}", path.display()))?;
     Ok(vip_base::encoding::decode(&bytes)
         .unwrap_or_else(|| String::from_utf8_lossy(&bytes))
         .into_owned())

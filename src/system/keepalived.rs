@@ -12,7 +12,7 @@ pub(crate) fn runs() -> bool {
 
 /// Returns every address in its file, unless it only balances load.
 pub(crate) fn named_addresses() -> Vec<IpAddr> {
-    let bytes = std::fs::read(CONF).unwrap_or_default();
+    let bytes = vip_base::file::read(CONF).unwrap_or_default();
     match String::from_utf8_lossy(&bytes) {
         text if text.contains("vrrp_instance") => addresses_in(&text),
         _ => Vec::new(),

@@ -12,7 +12,7 @@ use vip_base::encoding::decode;
 #[derive(Debug, Error)]
 pub enum TokenFileError {
     /// The file does not exist, or this user may not read it.
-    #[error("cannot be read; it must exist and be readable by this user")]
+    #[error("cannot be read{}", vip_base::file::advice(.0))]
     Unreadable(#[source] io::Error),
     /// The file is neither UTF-8 nor UTF-16.
     #[error("is not UTF-8 text")]

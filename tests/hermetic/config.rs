@@ -15,6 +15,7 @@ mod follow;
 mod groups;
 mod ignored_checks;
 mod judge;
+mod limits;
 mod machine_file;
 mod pem;
 mod precedence;

@@ -2,8 +2,9 @@
 
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
+use vip_store::text::cut;
 
-use super::super::report::Fault;
+use super::super::report::{Fault, MAX_QUOTED};
 use super::yaml::{Content, Node};
 
 /// Parses one document. The error names the line, but quotes no value, which could be a token.
@@ -18,7 +19,7 @@ pub(super) fn parse(text: &str) -> Result<Content, Fault> {
 
 fn mapping(text: &str, table: &DeTable<'_>) -> Content {
     let nodes = table.iter().map(|(key, value)| Node {
-        key: key.get_ref().to_string(),
+        key: cut(key.get_ref(), MAX_QUOTED),
         line: line_at(text, key.span().start),
         content: content(text, value),
         plain: false,

@@ -7,12 +7,14 @@ use std::fmt;
 
 use serde::de::{self, Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_yaml::{Error, Location, Spanned, Tagged, UserMessageFormatter};
+use vip_store::text::cut;
 
-use super::super::report::Fault;
+use super::super::report::{Fault, MAX_QUOTED};
 use super::hints;
 
 /// One key of a mapping and its value.
 pub(super) struct Node {
+    /// Cut off if it is far longer than any known key.
     pub(super) key: String,
     pub(super) line: u64,
     pub(super) content: Content,
@@ -140,7 +142,7 @@ fn resolve(text: &str, tree: Spanned<Tree>) -> Result<Content, String> {
                 let Tagged(value, _) = value;
                 let plain = is_plain(text, &value);
                 Ok(Node {
-                    key: key.value,
+                    key: cut(&key.value, MAX_QUOTED),
                     line,
                     content: resolve(text, value)?,
                     plain,

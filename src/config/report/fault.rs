@@ -24,7 +24,7 @@ pub enum Fault {
          (`addresses:`), or move groups to other hosts"
     )]
     TooManyGroups { groups: usize, most: usize },
-    #[error("cannot be read; it must exist and be readable by this user")]
+    #[error("cannot be read{}", vip_base::file::advice(.0))]
     Unreadable(#[source] io::Error),
     #[error("cannot be read; it must be a directory that this user may list")]
     UnreadableDirectory(#[source] io::Error),

@@ -9,6 +9,7 @@ use std::{fs, iter};
 
 use nix::net::if_::if_nametoindex;
 use vip_base::error_chain::Chain;
+use vip_base::file::read_text;
 use vip_core::election::target::Blocker;
 use vip_core::vip::reconcile::{Observed, ObservedLink, ObservedVip, VipState};
 use vip_netlink::{Address, Link, Netlink, Tables, ipv6_disabled, is_covered};
@@ -285,7 +286,7 @@ fn named_in(address: IpAddr) -> (Vec<(String, usize)>, Vec<String>) {
             if !small {
                 continue;
             }
-            match fs::read_to_string(&path) {
+            match read_text(&path) {
                 Ok(text) => {
                     let line = text.lines().position(|line| names(line, &address));
                     found.extend(line.map(|line| (path.display().to_string(), line + 1)));
@@ -317,7 +318,7 @@ fn names(line: &str, address: &str) -> bool {
 fn configured_by(interface: &str) -> Option<&'static str> {
     let index = if_nametoindex(interface).ok()?;
     let says = |path: String, words: &str| {
-        fs::read_to_string(path).is_ok_and(|text| text.lines().any(|line| line == words))
+        read_text(path).is_ok_and(|text| text.lines().any(|line| line == words))
     };
     if says(
         format!("/run/systemd/netif/links/{index}"),

@@ -1,15 +1,11 @@
 //! Applier: finds out how the Consul agent of this host was started. It reads only files and
 //! `/proc`, and sends no requests.
 
-use std::fs::{self, File};
-use std::io::Read;
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::host::{SeenProcess, processes};
 use crate::doctor::agent::{Facts, flag};
-
-/// The size limit for a configuration file, in bytes; the rest is not read.
-const MOST_READ: u64 = 256 * 1024;
 
 /// Finds the Consul agent and how it was started; `None` where no agent can be seen.
 pub(super) fn look() -> Option<Facts> {
@@ -53,8 +49,5 @@ fn seen_by(pid: u32, path: &str) -> PathBuf {
 }
 
 fn read(file: &Path) -> Option<String> {
-    let mut text = String::new();
-    let file = File::open(file).ok()?;
-    file.take(MOST_READ).read_to_string(&mut text).ok()?;
-    Some(text)
+    vip_base::file::read_text(file).ok()
 }

@@ -9,6 +9,8 @@ use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
+use vip_base::file;
+
 use super::PATIENCE;
 use super::control::Control;
 use super::in_force;
@@ -75,7 +77,8 @@ impl DaemonFiles {
     /// Returns a file that has another content by now.
     fn edited(&self) -> Option<&Path> {
         let mut files = self.0.iter();
-        let edited = files.find(|(path, content)| fs::read(path).is_ok_and(|now| now != **content));
+        let edited =
+            files.find(|(path, content)| file::read(path).is_ok_and(|now| now != **content));
         edited.map(|(path, _)| path.as_path())
     }
 

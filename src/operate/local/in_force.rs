@@ -93,7 +93,7 @@ pub(crate) fn words(mistakes: &Problems, missing: usize) -> String {
     };
     let all = mistakes.to_string();
     let lines: Vec<&str> = all.lines().take(SHOWN_PROBLEMS).collect();
-    let more = match all.lines().count() - lines.len() {
+    let more = match mistakes.0.len() - lines.len() {
         0 => String::new(),
         more => format!("\nand {more} more, which vip-elector check-config lists"),
     };

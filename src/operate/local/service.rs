@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use vip_base::file::read_text;
 use vip_store::access::Endpoint;
 use vip_store::text::shell_word;
 
@@ -36,7 +37,7 @@ pub(crate) fn installed_files() -> Vec<PathBuf> {
             .any(|key| line.starts_with(key))
     };
     files.retain(|file| {
-        let is_empty = || fs::read_to_string(file).is_ok_and(|text| !text.lines().any(is_filled));
+        let is_empty = || read_text(file).is_ok_and(|text| !text.lines().any(is_filled));
         file.extension().is_some_and(|extension| extension == "yml")
             && (file.starts_with(FOLLOWER_FILES) || !is_empty())
     });

@@ -4,7 +4,6 @@
 //! file cannot be used, the last token stays in use.
 
 use std::fs::File;
-use std::io::Read;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -15,6 +14,7 @@ use tokio::time::sleep;
 use tracing::{info, warn};
 use vip_base::clock::tick;
 use vip_base::error_chain::Chain;
+use vip_base::file::read_opened;
 
 use crate::consul::client::Client;
 use crate::consul::reload::RELOAD_PAUSE;
@@ -25,9 +25,6 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How many checks in a row must fail in the same way before there is a warning. A program that
 /// writes a file in place empties it first, and a check may see the empty file.
 const LOOKS_BEFORE_A_WARNING: u32 = 2;
-
-/// How much of the file is read. Consul's tokens have 36 bytes.
-const MAX_FILE_BYTES: u64 = 16 * 1024;
 
 /// Follows the token file for ever. It also runs while the token does not come from a file, because
 /// that may change. It can be aborted at any point without losing anything.
@@ -145,10 +142,7 @@ fn read(
     if known.as_ref() == Some(&stamp) {
         return Ok(None);
     }
-    let mut bytes = Zeroizing::new(Vec::new());
-    file.take(MAX_FILE_BYTES)
-        .read_to_end(&mut bytes)
-        .map_err(TokenFileError::Unreadable)?;
+    let bytes = Zeroizing::new(read_opened(&file).map_err(TokenFileError::Unreadable)?);
     Ok(Some((stamp, parse(&bytes)?)))
 }
 

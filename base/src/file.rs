@@ -1,0 +1,45 @@
+//! Reads files up to a size limit, so that a wrong path, such as that of a disk image or of
+//! `/dev/zero`, cannot exhaust the memory. Only files below `/proc` and `/sys` are read otherwise.
+
+use std::fs::File;
+use std::io::{self, ErrorKind, Read};
+use std::path::Path;
+
+/// The size limit of every file, in bytes. docs/configuration.md states it.
+pub const MAX_SIZE: usize = 4 << 20;
+
+/// Returns the content of a file. Fails with [`ErrorKind::FileTooLarge`] above [`MAX_SIZE`].
+pub fn read(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
+    read_opened(&File::open(path)?)
+}
+
+/// Like [`read`], but also fails if the content is not UTF-8.
+pub fn read_text(path: impl AsRef<Path>) -> io::Result<String> {
+    String::from_utf8(read(path)?).map_err(|_| ErrorKind::InvalidData.into())
+}
+
+/// Like [`read`], for a file that is already open.
+pub fn read_opened(file: &File) -> io::Result<Vec<u8>> {
+    let bytes = read_start(file, MAX_SIZE + 1)?;
+    if bytes.len() > MAX_SIZE {
+        let why = format!("it is larger than {} MiB; check the path", MAX_SIZE >> 20);
+        return Err(io::Error::new(ErrorKind::FileTooLarge, why));
+    }
+    Ok(bytes)
+}
+
+/// Returns the first `length` bytes of a file, or all of a shorter one.
+pub fn read_start(file: &File, length: usize) -> io::Result<Vec<u8>> {
+    // A buffer that grows would leave copies of a secret in freed memory.
+    let mut bytes = Vec::with_capacity(file.metadata()?.len().min(length as u64) as usize);
+    file.take(length as u64).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+/// Returns the advice that follows "cannot be read". It is empty if the error has its own.
+pub fn advice(error: &io::Error) -> &'static str {
+    match error.kind() == ErrorKind::FileTooLarge {
+        true => "",
+        false => "; it must exist and be readable by this user",
+    }
+}
