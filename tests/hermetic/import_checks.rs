@@ -35,6 +35,26 @@ fn a_weight_beside_another_check_is_refused_where_keepalived_applies_it() {
 }
 
 #[test]
+fn check_defined_after_its_use_is_reported_as_newly_active() {
+    for (tracking, definition) in [
+        ("track_script { s }", "vrrp_script s { script /bin/true }\n"),
+        (
+            "track_process { s }",
+            "vrrp_track_process s { process a }\n",
+        ),
+    ] {
+        let late = accepted(&(instance(tracking) + definition));
+        has(
+            &late,
+            &["[script] k:3: track_", "keepalived ignores `vrrp_"],
+        );
+        let early = accepted(&(definition.to_owned() + &instance(tracking)));
+        assert!(!early.contains("keepalived ignores"), "{early}");
+        assert_eq!(settings(&late), settings(&early));
+    }
+}
+
+#[test]
 fn a_question_to_systemd_needs_no_root() {
     for (script, option) in [
         (

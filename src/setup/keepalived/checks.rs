@@ -120,7 +120,7 @@ impl<'a> Scripts<'a> {
     fn script(&mut self, part: &Directive, line: &'a Directive) -> Option<Check<'a>> {
         let (block, script, weight) = self.definition(line, "vrrp_script", "script")?;
         let is_weighted = self.is_weighted(part, line, weight)?;
-        block.take(2);
+        warn_if_defined_late(line, block.take(2));
         let time = |name| block.last(name)?.time().filter(|time| *time > 0);
         let count = |name| block.last(name)?.number(1, 1..=100);
         let interval = time("interval").unwrap_or(DEFAULT_TIMING.interval);
@@ -165,6 +165,7 @@ impl<'a> Scripts<'a> {
     fn process(&mut self, part: &Directive, line: &'a Directive) -> Option<Check<'a>> {
         let (block, process, weight) = self.definition(line, "vrrp_track_process", "process")?;
         let value = process::command(block.take(2), process)?;
+        warn_if_defined_late(line, block);
         let tries = |name| {
             let delay = block.last(name).or_else(|| block.last("delay"));
             1 + (delay.and_then(Directive::time).unwrap_or(0) + 999) / 1000
@@ -268,6 +269,15 @@ fn in_a_row<'a>(checks: impl Iterator<Item = &'a Check<'a>>) -> String {
         "bad=; {}echo $bad fails; test -z \"$bad\"",
         String::from_iter(each)
     )
+}
+
+/// keepalived looks a check up while it reads the `line` that tracks it, and ignores one that it
+/// has not read yet. Such a check may have been failing unnoticed for years.
+fn warn_if_defined_late(line: &Directive, block: &Directive) {
+    if block.order > line.order {
+        let (kind, name) = (block.word(0), block.word(1));
+        line.warn(Difference::Script, &format!("keepalived ignores `{kind} {name}`, because it is defined after this line. The check is active now, so make sure that it passes on each host"));
+    }
 }
 
 fn is_instance(part: &Directive) -> bool {

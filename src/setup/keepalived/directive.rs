@@ -23,6 +23,8 @@ pub(super) struct Directive {
     pub(super) block: Vec<Self>,
     file: Rc<str>,
     line: usize,
+    /// Its position in the order in which keepalived reads all files.
+    pub(super) order: usize,
     /// How many of its words are accounted for.
     taken: Cell<usize>,
     notes: RefCell<BTreeSet<(Option<Difference>, String)>>,
@@ -30,8 +32,9 @@ pub(super) struct Directive {
 }
 
 impl Directive {
-    pub(super) fn new(file: Rc<str>, line: usize, words: Vec<String>) -> Self {
+    pub(super) fn new(file: Rc<str>, line: usize, order: usize, words: Vec<String>) -> Self {
         Self {
+            order,
             words,
             file,
             line,

@@ -256,7 +256,8 @@ impl Parser<'_> {
     fn directive(&mut self, words: Vec<String>) -> Result<Directive, String> {
         self.directives += 1;
         self.spend(0, 0)?;
-        Ok(Directive::new(self.at.0.clone(), self.at.1, words))
+        let (file, line) = self.at.clone();
+        Ok(Directive::new(file, line, self.directives, words))
     }
 
     fn spend(&mut self, bytes: usize, depth: usize) -> Result<(), String> {
