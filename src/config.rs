@@ -80,6 +80,8 @@ pub(crate) use self::report::{Fault, Problem, Warning, WarningKind, capped};
 pub(crate) use self::scale::{LongTimes, MANY_GROUPS, MOST_GROUPS};
 
 pub(crate) use self::short_lease::ShortLeaseObstacle;
+pub use self::text::keyword;
+pub(crate) use self::text::parse_bool;
 pub(crate) use self::texts::Texts;
 pub use self::usable::load_usable;
 use crate::wording::{self, Wording};

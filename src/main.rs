@@ -4,6 +4,7 @@
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 
+use vip_elector::config::keyword;
 use vip_elector::logging::print_failure;
 use vip_elector::process::crash;
 use vip_elector::{cli, commands, daemon, logging, operate, setup};
@@ -47,7 +48,8 @@ fn main() -> ExitCode {
         if cli.is_daemon() {
             commands::tell_systemd(&format!("{error:#}"));
         }
-        let in_go = cli.is_daemon() && cli.flags.get("log-format") == Some("go");
+        let format = cli.flags.get("log-format").map(keyword);
+        let in_go = cli.is_daemon() && format.as_deref() == Some("go");
         let _ = if !has_arguments && commands::lacks_configuration(&error) {
             print_failure(&cli::overview())
         } else if in_go {

@@ -84,6 +84,7 @@ pub(super) fn read(matches: &ArgMatches) -> Flags {
     let mut flags = Flags::default();
     flags.config.extend(paths(CONFIG));
     flags.vip_manager_config.extend(paths(VIP_MANAGER_CONFIG));
+    flags.has_go_flag = !flags.vip_manager_config.is_empty();
     flags.config_dir = paths(CONFIG_DIR).last();
     for flag in options::flags().filter(|flag| flag.section != Section::Files) {
         flags.set(flag.name, values(matches, flag.name).map(String::as_str));

@@ -2,9 +2,11 @@
 
 use std::path::PathBuf;
 
+use clap::builder::{NonEmptyStringValueParser, StringValueParser, TypedValueParser};
 use clap::{Args, Subcommand};
 
 use super::command::examples;
+use crate::config::duration;
 
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum Setup {
@@ -81,7 +83,7 @@ pub(crate) struct Init {
     #[arg(long)]
     pub(crate) name: Option<String>,
     /// How long a silent leader keeps the lead; above 2s, a takeover is no longer fast [default: 2s; --update keeps the site's]
-    #[arg(long, value_name = "TIME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "TIME", value_parser = NonEmptyStringValueParser::new().map(|time| duration::tidy(&time)))]
     pub(crate) lock_delay: Option<String>,
     /// The folder ca of an earlier init: renew its certificates, change its virtual IPs, or renumber a --host or --witness
     #[arg(long, value_name = "DIR")]
@@ -117,7 +119,7 @@ pub(crate) struct Init {
     #[arg(long, value_name = "COMMAND", help_heading = "Health")]
     health_command: Option<String>,
     /// prefer: one host keeps the address even if the checks of all fail [default: require]
-    #[arg(long, value_name = "MODE", help_heading = "Health")]
+    #[arg(long, value_name = "MODE", help_heading = "Health", value_parser = StringValueParser::new().map(|mode| mode.to_ascii_lowercase()))]
     health_mode: Option<String>,
 }
 

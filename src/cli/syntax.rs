@@ -5,7 +5,7 @@ use std::ffi::OsString;
 
 use super::command::Command;
 use super::root;
-use crate::config::options;
+use crate::config::{options, parse_bool};
 
 /// The similarity above which clap suggests a command for a mistyped word.
 const SIMILAR: f64 = 0.7;
@@ -21,10 +21,11 @@ pub(super) fn with_two_dashes(arguments: impl IntoIterator<Item = OsString>) -> 
             Some(text) if !only_values && is_long_after_one_dash(text) => format!("-{text}").into(),
             Some(_) | None => argument,
         };
-        match argument.to_str().filter(|_| !only_values) {
-            Some("--version=true") => taken.push("--version".into()),
-            Some("--verbose=true") => taken.push("--verbose".into()),
-            Some("--version=false" | "--verbose=false") => {}
+        let text = argument.to_str().filter(|_| !only_values);
+        match text.and_then(|text| text.split_once('=')) {
+            Some((flag @ ("--version" | "--verbose"), value)) if parse_bool(value).is_some() => {
+                taken.extend((parse_bool(value) == Some(true)).then(|| flag.into()));
+            }
             Some(_) | None => taken.push(argument),
         }
     }

@@ -1,8 +1,9 @@
-//! Pure: better tips than clap's for an unknown flag.
+//! Pure: better tips than clap's for an unknown flag or command.
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use super::command::Command;
+use super::root;
 use crate::config::keepalived::instead_of;
 use crate::config::options;
 
@@ -16,6 +17,13 @@ pub(super) fn improve(mut error: clap::Error) -> clap::Error {
         error.remove(ContextKind::SuggestedArg);
         let tips = ContextValue::StyledStrs(vec![tip.into()]);
         error.insert(ContextKind::Suggested, tips);
+    }
+    // clap suggests a command for `stauts`, but not for `help stauts`.
+    if let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidSubcommand)
+        && let Err(mut alone) = root::command().try_get_matches_from(["vip-elector", word])
+        && let Some(similar) = alone.remove(ContextKind::SuggestedSubcommand)
+    {
+        error.insert(ContextKind::SuggestedSubcommand, similar);
     }
     error
 }

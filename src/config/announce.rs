@@ -1,23 +1,15 @@
 //! Pure: the settings for how often an address is announced.
 
 use std::net::IpAddr;
-use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use vip_core::vip::announce::Announcing;
 
 use super::describe::Lines;
-use super::duration::{self, Go};
-use super::options::{ANNOUNCE_COUNT, ANNOUNCE_INTERVAL, ANNOUNCE_REFRESH, MANAGE_VIP, OwnOption};
+use super::duration::Go;
+use super::options::{ANNOUNCE_COUNT, ANNOUNCE_INTERVAL, ANNOUNCE_REFRESH, MANAGE_VIP};
 use super::origin::{Sourced, Written};
-use super::parse::{duration_within, number_within};
-use super::report::{Fault, Findings, WarningKind};
-
-const COUNTS: RangeInclusive<u32> = 1..=100;
-const INTERVALS: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_secs(60);
-/// The allowed values, in addition to 0, which turns refreshes off.
-const REFRESHES: RangeInclusive<Duration> =
-    Duration::from_secs(1)..=Duration::from_secs(24 * 60 * 60);
+use super::report::{Findings, WarningKind};
 
 /// The settings as they were written.
 #[derive(Clone)]
@@ -36,11 +28,11 @@ pub(super) struct Draft {
 
 impl WrittenAnnouncing {
     /// Collects the settings. `said` returns the value of an option.
-    pub(super) fn new(mut said: impl FnMut(&OwnOption) -> Option<Written>) -> Self {
+    pub(super) fn new(mut said: impl FnMut(&'static str) -> Option<Written>) -> Self {
         Self {
-            count: said(&ANNOUNCE_COUNT),
-            interval: said(&ANNOUNCE_INTERVAL),
-            refresh: said(&ANNOUNCE_REFRESH),
+            count: said(ANNOUNCE_COUNT.name),
+            interval: said(ANNOUNCE_INTERVAL.name),
+            refresh: said(ANNOUNCE_REFRESH.name),
         }
     }
 
@@ -71,15 +63,19 @@ impl WrittenAnnouncing {
     /// Parses the settings.
     pub(super) fn read(self, findings: &mut Findings) -> Draft {
         let count = self.count.and_then(|written| {
-            let meaning = number_within(COUNTS, &written.value);
+            let meaning = (ANNOUNCE_COUNT.syntax.parse)(&written.value);
             findings.accept(ANNOUNCE_COUNT.name, &written, meaning)
         });
         let interval = self.interval.and_then(|written| {
-            let meaning = duration_within(INTERVALS, &written.value);
+            let meaning = (ANNOUNCE_INTERVAL.syntax.parse)(&written.value);
             findings.accept(ANNOUNCE_INTERVAL.name, &written, meaning)
         });
         let refresh = self.refresh.and_then(|written| {
-            findings.accept(ANNOUNCE_REFRESH.name, &written, refresh(&written.value))
+            findings.accept(
+                ANNOUNCE_REFRESH.name,
+                &written,
+                (ANNOUNCE_REFRESH.syntax.parse)(&written.value),
+            )
         });
         Draft {
             count,
@@ -138,17 +134,4 @@ pub(super) fn unusual(address: IpAddr, announcing: Announcing) -> String {
     written
         .map(|(name, value)| format!(", {name} {value}"))
         .concat()
-}
-
-fn refresh(text: &str) -> Result<Duration, Fault> {
-    match duration::parse(text) {
-        Ok(none) if none.is_zero() => Ok(none),
-        _ => duration_within(REFRESHES, text).map_err(|fault| {
-            if matches!(fault, Fault::TimeRange { .. }) {
-                Fault::AnnounceRefresh
-            } else {
-                fault
-            }
-        }),
-    }
 }

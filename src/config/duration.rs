@@ -1,7 +1,7 @@
 //! Pure: durations in Go's format: `10s`, `1m30s`, `1.5s`, `250ms`.
 //!
 //! The grammar is that of `time.ParseDuration`, which Consul and vip-manager use, but without
-//! negative values.
+//! negative values. In addition, a unit may be in upper case, and have spaces around it.
 
 use std::fmt;
 use std::time::Duration;
@@ -45,6 +45,7 @@ const SECOND: u128 = 1_000_000_000;
 
 /// Parses a duration. Fractions of a nanosecond are dropped.
 pub fn parse(text: &str) -> Result<Duration, ParseError> {
+    let text = text.trim();
     if text.starts_with('-') {
         return Err(ParseError::Negative);
     }
@@ -80,6 +81,14 @@ pub fn parse(text: &str) -> Result<Duration, ParseError> {
     }
     let nanoseconds = i64::try_from(nanoseconds).map_err(|_| ParseError::TooLong)?;
     Ok(Duration::from_nanos(nanoseconds.unsigned_abs()))
+}
+
+/// Returns a valid duration without spaces and in lower case, and any other text unchanged.
+pub(crate) fn tidy(text: &str) -> String {
+    match parse(text) {
+        Ok(_) => text.to_ascii_lowercase().replace(char::is_whitespace, ""),
+        Err(_) => text.to_owned(),
+    }
 }
 
 /// Formats a duration in the shortest of Go's spellings: `24h`, `1m30s`, `1.5s`, `250ms`, `0s`.
@@ -127,7 +136,7 @@ fn first_part(text: &str) -> Result<(u128, &str), ParseError> {
     let (name, rest) = after_number.split_at(unit_end);
     let unit = UNITS
         .iter()
-        .find_map(|&(known, unit)| (known == name).then_some(unit))
+        .find_map(|&(known, unit)| known.eq_ignore_ascii_case(name.trim()).then_some(unit))
         .ok_or(ParseError::Malformed)?;
     let whole = number(whole)?
         .checked_mul(unit)

@@ -17,11 +17,11 @@ use vip_base::encoding::decode;
 pub(super) use self::addresses::AddressEntry;
 use self::yaml::{Content, Node};
 use super::keepalived::instead_of;
-use super::options::{self, ADDRESSES, CONFIG, MACHINE_FILE, OWN_OPTIONS, VIP_MANAGER_CONFIG};
+use super::options::{self, ADDRESSES, MACHINE_FILE, OWN_OPTIONS};
 use super::origin::{Origin, Written};
 use super::report::{Fault, Findings, WarningKind};
 use super::similar::similar;
-use crate::config::text::{has_gap, is_about_health, is_command, is_template};
+use crate::config::text::{has_gap, is_about_health, is_command, is_template, is_toml};
 
 /// The settings of vip-manager that vip-elector uses, each with its older names: those that
 /// vip-manager reads up to version 4.2, and `hosting-type` from the sample file that it ships.
@@ -94,37 +94,54 @@ pub(super) struct Conversion {
 }
 
 impl File {
-    /// Parses the text of `path`. Returns `None` if it is not a mapping. Settings that cannot be
-    /// used are reported and left out.
+    /// Parses the text of `path`. Fails if it is not a mapping. Settings that cannot be used are
+    /// reported and left out.
     pub(super) fn parse(
         path: &Path,
         bytes: &[u8],
         follows: bool,
         findings: &mut Findings,
-    ) -> Option<Self> {
-        let mut file = Self::without_settings(path);
-        let is_toml = path
-            .extension()
-            .is_some_and(|it| it.eq_ignore_ascii_case("toml"));
-        let nodes = if hints::is_of_keepalived(bytes) {
-            Err(Fault::KeepalivedFile)
-        } else if !follows && variables::are_vip_managers(bytes) {
-            let reason = variables::NOT_FOR_ELECTIONS.to_owned();
-            Err(Fault::NotYaml { reason })
-        } else {
-            top_level(bytes, follows && is_toml)
-        };
-        match nodes {
-            Ok(nodes) => nodes
-                .into_iter()
-                .for_each(|node| file.take(node, follows, findings)),
-            Err(fault) => {
-                let flag = if follows { CONFIG } else { VIP_MANAGER_CONFIG };
-                findings.problem_at(flag.name, &file.origin(), fault);
-                return None;
-            }
+    ) -> Result<Self, Fault> {
+        if hints::is_of_keepalived(bytes) {
+            return Err(Fault::KeepalivedFile);
         }
-        Some(file)
+        if !follows && variables::are_vip_managers(bytes) {
+            let reason = variables::NOT_FOR_ELECTIONS.to_owned();
+            return Err(Fault::NotYaml { reason });
+        }
+        let mut file = Self::without_settings(path);
+        for node in top_level(bytes, follows && is_toml(path))? {
+            file.take(node, follows, findings);
+        }
+        Ok(file)
+    }
+
+    /// Like [`Self::parse`], but reports a failure under `setting`, which names the file.
+    pub(super) fn parse_or_report(
+        setting: &str,
+        path: &Path,
+        bytes: &[u8],
+        follows: bool,
+        findings: &mut Findings,
+    ) -> Option<Self> {
+        let parsed = Self::parse(path, bytes, follows, findings);
+        let report = |fault| findings.problem_at(setting, &Origin::File(path.to_owned()), fault);
+        parsed.map_err(report).ok()
+    }
+
+    /// Returns all values in their canonical spelling, for comparisons.
+    fn values(&self) -> impl PartialEq + use<> {
+        let maps = [&self.settings, &self.own, &self.unchecked].map(|entries| {
+            Vec::from_iter(
+                entries
+                    .iter()
+                    .map(|(name, entry)| (*name, entry.values(name))),
+            )
+        });
+        (
+            maps,
+            Vec::from_iter(self.addresses.iter().map(AddressEntry::values)),
+        )
     }
 
     /// Creates a file without settings, for a group that is described elsewhere.
@@ -408,22 +425,18 @@ impl Entry {
         (!self.older).then_some(&self.origin)
     }
 
-    /// Returns whether both entries have the same value, whatever their origin.
-    pub(super) fn says_the_same(&self, other: &Self) -> bool {
-        self.items
-            .iter()
-            .map(|item| &item.value)
-            .eq(other.items.iter().map(|item| &item.value))
+    /// Returns the values in their canonical spelling. `name` is the setting's current name.
+    pub(super) fn values(&self, name: &str) -> Vec<String> {
+        let canonical = |item: &Written| options::canonical(name, &item.value);
+        self.items.iter().map(canonical).collect()
     }
 }
 
-/// Returns whether two texts of a file say the same, apart from comments, layout and the order of their keys.
-pub(super) fn say_the_same(path: &Path, texts: [&[u8]; 2]) -> bool {
-    let is_toml = path
-        .extension()
-        .is_some_and(|it| it.eq_ignore_ascii_case("toml"));
-    match texts.map(|bytes| top_level(bytes, is_toml)) {
-        [Ok(one), Ok(other)] => Content::Mapping(one).says_the_same(&Content::Mapping(other)),
+/// Returns whether two versions of a valid file have the same settings, however they are written.
+pub(super) fn have_same_settings(path: &Path, texts: [&[u8]; 2]) -> bool {
+    let parse = |bytes| File::parse(path, bytes, is_toml(path), &mut Findings::default());
+    match texts.map(parse) {
+        [Ok(one), Ok(other)] => one.values() == other.values(),
         // Such as a file of variables, or a local file without settings.
         _ => {
             let [one, other] = texts.map(String::from_utf8_lossy);
@@ -553,7 +566,7 @@ fn put(
         settings.insert(name, entry);
         return;
     };
-    if earlier.says_the_same(&entry) {
+    if earlier.values(name) == entry.values(name) {
         return;
     }
     if earlier.older == entry.older {

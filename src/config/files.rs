@@ -26,7 +26,11 @@ pub(super) fn read(
     lines: &mut Lines,
     texts: &mut Texts,
 ) -> Vec<File> {
-    let flag = Origin::Flag(VIP_MANAGER_CONFIG.flag);
+    let typed = match flags.has_go_flag {
+        true => VIP_MANAGER_CONFIG,
+        false => CONFIG,
+    };
+    let flag = Origin::Flag(typed.flag);
     let mut paths: Vec<_> = named(flags)
         .map(|path| (path.clone(), flag.clone()))
         .collect();
@@ -43,19 +47,19 @@ pub(super) fn read(
             if keys.any(|key| !key.is_empty()) {
                 return vec![File::without_settings(Path::new(ENVIRONMENT))];
             }
-            findings.problem_at(VIP_MANAGER_CONFIG.name, &flag, Fault::NoFile);
+            findings.problem_at(typed.name, &flag, Fault::NoFile);
         }
         None => {}
     }
     let read = |(path, origin): (PathBuf, Origin)| match (sources.read)(&path) {
         Ok(bytes) => {
             texts.add(&path, &bytes);
-            let file = File::parse(&path, &bytes, false, findings)?;
+            let file = File::parse_or_report(typed.name, &path, &bytes, false, findings)?;
             machine_file::complete(file, sources, findings, texts)
         }
         Err(error) => {
             let written = Written::new(path.display().to_string(), origin);
-            findings.problem(VIP_MANAGER_CONFIG.name, &written, Fault::Unreadable(error));
+            findings.problem(typed.name, &written, Fault::Unreadable(error));
             None
         }
     };
@@ -101,7 +105,13 @@ pub(super) fn read_for_follower(
     match variables::parse(&path, &bytes, findings) {
         Some(variables) => (vec![File::without_settings(&path)], variables),
         None => (
-            Vec::from_iter(File::parse(&path, &bytes, true, findings)),
+            Vec::from_iter(File::parse_or_report(
+                CONFIG.name,
+                &path,
+                &bytes,
+                true,
+                findings,
+            )),
             Variables::new(),
         ),
     }

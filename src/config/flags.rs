@@ -14,6 +14,8 @@ pub struct Flags {
     pub(crate) config: Vec<PathBuf>,
     /// An elector's files, one for each group (`--config` or `--vip-manager-config`).
     pub vip_manager_config: Vec<PathBuf>,
+    /// Whether `--vip-manager-config` was typed. Messages then name that flag, and not `--config`.
+    pub(crate) has_go_flag: bool,
     /// A directory with further files of an elector.
     pub config_dir: Option<PathBuf>,
     /// Whether the flags and files are a follower's.

@@ -55,7 +55,7 @@ pub(super) fn compare(file: &File, sources: &Sources<'_>, findings: &mut Finding
         let ignored = &mut Findings::default();
         let is_other = path.file_name() != file.path.file_name();
         let other = is_other.then(|| (sources.read)(&path).ok()).flatten();
-        let other = other.and_then(|bytes| File::parse(&path, &bytes, false, ignored));
+        let other = other.and_then(|bytes| File::parse(&path, &bytes, false, ignored).ok());
         if other.as_ref().is_none_or(|it| it.machine_file().is_some()) {
             shared.push(path.clone());
         }

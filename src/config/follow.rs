@@ -19,6 +19,7 @@ use super::misplaced::refuse;
 use super::options::{LOCK_DELAY, MANAGE_VIP, PEER_LISTEN, PEER_SECRET_FILE, ROWS, Role};
 use super::origin::{Origin, Sourced, Written};
 use super::report::{Fault, Findings, WarningKind};
+use super::text::{keyword, parse_bool};
 
 /// The paths at which only Patroni's leader answers 200.
 const OF_THE_LEADER: [&str; 7] = [
@@ -69,7 +70,7 @@ impl Draft {
         lines: &mut Lines,
     ) -> Option<Self> {
         // A follower always manages its address, so it may be told to.
-        let is_implied = layers.flags.get(MANAGE_VIP.name) == Some("true");
+        let is_implied = layers.flags.get(MANAGE_VIP.name).and_then(parse_bool) == Some(true);
         refuse(layers, findings, |option| match option.scope.role? {
             Role::Elector if is_implied && option.name == MANAGE_VIP.name => None,
             Role::Elector => layers.follows.is_some().then_some(Fault::OfElection),
@@ -78,8 +79,9 @@ impl Draft {
         let source = layers.follows?;
         let manager = layers.for_follower("manager-type", findings);
         lines.add("manager-type", manager.as_ref(), Clone::clone);
+        // vip-manager takes `Hetzner` for basic, so this word is case-sensitive.
         let is_hetzner = manager.as_ref().is_some_and(|it| it.value == "hetzner");
-        if let Some(other) = manager.filter(|it| !is_hetzner && it.value != "basic") {
+        if let Some(other) = manager.filter(|it| !is_hetzner && keyword(&it.value) != "basic") {
             findings.warning("manager-type", &other, WarningKind::ManagerType);
         }
         let interval = layers

@@ -17,6 +17,7 @@ use super::process::Process;
 use super::report::{Fault, Findings, WarningKind};
 use super::scale::LongTimes;
 use super::session::SessionOptions;
+use super::text::keyword;
 use super::{Group, announce, files, route};
 
 /// The longest trigger value, in bytes. It is limited because the value is part of a candidate's
@@ -182,8 +183,11 @@ impl Reader<'_> {
     /// vip-manager's address and the `announce-*` options beside the list, unless they set their
     /// own.
     fn addresses(&mut self) -> Vec<address::Draft> {
-        let announcing =
-            announce::WrittenAnnouncing::new(|option| self.layers.in_files(option, self.findings));
+        let announcing = announce::WrittenAnnouncing::new(|name| {
+            self.layers
+                .common_entry(name, |file| file.own(name), self.findings)?
+                .single_value()
+        });
         if !self.manage_vip {
             announcing.warn_idle(self.findings);
         }
@@ -215,8 +219,7 @@ impl Reader<'_> {
                 netmask: said("netmask"),
                 interface: said("interface").or_else(|| first.interface.clone()),
                 label: said(LABEL.name),
-                announcing: announce::WrittenAnnouncing::new(|option| said(option.name))
-                    .or(&announcing),
+                announcing: announce::WrittenAnnouncing::new(said).or(&announcing),
             };
             reader.read(spoken, &entry.origin)
         });
@@ -280,7 +283,8 @@ impl Reader<'_> {
             return false;
         };
         let fault = match written.value.as_str() {
-            "basic" => return false,
+            text if keyword(text) == "basic" => return false,
+            // vip-manager takes `Hetzner` for basic, so this word is case-sensitive.
             "hetzner" if self.manage_vip => Fault::Hetzner,
             "hetzner" => return true,
             _ => Fault::NotOneOf { known: "basic" },

@@ -156,9 +156,9 @@ impl<'a> ConfigLayers<'a> {
 
     /// Looks up a setting that the store's own tools read from a variable: first the flag, then that
     /// variable, then the `vip-elector:` mappings of the files.
-    pub(super) fn with_variable(
+    pub(super) fn with_variable<T>(
         &self,
-        option: &OwnOption,
+        option: &OwnOption<T>,
         variable: &str,
         findings: &mut Findings,
     ) -> Option<Written> {
@@ -187,7 +187,7 @@ impl<'a> ConfigLayers<'a> {
     ) -> Option<&'f Entry> {
         let mut said = self.files.iter().filter_map(select);
         let first = said.next()?;
-        for other in said.filter(|other| !other.says_the_same(first)) {
+        for other in said.filter(|other| other.values(setting) != first.values(setting)) {
             let fault = Fault::FilesDiffer {
                 other: first.origin.clone(),
             };

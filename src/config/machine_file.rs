@@ -36,7 +36,7 @@ pub(super) fn complete(
         .map_err(|error| findings.problem(MACHINE_FILE.name, &named, Fault::Unreadable(error)))
         .ok()?;
     texts.add(&path, &machine);
-    let mut machine = File::parse(&path, &machine, false, findings)?;
+    let mut machine = File::parse_or_report(MACHINE_FILE.name, &path, &machine, false, findings)?;
     let mut local = read_local(&file, sources, findings, texts)?;
 
     // The address's file has the port, and the machine's the IP address.
@@ -100,7 +100,7 @@ fn read_local(
         .map(|line| line.trim_matches([' ', '\t', '\u{feff}']));
     match lines.all(|line| line.is_empty() || line.starts_with('#') || line == "---") {
         true => Some(File::without_settings(&path)),
-        false => File::parse(&path, &bytes, false, findings),
+        false => File::parse_or_report("local file", &path, &bytes, false, findings),
     }
 }
 

@@ -25,9 +25,10 @@ pub(super) use self::row::{OwnOption, Reload};
 use self::row::{flag_table, option_table};
 pub(super) use self::scope::Role;
 use self::scope::{BOTH, ELECTOR, FOLLOWER};
-use self::syntax::{Syntax, TEXT, choice, custom, duration, number, switch};
+use self::syntax::{OPTIONAL_SWITCH, Syntax, TEXT, choice, custom, duration, number, switch};
 use super::duration::Go;
 use super::report::Fault;
+use super::text::keyword;
 use super::{CheckMode, KernelLease, LogFormat, MetricsDetail, parse};
 
 // Why a reload cannot change an option.
@@ -62,9 +63,12 @@ option_table! {
         |lifetime| Some(Go((*lifetime)?).to_string()),
     );
     ADDRESSES = "addresses", RestartsGroup(ADDRESS), BOTH;
-    ANNOUNCE_COUNT = "announce-count", RestartsGroup(ADDRESS), BOTH;
-    ANNOUNCE_INTERVAL = "announce-interval", RestartsGroup(ADDRESS), BOTH;
-    ANNOUNCE_REFRESH = "announce-refresh", RestartsGroup(ADDRESS), BOTH;
+    // `Announcing::of` has the defaults of these three, because they depend on the address.
+    ANNOUNCE_COUNT: u32 = "announce-count", RestartsGroup(ADDRESS), BOTH, number!(0, 1..=100);
+    ANNOUNCE_INTERVAL: Duration = "announce-interval", RestartsGroup(ADDRESS), BOTH,
+        duration!(ZERO, millis(10)..=secs(60));
+    ANNOUNCE_REFRESH: Duration = "announce-refresh", RestartsGroup(ADDRESS), BOTH,
+        custom(ZERO, parse::refresh_interval, |time| Some(Go(*time).to_string()));
     /// CA that issued Consul's certificate, PEM [default: the system's CAs]
     CA_FILE = "ca-file" in Consul("FILE"), Applies, BOTH.on_consul("use --etcd-ca-file");
     /// Directory of CA files, instead of --ca-file
@@ -117,7 +121,7 @@ option_table! {
     /// Successes in a row that make this host healthy again, 1 to 100
     HEALTH_RISE: u32 = "health-rise" in Health("NUMBER"), Applies, BOTH, number!(2, 1..=100);
     /// Whether to verify the certificate of --health-url [default: true]
-    HEALTH_SSL_VERIFY = "health-ssl-verify" in Health("BOOL"), Applies, BOTH;
+    HEALTH_SSL_VERIFY: Option<bool> = "health-ssl-verify" in Health("BOOL"), Applies, BOTH, OPTIONAL_SWITCH;
     /// Timeout of a health check; a command that takes longer is killed
     HEALTH_TIMEOUT: Duration = "health-timeout" in Health("DURATION"), Applies, BOTH,
         duration!(secs(1), millis(1)..=HOUR);
@@ -134,7 +138,7 @@ option_table! {
     IPV6_DAD: bool = "ipv6-dad" in Vip("MODE"), NeedsRestart(ADDRESS), BOTH,
         choice!(false; "on" => true, "off" => false);
     /// Drop no privileges, so that hooks and the health command have all those of this process
-    KEEP_PRIVILEGES = "keep-privileges" in Hooks("BOOL"), NeedsRestart(PRIVILEGES), BOTH;
+    KEEP_PRIVILEGES: Option<bool> = "keep-privileges" in Hooks("BOOL"), NeedsRestart(PRIVILEGES), BOTH, OPTIONAL_SWITCH;
     /// auto: the kernel removes the VIP if the daemon is killed or frozen; off: it does not
     KERNEL_LEASE: KernelLease = "kernel-lease" in Vip("MODE"), NeedsRestart(ADDRESS), ELECTOR,
         choice!(KernelLease::Auto; "auto" => KernelLease::Auto, "off" => KernelLease::Off);
@@ -218,13 +222,13 @@ option_table! {
     /// up to 2s: probe that long for any machine that has it; 0s: do not probe
     PROBE_BEFORE_TAKEOVER: Option<Duration> = "probe-before-takeover" in Vip("DURATION"), NeedsRestart(ADDRESS), BOTH, custom(
         None,
-        |text| (text != "auto").then(|| parse::duration_within(ZERO..=secs(2), text)).transpose(),
+        |text| (keyword(text) != "auto").then(|| parse::duration_within(ZERO..=secs(2), text)).transpose(),
         |probe| Some(probe.map_or("auto".to_owned(), |time| Go(time).to_string())),
     );
     /// As a standby, take over from a leader of lower priority after this time [default: never]
     RECLAIM_AFTER: Option<Duration> = "reclaim-after" in Election("DURATION"), Applies, ELECTOR, custom(
         None,
-        |text| (text != "never").then(|| parse::duration_within(ZERO..=DAY, text)).transpose(),
+        |text| (keyword(text) != "never").then(|| parse::duration_within(ZERO..=DAY, text)).transpose(),
         |time| Some(Go((*time)?).to_string()),
     );
     /// Reset the clients' connections when the VIP moves, so that they reconnect at once: on or off
@@ -237,7 +241,7 @@ option_table! {
     /// After 10 minutes, hand groups over to hosts of equal priority that lead fewer
     SPREAD: bool = "spread" in Election("BOOL"), Applies, ELECTOR, switch(false);
     /// Whether to verify the store's certificate; false is only for tests [default: true]
-    SSL_VERIFY = "ssl-verify" in Tls("BOOL"), Applies, BOTH;
+    SSL_VERIFY: Option<bool> = "ssl-verify" in Tls("BOOL"), Applies, BOTH, OPTIONAL_SWITCH;
     /// Name that the store's certificate must have [default: the host in its address]
     TLS_SERVER_NAME = "tls-server-name" in Tls("NAME"), Applies, BOTH;
     /// File with the ACL token
@@ -305,6 +309,17 @@ pub fn flags() -> impl Iterator<Item = &'static Flag> {
 /// Returns vip-manager's flags, which only a follower accepts.
 pub(crate) fn follower_flags() -> impl Iterator<Item = &'static Flag> {
     flags().filter(|flag| flag.section == Section::Follower)
+}
+
+/// Returns the canonical spelling of a setting's value, so that `2s` and `2000ms` compare equal.
+/// Free text and invalid values are returned unchanged.
+pub(super) fn canonical(name: &str, text: &str) -> String {
+    if name == DCS_TYPE.name {
+        return keyword(text);
+    }
+    let found = CANONICAL.iter().find(|(known, _)| *known == name);
+    let found = found.and_then(|(_, canonical)| canonical(text));
+    found.unwrap_or_else(|| text.to_owned())
 }
 
 const fn secs(seconds: u64) -> Duration {

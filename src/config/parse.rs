@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::duration::{self, Go};
 use super::report::Fault;
-use super::text::parse_bool;
+use super::text::{keyword, parse_bool};
 
 pub(super) fn boolean(text: &str) -> Result<bool, Fault> {
     parse_bool(text).ok_or(Fault::NotOneOf {
@@ -42,15 +42,27 @@ pub(super) fn seconds_within(
     }
 }
 
+/// Parses `announce-refresh`: 1 s to 24 h, or zero for no refreshes.
+pub(super) fn refresh_interval(text: &str) -> Result<Duration, Fault> {
+    let time = duration::parse(text).map_err(Fault::Duration)?;
+    let range = Duration::from_secs(1)..=Duration::from_secs(24 * 60 * 60);
+    match time.is_zero() || range.contains(&time) {
+        true => Ok(time),
+        false => Err(Fault::AnnounceRefresh),
+    }
+}
+
 pub(super) fn number_within<N: FromStr + Display + PartialOrd>(
     range: RangeInclusive<N>,
     text: &str,
 ) -> Result<N, Fault> {
-    let number = text.parse().ok().filter(|number| range.contains(number));
-    number.ok_or_else(|| Fault::NumberRange {
-        least: range.start().to_string(),
-        most: range.end().to_string(),
-    })
+    let number = text.trim().parse().ok();
+    number
+        .filter(|number| range.contains(number))
+        .ok_or_else(|| Fault::NumberRange {
+            least: range.start().to_string(),
+            most: range.end().to_string(),
+        })
 }
 
 /// Parses `ADDR:PORT`, or a port alone, which is then on `usual`. The port is never 0.
@@ -69,7 +81,7 @@ pub(super) fn localhost_port(text: &str) -> Option<u16> {
 
 /// Parses the address of the status port; `None` for `off`.
 pub(super) fn listen_address(text: &str) -> Result<Option<SocketAddr>, Fault> {
-    if text == "off" {
+    if keyword(text) == "off" {
         return Ok(None);
     }
     // A port alone must not open the status to the network.

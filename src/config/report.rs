@@ -15,8 +15,7 @@ use vip_base::error_chain::Chain;
 use vip_store::text::cut;
 
 use super::origin::{Origin, Sourced, Written};
-use super::text::is_template;
-use super::text::plain;
+use super::text::{is_template, keyword, plain};
 
 /// How many characters of a value or key a message quotes.
 pub(super) const MAX_QUOTED: usize = 200;
@@ -203,7 +202,7 @@ impl Problems {
     pub(crate) fn suggest_a_follower(&self) -> bool {
         self.0.iter().any(|it| {
             matches!(
-                (&it.kind, it.value.as_deref()),
+                (&it.kind, it.value.as_deref().map(keyword).as_deref()),
                 (Fault::OfFollower, _) | (Fault::DcsType, Some("patroni"))
             )
         })

@@ -10,6 +10,7 @@ use super::misplaced::refuse;
 use super::options::{DCS_TYPE, IP};
 use super::origin::{Sourced, Written};
 use super::report::{Fault, Findings, WarningKind};
+use super::text::keyword;
 
 /// Returns the store of the process. After a problem it is Consul, so that the other settings are still checked.
 pub(super) fn resolve(
@@ -57,7 +58,7 @@ pub(super) fn of_follower(
 ) -> (StoreKind, Source) {
     let written = layers.for_follower(DCS_TYPE.name, findings);
     let written = written.unwrap_or_else(|| Written::default("etcd".to_owned()));
-    let (name, meaning) = match (written.value.as_str(), kind(&written.value)) {
+    let (name, meaning) = match (keyword(&written.value).as_str(), kind(&written.value)) {
         ("patroni", _) => ("patroni", (StoreKind::Etcd, Source::Patroni)),
         (_, Ok(store)) => (store.name(), (store, Source::Key)),
         (_, Err(_)) => {
@@ -70,12 +71,10 @@ pub(super) fn of_follower(
 }
 
 fn kind(text: &str) -> Result<StoreKind, Fault> {
-    match (text, text.to_ascii_lowercase().as_str()) {
-        ("consul", _) => Ok(StoreKind::Consul),
-        ("etcd" | "etcd3", _) => Ok(StoreKind::Etcd),
-        (_, "consul") => Err(Fault::NotOneOf { known: "consul" }),
-        (_, "etcd" | "etcd3") => Err(Fault::NotOneOf { known: "etcd" }),
-        (_, _) => Err(Fault::DcsType),
+    match keyword(text).as_str() {
+        "consul" => Ok(StoreKind::Consul),
+        "etcd" | "etcd3" => Ok(StoreKind::Etcd),
+        _ => Err(Fault::DcsType),
     }
 }
 

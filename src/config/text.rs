@@ -1,12 +1,24 @@
 //! Pure: finds booleans, placeholders and gaps in a text of the configuration, and makes such a text safe to print.
 
+use std::path::Path;
+
 use vip_store::text::is_unprintable;
 
-/// Parses a boolean like Go's `strconv.ParseBool`, which Consul uses for its variables.
-pub(super) fn parse_bool(text: &str) -> Option<bool> {
-    match text {
-        "1" | "t" | "T" | "TRUE" | "true" | "True" => Some(true),
-        "0" | "f" | "F" | "FALSE" | "false" | "False" => Some(false),
+/// Returns the canonical spelling of a keyword: trimmed, in lower case, and with `on` and `off` for
+/// YAML's other booleans. Templates often turn `off` into `False`.
+pub fn keyword(text: &str) -> String {
+    match text.trim().to_ascii_lowercase().as_str() {
+        "true" | "yes" => "on".to_owned(),
+        "false" | "no" => "off".to_owned(),
+        other => other.to_owned(),
+    }
+}
+
+/// Parses the booleans of YAML 1.1 and of Go's `strconv.ParseBool`, in any case.
+pub(crate) fn parse_bool(text: &str) -> Option<bool> {
+    match keyword(text).as_str() {
+        "on" | "1" | "t" | "y" => Some(true),
+        "off" | "0" | "f" | "n" => Some(false),
         _ => None,
     }
 }
@@ -28,6 +40,12 @@ pub(super) fn plain(text: &str) -> String {
         }
     }
     plain
+}
+
+/// Returns whether a file's name says that it is TOML, which only a follower reads.
+pub(super) fn is_toml(path: &Path) -> bool {
+    let extension = path.extension().unwrap_or_default();
+    extension.eq_ignore_ascii_case("toml")
 }
 
 /// Returns whether an option is a health check, or says how one is judged.

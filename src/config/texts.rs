@@ -8,7 +8,7 @@ use std::fmt;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use super::file::say_the_same;
+use super::file::have_same_settings;
 
 /// Files in one buffer, because there may be thousands. Each is its path, NUL, its length in decimal, NUL, and
 /// its content. Commands of other versions read this form.
@@ -31,7 +31,7 @@ impl Texts {
         let [old, new] =
             [self, later].map(|it| BTreeMap::from_iter(Self::parse(&it.0).unwrap_or_default()));
         let differs = |path: &&Path| match (old.get(path), new.get(path)) {
-            (Some(old), Some(new)) => old != new && !say_the_same(path, [old, new]),
+            (Some(old), Some(new)) => old != new && !have_same_settings(path, [old, new]),
             (_, _) => true,
         };
         old.keys().chain(new.keys()).copied().find(differs)
@@ -70,16 +70,27 @@ mod tests {
             texts.add(Path::new("vip.yml"), text.as_bytes());
             texts
         };
-        let file = "ip: 1\nown: {a: [2, 3], b: 'x # y'}\n";
+        let file = "ip: 1\nvip-elector: {routes: [2, 3], on-leader: 'x # y'}\n";
+        let times = "dcs-type: etcd\nvip-elector: {lock-delay: 2s, preempt: true, vouch: off}";
+        let listed = "vip-elector: {addresses: [{ip: 1, announce-refresh: 1m}]}";
         for (old, new, is_edited) in [
             (
                 file,
-                "# new\r\nown:\r\n  b: \"x # y\" # why\r\n  a:\r\n  - 2\r\n  - '3'\r\nip: 1",
+                "# new\r\nvip-elector:\r\n  on-leader: \"x # y\" # why\r\n  routes:\r\n  - 2\r\n  - '3'\r\nip: 1",
                 false,
             ),
-            (file, "ip: 1\nown: {a: [2, 3], b: 'x # z'}\n", true),
-            (file, "ip: 1\nown: {a: [3, 2], b: 'x # y'}\n", true),
-            (file, "ip: 1\nown: {a: [2, 3], b: 'x # y', c: 4}\n", true),
+            (file, &*file.replace("# y", "# z"), true),
+            (file, &file.replace("x #", "X #"), true),
+            (file, &file.replace("2, 3", "3, 2"), true),
+            (file, &file.replace('}', ", priority: 4}"), true),
+            (times, &times.replace("2s", "2000ms"), false),
+            (times, &times.replace("2s", "2001ms"), true),
+            (times, &times.replace("true", "Yes"), false),
+            (times, &times.replace("true", "no"), true),
+            (times, &times.replace("off", "False"), false),
+            (times, &times.replace("dcs-type: etcd", "type: Etcd"), false),
+            (listed, &listed.replace("1m", "60 s"), false),
+            (listed, &listed.replace("1m", "61s"), true),
             ("", "---\n# nothing yet\n", false),
             ("", "ip: 1", true),
             ("VIP_IP=1\n", "# why\nVIP_IP=1\n", false),

@@ -327,6 +327,14 @@ fn mistakes() {
 }
 
 #[test]
+fn help_suggests_similar_command() {
+    let refusal = |word| typed(&["help", word]).unwrap_err().to_string();
+    assert!(refusal("stauts").contains("'status'"));
+    assert!(refusal("improt").contains("'import'"));
+    assert!(!refusal("xyzzy").contains("tip:"));
+}
+
+#[test]
 fn each_command_has_a_help_of_its_own() {
     let pages = listed_commands().into_iter().map(|command| {
         let help = help_for(&[command.get_name(), "--help"]);

@@ -21,6 +21,7 @@ mod pem;
 mod precedence;
 mod secret_files;
 mod secrets;
+mod spellings;
 mod takeover;
 mod tls;
 

@@ -125,7 +125,8 @@ pub(super) fn of_patroni(
     findings: &mut Findings,
 ) -> Option<Sourced<Url>> {
     let (scheme, rest) = written.value.split_once("://").unwrap_or_default();
-    let is_plain = matches!(scheme, "http" | "https") && !rest.contains(['@', '?', '#']);
+    let is_http = matches!(scheme.to_ascii_lowercase().as_str(), "http" | "https");
+    let is_plain = is_http && !rest.contains(['@', '?', '#']);
     let url = http(scheme, rest).ok().filter(|_| is_plain);
     if url.is_none() {
         // The text may hold a secret, so it is not quoted.

@@ -6,9 +6,9 @@ use vip_store::renewal::Reread;
 use super::super::describe::Lines;
 use super::super::layers::ConfigLayers;
 use super::super::options::{HEALTH_CA_FILE, HEALTH_SSL_VERIFY};
-use super::super::parse::boolean;
 use super::super::probe::{Probe, ProbeTarget};
 use super::super::report::Findings;
+use super::super::resolver::{Reader, Resolver};
 use super::{tls, warn_without_tls};
 
 #[derive(Clone, Debug)]
@@ -31,18 +31,13 @@ pub(in crate::config) fn resolve(
     lines: &mut Lines,
 ) -> HealthTls {
     let mut health = HealthTls::default();
-    let [ca, verify] = [HEALTH_CA_FILE, HEALTH_SSL_VERIFY].map(|it| {
-        layers
-            .filled_flag(&it)
-            .or_else(|| layers.in_files(&it, findings))
-    });
+    let mut resolver = Resolver { layers, findings };
+    let ca = resolver.text(&HEALTH_CA_FILE);
     if let Some(file) = ca {
         health.tls.roots = tls::file_roots(layers, HEALTH_CA_FILE.name, &file, findings, lines);
     }
-    let verify =
-        verify.and_then(|it| findings.accept(HEALTH_SSL_VERIFY.name, &it, boolean(&it.value)));
-    lines.add(HEALTH_SSL_VERIFY.name, verify.as_ref(), bool::to_string);
-    health.tls.verify = verify.is_none_or(|it| it.value);
+    let verify = Reader::new(layers, findings, lines).get(&HEALTH_SSL_VERIFY);
+    health.tls.verify = verify.unwrap_or(true);
     let mut parts = probe.iter().flat_map(|it| it.what.parts());
     if !parts.any(|it| matches!(it, ProbeTarget::Url(url) if url.scheme() == "https")) {
         let settings = [HEALTH_CA_FILE.name, HEALTH_SSL_VERIFY.name];

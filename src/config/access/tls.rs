@@ -65,9 +65,9 @@ const fn places(store: StoreKind) -> [Place; 2] {
 }
 
 /// Looks up an option that both stores have, and for which only Consul has a variable.
-fn of_both(
+fn of_both<T>(
     layers: &ConfigLayers<'_>,
-    option: &OwnOption,
+    option: &OwnOption<T>,
     consuls: &str,
     findings: &mut Findings,
 ) -> Option<Written> {

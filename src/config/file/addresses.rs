@@ -1,7 +1,7 @@
 //! Pure: parses the list of a group's further addresses.
 
 use super::super::options::{
-    ADDRESSES, ANNOUNCE_COUNT, ANNOUNCE_INTERVAL, ANNOUNCE_REFRESH, LABEL,
+    ADDRESSES, ANNOUNCE_COUNT, ANNOUNCE_INTERVAL, ANNOUNCE_REFRESH, LABEL, canonical,
 };
 use super::super::origin::{Origin, Written};
 use super::super::report::{Fault, Findings};
@@ -34,6 +34,11 @@ impl AddressEntry {
     pub(in crate::config) fn setting(&self, name: &str) -> Option<&Written> {
         let number = SETTINGS.iter().position(|known| *known == name)?;
         self.settings[number].as_ref()
+    }
+
+    /// Returns the value of each setting in its canonical spelling.
+    pub(super) fn values(&self) -> [Option<String>; SETTINGS.len()] {
+        SETTINGS.map(|name| Some(canonical(name, &self.setting(name)?.value)))
     }
 }
 

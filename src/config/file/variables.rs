@@ -8,6 +8,7 @@ use vip_base::encoding::decode;
 use super::super::options::CONFIG;
 use super::super::origin::Origin;
 use super::super::report::{Fault, Findings};
+use super::super::text::is_toml;
 
 /// Values by the name of their variable.
 pub(in crate::config) type Variables = BTreeMap<String, String>;
@@ -23,10 +24,7 @@ pub(in crate::config) fn parse(
 ) -> Option<Variables> {
     let text = decode(bytes)?;
     let mut lines = content(&text).peekable();
-    let is_toml = path
-        .extension()
-        .is_some_and(|it| it.eq_ignore_ascii_case("toml"));
-    split(lines.peek().filter(|_| !is_toml)?.0)?;
+    split(lines.peek().filter(|_| !is_toml(path))?.0)?;
     let mut variables = Variables::new();
     for (text, line) in lines {
         match split(text).and_then(|(name, rest)| Some((name, value(rest)?))) {

@@ -45,25 +45,6 @@ impl Content {
             Self::Mapping(_) => "a mapping",
         }
     }
-
-    pub(super) fn says_the_same(&self, other: &Self) -> bool {
-        match (self, other) {
-            (Self::Nothing, Self::Nothing) => true,
-            (Self::One(own), Self::One(theirs)) => own == theirs,
-            (Self::List(own), Self::List(theirs)) => {
-                let mut pairs = own.iter().zip(theirs);
-                own.len() == theirs.len() && pairs.all(|(a, b)| a.1.says_the_same(&b.1))
-            }
-            (Self::Mapping(own), Self::Mapping(theirs)) => {
-                let is_theirs = |a: &Node| {
-                    let same = theirs.iter().find(|b| b.key == a.key);
-                    same.is_some_and(|b| a.content.says_the_same(&b.content))
-                };
-                own.len() == theirs.len() && own.iter().all(is_theirs)
-            }
-            (Self::Nothing | Self::One(_) | Self::List(_) | Self::Mapping(_), _) => false,
-        }
-    }
 }
 
 /// Parses one document. The error names the line and the column, but quotes no value, which could

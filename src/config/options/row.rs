@@ -15,6 +15,9 @@ pub(crate) struct OwnOption<T = ()> {
     pub(in crate::config) syntax: Syntax<T>,
 }
 
+/// [`OwnOption::canonical`] of one option.
+pub(super) type Canonical = fn(&str) -> Option<String>;
+
 /// What it takes to apply a new value of an option.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::config) enum Reload {
@@ -72,6 +75,11 @@ impl<T> OwnOption<T> {
     pub(in crate::config) fn show(&self, value: &T) -> Option<String> {
         (self.syntax.show)(value)
     }
+
+    /// Returns the canonical spelling of a value; `None` for free text and for an invalid value.
+    pub(super) fn canonical(&self, text: &str) -> Option<String> {
+        self.show(&(self.syntax.parse)(text).ok()?)
+    }
 }
 
 impl Reload {
@@ -116,7 +124,8 @@ impl Section {
     }
 }
 
-/// Defines a constant for each option, and the lists `OWN_OPTIONS`, `ROWS` and `OPTION_FLAGS`.
+/// Defines a constant for each option, and the lists `OWN_OPTIONS`, `ROWS`, `CANONICAL` and
+/// `OPTION_FLAGS`.
 macro_rules! option_table {
     ($(
         $(#[doc = $doc:literal])*
@@ -141,6 +150,11 @@ macro_rules! option_table {
             let OwnOption { name, flag, reload, scope, .. } = $constant;
             OwnOption { name, flag, reload, scope, syntax: TEXT }
         }),*];
+
+        /// Each option's name, and a function that parses a value and prints it again.
+        const CANONICAL: &[(&str, row::Canonical)] = &[$(
+            ($name, |text| $constant.canonical(text))
+        ),*];
 
         /// The flag of each option; `None` for an option that only a file can set.
         const OPTION_FLAGS: &[Option<Flag>] = &[$(

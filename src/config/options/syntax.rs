@@ -21,6 +21,13 @@ pub(super) const fn switch(default: bool) -> Syntax<bool> {
     custom(default, boolean, |value| Some(value.to_string()))
 }
 
+/// `true` or `false`, without a default.
+pub(super) const OPTIONAL_SWITCH: Syntax<Option<bool>> = custom(
+    None,
+    |text| boolean(text).map(Some),
+    |value| value.map(|value| value.to_string()),
+);
+
 /// A value with a parser of its own.
 pub(super) const fn custom<T>(
     default: T,
@@ -64,7 +71,7 @@ macro_rules! choice {
     ($default:expr; $($word:literal => $value:expr),+) => {
         Syntax {
             default: $default,
-            parse: |text| match text {
+            parse: |text| match keyword(text).as_str() {
                 $($word => Ok($value),)+
                 _ => Err(Fault::NotOneOf { known: choice!(@list $($word),+) }),
             },

@@ -1,6 +1,5 @@
 //! Applier: asks systemd about the service of this host: why it does not run, and which files it uses.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use vip_base::file::read_text;

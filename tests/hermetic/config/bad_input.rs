@@ -400,7 +400,7 @@ fn endpoints() -> Vec<(&'static str, Host)> {
         ),
         (
             "endpoint_ssl_verify_maybe",
-            Host::minimal("").variable("CONSUL_HTTP_SSL_VERIFY", "no"),
+            Host::minimal("").variable("CONSUL_HTTP_SSL_VERIFY", "maybe"),
         ),
         (
             "two_files_different_endpoints",

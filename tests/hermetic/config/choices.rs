@@ -51,8 +51,8 @@ fn a_near_miss_gets_the_word_that_was_meant() {
             "check_id (/etc/vip-manager.yml line 3, key `vip-elector.check_id`) is not known; did you mean check-id?",
         ),
         (
-            "vip-elector: {check-id: web, check-mode: Watch}",
-            "check-mode \"Watch\" (/etc/vip-manager.yml line 3, key `vip-elector.check-mode`) is not known; did you mean watch?",
+            "vip-elector: {check-id: web, check-mode: wach}",
+            "check-mode \"wach\" (/etc/vip-manager.yml line 3, key `vip-elector.check-mode`) is not known; did you mean watch?",
         ),
         (
             "trigger_value: web1\nip: x",

@@ -247,7 +247,6 @@ fn no_mistake_or_warning_speaks_of_consul() {
         "--etcd-cert-file=/cert",
         "--tls-server-name=10.0.0.1",
         "--ttl=0s --lock-delay=61s",
-        "--dcs-type=Etcd",
         "--etcd-user=vip:a",
         "--etcd-ca-file=/cert",
         "--etcd-endpoints=a --ssl-verify=false",
