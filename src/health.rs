@@ -37,7 +37,7 @@ use vip_store::connection::Connection;
 
 pub(crate) use self::checks::look_for_maintenance;
 use self::judge::Wanted;
-pub(crate) use self::judge::{Warning, is_of_check, without_output};
+pub(crate) use self::judge::{Warning, is_of_check};
 use self::parts::Parts;
 pub(crate) use self::poll::GroupCheck;
 pub use self::poll::GroupChecks;
@@ -286,14 +286,14 @@ fn publish(group: &str, check_id: Option<&str>, health: Health, sender: &watch::
             Health::Bad(reason),
         ) => {
             let what = check_id.map_or("", |_| " the groups with this check");
-            warn!(target: TRANSITION, group, check_id, reason, "this host is not healthy, and does not lead{what} until it is");
+            warn!(target: TRANSITION, group, check_id, reason = reason.text, "this host is not healthy, and does not lead{what} until it is");
         }
         (Health::Bad(_), Health::Bad(reason))
         | (Health::Failing { .. }, Health::Failing { reason, .. }) => {
-            debug!(group, reason, "still not healthy")
+            debug!(group, reason = reason.text, "still not healthy")
         }
         (_, Health::Failing { reason, .. }) => {
-            warn!(target: TRANSITION, group, reason, "this host is not healthy, and leads only while no other is");
+            warn!(target: TRANSITION, group, reason = reason.text, "this host is not healthy, and leads only while no other is");
         }
         (_, Health::Stale) => warn!(
             target: TRANSITION,

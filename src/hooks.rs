@@ -18,6 +18,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
 use vip_base::lock::lock;
+use vip_store::explanation::Explanation;
 
 pub(crate) use self::program::check;
 use self::state::{Follower, HookState};
@@ -172,7 +173,7 @@ async fn run_and_log(
     lock(&about.runs.unfinished).insert(hook, Unfinished::Running);
     // Boxed, because most groups run no command most of the time.
     let ended = Box::pin(run_one(group, hook, &command, &environment, limit)).await;
-    let Err(error) = ended.map_err(String::from) else {
+    let Err(error) = ended.map_err(Explanation::from) else {
         let took_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
         info!(group, hook, term = state.term, took_ms, "hook done");
         lock(&about.runs.unfinished).remove(hook);
@@ -183,7 +184,7 @@ async fn run_and_log(
     warn!(
         group,
         hook,
-        error,
+        error = error.text,
         failures = *failures,
         "hook failed, going on without; it is not tried again: correct it, and run it by hand if it matters now{}",
         sandbox_advice()

@@ -9,6 +9,7 @@ pub mod call;
 pub mod candidate;
 pub mod cause;
 pub mod check;
+pub mod explanation;
 pub mod health;
 
 pub mod lease;

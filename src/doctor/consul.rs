@@ -8,7 +8,7 @@ use vip_core::election::cause::Cause;
 use vip_core::election::health::Health;
 use vip_store::admin::{Check, CheckState};
 use vip_store::consul::probe::{AgentSettings, CheckSettings, Token, Verdict};
-use vip_store::consul::{GOES_WITHOUT_TOKEN, RefusedCheck};
+use vip_store::consul::{GOES_WITHOUT_TOKEN, refused_check};
 
 use super::report::{Findings, Subject};
 use crate::config::duration::{self, Go};
@@ -46,10 +46,9 @@ impl Facts {
     /// is refused a session while that is critical.
     pub(super) fn learn_of_check(&mut self, known: &str, daemon: &GroupReport) {
         let has_acl = !matches!(self.token, Ok(None)) && !self.lacks_daemons_token;
-        let is_critical = daemon
-            .trouble
-            .as_ref()
-            .is_some_and(|it| RefusedCheck::is_critical(it, known));
+        // The daemon's report quotes Consul's refusal.
+        let refusal = daemon.trouble.as_deref().and_then(refused_check);
+        let is_critical = refusal == Some(Cause::CriticalCheck(known.to_owned()));
         for (id, check) in &mut self.checks {
             if !(has_acl && id == known && matches!(check, Ok(None))) {
                 continue;

@@ -8,7 +8,7 @@ use vip_store::text::shell_word;
 use super::AS_ROOT;
 use super::report::{Findings, Subject};
 use crate::config::{Probe, ProbeTarget};
-use crate::health::{ProbeResult, UNIT_ADVICE, is_of_check, script};
+use crate::health::{ProbeResult, UNIT_ADVICE, script};
 use crate::process::command::SCRIPTS_DROP_IN;
 use crate::wording::Wording;
 
@@ -26,6 +26,8 @@ pub(crate) struct Facts {
     /// Whether the running daemon considers this host healthy, and its explanation; `None` where it
     /// does not say.
     pub daemon: Option<(bool, String)>,
+    /// Whether that explanation is about a check in Consul.
+    pub is_about_check: bool,
 }
 
 /// Adds the findings that follow from the facts.
@@ -38,11 +40,11 @@ pub(crate) fn judge(facts: &Facts, findings: &mut Findings) {
         );
     }
     // The findings about Consul have said what is wrong with its check, and what follows.
-    let is_said = |health: &str| is_of_check(health) && findings.has_problem(Subject::Check);
+    let is_said = facts.is_about_check && findings.has_problem(Subject::Check);
     if let Some((probe, tried)) = &facts.probe {
         judge_probe(probe, tried, facts, findings);
     } else if let Some((false, health)) = &facts.daemon
-        && !is_said(health)
+        && !is_said
     {
         findings.problem(
             Subject::Health,

@@ -87,5 +87,5 @@ async fn answer(
     };
     running.kill();
     let status = ended.unwrap_or_else(|_| Err(too_late(timeout)));
-    Ok(output.finish(running, status).await.map_err(String::from)?)
+    Ok(output.finish(running, status).await?)
 }

@@ -8,10 +8,10 @@ use vip_core::election::health::Health;
 use vip_store::admin::{Check, CheckState};
 use vip_store::consul::agent::Scripts;
 use vip_store::consul::rule::Rule;
+use vip_store::explanation::Explanation;
 use vip_store::text::is_unprintable;
 
 use crate::config::{CheckMode, duration};
-use crate::process::output;
 
 /// Which checks matter.
 #[derive(Debug, PartialEq, Eq)]
@@ -93,7 +93,7 @@ impl Shown {
 /// A check in the state `warning`, which ends no session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Warning {
-    pub(crate) what: String,
+    pub(crate) what: Explanation,
     /// A script warns by exiting with 1, which is how most programs fail, so it counts as a failing check that only prefers.
     /// Other checks warn of load, as with HTTP 429, and a move would only take that load elsewhere.
     pub(crate) is_failure: bool,
@@ -105,7 +105,7 @@ impl Warning {
     pub(crate) fn of(check: &Check, is_script: bool) -> Self {
         let how = if is_script { "exits with 1" } else { "warns" };
         Self {
-            what: quoting(&format!("check '{}' {how}", check.id), &check.output),
+            what: with_output(about_check(&check.id, how), &check.output),
             is_failure: is_script,
             interval: None,
         }
@@ -183,31 +183,31 @@ fn state(check: &Check) -> Seen {
 
 /// Returns the health of a host whose check fails.
 pub(super) fn critical(id: &str, output: &str) -> Health {
-    bad(&format!("check '{id}' is critical"), output)
+    Health::Bad(with_output(about_check(id, "is critical"), output))
 }
 
-/// Returns whether the reason for a host's health is the state of its check in Consul.
-pub(crate) fn is_of_check(reason: &str) -> bool {
-    reason.starts_with("check '")
+/// Begins each reason that is about a check in Consul. Version 0.8 writes and recognises it too.
+const CHECK_PREFIX: &str = "check '";
+
+/// Formats a reason that is about the check with this ID.
+fn about_check(id: &str, state: &str) -> String {
+    format!("{CHECK_PREFIX}{id}' {state}")
 }
 
-/// Returns the reason why a host is unhealthy, without the output of `health-command` or of a
-/// Consul check.
-pub(crate) fn without_output(reason: &str) -> String {
-    match reason.split_once("' is critical: ") {
-        Some((check, _)) if is_of_check(reason) => format!("{check}' is critical"),
-        Some(_) | None => output::without_output(reason),
-    }
+/// Returns whether the field `health` of a daemon's report is about a check in Consul. The report
+/// has only the text, so the reader parses it on arrival.
+pub(crate) fn is_of_check(health: &str) -> bool {
+    health.starts_with(CHECK_PREFIX)
 }
 
 /// Returns the health of a host that lacks its check.
 pub(super) fn missing(id: &str) -> Health {
-    Health::Bad(format!(
-        "check '{id}' is not visible: register it with this host's agent, or, if it is, the token needs \
-         {} and {}",
+    let state = format!(
+        "is not visible: register it with this host's agent, or, if it is, the token needs {} and {}",
         Rule::read("node_prefix", ""),
         Rule::read("service_prefix", "")
-    ))
+    );
+    Health::Bad(about_check(id, &state).into())
 }
 
 /// Returns which important check is not visible, and why that may be. Consul before 1.11 silently
@@ -241,13 +241,17 @@ fn hidden(wanted: &Wanted) -> Health {
     match (wanted.mode, &wanted.check_id) {
         (CheckMode::Session, _) | (CheckMode::Watch, None) => Health::Good,
         (CheckMode::Watch, Some(id)) => {
-            Health::Bad(format!("check '{id}' cannot be read: consul refuses it"))
+            Health::Bad(about_check(id, "cannot be read: consul refuses it").into())
         }
     }
 }
 
 fn bad(what: &str, why: &str) -> Health {
-    Health::Bad(quoting(what, why))
+    Health::Bad(quoting(what, why).into())
+}
+
+fn with_output(what: String, output: &str) -> Explanation {
+    Explanation::quoting_output(quoting(&what, output), what)
 }
 
 fn quoting(what: &str, why: &str) -> String {
@@ -305,7 +309,7 @@ mod tests {
     #[test]
     fn all_must_be_good() {
         let (good, unknown) = (Health::Good, Health::Unknown);
-        let bad = |why: &str| Health::Bad(why.to_owned());
+        let bad = |why: &str| Health::Bad(why.into());
         for (parts, expected) in [
             ([good.clone(), good.clone()], good.clone()),
             ([good.clone(), unknown.clone()], unknown.clone()),
@@ -373,7 +377,7 @@ mod tests {
         ] {
             let found = match checks(&seen, &wanted(mode, id)) {
                 Health::Good => String::new(),
-                Health::Bad(reason) => reason,
+                Health::Bad(reason) => reason.text,
                 Health::Unknown | Health::Stale | Health::Drained | Health::Failing { .. } => {
                     panic!("the checks were seen")
                 }
@@ -427,6 +431,6 @@ mod tests {
             panic!("it is critical");
         };
         let expected = format!("check 'x' is critical: {}…", "ä".repeat(SHOWN));
-        assert_eq!(reason, expected);
+        assert_eq!(reason.text, expected);
     }
 }

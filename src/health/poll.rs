@@ -135,9 +135,9 @@ mod tests {
     #[test]
     fn where_the_session_suffices_only_a_warning_counts() {
         let (bad, failing) = (
-            Health::Bad(String::new()),
+            Health::Bad("".into()),
             Health::Failing {
-                reason: String::new(),
+                reason: "".into(),
                 interval: None,
             },
         );

@@ -90,7 +90,7 @@ impl PolledCheck {
     /// Returns what the check warns of without changing the health.
     pub(super) fn harmless_warning(&self, now: Timestamp) -> Option<String> {
         let warning = self.warning.as_ref().filter(|it| !it.is_failure)?;
-        (self.judge.verdict(now) == Verdict::Passing).then(|| warning.what.clone())
+        (self.judge.verdict(now) == Verdict::Passing).then(|| warning.what.text.clone())
     }
 
     fn may_be_blip(&self, now: Timestamp, seen: &Seen, listed: &Listed) -> bool {
@@ -140,7 +140,7 @@ mod tests {
             };
             let states = state.into_iter().map(|it| ("db".to_owned(), it)).collect();
             let warning = Warning {
-                what: String::new(),
+                what: "".into(),
                 is_failure: answer == 'x',
                 interval: None,
             };

@@ -71,7 +71,7 @@ pub(super) async fn follow(probe: &Probe, mut asking: impl Ask, report: &watch::
         let answer = match asking.ask().await {
             ProbeResult::Answered(answer) => {
                 blind_since = None;
-                answer.map_err(|why| why.text)
+                answer
             }
             ProbeResult::NotAsked(why) => {
                 let since = *blind_since.get_or_insert_with(|| {
@@ -85,7 +85,7 @@ pub(super) async fn follow(probe: &Probe, mut asking: impl Ask, report: &watch::
                 if since.elapsed() < BLIND {
                     continue;
                 }
-                Err(why)
+                Err(why.into())
             }
         };
         let health = match (rise.take(answer).clone(), probe.only_prefers) {
@@ -205,7 +205,7 @@ mod tests {
     async fn a_failure_is_noticed_after_interval_times_fall() {
         let answers = [good(), bad(), bad(), bad(), bad(), good(), good()];
         let (_, changes) = play(answers.map(|answer| (0, answer))).await;
-        let reason = "health-command broke, 3 times in a row".to_owned();
+        let reason = "health-command broke, 3 times in a row".into();
         let expected = [
             (0, Health::Good),
             (300, Health::Bad(reason)),
@@ -224,7 +224,7 @@ mod tests {
 
         let long = [good()].into_iter().chain((0..700).map(|_| not_asked()));
         let (_, changes) = play(long.map(|tried| (0, tried))).await;
-        let reason = "health-command cannot be started, 3 times in a row".to_owned();
+        let reason = "health-command cannot be started, 3 times in a row".into();
         // The first try that could not start was at 100 ms.
         assert_eq!(changes, [(0, Health::Good), (60_300, Health::Bad(reason))]);
     }

@@ -1,6 +1,7 @@
 //! Pure: how many equal answers in a row change this host's health.
 
 use vip_core::election::health::Health;
+use vip_store::explanation::Explanation;
 
 /// Counts the answers that contradict the current health.
 #[derive(Debug)]
@@ -10,7 +11,7 @@ pub(super) struct HealthCounter {
     health: Health,
     against: u32,
     /// The reason of the last failure.
-    last: String,
+    last: Explanation,
 }
 
 impl HealthCounter {
@@ -21,12 +22,12 @@ impl HealthCounter {
             rise,
             health,
             against: 0,
-            last: String::new(),
+            last: Explanation::default(),
         }
     }
 
     /// Counts one answer, where an error contains the reason, and returns the health after it.
-    pub(super) fn take(&mut self, answer: Result<(), String>) -> &Health {
+    pub(super) fn take(&mut self, answer: Result<(), Explanation>) -> &Health {
         if let Err(reason) = &answer
             && *reason != self.last
         {
@@ -50,7 +51,7 @@ impl HealthCounter {
             self.health = match answer {
                 Ok(()) => Health::Good,
                 Err(reason) if needed > 1 => {
-                    Health::Bad(format!("{reason}, {needed} times in a row"))
+                    Health::Bad(reason.map(|why| format!("{why}, {needed} times in a row")))
                 }
                 Err(reason) => Health::Bad(reason),
             };
@@ -74,7 +75,7 @@ mod tests {
         let believed = answers.chars().map(|answer| {
             let answer = match answer {
                 '+' => Ok(()),
-                _ => Err("x".to_owned()),
+                _ => Err("x".into()),
             };
             match counter.take(answer) {
                 Health::Unknown | Health::Stale => '?',
@@ -113,20 +114,20 @@ mod tests {
     #[test]
     fn what_was_believed_before_is_not_given_up_for_one_answer() {
         assert_eq!(believed_after(Health::Good, 3, 2, "---"), "++-");
-        let bad = Health::Bad("x".to_owned());
+        let bad = Health::Bad("x".into());
         assert_eq!(believed_after(bad, 3, 2, "++"), "-+");
     }
 
     #[test]
     fn the_reason_is_the_last_one_and_says_how_often() {
         let mut counter = HealthCounter::new(2, 1, Health::Unknown);
-        let failed = |why: &str| Err(why.to_owned());
-        assert_eq!(counter.take(failed("a")), &Health::Bad("a".to_owned()));
+        let failed = |why: &str| Err(why.into());
+        assert_eq!(counter.take(failed("a")), &Health::Bad("a".into()));
         assert_eq!(counter.take(Ok(())), &Health::Good);
         assert_eq!(counter.take(failed("b")), &Health::Good);
-        let twice = Health::Bad("c, 2 times in a row".to_owned());
+        let twice = Health::Bad("c, 2 times in a row".into());
         assert_eq!(counter.take(failed("c")), &twice);
         assert_eq!(counter.take(failed("c")), &twice);
-        assert_eq!(counter.take(failed("d")), &Health::Bad("d".to_owned()));
+        assert_eq!(counter.take(failed("d")), &Health::Bad("d".into()));
     }
 }

@@ -79,7 +79,7 @@ pub(crate) async fn try_check_ids(ids: &[&str], store: &AnyAdmin) -> Vec<Option<
             checks::look_at(id, client).await
         };
         match timeout(LIMIT, asking).await {
-            Ok(Ok(Health::Bad(why))) => Some(why),
+            Ok(Ok(Health::Bad(why))) => Some(why.text),
             Ok(Ok(_)) => None,
             Ok(Err(failure)) => Some(failure.message),
             Err(_) => Some(format!(

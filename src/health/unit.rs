@@ -119,10 +119,10 @@ fn judge(state: &str) -> ProbeResult {
     ProbeResult::Answered(match state {
         "active" | "reloading" | "refreshing" => Ok(()),
         "inactive" => Err("does not run".into()),
-        state => Err(Explanation {
-            text: format!("does not run ({state})"),
-            causes: Vec::from_iter((state == "activating").then_some(Cause::UnitStarting)),
-        }),
+        state => Err(Explanation::new(
+            format!("does not run ({state})"),
+            Vec::from_iter((state == "activating").then_some(Cause::UnitStarting)),
+        )),
     })
 }
 

@@ -8,7 +8,7 @@ use vip_core::election::call::FailureKind;
 use vip_core::election::health::Health;
 use vip_core::election::lock::{FORCED, LEAVING, LockState, VACANT};
 use vip_core::election::status::{Ending, Phase, Status};
-use vip_store::consul::RefusedCheck;
+use vip_store::explanation::Explanation;
 use vip_store::history::{Event, MOVES, Move, Sign};
 
 use super::Histories;
@@ -165,7 +165,11 @@ fn ended(host: &str, ending: &Ending, request: Option<u64>) -> Option<Event> {
             "{host} could not hold the address: {}",
             wording::of_core(why)
         ),
-        Ending::Unhealthy(why) => format!("{host} was not healthy: {}", plain_reason(why)),
+        Ending::Unhealthy(why) => {
+            // Consul may refuse a session before the check is seen to fail.
+            let why = Explanation::summary_of(&why.text, &why.causes);
+            format!("{host} was not healthy: {why}")
+        }
         Ending::Switchover(_) => return Some(Event::Switchover(request)),
         Ending::Preempted(by) => format!("{by} has a higher priority"),
         Ending::Unanswered(_) => format!("the address answered no standby while {host} had it"),
@@ -177,17 +181,12 @@ fn ended(host: &str, ending: &Ending, request: Option<u64>) -> Option<Event> {
 
 fn failing_check(status: &Status) -> Option<String> {
     if let Health::Bad(why) = &status.health {
-        return Some(why.clone());
+        return Some(why.text.clone());
     }
     let trouble = status.trouble.as_ref()?;
     matches!(
         trouble.kind,
         FailureKind::CheckCritical | FailureKind::CheckMissing | FailureKind::CheckRemoved
     )
-    .then(|| plain_reason(&trouble.message))
-}
-
-/// Returns only what concerns the check, if `why` is the store's refusal of a session. That may come before the check is seen to fail.
-fn plain_reason(why: &str) -> String {
-    RefusedCheck::in_message(why).map_or_else(|| why.to_owned(), |it| it.to_string())
+    .then(|| trouble.summary().text)
 }

@@ -6,6 +6,7 @@ use std::process::ExitStatus;
 
 use tokio::net::unix::pipe::Receiver;
 use tracing::warn;
+use vip_store::explanation::Explanation;
 use vip_store::text::printable;
 
 use super::command::{Running, check_exit_status};
@@ -13,9 +14,6 @@ use super::shell;
 
 /// How many characters of the last line a message quotes.
 const QUOTED: usize = 160;
-
-/// Precedes the last line of output in the message of a failure.
-const OUTPUT_PREFIX: &str = ", and said \"";
 
 /// The length at which a line is cut, in bytes.
 const LONGEST_LINE: usize = 1000;
@@ -44,23 +42,13 @@ impl From<String> for Failed {
     }
 }
 
-impl From<Failed> for String {
+impl From<Failed> for Explanation {
     fn from(Failed { why, said, .. }: Failed) -> Self {
         match said.as_str() {
-            "" => why,
-            said => format!("{why}{OUTPUT_PREFIX}{said}\""),
+            "" => why.into(),
+            said => Self::quoting_output(format!("{why}, and said \"{said}\""), why),
         }
     }
-}
-
-/// Removes the quoted output from a message that contains a formatted [`Failed`]. The text after
-/// the quote is kept, and must not contain a `"` of its own.
-pub(crate) fn without_output(message: &str) -> String {
-    let Some((before, quoted)) = message.split_once(OUTPUT_PREFIX) else {
-        return message.to_owned();
-    };
-    let after = quoted.rsplit_once('"').map_or("", |(_, after)| after);
-    format!("{before}{after}")
 }
 
 /// The output of one run of a command. `show` gets each line.

@@ -130,7 +130,7 @@ mod tests {
             (NotLeading::Blocked(foreign), &[ForeignAddress][..]),
             (NotLeading::WasBlocked(foreign), &[Pausing, ForeignAddress]),
             (NotLeading::Prepared, &[Prepared]),
-            (NotLeading::Unhealthy("the pool is drained"), &[]),
+            (NotLeading::Unhealthy(&"the pool is drained".into()), &[]),
         ] {
             assert_eq!(read(&reason), states);
             assert_eq!(reason.states(), states);

@@ -10,7 +10,7 @@ use vip_core::election::status::{
     Ending, LockDelay, Occupant, Outcome, Phase, Status, StoreProblem,
 };
 use vip_core::election::target::Blocker;
-use vip_store::consul::RefusedCheck;
+use vip_store::explanation::Explanation;
 
 use crate::status::change::stopped;
 use crate::status::mistakes::STILL_HELD;
@@ -27,7 +27,7 @@ pub(super) enum NotLeading<'a> {
     Stopped(&'a Outcome),
     NotALock(&'a NotALock),
     Drained,
-    Unhealthy(&'a str),
+    Unhealthy(&'a Explanation),
     Blocked(&'a Blocker),
     WasBlocked(&'a Blocker),
     Prepared,
@@ -114,21 +114,21 @@ impl<'a> NotLeading<'a> {
 
     /// Returns the reason as the other hosts need to know it. `None` where the reason does not lie
     /// with this host, can already be seen in the store, or passes by itself.
-    pub(super) fn for_other_hosts(&self) -> Option<String> {
+    pub(super) fn for_other_hosts(&self) -> Option<Explanation> {
         match self {
-            Self::Unhealthy(reason) => Some((*reason).to_owned()),
+            Self::Unhealthy(reason) => Some((*reason).clone()),
             Self::Blocked(_)
             | Self::WasBlocked(_)
             | Self::Prepared
             | Self::Occupied(_)
-            | Self::StillHeld(_) => Some(self.to_string()),
+            | Self::StillHeld(_) => Some(self.to_string().into()),
             Self::Trouble(trouble) => match trouble.kind {
                 FailureKind::CheckCritical
                 | FailureKind::CheckRemoved
                 | FailureKind::CheckPending
                 | FailureKind::CheckMissing
                 | FailureKind::Denied
-                | FailureKind::Refused => Some(self.to_string()),
+                | FailureKind::Refused => Some(trouble.summary()),
                 FailureKind::SessionGone
                 | FailureKind::Held
                 | FailureKind::LockDelayed
@@ -184,10 +184,7 @@ impl fmt::Display for NotLeading<'_> {
             Self::StillHeld(holder) => write!(f, "{STILL_HELD}: {holder}"),
             Self::Follows(leader) => write!(f, "{leader} leads"),
             Self::HealthUnknown => f.write_str("it is not known yet whether this host is healthy"),
-            Self::Trouble(trouble) => match RefusedCheck::in_message(&trouble.message) {
-                Some(check) => check.fmt(f),
-                None => f.write_str(&trouble.message),
-            },
+            Self::Trouble(trouble) => trouble.summary().fmt(f),
             Self::LockDelay(LockDelay::Unlisted(_)) => f.write_str(
                 "it is no voter of a leader that was lost, and waits until that one cannot have the address any more; to \
                  end the wait, switch the leader off first, and then run `vip-elector failover --force`",

@@ -55,4 +55,4 @@ pub use connection::ConsulConnection;
 pub use endpoint::BuildError;
 pub use transport::Transport;
 
-pub use self::refused_check::RefusedCheck;
+pub use self::refused_check::refused_check;

@@ -11,12 +11,12 @@ use std::time::Duration;
 use reqwest::dns::{Name, Resolve, Resolving};
 use url::Url;
 use vip_base::lock::lock;
-use vip_core::election::call::{Failure, FailureKind};
+use vip_core::election::call::Failure;
 use vip_core::follow::heartbeat::Times;
 
 use self::documents::{Cluster, Status};
 use crate::access::Tls;
-use crate::explanation::Explanation;
+use crate::explanation::{self, Explanation};
 use crate::names::NamedHost;
 use crate::pool;
 use crate::renewal::Reread;
@@ -126,9 +126,7 @@ impl Api {
             parse(status, &body)
                 .ok_or_else(|| format!("the answer (HTTP {status}) is not Patroni's").into())
         });
-        answer.map_err(|why| {
-            why.into_failure(FailureKind::Unavailable, &format!("ask Patroni at {url}"))
-        })
+        answer.map_err(|why| explanation::unavailable(&format!("ask Patroni at {url}"), why))
     }
 
     async fn fetch(&self, base: &Url, url: &str) -> Result<(u16, Vec<u8>), Explanation> {

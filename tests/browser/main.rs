@@ -210,7 +210,7 @@ fn it_says_who_leads_and_keeps_up() {
     ] {
         assert!(web3.contains(what), "{what}: {web3}");
     }
-    let ill = Health::Bad("the disk is full".to_owned());
+    let ill = Health::Bad("the disk is full".into());
     let later = three_hosts("web/vip")
         .after(5)
         .led_by("")

@@ -71,7 +71,22 @@ impl Host {
     }
 
     async fn is_bad(&mut self, reason: &str) {
-        self.becomes(&Health::Bad(reason.to_owned())).await;
+        let becoming = self
+            .health
+            .wait_for(|health| matches!(health, Health::Bad(why) if why.text == reason));
+        let became = tokio::time::timeout(GENEROUS, becoming).await.is_ok();
+        assert!(
+            became,
+            "{reason} is awaited, and it is {:?}",
+            self.health.borrow()
+        );
+    }
+
+    fn public_reason(&self) -> String {
+        let Health::Bad(why) = self.health.borrow().clone() else {
+            panic!("the host is healthy");
+        };
+        why.without_output().to_owned()
     }
 }
 
@@ -328,6 +343,7 @@ async fn maintenance_and_a_watched_check() {
     host.is_good().await;
     show(&[web("critical")]);
     host.is_bad("check 'web-http' is critical: HTTP 503").await;
+    assert_eq!(host.public_reason(), "check 'web-http' is critical");
     show(&[web("passing")]);
     host.is_good().await;
     let maintenance = check("_node_maintenance", "", "critical", "new disks");
@@ -440,6 +456,10 @@ async fn every_part_of_a_probe_must_pass() {
     std::fs::write(&broken, "first\nthe disk\x1b is full\n\n").unwrap();
     let said = "exited with status 1, and said \"the disk  is full\", 2 times in a row";
     host.is_bad(&format!("health-command {said}")).await;
+    assert_eq!(
+        host.public_reason(),
+        "health-command exited with status 1, 2 times in a row"
+    );
     std::fs::remove_file(&broken).unwrap();
     host.is_good().await;
     drop(listener);

@@ -24,6 +24,13 @@ pub enum Cause {
     CriticalCheck(String),
     /// Consul refused a session because the check with this ID is not registered.
     MissingCheck(String),
+    /// Consul refused a session because of a check. Accompanies one of the two causes above.
+    RefusedCheck {
+        /// A short form of the failure's message, which is only about that check.
+        summary: String,
+        /// What the check printed; empty if that is not known.
+        output: String,
+    },
     /// Consul refused a session's TTL. Contains the lowest and highest TTL in Go's notation.
     TtlOutOfRange(String, String),
     /// Consul refused a compare-and-set because its index is outdated.

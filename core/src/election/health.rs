@@ -1,7 +1,8 @@
 //! Pure: whether this host is fit to lead, as far as it can tell by itself.
 
-use alloc::string::String;
 use core::time::Duration;
+
+use super::explanation::Explanation;
 
 /// The combined result of everything that the daemon looks at.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -12,7 +13,7 @@ pub enum Health {
     /// Fit to lead.
     Good,
     /// Not fit to lead, with the reason for the operator.
-    Bad(String),
+    Bad(Explanation),
     /// The host's check has not been seen passing for too long, as when its agent is gone. A standby does not
     /// start to lead, and a leader gives way to a host that is well.
     Stale,
@@ -21,7 +22,7 @@ pub enum Health {
     /// A `prefer` check fails. The host leads only while no candidate passes.
     Failing {
         /// The reason for the operator.
-        reason: String,
+        reason: Explanation,
         /// The time between two runs of the check. `None` if Consul's agent does not report it.
         interval: Option<Duration>,
     },

@@ -11,6 +11,7 @@ use core::time::Duration;
 
 use crate::election::call::{Failure, FailureKind};
 use crate::election::cause::Cause;
+use crate::election::explanation::Explanation;
 use crate::election::health::Health;
 use crate::election::lease::Lease;
 use crate::election::lock::NotALock;
@@ -273,7 +274,7 @@ pub enum Ending {
     /// The address cannot be held here.
     Blocked(Blocker),
     /// This host is not fit to lead, for this reason.
-    Unhealthy(String),
+    Unhealthy(Explanation),
     /// Somebody has drained this host.
     Drained,
     /// Somebody asked for another leader: the host with this trigger value.
@@ -363,6 +364,11 @@ impl StoreProblem {
             message: failure.message,
             causes: failure.causes,
         }
+    }
+
+    /// Returns the message, or its short form if Consul refused a session for a check.
+    pub fn summary(&self) -> Explanation {
+        Explanation::summary_of(&self.message, &self.causes)
     }
 
     /// Returns the rank of this trouble. If there are several, the one with the highest rank is

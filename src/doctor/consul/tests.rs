@@ -317,7 +317,7 @@ fn who_was_given_no_token_says_nothing_of_the_daemons() {
 #[test]
 fn maintenance_is_told_as_the_daemon_finds_it() {
     let node = Facts {
-        maintenance: Ok(Health::Bad("node maintenance is on: new disks".to_owned())),
+        maintenance: Ok(Health::Bad("node maintenance is on: new disks".into())),
         ..good()
     };
     assert_alone(&bad(&node), Level::Warning, "maintenance", "new disks");

@@ -11,7 +11,7 @@ use super::host::user_of;
 use crate::config::{Config, ProbeTarget};
 use crate::doctor::health::Facts;
 use crate::doctor::host;
-use crate::health::{script, try_once};
+use crate::health::{is_of_check, script, try_once};
 use crate::operate::ask_daemon;
 use crate::process::privileges::{self, FileRights};
 use crate::runtime::RuntimeDirectory;
@@ -117,6 +117,7 @@ fn look_as_daemon(
             is_daemons_user: host.is_daemons_user,
             runs: daemon.is_some(),
             is_silent,
+            is_about_check: said.as_ref().is_some_and(|(_, why)| is_of_check(why)),
             daemon: said,
         }
     });

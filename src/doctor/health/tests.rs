@@ -21,6 +21,7 @@ fn facts(what: ProbeTarget, answer: Result<(), &str>, daemon: Option<bool>) -> F
         is_daemons_user: true,
         runs: daemon.is_some(),
         is_silent: false,
+        is_about_check: false,
         daemon: daemon.map(|healthy| (healthy, "what it says".to_owned())),
     }
 }

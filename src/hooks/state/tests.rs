@@ -107,7 +107,7 @@ fn each_status_and_what_it_is_told_as() {
         ..standby(Some("web2"))
     };
     let unwell = Status {
-        health: Health::Bad("it broke".to_owned()),
+        health: Health::Bad("it broke".into()),
         ..standby(Some("web2"))
     };
     let lost = Status {

@@ -93,7 +93,7 @@ impl Snapshot {
             health: match &self.status.health {
                 Health::Unknown => "not known yet".to_owned(),
                 Health::Good => "healthy".to_owned(),
-                Health::Bad(reason) | Health::Failing { reason, .. } => reason.clone(),
+                Health::Bad(reason) | Health::Failing { reason, .. } => reason.text.clone(),
                 Health::Stale => "not known any more".to_owned(),
                 Health::Drained => "drained".to_owned(),
             },

@@ -9,7 +9,6 @@ use vip_core::election::time::Timestamp;
 use vip_store::reason::NotLeadingReason;
 
 use super::Snapshot;
-use crate::health::without_output;
 use crate::status::mistakes::CUT_OFF;
 use crate::status::reported::Reported;
 use crate::status::why::NotLeading;
@@ -32,6 +31,7 @@ impl Snapshot {
         let reason = || self.reason().filter(NotLeading::is_an_obstacle);
         let said = |why: NotLeading<'_>| {
             why.for_other_hosts()
+                .map(|why| why.text)
                 .or_else(|| self.why())
                 .unwrap_or_default()
         };
@@ -82,7 +82,7 @@ impl Snapshot {
             why: self
                 .reason()?
                 .for_other_hosts()
-                .map(|why| self.with_keepalived(without_output(&why)))
+                .map(|why| self.with_keepalived(why.without_output().to_owned()))
                 .or_else(|| self.status.cut_off.then(|| CUT_OFF.to_owned()))?,
             codes: self.why_codes(),
             since: rfc3339(self.why_since),

@@ -27,7 +27,7 @@ use crate::consul::tenancy::Tenancy;
 use crate::consul::transport::Transport;
 use crate::consul::{cluster, error};
 use crate::deadline::Deadline;
-use crate::explanation::Explanation;
+use crate::explanation;
 use crate::renewal::Renewal;
 
 /// A client for Consul. Clones share connections, secrets and the choice of endpoint.
@@ -322,8 +322,8 @@ impl Client {
             }
         }
         let why =
-            Explanation::join(unreached).map(|why| format!("no connection to consul ({why})"));
-        Err(why.into_failure(FailureKind::Unavailable, &request.doing))
+            explanation::join(unreached).map(|why| format!("no connection to consul ({why})"));
+        Err(explanation::unavailable(&request.doing, why))
     }
 
     /// Returns the index of the first endpoint to try, and how many to try. `None` if this client

@@ -12,9 +12,9 @@ use reqwest::StatusCode;
 use vip_core::election::call::{Failure, FailureKind};
 use vip_core::election::cause::Cause;
 
-use crate::consul::refused_check::{RefusedCheck, SERF_HEALTH};
+use crate::consul::refused_check::{SERF_HEALTH, refused_check, summary};
 use crate::consul::request::{Operation, Request};
-use crate::explanation::Explanation;
+use crate::explanation::{self, Explanation};
 use crate::text::shorten;
 
 /// Accepts an answer, or returns the failure that its status and text mean for the request.
@@ -54,7 +54,11 @@ fn refusal(
 ) -> Failure {
     let mut why = Explanation::foreign(words.to_owned());
     why.causes.extend(causes_in(words));
-    why.text = match hint(request, status, kind, &why.causes) {
+    let hint = hint(request, status, kind, &why.causes);
+    let summarize = |cause| summary(cause, hint.as_deref());
+    let short = why.causes.iter().find_map(summarize);
+    why.causes.extend(short);
+    why.text = match hint {
         _ if words.contains("Client sent an HTTP request to an HTTPS server") => {
             why.causes.push(Cause::TlsSuspected);
             format!("{said}; this port speaks TLS: write https:// in front of it")
@@ -62,7 +66,7 @@ fn refusal(
         Some(hint) => format!("{said}; {hint}"),
         None => said.to_owned(),
     };
-    why.into_failure(kind, &request.doing)
+    explanation::failure(kind, &request.doing, why)
 }
 
 /// Returns the causes that Consul's error text names.
@@ -77,7 +81,7 @@ fn causes_in(words: &str) -> impl Iterator<Item = Cause> {
     phrases
         .into_iter()
         .filter_map(|(phrase, cause)| words.contains(phrase).then_some(cause))
-        .chain(RefusedCheck::in_message(words).map(RefusedCheck::cause))
+        .chain(refused_check(words))
         .chain(ttl_range(words))
 }
 
@@ -255,13 +259,13 @@ fn kind_of_rollback(said: &str) -> FailureKind {
 
 /// Returns the failure for a request without a usable answer.
 pub(super) fn unavailable(doing: &str, why: &str) -> Failure {
-    Explanation::from(why).into_failure(FailureKind::Unavailable, doing)
+    explanation::unavailable(doing, why)
 }
 
 /// Returns the failure for a request that the ACL refuses although the status does not say so.
 pub(super) fn denied(request: &Request, why: &str) -> Failure {
     let why = format!("{why}; the token needs {}", request.right());
-    Explanation::from(why).into_failure(FailureKind::Denied, &request.doing)
+    explanation::failure(FailureKind::Denied, &request.doing, why)
 }
 
 /// Explains why a connection failed, as far as the chain of causes shows it, and what to do about

@@ -15,7 +15,7 @@ use crate::consul::error;
 use crate::consul::request::{Method, Request};
 use crate::consul::transport::Transport;
 use crate::deadline::Deadline;
-use crate::explanation::Explanation;
+use crate::explanation::{self, Explanation};
 use crate::text::shorten;
 
 /// The maximum size of an answer, in bytes. The largest one contains the value of a key: at most
@@ -85,7 +85,7 @@ impl AttemptError {
     }
 
     fn of_connection(error: &reqwest::Error, request: &Request, why: Explanation) -> Self {
-        let failure = why.into_failure(FailureKind::Unavailable, &request.doing);
+        let failure = explanation::unavailable(&request.doing, why);
         match error.is_timeout() {
             true => Self::Failed(failure),
             false => Self::Broken(failure),
@@ -113,7 +113,7 @@ pub(super) async fn send_to_endpoint(
             let why = last
                 .into_iter()
                 .chain(host.trouble().map(Explanation::from));
-            return Err(AttemptError::NotConnected(Explanation::join(why)));
+            return Err(AttemptError::NotConnected(explanation::join(why)));
         };
         let untried = addresses.iter().filter(|one| !tried.contains(one)).count();
         let left = until.saturating_duration_since(Instant::now());

@@ -3,7 +3,7 @@
 use vip_core::election::call::{Failure, FailureKind};
 use vip_core::election::cause::Cause;
 
-use crate::explanation::Explanation;
+use crate::explanation::{self, Explanation};
 use crate::text::{innermost, shorten};
 use crate::tls::Certificates;
 
@@ -131,12 +131,12 @@ impl Error {
             ErrorKind::LeaseGone => FailureKind::SessionGone,
             ErrorKind::Refused => FailureKind::Refused,
         };
-        self.why.clone().into_failure(kind, doing)
+        explanation::failure(kind, doing, self.why.clone())
     }
 }
 
 pub(super) fn failure(kind: FailureKind, doing: &str, why: &str) -> Failure {
-    Explanation::from(why).into_failure(kind, doing)
+    explanation::failure(kind, doing, why)
 }
 
 fn advised(said: Explanation, advice: &str) -> Explanation {

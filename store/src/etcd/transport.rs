@@ -23,7 +23,7 @@ use super::wire;
 use crate::access::Access;
 use crate::clusters::Clusters;
 use crate::deadline::Deadline;
-use crate::explanation::Explanation;
+use crate::explanation::{self, Explanation};
 use crate::pool::Connections;
 use crate::renewal::{Renewable, Renewal};
 use crate::tls::{Certificates, Server};
@@ -243,7 +243,7 @@ impl Transport {
         let reasons = reasons.iter();
         let reasons = reasons
             .map(|(why, labels)| why.map(|why| format!("etcd at {}: {why}", labels.join(", "))));
-        Error::new(ErrorKind::Unanswered, Explanation::join(reasons))
+        Error::new(ErrorKind::Unanswered, explanation::join(reasons))
     }
 
     /// Makes a call to one member. If the token is old, gets another one and calls again: etcd has carried nothing out then.

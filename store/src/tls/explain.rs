@@ -151,7 +151,7 @@ impl Server {
         let text = format!("TLS: {said}; {remedy}");
         let mut causes = vec![Cause::Tls { remedy }];
         causes.extend(has(&[UNFIT]).then_some(Cause::UnfitCa));
-        Some(Explanation { text, causes })
+        Some(Explanation::new(text, causes))
     }
 }
 
@@ -194,7 +194,9 @@ mod tests {
             ),
             (AlertReceived(Alert::InternalError), "see consul's log"),
         ] {
-            let Explanation { text: said, causes } = Server::Consul
+            let Explanation {
+                text: said, causes, ..
+            } = Server::Consul
                 .explain(&error.to_string(), false, true)
                 .unwrap();
             assert!(said.starts_with("TLS: ") && said.contains(remedy), "{said}");

@@ -27,7 +27,7 @@ async fn polled(agent: &Server) {
 async fn a_broken_connection_excuses_a_check_without_output_and_an_error_does_not() {
     for (trouble, expected) in [
         (server::BREAK, Health::Unknown),
-        (500, Health::Bad(CRITICAL.to_owned())),
+        (500, Health::Bad(CRITICAL.into())),
     ] {
         let agent = passing("n", Duration::ZERO);
         let mut host = Host::start(None, Some("web"), &agent);
@@ -64,7 +64,7 @@ async fn another_endpoint_counts_only_if_it_leads_to_the_same_node() {
     host.is_bad(CRITICAL).await;
     own.show(server::BREAK, "");
     polled(&other).await;
-    assert_eq!(*host.health.borrow(), Health::Bad(CRITICAL.to_owned()));
+    assert_eq!(*host.health.borrow(), Health::Bad(CRITICAL.into()));
     show(&other, "n", "passing");
     host.is_good().await;
 }

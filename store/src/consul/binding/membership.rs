@@ -135,7 +135,13 @@ impl ConsulGroup {
             if output.is_empty() && (is_visible || !self.is_refused_for_illness(failure)) {
                 failure.kind = FailureKind::CheckPending;
             } else if !output.is_empty() && self.is_refused_for_check(failure) {
-                failure.message += &format!(": {}", shorten(output.as_bytes()));
+                let quote = shorten(output.as_bytes());
+                failure.message += &format!(": {quote}");
+                for cause in &mut failure.causes {
+                    if let Cause::RefusedCheck { output, .. } = cause {
+                        output.clone_from(&quote);
+                    }
+                }
             }
         } else if failure.kind == FailureKind::CheckMissing
             && self.is_check_removed(failure, deadline).await

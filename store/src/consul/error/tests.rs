@@ -323,6 +323,35 @@ fn causes_are_read_from_consuls_text_and_not_from_our_message() {
         let request = Request::put(Operation::CreateSession, "session/create", None, doing);
         let status = StatusCode::INTERNAL_SERVER_ERROR;
         let failure = classify(&request, status, words.as_bytes(), &"http://h").unwrap_err();
-        assert_eq!(failure.causes, Vec::from_iter(expected), "{words}");
+        let mut causes = failure.causes;
+        causes.retain(|cause| !matches!(cause, Cause::RefusedCheck { .. }));
+        assert_eq!(causes, Vec::from_iter(expected), "{words}");
+    }
+}
+
+#[test]
+fn summary_of_refusal_names_only_the_check() {
+    for (words, expected) in [
+        (
+            "rpc error making call: Check 'db' is in critical state",
+            "check 'db' is critical",
+        ),
+        (
+            "Missing check 'db' registration",
+            "check 'db' is missing; register the check with this host's agent",
+        ),
+    ] {
+        let request = Request::put(
+            Operation::CreateSession,
+            "session/create",
+            None,
+            "create".to_owned(),
+        );
+        let status = StatusCode::INTERNAL_SERVER_ERROR;
+        let failure = classify(&request, status, words.as_bytes(), &"http://h").unwrap_err();
+        assert_eq!(
+            Explanation::summary_of(&failure.message, &failure.causes).text,
+            expected
+        );
     }
 }

@@ -483,7 +483,7 @@ impl World<'_> {
 
     fn health(&self, host: usize) -> Health {
         match self.now < self.hosts[host].ill_until {
-            true => Health::Bad("the check fails".to_owned()),
+            true => Health::Bad("the check fails".into()),
             false => Health::Good,
         }
     }

@@ -126,7 +126,7 @@ impl World<'_> {
             Verdict::NeverSeen | Verdict::Passing => Health::Good,
             Verdict::NotRunYet => Health::Unknown,
             Verdict::Stale => Health::Stale,
-            Verdict::Critical { .. } | Verdict::Dropped => Health::Bad("check".to_owned()),
+            Verdict::Critical { .. } | Verdict::Dropped => Health::Bad("check".into()),
         };
         if is_first || health != process.checked {
             self.trace.say(self.now, Who::Host(host), || {

@@ -252,13 +252,13 @@ impl World<'_> {
     /// Returns the health of a host, as its daemon finds it when it checks.
     fn fitness(&self, seat: Seat) -> Health {
         if self.hosts[seat].unfit > 0 {
-            return Health::Bad("unfit".to_owned());
+            return Health::Bad("unfit".into());
         }
         let process = self.hosts[seat.host].process.as_ref();
         let checked = process.map_or(Health::Good, |process| process.checked.clone());
         match checked == Health::Good && self.hosts[seat].preferred_check.fails() {
             true => Health::Failing {
-                reason: "preferred check".to_owned(),
+                reason: "preferred check".into(),
                 interval: self.reported_check_interval(),
             },
             false => checked,

@@ -3,8 +3,6 @@
 //! Invariant: a healthy host counts as healthy only after its session has read that it is not
 //! drained, or has given up reading that.
 
-use alloc::borrow::ToOwned;
-
 use crate::election::health::Health;
 use crate::election::lease::LeaseTerms;
 use crate::election::rules::Rule;
@@ -69,7 +67,7 @@ impl HostHealth {
     pub(crate) fn overall(&self, reads_group: bool) -> Health {
         let drain = if reads_group { self.drain } else { Drain::Off };
         match (drain, &self.checks) {
-            (Drain::On, _) | (_, Health::Drained) => Health::Bad(DRAINED.to_owned()),
+            (Drain::On, _) | (_, Health::Drained) => Health::Bad(DRAINED.into()),
             (Drain::Unknown, Health::Good | Health::Failing { .. }) => Health::Unknown,
             (Drain::Unknown | Drain::Off, health) => health.clone(),
         }

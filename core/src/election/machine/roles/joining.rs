@@ -181,7 +181,7 @@ impl Joining {
                 | FailureKind::CheckPending => {
                     if let FailureKind::CheckCritical | FailureKind::CheckRemoved = failure.kind {
                         // The service behind the VIP has failed or was stopped.
-                        core.drop_carried(now, Ending::Unhealthy(failure.message));
+                        core.drop_carried(now, Ending::Unhealthy((&failure).into()));
                     }
                     if let FailureKind::CheckMissing | FailureKind::CheckRemoved = failure.kind {
                         // The liveness check may be missing too: Consul names only the first one.

@@ -147,7 +147,7 @@ impl Leading {
             && !self.is_proof_old(now)
             && core.eligible(own, None).next().is_some()
         {
-            let reason = "its check has not been seen passing for too long".to_owned();
+            let reason = "its check has not been seen passing for too long".into();
             return Some((Ending::Unhealthy(reason), HandoverPlan::default()));
         }
         if let Some(request) = self.new_request(core)

@@ -149,7 +149,7 @@ fn a_lone_leader_outlasts_its_session_but_not_its_service() {
     bench.answer_read(left(index + 1, "web1", number));
     bench.pass(D * 2);
     assert!(bench.leads() && bench.asks(Kind::DestroySession));
-    bench.step(Event::Health(Health::Bad("it is ill".to_owned())));
+    bench.step(Event::Health(Health::Bad("it is ill".into())));
     assert!(!bench.leads());
 }
 

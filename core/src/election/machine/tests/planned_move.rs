@@ -156,7 +156,7 @@ fn refused_preemption_backs_off() {
 
 #[test]
 fn stop_and_failed_check_are_never_refused() {
-    let failed = Event::Health(Health::Bad("down".to_owned()));
+    let failed = Event::Health(Health::Bad("down".into()));
     for event in [Event::Stop, failed] {
         // While the leader waits for vip-manager, and after it has refused.
         for elapsed in [500, 3_000] {

@@ -66,7 +66,7 @@ fn a_late_heartbeat_does_not_end_it() {
 
 #[test]
 fn a_leader_vouches_for_its_successor_unless_it_stops() {
-    let ill = Event::Health(Health::Bad("it is ill".to_owned()));
+    let ill = Event::Health(Health::Bad("it is ill".into()));
     for (reason, vouches) in [(ill, 1), (Event::Stop, 0)] {
         let mut bench = Bench::leading(vouching(), all());
         bench.step(reason);

@@ -1,0 +1,140 @@
+//! Pure: an error text for the operator, together with the facts that code may act on.
+
+use alloc::borrow::ToOwned;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::fmt;
+
+use super::call::Failure;
+use super::cause::Cause;
+
+/// Why a request or a health check failed. Unlike a [`Failure`], it has no kind, and may be only
+/// part of a message.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Explanation {
+    /// The text for the operator.
+    pub text: String,
+    /// The details that code may act on.
+    pub causes: Vec<Cause>,
+    /// The text without the output of a health check; `None` if it quotes no output.
+    redacted: Option<String>,
+}
+
+impl Explanation {
+    /// Returns an explanation that quotes no output.
+    pub const fn new(text: String, causes: Vec<Cause>) -> Self {
+        Self {
+            text,
+            causes,
+            redacted: None,
+        }
+    }
+
+    /// Returns an explanation whose `text` quotes the output of a health check. `redacted` is the
+    /// same text without the quote.
+    pub fn quoting_output(text: String, redacted: String) -> Self {
+        Self {
+            redacted: (redacted != text).then_some(redacted),
+            ..text.into()
+        }
+    }
+
+    /// Wraps the error text of a server or library, and records whether it mentions TLS.
+    pub fn foreign(text: String) -> Self {
+        let mentions_tls = text.contains("certificate") || text.contains("TLS");
+        let causes = Vec::from_iter(mentions_tls.then_some(Cause::TlsSuspected));
+        Self::new(text, causes)
+    }
+
+    /// Returns a failure's message, or its short form if Consul refused a session for a check.
+    pub fn summary_of(message: &str, causes: &[Cause]) -> Self {
+        for cause in causes {
+            if let Cause::RefusedCheck { summary, output } = cause {
+                return match output.is_empty() {
+                    true => summary.into(),
+                    false => Self::quoting_output(format!("{summary}: {output}"), summary.clone()),
+                };
+            }
+        }
+        message.into()
+    }
+
+    /// Adds a cause.
+    #[must_use]
+    pub fn with(mut self, cause: Cause) -> Self {
+        self.causes.push(cause);
+        self
+    }
+
+    /// Rewrites the text, with and without the output, and keeps the causes.
+    #[must_use]
+    pub fn map(&self, rewrite: impl Fn(&str) -> String) -> Self {
+        Self {
+            text: rewrite(&self.text),
+            causes: self.causes.clone(),
+            redacted: self.redacted.as_deref().map(rewrite),
+        }
+    }
+
+    /// Returns the text for readers who must not see the output of a health check.
+    pub fn without_output(&self) -> &str {
+        self.redacted.as_ref().unwrap_or(&self.text)
+    }
+}
+
+impl From<String> for Explanation {
+    fn from(text: String) -> Self {
+        Self::new(text, Vec::new())
+    }
+}
+
+impl From<&str> for Explanation {
+    fn from(text: &str) -> Self {
+        text.to_owned().into()
+    }
+}
+
+impl From<&String> for Explanation {
+    fn from(text: &String) -> Self {
+        text.clone().into()
+    }
+}
+
+impl From<&Failure> for Explanation {
+    fn from(failure: &Failure) -> Self {
+        Self::new(failure.message.clone(), failure.causes.clone())
+    }
+}
+
+impl fmt::Display for Explanation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn summary_of_refused_check_marks_its_output() {
+        let refused = Cause::RefusedCheck {
+            summary: "check 'db' is critical".into(),
+            output: "secret".into(),
+        };
+        let why = Explanation::summary_of("cannot create session", &[refused]);
+        assert_eq!(why.text, "check 'db' is critical: secret");
+        assert_eq!(why.without_output(), "check 'db' is critical");
+        assert_eq!(Explanation::summary_of("denied", &[]).text, "denied");
+    }
+
+    #[test]
+    fn rewritten_text_can_still_be_shown_without_output() {
+        let why = Explanation::quoting_output("failed: secret".into(), "failed".into());
+        let why = why.map(|why| format!("probe {why}, see \"docs\""));
+        assert_eq!(why.text, "probe failed: secret, see \"docs\"");
+        assert_eq!(why.without_output(), "probe failed, see \"docs\"");
+        assert_eq!(Explanation::from("down").without_output(), "down");
+    }
+}
