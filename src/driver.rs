@@ -381,13 +381,12 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
     fn follow_address(&mut self, status: &mut Status) {
         let (rank, standbys) = self.machine.rank_among_standbys(status.holder.as_ref());
         self.runner.peers.set_rank(rank, standbys);
-        // Not while the store shows a free lock: a proxy's answer would pass for one to the probe before a takeover.
+        let trouble = status.trouble.as_ref();
+        // Not just before a takeover: a proxy's late reply would pass for one to the holder probe.
         let is_unknown = status.holder.is_none()
             && !matches!(status.phase, Phase::Leading(_))
-            && status
-                .trouble
-                .as_ref()
-                .is_some_and(|trouble| trouble.kind == FailureKind::Unavailable);
+            && (trouble.is_some_and(|trouble| trouble.kind == FailureKind::Unavailable)
+                || self.snapshot_tx.borrow().waits_for_lost_leader(status));
         let unknown = is_unknown.then(|| SessionId::new(UNKNOWN_LEADER));
         self.found_without_store.take_if(|_| !is_unknown);
         if is_unknown {

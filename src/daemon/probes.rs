@@ -16,12 +16,14 @@ use vip_core::election::machine::Event;
 use vip_core::election::machine::new_addresses::{
     NewAddressCheck, NewAddresses, ProbeReply, ReplySource,
 };
+use vip_core::election::session::SessionId;
 use vip_core::election::status::Occupant;
 use vip_core::vip::leader_watch::{Answerer, LeaderReport, LeaderWatch};
 use vip_core::vip::others::OtherMachines;
 
 use crate::config::Group;
 use crate::driver::Probes;
+use crate::peers::UNKNOWN_LEADER;
 use crate::status::mistakes::list;
 use crate::status::snapshot::Snapshot;
 use crate::vip::ask::Asker;
@@ -184,10 +186,10 @@ impl Probes for GroupProbes {
         let mut report = LeaderReport::default();
         if snapshot.status.holder.is_none() {
             // A standby that only reads the lock again keeps what it knows of its leader.
-            if !snapshot.may_be_old() {
+            if lock(answers).leader().map(SessionId::as_str) != Some(UNKNOWN_LEADER) {
                 return;
             }
-            // While the store does not answer, any host may have the address.
+            // While the store names no leader, any host may have the VIP.
             report
                 .macs
                 .extend(reports.values().flat_map(|it| it.macs()));

@@ -94,12 +94,9 @@ fn judge_at_once(facts: &Facts<'_>) -> Verdict {
                     verdict.reasons.insert(0, reason);
                     return verdict.conclude(None);
                 }
-                let nobody = leader::nobody(facts, election);
-                // That explains why the address does not answer, and there is no leader to switch over from.
-                if nobody.state == State::Down {
-                    verdict.hide_symptoms(Kind::NoLeader);
-                }
-                verdict.reasons.push(nobody);
+                // There is no leader to switch over from, so that advice would be wrong.
+                verdict.hide_symptoms(Kind::NoLeader);
+                verdict.reasons.push(leader::nobody(facts, election));
                 None
             }
             (None, None, _) => {

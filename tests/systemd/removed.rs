@@ -13,7 +13,7 @@ use crate::site::Outcome;
 
 const JOIN: &str = "vip-elector join $(hostname).join";
 pub(crate) const VERDICT: &str = "vip-elector status --check --daemon=vip/api || true";
-const WAITS: &str = "DOWN: ...nobody leads: ...the machine with the MAC...";
+const WAITS: &str = "...nobody leads: ...the machine with the MAC...";
 
 pub(crate) fn trials() -> Vec<Trial> {
     let of = |name, etcd, test| trial(name, ("setup.md", NAMES), etcd, HAPROXY, test);

@@ -8,7 +8,8 @@ use vip_base::lock::lock;
 use vip_core::election::call::FailureKind;
 use vip_core::election::candidate::{Candidate, GroupRead};
 use vip_core::election::health::Health;
-use vip_core::election::status::{Feature, StoreOperation, StoreProblem};
+use vip_core::election::lock::LockState;
+use vip_core::election::status::{Feature, LockDelay, Status, StoreOperation, StoreProblem};
 use vip_core::election::time::Timestamp;
 use vip_core::election::voters::UNLISTED_WAIT;
 use vip_core::follow::Seen;
@@ -153,6 +154,20 @@ impl Snapshot {
         let (common, mut rest): (Vec<_>, Vec<_>) = own.partition(|it| named.contains(it));
         rest.retain(|_| !common.is_empty());
         rest
+    }
+
+    /// Returns whether the last leader may still serve without the lock, while this host neither
+    /// vouches for it nor is about to take over. `status` is the one that is published next.
+    pub(crate) fn waits_for_lost_leader(&self, status: &Status) -> bool {
+        let terms = &self.about.terms;
+        let is_guarded = matches!(self.lock, Some(LockState::Abandoned { list: Some(_), .. }));
+        match status.lock_delay {
+            Some(LockDelay::Unlisted(until)) => {
+                self.loop_ran_at + terms.ttl() + terms.lock_delay() < until
+            }
+            Some(LockDelay::Until(_) | LockDelay::Refused) => false,
+            None => is_guarded && !status.candidate && status.vouches_for.is_none(),
+        }
     }
 
     /// Returns whether the store shows a host now as this one's leader, or as a standby of this leader.

@@ -7,7 +7,7 @@ use super::patience::is_new;
 use super::removed;
 use super::value::State::{AtRisk, Down, Unknown};
 use super::value::{Reason, State};
-use crate::status::mistakes::{CUT_OFF, IF_CUT_OFF, IF_MISMATCHED, IF_STILL_HELD, STILL_HELD};
+use crate::status::mistakes::{CUT_OFF, IF_CUT_OFF, IF_MISMATCHED};
 use crate::status::since::Since;
 use crate::status::takeover::OPEN_THE_PORT;
 use crate::status::{GroupReport, Role, twin_words};
@@ -43,14 +43,6 @@ pub(crate) fn reasons(store: &Wording, daemon: &GroupReport) -> Vec<Reason> {
     if let Some(conflict) = &daemon.conflict {
         let (what, remedy) = conflict.words(&daemon.group);
         add(Down, Kind::TwoHolders, &what, &remedy);
-    }
-    if let Some(holder) = &daemon.old_holder {
-        add(
-            Down,
-            Kind::TwoHolders,
-            &format!("{STILL_HELD}: {holder}"),
-            IF_STILL_HELD,
-        );
     }
     add_network_reasons(daemon, &mut add);
     // A leader that withholds an address says why. Moving the group would not help.

@@ -1,6 +1,7 @@
 //! Pure: why nobody has the lock, and what to do about it.
 
 use vip_core::election::lock::{FORCED, LockState, VACANT};
+use vip_core::vip::leader_watch::Answerer;
 use vip_store::text::shorten;
 
 use super::facts::{Election, Facts};
@@ -11,7 +12,7 @@ use super::standbys::absent;
 use super::value::Reason;
 use super::value::State::{AtRisk, Down, Unknown};
 use crate::status::GroupReport;
-use crate::status::mistakes::IF_OCCUPIED;
+use crate::status::mistakes::{IF_OCCUPIED, IF_STILL_HELD, STILL_HELD};
 use crate::status::reported::Reported;
 use crate::wording::Wording;
 
@@ -47,29 +48,59 @@ fn way_out(state: &LockState) -> String {
     )
 }
 
+/// Returns the reason for a group without a leader. It is `Down` only if this host has no sign that
+/// any machine answers for the VIP.
 pub(super) fn nobody(facts: &Facts<'_>, election: Election<'_>) -> Reason {
-    let (daemon, state) = (facts.daemon, election.lock);
+    let daemon = facts.daemon;
+    // The machine that has answered may be a leader that uses another key or another store.
     if let Some(occupied) = daemon.and_then(|daemon| daemon.occupied.as_ref()) {
-        return down(&format!("nobody leads: {occupied}"), IF_OCCUPIED);
+        let what = format!("nobody leads: {occupied}");
+        return Unknown.because(Kind::NoLeader, what, IF_OCCUPIED);
     }
-    if daemon.is_some_and(|daemon| daemon.old_holder.is_some()) {
-        return down("nobody leads by this store", WAIT);
+    if let Some(holder) = daemon.and_then(|daemon| daemon.old_holder.as_ref()) {
+        let what = format!("no leader in this store; {STILL_HELD}: {holder}");
+        return Unknown.because(Kind::TwoHolders, what, IF_STILL_HELD);
     }
-    // Do not advise bringing the last leader back while another host has the address added by hand.
-    let mut others = election
+    // A host in hold-down only had such a VIP earlier.
+    let mut foreign = election
         .unfit
         .iter()
-        .filter(|(host, _)| facts.own != Some(host));
-    if let LockState::Abandoned { list: Some(_), .. } = state
-        && let Some((host, _)) = others.find(|(_, why)| why.has(Reported::ForeignAddress))
+        .filter(|(_, why)| why.is_inheritable() && !why.has(Reported::Pausing));
+    // Do not advise bringing the last leader back while another host has the VIP added manually.
+    if let LockState::Abandoned { list: Some(_), .. } = election.lock
+        && let Some((host, _)) = foreign.clone().find(|(host, _)| facts.own != Some(host))
     {
         let what = format!("nobody leads, and somebody has added the address on {host}");
-        return Unknown.because(
-            Kind::NoLeader,
-            what,
-            "read vip-elector status there before you switch on another host",
-        );
+        let remedy = "read vip-elector status there before you switch on another host";
+        return Unknown.because(Kind::NoLeader, what, remedy);
     }
+    let mut reason = of_lock(facts, election);
+    if foreign.next().is_some() {
+        reason.state = Unknown;
+    }
+    reason
+}
+
+/// Returns the reason for a long wait, during which the last leader may still serve with the
+/// support of its voters. The daemon's probes of the VIP decide the state.
+fn long_wait(facts: &Facts<'_>, lock: &LockState, what: &str, remedy: &str) -> Reason {
+    if facts.own_report().is_some_and(|own| own.address_answers) {
+        return without_session(facts.store, lost_leader(lock).unwrap_or("the last leader"));
+    }
+    // An unknown machine that answers may be a gateway with proxy ARP.
+    let network = facts.own_report().and_then(|own| own.network.as_ref());
+    let is_answered = network.is_some_and(|network| network.answered_by != Answerer::Nobody);
+    // A daemon that cannot probe, or that no machine answers, never gets a result.
+    let is_down = facts.daemon.is_some_and(|daemon| {
+        daemon.unanswered.is_some() || !is_answered && !is_new(Kind::NoLeader.code(), facts.daemon)
+    });
+    let state = if is_down { Down } else { Unknown };
+    state.because(Kind::LongWait, what, remedy)
+}
+
+/// Returns what the state of the lock says about a group without a leader.
+fn of_lock(facts: &Facts<'_>, election: Election<'_>) -> Reason {
+    let (daemon, state) = (facts.daemon, election.lock);
     let wait = daemon.and_then(|daemon| daemon.unlisted_wait_left_ms);
     if let Some(left) = wait.filter(|_| state.holder().is_none()) {
         let what = format!(
@@ -77,7 +108,7 @@ pub(super) fn nobody(facts: &Facts<'_>, election: Election<'_>) -> Reason {
              the address any more, about {} s left",
             left / 1000
         );
-        return Down.because(Kind::LongWait, what, way_out(state));
+        return long_wait(facts, state, &what, &way_out(state));
     }
     let why = match state {
         LockState::NotALock { found, .. } => {
@@ -88,19 +119,13 @@ pub(super) fn nobody(facts: &Facts<'_>, election: Election<'_>) -> Reason {
         }
         LockState::Released { .. } => "the last leader has given the lock up",
         LockState::Abandoned { list: Some(_), .. } => {
-            let (kind, remedy) = match daemon.and_then(|daemon| daemon.lock_delay_left_ms) {
-                Some(_) => (Kind::NoLeader, WAIT.to_owned()),
-                None => (
-                    Kind::LongWait,
-                    format!(
-                        "if all its voters are lost, hosts wait for 10 minutes; {}",
-                        way_out(state)
-                    ),
-                ),
-            };
-            // Only a daemon knows whether that leader goes on.
-            let known = if daemon.is_some() { Down } else { Unknown };
-            return known.because(kind, guarded(state), remedy);
+            // A voter that waits for the lock-delay has stopped vouching.
+            if daemon.is_some_and(|daemon| daemon.lock_delay_left_ms.is_some()) {
+                return down(&guarded(state), WAIT);
+            }
+            let way_out = way_out(state);
+            let remedy = format!("if all its voters are lost, hosts wait for 10 minutes; {way_out}");
+            return long_wait(facts, state, &guarded(state), &remedy);
         }
         LockState::Abandoned { value, .. } if value == FORCED => {
             "an operator has forced a failover, and the lock-delay runs, or has just run"

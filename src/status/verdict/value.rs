@@ -12,6 +12,16 @@ use super::kind::Kind;
 /// The longest sentence, in characters. Sentences quote the store, checks and other hosts.
 const MAX_SENTENCE: usize = 600;
 
+/// The kinds that, with the state `Unknown`, leave open whether clients are served.
+const OF_SERVICE: &[Kind] = &[
+    Kind::CutOff,
+    Kind::Firewall,
+    Kind::Hook,
+    Kind::NoAddress,
+    Kind::NoLeader,
+    Kind::TwoHolders,
+];
+
 /// Whether a failover would work. Worse states compare as greater.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
@@ -215,10 +225,8 @@ impl Verdict {
 
     /// Derives the state from the reasons. `takeover` is how long a takeover takes; `None` if it would fail, which rules out `Ready`.
     pub(crate) fn conclude(mut self, takeover: Option<Duration>) -> Self {
-        let doubts_service = |reason: &Reason| {
-            reason.state == State::Unknown
-                && reason.is_any(&[Kind::CutOff, Kind::Firewall, Kind::Hook])
-        };
+        let doubts_service =
+            |reason: &Reason| reason.state == State::Unknown && reason.is_any(OF_SERVICE);
         if self.reasons.iter().any(doubts_service) {
             // The last machine of a site reaches nobody, although its port works.
             let is_cause =

@@ -60,8 +60,9 @@ fn beside_keepalived_the_next_step_is_named() {
         let said = verdict.reasons[0].to_string();
         assert!(verdict.state == AtRisk && said.contains(step), "{said}");
     }
-    let own_address = before_first(without(&[]), Some(ForeignAddress.phrase().to_owned()));
-    assert_eq!(own_address.state, Down);
+    // Another program may serve clients there.
+    let foreign = before_first(without(&[]), Some(ForeignAddress.phrase().to_owned()));
+    assert_eq!(foreign.state, Unknown);
 }
 
 #[test]
