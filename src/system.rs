@@ -4,6 +4,7 @@ pub(crate) mod disk;
 pub(crate) mod etcd;
 pub(crate) mod keepalived;
 pub(crate) mod unit;
+pub(crate) mod vip_manager;
 
 use std::io;
 use std::process::{Command, Stdio};

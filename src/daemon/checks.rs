@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -30,7 +31,9 @@ use crate::status::verdict::links::{Link, Links};
 use crate::status::verdict::patience::Symptoms;
 use crate::status::verdict::servers::{ServerFaults, is_refused};
 use crate::status::verdict::{Kind, Reason, State, Verdict};
+use crate::system::vip_manager::VipManagerWatch;
 use crate::vip::own_routes::obstacle;
+use crate::vip::probe::Manager;
 use crate::vip::shared_kernel::SharedKernel;
 use crate::wording;
 
@@ -305,25 +308,31 @@ pub(super) async fn of_host(
     let (mut findings, mut symptoms) = (board.checks.subscribe(), Symptoms::default());
     let mut writes_at = Instant::now();
     let mut pace = WritePace::default();
-    let mut stray_vips = StrayVips::default();
+    let (mut stray_vips, mut manager) = (StrayVips::default(), VipManagerWatch::default());
     loop {
         // A large process would spend too long on that, and a follower has other reasons.
         let lasting = store
             .is_some()
             .then(|| symptoms.lasting(&verdicts(&board), clock::now()));
-        let of_groups = groups
-            .borrow()
-            .iter()
-            .map(|group| (group, of_group(group, kernel.as_deref(), store.is_some())))
-            .filter(|(_, reasons)| !reasons.is_empty())
-            .map(|(group, reasons)| (group.name().to_owned(), reasons))
-            .collect();
+        let configured = groups.borrow().clone();
+        if configured.iter().any(|group| Manager::of(group).is_some()) {
+            let update = spawn_blocking(move || manager.updated(Path::new("/")));
+            manager = update.await.unwrap_or_default();
+        }
+        let of_group = |group: &Arc<Group>| {
+            let reasons = match &kernel {
+                Some(kernel) => of_routes(group, kernel),
+                None => of_vip_manager(group, manager.is_stopped, store.is_some()),
+            };
+            (!reasons.is_empty()).then(|| (group.name().to_owned(), reasons))
+        };
+        let of_groups = configured.iter().filter_map(of_group).collect();
         let warning = |group: &Arc<Group>| {
             let what = polled.warning(group.session.check_id.as_ref()?)?;
             Some((group.name().to_owned(), what))
         };
-        let warnings = groups.borrow().iter().filter_map(warning).collect();
-        let strays = stray_vips.update(clock::now(), &board, &groups.borrow());
+        let warnings = configured.iter().filter_map(warning).collect();
+        let strays = stray_vips.update(clock::now(), &board, &configured);
         board.update_checks(|checks| {
             checks.stray_vips = strays;
             (checks.of_groups, checks.warnings, checks.lasting) = (of_groups, warnings, lasting);
@@ -397,25 +406,29 @@ async fn write_reports(board: &Board, store: &AdminClient, reports: Reports) -> 
     refusal.is_some()
 }
 
-fn of_group(group: &Group, kernel: Option<&SharedKernel>, looks_for_address: bool) -> Vec<Reason> {
-    let Some(kernel) = kernel else {
-        // It may be there all the same, if this process has a network of its own.
-        let unseen = group
-            .unmanaged
-            .iter()
-            .filter(|address| looks_for_address && lacks_address(**address));
-        let remedy =
-            "see that vip-manager runs there; in a container, give vip-elector the host's network";
-        return unseen
-            .map(|address| {
-                State::Unknown.because(
-                    Kind::NoAddress,
-                    format!("it leads, and {address} is not seen there"),
-                    remedy,
-                )
-            })
-            .collect();
+/// Returns the reasons of a host that leaves the VIP to vip-manager. A missing VIP is reported
+/// only if `checks_vip` is set, and applies only while the host leads.
+fn of_vip_manager(group: &Group, is_stopped: bool, checks_vip: bool) -> Vec<Reason> {
+    // The host may have the VIP all the same, if this process has a network of its own.
+    let state = match is_stopped && !group.is_routed {
+        true => State::Down,
+        false => State::Unknown,
     };
+    let remedy =
+        "see that vip-manager runs there; in a container, give vip-elector the host's network";
+    let vips = group.unmanaged.iter();
+    let missing = vips.filter(|vip| checks_vip && lacks_address(**vip));
+    let missing = missing.map(|vip| format!("it leads, and {vip} is not seen there"));
+    let stopped = is_stopped.then(|| {
+        let what = "vip-manager is stopped, so the VIP can move neither to nor from that host";
+        State::AtRisk.because(Kind::NoVipManager, what, "start vip-manager there")
+    });
+    let missing = missing.map(|what| state.because(Kind::NoAddress, what, remedy));
+    missing.chain(stopped).collect()
+}
+
+/// Returns a reason for each route of the group that this host could not add.
+fn of_routes(group: &Group, kernel: &SharedKernel) -> Vec<Reason> {
     let reasons = group.routes.iter().filter_map(|(_, route)| {
         let why = kernel
             .netlink

@@ -55,6 +55,7 @@ kinds! {
     NoFollower => code("no-follower"),
     NoLeader => code("no-leader").lasts_as(NoStandby).hides(&[Unanswered]),
     NoStandby => code("no-standby"),
+    NoVipManager => code("no-vip-manager"),
     NoWitness => code("no-witness").lasts_as(NoStandby),
     NotChecked => code("not-checked"),
     OneEndpoint => code("one-endpoint").waits(),

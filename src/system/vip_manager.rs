@@ -1,0 +1,111 @@
+//! Applier: notices that this host's vip-manager has stopped.
+//!
+//! The daemon may be unable to see a vip-manager that runs, as from a container. So vip-manager
+//! counts as stopped only if it was seen running before, or if its systemd unit is enabled.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+/// Where systemd keeps a link for each running unit. The daemon's sandbox hides other processes,
+/// but not these links.
+const RUNNING_UNITS: &str = "run/systemd/units";
+const ENABLED_UNIT: &str = "etc/systemd/system/multi-user.target.wants/vip-manager.service";
+
+#[derive(Clone, Default)]
+pub(crate) struct VipManagerWatch {
+    /// The unit's link, or the directory in `/proc`, that last showed vip-manager running.
+    last_seen: Option<PathBuf>,
+    pub(crate) is_stopped: bool,
+}
+
+impl VipManagerWatch {
+    /// Checks again, in the file system below `root`. May block.
+    pub(crate) fn updated(self, root: &Path) -> Self {
+        let (units, processes) = (root.join(RUNNING_UNITS), root.join("proc"));
+        let is_enabled = units.is_dir() && root.join(ENABLED_UNIT).is_symlink();
+        let entries = [&units, &processes].into_iter().flat_map(fs::read_dir);
+        let all = entries.flatten().flatten().map(|entry| entry.path());
+        let mut paths = self.last_seen.clone().into_iter().chain(all);
+        let found = paths.find(|path| match path.starts_with(&units) {
+            true => path.to_string_lossy().contains("/invocation:vip-manager") && path.is_symlink(),
+            false => is_running_manager(path, &processes.join("self")),
+        });
+        Self {
+            is_stopped: found.is_none() && (is_enabled || self.last_seen.is_some()),
+            last_seen: found.or(self.last_seen),
+        }
+    }
+}
+
+/// Returns whether `process` is a vip-manager that is neither suspended nor dead, and that shares
+/// the network namespace of `own`. Both are directories in `/proc`.
+fn is_running_manager(process: &Path, own: &Path) -> bool {
+    // The link `ns/net` needs the right to trace the process. This file has one inode per namespace.
+    let namespace = |process: &Path| Some(fs::metadata(process.join("net/dev")).ok()?.ino());
+    // The format is `PID (NAME) STATE ...`, see proc_pid_stat(5).
+    let stat = fs::read_to_string(process.join("stat")).unwrap_or_default();
+    stat.rsplit_once(") ").is_some_and(|(name, state)| {
+        name.contains(" (vip-manager")
+            && !state.starts_with(['T', 'Z'])
+            && namespace(process) == namespace(own)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    struct Host {
+        root: tempfile::TempDir,
+        watch: VipManagerWatch,
+    }
+
+    impl Host {
+        fn new() -> Self {
+            let (root, watch) = (tempfile::tempdir().unwrap(), VipManagerWatch::default());
+            Self { root, watch }
+        }
+
+        fn path(&self, name: &str) -> PathBuf {
+            let path = self.root.path().join(name);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            path
+        }
+
+        fn is_stopped(&mut self) -> bool {
+            self.watch = self.watch.clone().updated(self.root.path());
+            self.watch.is_stopped
+        }
+    }
+
+    #[test]
+    fn enabled_unit_is_stopped_until_any_instance_runs() {
+        let mut host = Host::new();
+        symlink("unit", host.path(ENABLED_UNIT)).unwrap();
+        assert!(!host.is_stopped(), "systemd's links are not visible");
+        let link = host.path("run/systemd/units/invocation:vip-manager@db.service");
+        assert!(host.is_stopped());
+        symlink("id", &link).unwrap();
+        assert!(!host.is_stopped());
+        fs::remove_file(link).unwrap();
+        assert!(host.is_stopped());
+    }
+
+    #[test]
+    fn process_is_stopped_only_after_it_was_seen_in_own_namespace() {
+        let mut host = Host::new();
+        fs::write(host.path("proc/self/net/dev"), "").unwrap();
+        fs::write(host.path("proc/6/net/dev"), "").unwrap();
+        fs::write(host.path("proc/6/stat"), "6 (vip-manager) S 1").unwrap();
+        assert!(!host.is_stopped());
+        symlink(host.path("proc/self/net"), host.path("proc/7/net")).unwrap();
+        for (state, is_stopped) in [("S", false), ("T", true), ("R", false), ("Z", true)] {
+            let stat = format!("7 (vip-manager-1.0) {state} 1");
+            fs::write(host.path("proc/7/stat"), stat).unwrap();
+            assert_eq!(host.is_stopped(), is_stopped, "{state}");
+        }
+    }
+}
