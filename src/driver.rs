@@ -23,7 +23,7 @@ use vip_core::election::health::Health;
 use vip_core::election::machine::removed::removed_addresses;
 use vip_core::election::machine::{Action, DeadlineReason, Event, Machine, Observation, Params};
 use vip_core::election::pacing::Pacing;
-use vip_core::election::peer::Reachability;
+use vip_core::election::peer::{GroupId, Reachability};
 use vip_core::election::session::SessionId;
 use vip_core::election::status::{Occupant, Outcome, Phase, Status};
 use vip_core::election::target::{VipOrder, VipReport, VipTarget};
@@ -34,7 +34,7 @@ pub(crate) use self::actions::Probes;
 pub use self::actions::SessionRecorder;
 use self::actions::{ActionRunner, next_answer, next_known};
 use crate::peers::{Heard, News, Peers, UNKNOWN_LEADER};
-use crate::status::snapshot::{EventSummary, Snapshot};
+use crate::status::snapshot::{EventSummary, NOTICE_INTERVAL, Snapshot};
 use crate::system::keepalived;
 
 /// How many calls in a row are answered without a wait. One may follow from another, but not for ever.
@@ -99,7 +99,7 @@ pub fn run<S: Store, C: Clock, M: SessionRecorder, O: Peers>(
         snapshot_tx: snapshot,
         turns,
     } = world;
-    let pacing = Arc::clone(&params.pacing);
+    let (pacing, group_id) = (Arc::clone(&params.pacing), params.group);
     let (machine, actions) = Machine::start(params, clock.now(), seed);
 
     let mut runner = ActionRunner::new(group, store, memory, peers, probes);
@@ -118,6 +118,8 @@ pub fn run<S: Store, C: Clock, M: SessionRecorder, O: Peers>(
         pacing,
         published_at: Timestamp::ZERO,
         found_without_store: None,
+        group_id,
+        store_notice_due: Timestamp::ZERO,
         countdown: journal::Countdown::default(),
         snapshot_tx: snapshot,
         turns,
@@ -146,6 +148,9 @@ struct Driver<S, C, M, O> {
     published_at: Timestamp,
     /// Whether the address has last answered while the store did not say who leads.
     found_without_store: Option<Reachability>,
+    group_id: GroupId,
+    /// The earliest time for the next notice that the store does not answer this leader.
+    store_notice_due: Timestamp,
     countdown: journal::Countdown,
     snapshot_tx: watch::Sender<Snapshot>,
     turns: Arc<Semaphore>,
@@ -375,6 +380,21 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             self.countdown.log(group, now, &status);
         }
         self.publish(said, status);
+        self.send_store_notice(now);
+    }
+
+    /// Notifies the other hosts if the store does not answer this leader. A large process shares
+    /// no findings, and would wake thousands of groups.
+    fn send_store_notice(&mut self, now: Timestamp) {
+        if now >= self.store_notice_due
+            && !self.pacing.has_worker_threads
+            && let Some((notice, contacts)) = self.snapshot_tx.borrow().store_notice(self.group_id)
+        {
+            self.store_notice_due = now + NOTICE_INTERVAL;
+            for contact in contacts {
+                self.runner.peers.send(&contact, &notice);
+            }
+        }
     }
 
     /// Has the address of another leader asked. Without the store, only that shows whether any host has it.

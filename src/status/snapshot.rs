@@ -7,6 +7,7 @@
 mod follow;
 mod hooks;
 mod report;
+mod store_notice;
 mod verdict;
 mod why;
 
@@ -32,6 +33,7 @@ use vip_core::follow::Seen;
 use vip_core::vip::others::OtherMachines;
 
 pub(crate) use self::follow::Following;
+pub(crate) use self::store_notice::NOTICE_INTERVAL;
 use super::pauses::Pauses;
 use crate::config::Vip;
 use crate::history::MoveObserver;
@@ -137,6 +139,8 @@ pub struct Snapshot {
     was_refused: bool,
     /// When the store had last confirmed the lock.
     confirmed_at: Timestamp,
+    /// The session of the last leader that reported an unreachable store, and when it did.
+    last_store_notice: Option<(SessionId, Timestamp)>,
     /// For a follower: whom Patroni has chosen, once that is known.
     chosen: Option<Seen>,
     /// The board adds them to the copies that it hands out.
@@ -197,6 +201,7 @@ impl Snapshot {
             waits_for_new_addresses: false,
             was_refused: false,
             confirmed_at: now,
+            last_store_notice: None,
             chosen: None,
             checks: Arc::default(),
         }
@@ -248,6 +253,7 @@ impl Snapshot {
         self.loop_ran_at = now;
         match event {
             Some(Event::Completed { result, .. }) => return self.hear_answer(result),
+            Some(Event::Heard { said, .. }) => self.record_store_notice(now, said),
             Some(Event::Vip(VipReport { held, blocker, .. })) => {
                 let seen = (*held, *blocker == Some(Blocker::Foreign));
                 let is_news = (self.held, self.has_foreign_address) != seen;
@@ -260,7 +266,6 @@ impl Snapshot {
             Some(
                 Event::DeadlineReached
                 | Event::Remembered { .. }
-                | Event::Heard { .. }
                 | Event::Vouched(_)
                 | Event::Neighbours(_)
                 | Event::Probed(_)

@@ -86,7 +86,8 @@ pub enum Message {
         /// The group that it leads.
         group: GroupId,
     },
-    /// The sender has asked whether the leader's address answers.
+    /// The sender has asked whether the leader's address answers. From the leader itself, it means
+    /// that the store does not answer the leader; the election ignores that.
     Asked {
         /// The group whose address that is.
         group: GroupId,

@@ -291,6 +291,7 @@ impl Snapshot {
         {
             reason.what = format!("{host}: {}", reason.what);
         }
+        reasons.extend(self.of_store_notice(now));
         if self.about.vips.is_empty() && checks.patroni.is_none() && self.status.candidate {
             unchecked.push(
                 "whether vip-manager, or whatever follows the key, works on each host".to_owned(),

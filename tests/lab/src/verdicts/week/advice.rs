@@ -19,6 +19,7 @@ const HARMLESS: &[&str] = &[
     "see its log",
     "see vip-elector status",
     "vip-elector status says why",
+    "vip-elector status on HOST says why",
     "vip-elector switchover moves the address",
     "run there: sudo vip-elector doctor",
     "HOST is on, so run there: sudo vip-elector doctor",

@@ -1,0 +1,58 @@
+//! Pure: how the other hosts learn that the store does not answer their leader.
+//!
+//! Such a leader cannot write its report, and the store shows its lock for up to twice the TTL. So
+//! it sends a [`Message::Asked`] about its own session. The election ignores that datagram, in 0.8
+//! too; only the verdict uses it.
+
+use std::time::Duration;
+
+use vip_core::election::call::FailureKind;
+use vip_core::election::candidate::Contact;
+use vip_core::election::peer::{Datagram, GroupId, Message};
+use vip_core::election::time::Timestamp;
+
+use super::Snapshot;
+use crate::status::verdict::{Kind, Reason, State};
+use crate::wording;
+
+/// How often the leader repeats the notice.
+pub(crate) const NOTICE_INTERVAL: Duration = Duration::from_secs(1);
+
+impl Snapshot {
+    /// Returns the notice and its receivers, if this host leads and the store does not answer it.
+    pub(crate) fn store_notice(&self, group: GroupId) -> Option<(Datagram, Vec<Contact>)> {
+        let trouble = self.lease().and(self.status.trouble.as_ref());
+        trouble.filter(|trouble| trouble.kind == FailureKind::Unavailable)?;
+        let (own, entries) = (self.status.session.as_ref()?, self.entries.as_ref()?);
+        let hosts = entries.candidates.iter().chain(&entries.witnesses);
+        let others = hosts.filter(|host| host.session != *own);
+        let silence = self.loop_ran_at.since(self.confirmed_at);
+        let notice = Datagram {
+            from: own.clone(),
+            leader: own.clone(),
+            sequence: self.loop_ran_at.sequence(),
+            message: Message::Asked { group, silence },
+        };
+        Some((notice, others.filter_map(|host| host.contact).collect()))
+    }
+
+    /// Records a datagram, if it is such a notice.
+    pub(super) fn record_store_notice(&mut self, now: Timestamp, datagram: &Datagram) {
+        if datagram.from == datagram.leader && matches!(datagram.message, Message::Asked { .. }) {
+            self.last_store_notice = Some((datagram.leader.clone(), now));
+        }
+    }
+
+    /// Returns a reason if the store answers this host, but not its leader. One notice may be lost.
+    pub(super) fn of_store_notice(&self, now: Timestamp) -> Option<Reason> {
+        let (session, at) = self.last_store_notice.as_ref()?;
+        let leader = self.status.holder.as_ref()?;
+        let applies = leader.session == *session && now < *at + NOTICE_INTERVAL * 3;
+        (applies && self.status.trouble.is_none()).then(|| {
+            let (leader, store) = (&leader.value, wording::store().title);
+            let what = format!("{leader} leads, but {store} does not answer it");
+            let remedy = format!("vip-elector status on {leader} says why");
+            State::AtRisk.because(Kind::StoreSilent, what, remedy)
+        })
+    }
+}
