@@ -72,8 +72,11 @@ impl MachineContext {
         let silent_for = SILENT_FOR * self.params.pacing.voter_time_factor;
         match leads_since {
             Some(since) if asks => self.backing.silent_hosts(now, since, &self.params),
-            Some(_) => Vec::new(),
-            None => Vec::from_iter(self.listener.unheard_leader(now, silent_for, &self.group)),
+            // The leader sends no heartbeats to a host that has published no address for them.
+            None if self.identity.contact().is_some() => {
+                Vec::from_iter(self.listener.unheard_leader(now, silent_for, &self.group))
+            }
+            Some(_) | None => Vec::new(),
         }
     }
 

@@ -88,10 +88,14 @@ fn it_ends_no_session_when_a_watch_shows_its_takeover_before_the_answer_does() {
 
 #[test]
 fn a_standby_names_a_leader_that_it_does_not_hear() {
-    let mut bench = voter(false);
-    assert_eq!(bench.machine.status().silent_hosts, [""; 0]);
-    bench.pass(ms(2_500));
-    assert_eq!(bench.machine.status().silent_hosts, ["web2"]);
+    // A standby that has published no address cannot expect heartbeats.
+    for (contact, expected) in [(fixtures::voter(1).contact, &["web2"][..]), (None, &[])] {
+        let mut bench = voter(false);
+        bench.step(Event::Moved(contact));
+        assert_eq!(bench.machine.status().silent_hosts, [""; 0]);
+        bench.pass(ms(2_500));
+        assert_eq!(bench.machine.status().silent_hosts, expected);
+    }
 }
 
 #[test]
