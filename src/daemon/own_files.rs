@@ -26,6 +26,8 @@ pub(super) struct OwnFiles {
     pause: Option<Duration>,
     /// Whether this process can read its files at all. It may have given up the rights that it had at its start.
     has_read: bool,
+    /// The files as they were when a reload was last refused.
+    refused: Option<Arc<Texts>>,
 }
 
 impl OwnFiles {
@@ -34,6 +36,7 @@ impl OwnFiles {
             board,
             pause: (!in_force.pacing().has_worker_threads).then_some(Duration::ZERO),
             has_read: false,
+            refused: None,
         };
         files.publish(in_force);
         files
@@ -59,7 +62,8 @@ impl OwnFiles {
     }
 
     /// Reads the files as the next start would, and puts nothing into force. `texts` are those in force.
-    pub(super) async fn look(&mut self, reread: &Reread, in_force: &Config, texts: Arc<Texts>) {
+    /// `was_refused` says that a reload has just been refused.
+    pub(super) async fn look(&mut self, reread: &Reread, in_force: &Config, texts: Arc<Texts>, was_refused: bool) {
         let Some(pause) = &mut self.pause else { return };
         let reread = Arc::clone(reread);
         let read = move || reread().map(|config| (Edit::between(&texts, &config.texts), config));
@@ -71,8 +75,13 @@ impl OwnFiles {
         let (risk, notes, is_edited) = match read {
             Ok((edit, config)) => {
                 let is_edited = edit.is_some();
+                if was_refused {
+                    self.refused = Some(Arc::clone(&config.texts));
+                }
                 let risk = edit.filter(|it| it.has_lasted).map(|edit| {
-                    drift::edited_file(&edit.file, in_force, &config, edit.unit.as_deref())
+                    let (unit, refused) = (edit.unit.as_deref(), self.refused.as_ref());
+                    let is_same = refused.is_some_and(|texts| texts.edited(&config.texts).is_none());
+                    drift::edited_file(&edit.file, in_force, &config, unit, is_same)
                 });
                 (risk, drift::unread_files(&config), is_edited)
             }

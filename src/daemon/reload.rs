@@ -117,7 +117,7 @@ impl<A: Send + 'static> Reloading<A> {
                 Some(()) = hangup.recv() => None,
                 Some(request) = requests.recv() => Some(request),
                 () = files.due() => {
-                    self.look_at(&mut files).await;
+                    self.look_at(&mut files, false).await;
                     continue;
                 }
             };
@@ -136,7 +136,7 @@ impl<A: Send + 'static> Reloading<A> {
                 Ok(_) => files.publish(&self.in_force),
                 Err(why) => self.refuse(why),
             }
-            self.look_at(&mut files).await;
+            self.look_at(&mut files, outcome.is_err()).await;
             self.systemd.tell(&Notification::Ready);
             if let Some(request) = request {
                 let _ = request.tell.send(outcome);
@@ -144,9 +144,9 @@ impl<A: Send + 'static> Reloading<A> {
         }
     }
 
-    async fn look_at(&self, files: &mut OwnFiles) {
+    async fn look_at(&self, files: &mut OwnFiles, was_refused: bool) {
         let texts = Arc::clone(&self.settings.texts.borrow());
-        files.look(&self.reread, &self.in_force, texts).await;
+        files.look(&self.reread, &self.in_force, texts, was_refused).await;
     }
 
     async fn put_into_force(&mut self, config: Config, access: A, is_forced: bool) -> Outcome {

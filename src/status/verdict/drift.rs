@@ -127,13 +127,18 @@ pub(crate) fn broken_file(problems: &Problems) -> Option<Reason> {
 }
 
 /// Returns the reason of a host whose next start would get the settings `next`, because this file was edited.
+/// `was_refused` says that a reload of exactly these files has been refused.
 pub(crate) fn edited_file(
     file: &Path,
     in_force: &Config,
     next: &Config,
     unit: Option<&str>,
+    was_refused: bool,
 ) -> Reason {
     let command = match (in_force.restart_for(next).is_empty(), unit) {
+        (true, _) if was_refused => {
+            "its reload was refused, so first fix the cause that `vip-elector status` names".to_owned()
+        }
         (true, _) => {
             let group = in_force.groups.first().map(|it| shell_word(it.name()));
             let daemon = group.map(|it| format!(" --daemon={it}"));
