@@ -25,6 +25,7 @@ use crate::cli::output;
 use crate::cli::style;
 use crate::private_etcd::Look;
 use crate::status::GroupReport;
+use crate::status::verdict::servers::is_refused;
 use crate::status::verdict::{State, Verdict};
 
 /// How long `--watch` waits between two reads. While a lock-delay is waited out, it waits for
@@ -235,7 +236,11 @@ impl<S: Admin> Operator<'_, S> {
         let mut daemons = local::reports(&self.inspector.directories, &names);
         let views = names.into_iter().map(|name| {
             let daemon = daemons.remove(name);
-            alone::view(name, &failure.message, daemon)
+            let mut view = alone::view(name, &failure.message, daemon);
+            if is_refused(failure.kind, &failure.causes) {
+                view.verdict.explain_refusal();
+            }
+            view
         });
         (views.collect(), HostDrains::default())
     }

@@ -4,6 +4,9 @@ use super::kind::Kind;
 use super::value::{Reason, State, Verdict};
 use crate::private_etcd::{Effect, Trouble};
 
+const IF_REFUSED: &str =
+    "give this command the daemon's credentials; `sudo vip-elector doctor` says what is missing";
+
 impl From<Effect> for Kind {
     fn from(effect: Effect) -> Self {
         match effect {
@@ -110,6 +113,16 @@ impl Verdict {
         };
         self.reasons.insert(0, reason);
         self.rank();
+    }
+
+    /// Corrects the advice of a command that the store has refused. The daemon may not have that
+    /// fault, and then never finds that it has lasted.
+    pub(crate) fn explain_refusal(&mut self) {
+        for reason in &mut self.reasons {
+            if reason.is(Kind::StoreSilent) && reason.postponed.take().is_some() {
+                reason.remedy = IF_REFUSED.to_owned();
+            }
+        }
     }
 
     /// Adds a risk that a command has found, unless a daemon has already named one of its kind.

@@ -209,7 +209,7 @@ fn judge_quorum(
             )
         }));
         let unseen = format!(
-            "it is not shown whether it is up on {}",
+            "{title} does not show the state of {}",
             names(all.iter().filter(|server| server.is_up.is_none()))
         );
         return all.iter().all(|server| can_spare(server, false))
@@ -251,21 +251,28 @@ fn judge_quorum(
     all.len() == 1 && leader.is_none()
 }
 
-/// A follower's rights are for Patroni's keys alone, and it may not know the store at all.
+/// Records that the store's servers could not be checked. Returns whether the group can be ready
+/// all the same, as a follower's can: its rights are for Patroni's keys alone.
 fn not_checked(facts: &Facts<'_>, why: &str, verdict: &mut Verdict) -> bool {
+    let title = facts.store.title;
     let what = format!("whether the store keeps its quorum without one of its servers: {why}");
-    match facts.patroni {
-        Some(_) => verdict.unchecked.push(what),
-        None => verdict.reasons.push(postpone(
-            Unknown.because(
-                Kind::StoreQuorum,
-                format!("it is not known {what}"),
-                facts.store.show_servers,
-            ),
-            facts.daemon,
-        )),
+    if facts.patroni.is_some() {
+        verdict.unchecked.push(what);
+        return true;
     }
-    facts.patroni.is_some()
+    let health = facts.servers.and_then(|health| health.as_ref().ok());
+    let voters = health.map_or(&[][..], |health| &health.servers.voters);
+    let hidden = voters.iter().filter(|server| server.is_up.is_none()).count();
+    let remedy = match hidden {
+        0 => &format!("see that this host reaches {title}"),
+        _ => facts.store.show_servers,
+    };
+    let reason = Unknown.because(Kind::StoreQuorum, format!("cannot check {what}"), remedy);
+    // A store that answers and hides all its servers does so for lack of a right, which lasts.
+    let may_pass = hidden == 0 || hidden < voters.len();
+    let daemon = facts.daemon.filter(|_| may_pass);
+    verdict.reasons.push(postpone(reason, daemon));
+    false
 }
 
 fn names<'a>(servers: impl Iterator<Item = &'a Server>) -> String {

@@ -2,6 +2,7 @@
 
 mod drift;
 mod first;
+mod observations;
 mod servers;
 mod stray_vip;
 mod version;

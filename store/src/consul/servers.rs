@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use vip_core::election::call::Failure;
+use vip_core::election::call::{Failure, FailureKind};
 
 use super::client::Client;
 use super::request::{Operation, Request};
@@ -38,7 +38,11 @@ pub(super) async fn of(client: &Client, timeout: Duration) -> Result<Servers, Fa
     let peers: Vec<SocketAddr> = read(client, request("status/peers"), deadline).await?;
     // This needs only the right to read nodes. Agents before 1.16 ignore the filter.
     let members = request("agent/members").query("filter", r#"Tags["role"] == "consul""#);
-    let members: Vec<Member> = read(client, members, deadline).await.unwrap_or_default();
+    let members: Vec<Member> = match read(client, members, deadline).await {
+        // An empty list means that the token lacks that right, which a timeout does not show.
+        Err(failure) if failure.kind == FailureKind::Unavailable => return Err(failure),
+        members => members.unwrap_or_default(),
+    };
     let voters = peers.iter().take(MAX_SERVERS).map(|peer| {
         let port = peer.port().to_string();
         let there = members

@@ -1,0 +1,125 @@
+//! What the verdict concludes from this host's probes, and from observations that have failed.
+
+use super::*;
+use crate::status::GroupReport;
+use crate::status::reported::Statement;
+
+/// Returns the report of the standby `b`, with these fields replaced.
+fn daemon(fields: &Value) -> GroupReport {
+    let mut sample: Value = include_str!("../../../../tests/released/d600da71/status-standby.json")
+        .parse()
+        .unwrap();
+    let daemon = sample["groups"][0].as_object_mut().unwrap();
+    daemon.insert("value".to_owned(), json!("b"));
+    daemon.extend(fields.as_object().unwrap().clone());
+    serde_json::from_value(json!(daemon)).unwrap()
+}
+
+/// Returns the verdict on `b` after `a` has lost the lock, which its voter list still guards.
+fn without_leader(fields: &Value, unfit: &BTreeMap<String, Statement>) -> Verdict {
+    let site = Site::sound();
+    judge(&Facts {
+        leader: None,
+        election: Some(Election {
+            lock: &LockState::Abandoned {
+                value: "a".to_owned(),
+                index: 1,
+                list: Some(ListNumber(NonZero::<u32>::MIN)),
+            },
+            entries: &site.entries(),
+            unfit,
+            ttl: Duration::from_secs(10),
+            at: 1000,
+        }),
+        servers: Some(&Ok(site.servers.into())),
+        ..Facts::of(Some(&daemon(fields)))
+    })
+}
+
+#[test]
+fn long_wait_is_down_only_if_vip_does_not_answer() {
+    let silent = json!({"address": "192.0.2.10", "is-one-of-several": false, "since": ""});
+    let (new, lasting) = (json!([]), json!(["no-standby"]));
+    for (answered_by, unanswered, lasting, state) in [
+        ("host", Value::Null, &lasting, AtRisk),
+        ("anybody", Value::Null, &lasting, Unknown),
+        ("nobody", Value::Null, &new, Unknown),
+        ("nobody", Value::Null, &lasting, Down),
+        ("nobody", silent, &new, Down),
+    ] {
+        let report = json!({
+            "address-answers": answered_by == "host",
+            "network": {"answered-by": answered_by},
+            "lasting": lasting,
+        });
+        // A drained or unhealthy host does not count the wait down.
+        for wait in [json!(500_000), Value::Null] {
+            let fields = json!({
+                "unlisted-wait-left-ms": wait, "unanswered": unanswered, "host-report": report,
+            });
+            let verdict = without_leader(&fields, &BTreeMap::new());
+            assert_eq!(verdict.state, state, "{fields}");
+            let advises_force = verdict.reasons[0].remedy.contains("--force");
+            assert_eq!(advises_force, state != AtRisk, "{verdict:?}");
+        }
+    }
+}
+
+#[test]
+fn leaderless_group_is_unknown_while_a_machine_has_the_vip() {
+    let risk = AtRisk.because(Kind::Certificate, "it expires", "renew it");
+    let with = |field: &str| {
+        json!({field: "a machine", "lock-delay-left-ms": 900, "host-report": {"reasons": [risk]}})
+    };
+    let state = |field, codes: &[&str]| {
+        let codes = Vec::from_iter(codes.iter().map(ToString::to_string));
+        let unfit = [("b".to_owned(), Statement::read("", &codes))];
+        without_leader(&with(field), &unfit.into()).state
+    };
+    assert_eq!(state("occupied", &[]), Unknown);
+    assert_eq!(state("old-holder", &[]), Unknown);
+    assert_eq!(state("why", &["foreign-address"]), Unknown);
+    assert_eq!(state("why", &["foreign-address", "hold-down"]), Down);
+    assert_eq!(state("why", &[]), Down);
+}
+
+#[test]
+fn leader_that_may_lack_the_vip_is_not_merely_at_risk() {
+    let unseen = Unknown.because(Kind::NoAddress, "it is not seen there", "see vip-manager");
+    let verdict = after(|site| (site.stop("c"), site.says("a", "reasons", json!([unseen]))));
+    assert_eq!((verdict.state, &verdict.reasons[0]), (Unknown, &unseen));
+}
+
+#[test]
+fn missing_right_is_advised_at_once_and_timeout_is_not_blamed_on_token() {
+    let daemon = daemon(&json!({"host-report": {"lasting": []}}));
+    let reason = |servers: Result<StoreHealth, String>| {
+        let facts = Facts {
+            servers: Some(&servers),
+            store: &CONSUL,
+            ..Facts::of(Some(&daemon))
+        };
+        let mut verdict = Verdict::default();
+        crate::status::verdict::store::judge(&facts, &BTreeMap::new(), &mut verdict);
+        verdict.reasons.remove(0)
+    };
+    let mut servers = Site::sound().servers;
+    for server in &mut servers.voters {
+        server.is_up = None;
+    }
+    assert!(reason(Ok(servers.into())).remedy.contains("node_prefix"));
+    let timeout = reason(Err("no answer".to_owned()));
+    assert_eq!(timeout.postponed.unwrap(), "see that this host reaches Consul");
+}
+
+#[test]
+fn refused_command_is_not_told_to_wait() {
+    let daemon = daemon(&json!({"host-report": {"lasting": []}}));
+    let mut verdict = judge(&Facts {
+        silent_store: Some("permission denied"),
+        ..Facts::of(Some(&daemon))
+    });
+    assert!(verdict.reasons[0].remedy.contains("may pass"));
+    verdict.explain_refusal();
+    assert!(verdict.reasons[0].remedy.contains("credentials"));
+}
