@@ -63,7 +63,13 @@ impl OwnFiles {
 
     /// Reads the files as the next start would, and puts nothing into force. `texts` are those in force.
     /// `was_refused` says that a reload has just been refused.
-    pub(super) async fn look(&mut self, reread: &Reread, in_force: &Config, texts: Arc<Texts>, was_refused: bool) {
+    pub(super) async fn look(
+        &mut self,
+        reread: &Reread,
+        in_force: &Config,
+        texts: Arc<Texts>,
+        was_refused: bool,
+    ) {
         let Some(pause) = &mut self.pause else { return };
         let reread = Arc::clone(reread);
         let read = move || reread().map(|config| (Edit::between(&texts, &config.texts), config));
@@ -80,7 +86,8 @@ impl OwnFiles {
                 }
                 let risk = edit.filter(|it| it.has_lasted).map(|edit| {
                     let (unit, refused) = (edit.unit.as_deref(), self.refused.as_ref());
-                    let is_same = refused.is_some_and(|texts| texts.edited(&config.texts).is_none());
+                    let is_same =
+                        refused.is_some_and(|texts| texts.edited(&config.texts).is_none());
                     drift::edited_file(&edit.file, in_force, &config, unit, is_same)
                 });
                 (risk, drift::unread_files(&config), is_edited)

@@ -146,7 +146,9 @@ impl<A: Send + 'static> Reloading<A> {
 
     async fn look_at(&self, files: &mut OwnFiles, was_refused: bool) {
         let texts = Arc::clone(&self.settings.texts.borrow());
-        files.look(&self.reread, &self.in_force, texts, was_refused).await;
+        files
+            .look(&self.reread, &self.in_force, texts, was_refused)
+            .await;
     }
 
     async fn put_into_force(&mut self, config: Config, access: A, is_forced: bool) -> Outcome {

@@ -21,7 +21,8 @@ type Test = fn(&mut Cluster, &str, &str) -> Tried;
 const LIMIT: Duration = Duration::from_secs(45);
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let tests: [(&str, Test); 4] = [
+    let tests: [(&str, Test); 5] = [
+        ("drift_by_a_refused_reload_gets_other_advice", refused_edit),
         ("drift_by_an_edit_without_a_reload_shows_on_all_hosts", edit),
         ("drift_in_the_settings_shows_on_all_hosts", settings),
         ("drift_by_a_typo_shows_without_a_reload", typo),
@@ -88,6 +89,25 @@ fn typo(cluster: &mut Cluster, _: &str, standby: &str) -> Tried {
     }
     configure(host, "")?;
     until_ready(cluster)
+}
+
+/// The reload is refused because its health check fails on the only host that could lead.
+fn refused_edit(cluster: &mut Cluster, leader: &str, _: &str) -> Tried {
+    let others = Vec::from_iter(cluster.others(leader).map(|host| host.name().to_owned()));
+    for host in others {
+        cluster.stop_daemon(&host)?;
+    }
+    let advises = |cluster: &Cluster, words: &str| {
+        until_all(cluster, |verdict| {
+            let mut reasons = verdict.reasons.iter();
+            reasons.any(|reason| reason.code == "edited-file" && reason.remedy.starts_with(words))
+        })
+    };
+    configure(cluster.host(leader)?, "health-command: exit 1")?;
+    cluster.reload_daemon(leader)?;
+    advises(cluster, "its reload was refused")?;
+    configure(cluster.host(leader)?, "health-command: exit 0")?;
+    advises(cluster, "run `sudo vip-elector reload")
 }
 
 fn edit(cluster: &mut Cluster, leader: &str, standby: &str) -> Tried {

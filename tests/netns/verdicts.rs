@@ -27,8 +27,27 @@ pub(crate) fn trials() -> Vec<Trial> {
     ];
     let trial = |(name, state, store)| Trial::test(name, move || run(state, store));
     let [ready, at_risk, down] = tests.map(trial);
+    let partial_faults = [
+        (
+            "partial_fault_standbys_learn_that_leader_lacks_store",
+            "leader-without-store",
+            Store::Consul,
+        ),
+        (
+            "partial_fault_newcomer_finds_vip_served_without_lock",
+            "newcomer-without-lock",
+            Store::Etcd,
+        ),
+        (
+            "partial_fault_stopped_vip_manager_is_named",
+            "leader-vip-manager-stopped",
+            Store::Etcd,
+        ),
+    ];
     // On a full machine, a leader with a short lease may lose it, and the site is rightly not ready then.
-    vec![at_risk, down, ready.with_kind(ALONE)]
+    let mut trials = vec![at_risk, down, ready.with_kind(ALONE)];
+    trials.extend(partial_faults.map(trial));
+    trials
 }
 
 fn run(state: &str, store: Store) -> Result<(), Failed> {

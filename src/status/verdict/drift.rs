@@ -137,7 +137,8 @@ pub(crate) fn edited_file(
 ) -> Reason {
     let command = match (in_force.restart_for(next).is_empty(), unit) {
         (true, _) if was_refused => {
-            "its reload was refused, so first fix the cause that `vip-elector status` names".to_owned()
+            "its reload was refused, so first fix the cause that `vip-elector status` names"
+                .to_owned()
         }
         (true, _) => {
             let group = in_force.groups.first().map(|it| shell_word(it.name()));

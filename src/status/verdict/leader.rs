@@ -124,7 +124,8 @@ fn of_lock(facts: &Facts<'_>, election: Election<'_>) -> Reason {
                 return down(&guarded(state), WAIT);
             }
             let way_out = way_out(state);
-            let remedy = format!("if all its voters are lost, hosts wait for 10 minutes; {way_out}");
+            let remedy =
+                format!("if all its voters are lost, hosts wait for 10 minutes; {way_out}");
             return long_wait(facts, state, &guarded(state), &remedy);
         }
         LockState::Abandoned { value, .. } if value == FORCED => {

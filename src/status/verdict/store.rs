@@ -262,7 +262,10 @@ fn not_checked(facts: &Facts<'_>, why: &str, verdict: &mut Verdict) -> bool {
     }
     let health = facts.servers.and_then(|health| health.as_ref().ok());
     let voters = health.map_or(&[][..], |health| &health.servers.voters);
-    let hidden = voters.iter().filter(|server| server.is_up.is_none()).count();
+    let hidden = voters
+        .iter()
+        .filter(|server| server.is_up.is_none())
+        .count();
     let remedy = match hidden {
         0 => &format!("see that this host reaches {title}"),
         _ => facts.store.show_servers,

@@ -68,9 +68,7 @@ fn long_wait_is_down_only_if_vip_does_not_answer() {
 #[test]
 fn leaderless_group_is_unknown_while_a_machine_has_the_vip() {
     let risk = AtRisk.because(Kind::Certificate, "it expires", "renew it");
-    let with = |field: &str| {
-        json!({field: "a machine", "lock-delay-left-ms": 900, "host-report": {"reasons": [risk]}})
-    };
+    let with = |field: &str| json!({field: "a machine", "lock-delay-left-ms": 900, "host-report": {"reasons": [risk]}});
     let state = |field, codes: &[&str]| {
         let codes = Vec::from_iter(codes.iter().map(ToString::to_string));
         let unfit = [("b".to_owned(), Statement::read("", &codes))];
@@ -109,7 +107,10 @@ fn missing_right_is_advised_at_once_and_timeout_is_not_blamed_on_token() {
     }
     assert!(reason(Ok(servers.into())).remedy.contains("node_prefix"));
     let timeout = reason(Err("no answer".to_owned()));
-    assert_eq!(timeout.postponed.unwrap(), "see that this host reaches Consul");
+    assert_eq!(
+        timeout.postponed.unwrap(),
+        "see that this host reaches Consul"
+    );
 }
 
 #[test]

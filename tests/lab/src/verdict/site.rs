@@ -99,6 +99,12 @@ impl<'a> Site<'a> {
         Ok(())
     }
 
+    /// Lets all daemons reach the store through a proxy that can fail.
+    pub(super) fn use_proxy(&mut self) -> Done {
+        self.program = self.program.clone().proxied();
+        Ok(())
+    }
+
     /// Runs an operator's command on a host.
     pub(super) fn command(&self, host: &str, words: &[&str]) -> Done {
         match self.cluster.host(host)?.output(words)? {

@@ -1,5 +1,8 @@
 //! Applier: the states that a site is put into, each with the verdict that it deserves.
 
+use std::thread::sleep;
+use std::time::Duration;
+
 use nix::sys::signal::Signal;
 use serde_json::json;
 
@@ -27,6 +30,8 @@ pub struct State {
     pub(super) expected: Expected,
     /// Whether the loss follows the first `ready` at once, which finds one that comes too early.
     pub(super) is_hurried: bool,
+    /// How soon after the change all hosts must give the verdict, if a later fault would bring it too.
+    pub(super) notice_limit: Option<Duration>,
     /// Who is lost, unless the verdict names a machine.
     pub(super) loses: Role,
 }
@@ -245,10 +250,7 @@ pub const STATES: &[State] = &[
     // On etcd, the proxy can only reset the connections, which is silence for that host.
     State {
         name: "standby-locked-out",
-        prepare: |site| {
-            site.program = site.program.clone().proxied();
-            Ok(())
-        },
+        prepare: |site| site.use_proxy(),
         change: |site| Ok(site.cluster.trouble(&site.standby, Trouble::Refused(403))?),
         expected: AtRisk(&["no-standby", "store-trouble", "store-silent"]),
         ..WITNESSED
@@ -274,6 +276,47 @@ pub const STATES: &[State] = &[
         change: |site| Ok(site.cluster.signal_every_store(Signal::SIGSTOP)?),
         expected: AtRisk(&["store-silent", "store-trouble"]),
         ..THREE
+    },
+    // Consul shows the leader's lock for another 15 to 20 s.
+    State {
+        name: "leader-without-store",
+        prepare: |site| site.use_proxy(),
+        change: |site| Ok(site.cluster.trouble(&site.leader, Trouble::Silence)?),
+        expected: AtRisk(&["store-silent"]),
+        notice_limit: Some(Duration::from_secs(13)),
+        is_hurried: true,
+        ..THREE
+    },
+    // The standby is no voter, and starts after the leader's session has expired.
+    State {
+        name: "newcomer-without-lock",
+        prepare: |site| site.use_proxy(),
+        change: |site| {
+            site.cluster.stop_daemon(&site.standby)?;
+            sleep(Duration::from_secs(5));
+            site.cluster.trouble(&site.leader, Trouble::Silence)?;
+            sleep(Duration::from_secs(22));
+            Ok(site.cluster.start_daemon(&site.standby)?)
+        },
+        expected: AtRisk(&["store-silent"]),
+        ..THREE
+    },
+    VIP_MANAGER_STOPPED,
+    State {
+        name: "leader-vip-manager-stopped",
+        change: |site| Ok(site.cluster.freeze_companion(&site.leader)?),
+        loses: Standby,
+        ..VIP_MANAGER_STOPPED
+    },
+    State {
+        name: "vip-manager-resumed",
+        change: |site| {
+            site.cluster.freeze_companion(&site.standby)?;
+            sleep(Duration::from_secs(5));
+            Ok(site.cluster.thaw_companion(&site.standby)?)
+        },
+        expected: Ready,
+        ..VIP_MANAGER_STOPPED
     },
     State {
         name: "stranger",
@@ -304,6 +347,7 @@ const THREE: State = State {
     change: |_| Ok(()),
     expected: Ready,
     is_hurried: false,
+    notice_limit: None,
     loses: Leader,
 };
 
@@ -318,6 +362,14 @@ const NO_STANDBY: State = State {
     change: |site| Ok(site.cluster.stop_daemon(&site.standby).map(drop)?),
     expected: AtRisk(&["no-standby"]),
     ..WITNESSED
+};
+
+const VIP_MANAGER_STOPPED: State = State {
+    name: "standby-vip-manager-stopped",
+    has_vip_manager: true,
+    change: |site| Ok(site.cluster.freeze_companion(&site.standby)?),
+    expected: AtRisk(&["no-vip-manager"]),
+    ..THREE
 };
 
 impl State {

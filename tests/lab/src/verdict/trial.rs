@@ -91,6 +91,13 @@ impl State {
             readings = reading::watch(site.cluster, self.expected, STEADY);
         }
         let mut mistakes = Vec::from_iter(self.expected.check(&readings).err());
+        if let Some((noticed, limit)) = noticed.zip(self.notice_limit)
+            && noticed > limit
+        {
+            mistakes.push(format!(
+                "the verdict came after {noticed:?}, not within {limit:?}"
+            ));
+        }
         self.confirm(&site, &raft)?;
         if let Expected::Down(_) = self.expected {
             return Ok(Outcome {
