@@ -27,6 +27,7 @@ use crate::interfaces::lacks_address;
 use crate::peers::own::has_address;
 use crate::private_etcd::{MAKE_ROOM, lacks_room};
 use crate::status::board::Board;
+use crate::status::snapshot::Snapshot;
 use crate::status::verdict::links::{Link, Links};
 use crate::status::verdict::patience::Symptoms;
 use crate::status::verdict::servers::{ServerFaults, is_refused};
@@ -64,14 +65,8 @@ pub(super) async fn of_store(
         let least_pause = memory.least_pause(health.as_ref().ok(), began.elapsed());
         found.reasons.extend(full_disk().await);
         let own = health.as_ref().ok().and_then(|health| {
-            Some((
-                health,
-                health
-                    .servers
-                    .voters
-                    .iter()
-                    .find(|server| is_here(server))?,
-            ))
+            let mut servers = health.servers.voters.iter();
+            Some((health, servers.find(|server| is_here(server))?))
         });
         let own_server = own.map(|(_, server)| server.name.clone());
         let tried = match own {
@@ -167,11 +162,8 @@ impl ServerMemory {
     fn compare(&mut self, health: &mut Result<StoreHealth, Failure>) -> Option<ServerFaults> {
         match health {
             Ok(health) => {
-                let asked = health
-                    .servers
-                    .voters
-                    .iter()
-                    .filter(|_| health.disks_unchecked.is_none());
+                let servers = health.servers.voters.iter();
+                let asked = servers.filter(|_| health.disks_unchecked.is_none());
                 self.asked = asked.map(|server| server.name.clone()).collect();
                 let last = std::mem::replace(&mut self.last, ServerFaults::of(health, None));
                 health.slow.retain(|name| last.doubts(name));
@@ -185,14 +177,15 @@ impl ServerMemory {
 
 /// Returns what changes in an election when a machine is lost or returns. The servers are looked at soon then.
 fn signs_of_loss(board: &Board) -> Option<(Option<usize>, Option<String>, bool)> {
-    let groups = board.groups();
-    let groups = groups.borrow();
-    let group = groups.present.first()?.borrow();
-    Some((
-        group.candidates,
-        group.leader().map(str::to_owned),
-        group.status.trouble.is_some(),
-    ))
+    let group = first_group(board)?;
+    let group = group.borrow();
+    let leader = group.leader().map(str::to_owned);
+    Some((group.candidates, leader, group.status.trouble.is_some()))
+}
+
+/// Returns the group that stands for all, because the loss of a machine or network concerns each.
+pub(super) fn first_group(board: &Board) -> Option<watch::Receiver<Snapshot>> {
+    board.groups().borrow().present.first().cloned()
 }
 
 /// Asks the store for its servers. A follower may have none.
@@ -244,22 +237,14 @@ fn only_endpoint(reach: &Reach, health: &StoreHealth) -> Option<Reason> {
     let address = endpoint
         .ip()
         .filter(|address| !address.is_loopback() && lacks_address(*address))?;
-    let name = servers
-        .voters
-        .iter()
+    let mut voters = servers.voters.iter();
+    let name = &voters
         .find(|server| server.addresses.contains(&address))?
-        .name
-        .as_str();
+        .name;
     let what = format!("it reaches the store only through {name}");
-    Some(
-        State::AtRisk
-            .because(
-                Kind::OneEndpoint,
-                what,
-                "name all servers in dcs-endpoints, and let that host reach them",
-            )
-            .if_lost(name),
-    )
+    let remedy = "name all servers in dcs-endpoints, and let that host reach them";
+    let reason = State::AtRisk.because(Kind::OneEndpoint, what, remedy);
+    Some(reason.if_lost(name.as_str()))
 }
 
 /// Asks Patroni's members, for as long as it is polled.
@@ -269,29 +254,19 @@ pub(super) async fn of_patroni(
     mut clusters: watch::Receiver<Arc<Cluster>>,
 ) {
     loop {
-        let (source, cluster) = (
-            Arc::clone(&sources.borrow()),
-            Arc::clone(&clusters.borrow_and_update()),
-        );
+        let source = Arc::clone(&sources.borrow());
+        let cluster = Arc::clone(&clusters.borrow_and_update());
         let patroni = source.check_members(&cluster).await;
-        let is_well = patroni.members.values().all(Result::is_ok)
-            && patroni
-                .members
-                .values()
-                .filter(|answer| **answer == Ok(true))
-                .count()
-                > 1;
+        let mut answers = patroni.members.values();
+        let eligible = answers.clone().filter(|answer| **answer == Ok(true));
+        let is_well = eligible.count() > 1 && answers.all(Result::is_ok);
         board.update_checks(|checks| checks.patroni = Some(patroni));
         let differs = |newer: &Arc<Cluster>| {
             (&newer.members, newer.settings, &newer.leader)
                 != (&cluster.members, cluster.settings, &cluster.leader)
         };
-        if let Ok(Err(_)) = timeout(
-            if is_well { REMOTE_PACE } else { OWN_PACE },
-            clusters.wait_for(differs),
-        )
-        .await
-        {
+        let pause = if is_well { REMOTE_PACE } else { OWN_PACE };
+        if let Ok(Err(_)) = timeout(pause, clusters.wait_for(differs)).await {
             return;
         }
     }
@@ -361,17 +336,8 @@ pub(super) async fn of_host(
 }
 
 fn verdicts(board: &Board) -> Vec<Verdict> {
-    let (groups, checks) = (board.groups(), Arc::clone(&board.checks.borrow()));
-    let groups = &groups.borrow().present;
-    groups
-        .iter()
-        .filter_map(|group| {
-            group
-                .borrow()
-                .judged(clock::now(), &checks, BTreeMap::new())
-                .verdict
-        })
-        .collect()
+    let groups = board.look(None).groups.into_iter();
+    Vec::from_iter(groups.filter_map(|group| group.report(clock::now()).verdict))
 }
 
 /// Spaces the writes of reports. Each wakes the watches of all hosts, and a slow store gives them much to report.
@@ -392,11 +358,8 @@ impl WritePace {
 async fn write_reports(board: &Board, store: &AdminClient, reports: Reports) -> bool {
     let mut refusal = None;
     for (host, reports) in reports {
-        let reports = Vec::from_iter(
-            reports
-                .iter()
-                .map(|(group, report)| (group.as_str(), report.as_slice())),
-        );
+        let borrowed = reports.iter().map(|(group, report)| (&**group, &**report));
+        let reports = Vec::from_iter(borrowed);
         let failure = store.write_reports(&reports, &host, TIMEOUT).await.err();
         refusal = refusal.or(failure
             .filter(|failure| failure.kind != FailureKind::Unavailable)
@@ -433,11 +396,9 @@ fn of_routes(group: &Group, kernel: &SharedKernel) -> Vec<Reason> {
         let why = kernel
             .netlink
             .glance(|tables| obstacle(tables, group, route))??;
-        Some(State::AtRisk.because(
-            Kind::Route,
-            format!("it cannot add the route {route}: {why}"),
-            "correct `routes`, or the network of that host",
-        ))
+        let what = format!("it cannot add the route {route}: {why}");
+        let remedy = "correct `routes`, or the network of that host";
+        Some(State::AtRisk.because(Kind::Route, what, remedy))
     });
     reasons.collect()
 }
@@ -446,23 +407,13 @@ fn of_routes(group: &Group, kernel: &SharedKernel) -> Vec<Reason> {
 type Reports = BTreeMap<String, Vec<(String, Vec<u8>)>>;
 
 fn reports_to_write(board: &Board) -> Reports {
-    let (mut reports, checks) = (
-        BTreeMap::<_, Vec<_>>::new(),
-        Arc::clone(&board.checks.borrow()),
-    );
-    for group in board
-        .groups()
-        .borrow()
-        .present
-        .iter()
-        .filter(|_| checks.servers.is_some())
-    {
+    let (mut reports, checks) = (Reports::new(), Arc::clone(&board.checks.borrow()));
+    let groups = board.groups().borrow().present.clone();
+    for group in groups.iter().filter(|_| checks.servers.is_some()) {
         let group = group.borrow();
         if let Some(report) = group.report_to_write(clock::now(), &checks) {
-            reports
-                .entry(group.about.value.clone())
-                .or_default()
-                .push((group.about.group.clone(), report));
+            let of_host = reports.entry(group.about.value.clone()).or_default();
+            of_host.push((group.about.group.clone(), report));
         }
     }
     reports

@@ -15,7 +15,7 @@ use vip_core::vip::leader_watch::Answerer;
 use vip_netlink::{Netlink, Tables};
 
 use self::firewall::Suspicion;
-use super::checks::OWN_PACE;
+use super::checks::{OWN_PACE, first_group};
 use super::knock::ANSWER_TIMEOUT;
 use crate::config::{Group, Vip};
 use crate::health::Sources;
@@ -223,11 +223,6 @@ fn roles_in(group: &Snapshot) -> Roles {
         group.ready.len(),
         group.status.trouble.is_some(),
     )
-}
-
-/// A loss of a machine or of the network concerns all groups, so the first one stands for them.
-fn first_group(board: &Board) -> Option<watch::Receiver<Snapshot>> {
-    board.groups().borrow().present.first().cloned()
 }
 
 async fn change_of_roles(board: &Board, last: Option<&Roles>) -> Option<()> {

@@ -1,6 +1,6 @@
 //! Applier: finds VIPs that vip-manager has left on this host although another host leads.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -24,36 +24,22 @@ impl StrayVips {
         groups: &[Arc<Group>],
     ) -> BTreeMap<String, IpAddr> {
         let previous = std::mem::take(&mut self.0);
-        let exposed = Vec::from_iter(groups.iter().filter_map(|group| {
+        let exposed = BTreeMap::from_iter(groups.iter().filter_map(|group| {
             let manager = Manager::of(group)?;
-            Some((group.name(), manager.exposed_vip()?, manager.removal_time))
+            Some((group.name(), (manager.exposed_vip()?, manager.removal_time)))
         }));
         let mut overdue = BTreeMap::new();
-        if exposed.is_empty() {
-            return overdue;
-        }
-        let led_elsewhere = led_elsewhere(board);
-        for (group, vip, removal_time) in exposed {
-            if !led_elsewhere.contains(group) {
-                continue;
-            }
-            let since = previous.get(group).copied().unwrap_or(now);
-            self.0.insert(group.to_owned(), since);
-            if now >= since + removal_time {
-                overdue.insert(group.to_owned(), vip);
+        for snapshot in &board.groups().borrow().present {
+            let snapshot = snapshot.borrow();
+            let group = &snapshot.about.group;
+            if let Some(&(vip, removal_time)) = exposed.get(group.as_str())
+                && snapshot.is_led_elsewhere()
+            {
+                let since = previous.get(group).copied().unwrap_or(now);
+                self.0.insert(group.clone(), since);
+                overdue.extend((now >= since + removal_time).then(|| (group.clone(), vip)));
             }
         }
         overdue
     }
-}
-
-/// Returns the names of the groups that another host leads.
-fn led_elsewhere(board: &Board) -> BTreeSet<String> {
-    let groups = board.groups();
-    let groups = groups.borrow();
-    let snapshots = groups.present.iter().map(|group| group.borrow());
-    snapshots
-        .filter(|snapshot| snapshot.is_led_elsewhere())
-        .map(|snapshot| snapshot.about.group.clone())
-        .collect()
 }

@@ -25,6 +25,9 @@ mod tests;
 mod value;
 mod version;
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use vip_core::election::lock::LockState;
 
 pub use self::facts::HostReport;
@@ -40,112 +43,95 @@ pub(crate) use self::value::{check_line, line};
 /// Returns the verdict of a group.
 pub(crate) fn judge(facts: &Facts<'_>) -> Verdict {
     let mut verdict = judge_at_once(facts);
-    let reasons = verdict.reasons.into_iter();
-    verdict.reasons = reasons
-        .map(|reason| patience::postpone_silence(reason, facts.daemon))
-        .collect();
+    patience::postpone_silences(&mut verdict, facts.daemon);
     verdict
 }
 
+/// Returns the verdict before any advice about a silence is held back.
 fn judge_at_once(facts: &Facts<'_>) -> Verdict {
     let mut verdict = Verdict::default();
-    let mut takeover = None;
-    verdict.reasons.extend(
-        facts
-            .daemon
-            .iter()
-            .flat_map(|daemon| host::reasons(facts.store, daemon)),
-    );
+    if let Some(daemon) = facts.daemon {
+        verdict.reasons = host::reasons(facts.store, daemon);
+    }
     verdict.reasons.extend_from_slice(facts.found);
-    verdict.unchecked.extend(
-        facts
-            .own_report()
-            .iter()
-            .flat_map(|report| report.unchecked.clone()),
-    );
+    if let Some(own) = facts.own_report() {
+        verdict.unchecked.clone_from(&own.unchecked);
+    }
     if let Some(why) = facts.silent_store {
-        match first::without_store(facts, why) {
-            // Its other reasons rest on the silence, or on questions for an address that this very host has.
-            Some(reason) => return Verdict::of(reason),
-            None => store::judge_silent(facts, why, &mut verdict),
+        // The other reasons would rest on the silence, or on probes for a VIP that this host has.
+        if let Some(reason) = first::without_store(facts, why) {
+            return Verdict::of(reason);
         }
-    } else {
-        let reports = facts.reports();
-        takeover = match (facts.patroni, facts.election, facts.leader) {
-            (Some(patroni), _, _) => patroni::judge(facts, patroni, &mut verdict),
-            (None, Some(election), Some(leader)) => {
-                if matches!(election.lock, LockState::Abandoned { .. }) {
-                    verdict
-                        .reasons
-                        .push(leader::without_session(facts.store, leader));
-                }
-                let takeover = standbys::judge(facts, election, leader, &reports, &mut verdict);
-                add_differences(leader, &reports, &mut verdict);
-                let strays = stray_vip::on_unfit_hosts(election, leader, &reports);
-                verdict.reasons.extend(strays);
-                takeover
+        store::judge_silent(facts, why, &mut verdict);
+        return verdict.conclude(None);
+    }
+    let reports = facts.reports();
+    let takeover = match (facts.patroni, facts.election, facts.leader) {
+        (Some(patroni), _, _) => patroni::judge(facts, patroni, &mut verdict),
+        (None, Some(election), Some(leader)) => {
+            judge_led(facts, election, leader, &reports, &mut verdict)
+        }
+        (None, Some(election), None) => {
+            if let Some(reason) = removed::of_group(facts, election) {
+                return Verdict::of(reason);
             }
-            (None, Some(election), None) => {
-                if let Some(reason) = removed::of_group(facts, election) {
-                    return Verdict::of(reason);
-                }
-                if let Some(reason) = first::step_left(facts, election) {
-                    verdict.hide_symptoms(Kind::NoLeader);
-                    verdict.reasons.insert(0, reason);
-                    return verdict.conclude(None);
-                }
-                // There is no leader to switch over from, so that advice would be wrong.
-                verdict.hide_symptoms(Kind::NoLeader);
-                verdict.reasons.push(leader::nobody(facts, election));
-                None
-            }
-            (None, None, _) => {
-                let why = facts
-                    .daemon
-                    .and_then(|daemon| daemon.why.as_deref())
-                    .unwrap_or("it has just started");
-                verdict.doubt(
-                    Kind::NotChecked,
-                    &format!("this daemon has not read who takes part: {why}"),
-                    "if that lasts, see its log",
-                );
+            // There is no leader to switch over from, so that advice would be wrong.
+            verdict.hide_symptoms(Kind::NoLeader);
+            if let Some(reason) = first::step_left(facts, election) {
+                verdict.reasons.insert(0, reason);
                 return verdict.conclude(None);
             }
-        };
-        // A risk in the store would say that the address is held.
-        if takeover.is_none()
-            && verdict
-                .reasons
-                .iter()
-                .any(|reason| reason.state == State::Unknown)
-            && (facts.patroni.is_some() || facts.leader.is_none())
-        {
+            verdict.reasons.push(leader::nobody(facts, election));
+            None
+        }
+        (None, None, _) => {
+            let why = facts.daemon.and_then(|daemon| daemon.why.as_deref());
+            let why = why.unwrap_or("it has just started");
+            let what = format!("this daemon has not read who takes part: {why}");
+            verdict.doubt(Kind::NotChecked, &what, "if that lasts, see its log");
             return verdict.conclude(None);
         }
-        verdict.reasons.extend(version::unsupported_hosts(facts));
-        let outlives_leader = store::judge(facts, &reports, &mut verdict);
-        takeover = takeover.filter(|_| outlives_leader);
-        if facts.patroni.is_none() && store::shows_only_lock(facts, &reports) {
-            verdict.drop_risks();
-        }
+    };
+    // A risk in the store would claim that the VIP is served.
+    let is_unknown = |reason: &Reason| reason.state == State::Unknown;
+    let may_be_unserved = facts.patroni.is_some() || facts.leader.is_none();
+    if takeover.is_none() && may_be_unserved && verdict.reasons.iter().any(is_unknown) {
+        return verdict.conclude(None);
     }
-    verdict.conclude(takeover)
+    verdict.reasons.extend(version::unsupported_hosts(facts));
+    let outlives_leader = store::judge(facts, &reports, &mut verdict);
+    if facts.patroni.is_none() && store::shows_only_lock(facts, &reports) {
+        verdict.drop_risks();
+    }
+    verdict.conclude(takeover.filter(|_| outlives_leader))
 }
 
-fn add_differences(leader: &str, reports: &facts::Reports<'_>, verdict: &mut Verdict) {
-    let hosts = reports
-        .iter()
-        .filter_map(|(host, report)| Some((*host, report.settings.as_ref()?)));
+/// Judges the hosts of a group that has elected a leader. Returns how long a failover takes, if
+/// there is a standby.
+fn judge_led(
+    facts: &Facts<'_>,
+    election: Election<'_>,
+    leader: &str,
+    reports: &facts::Reports<'_>,
+    verdict: &mut Verdict,
+) -> Option<Duration> {
+    if matches!(election.lock, LockState::Abandoned { .. }) {
+        let reason = leader::without_session(facts.store, leader);
+        verdict.reasons.push(reason);
+    }
+    let takeover = standbys::judge(facts, election, leader, reports, verdict);
+    let mut settings = BTreeMap::new();
     for (host, report) in reports {
+        settings.extend(report.settings.as_ref().map(|settings| (*host, settings)));
         for mut note in report.notes.iter().cloned() {
             note.what = format!("{host}: {}", note.what);
             verdict.notes.push(note);
         }
     }
-    for reason in drift::compare(leader, &hosts.collect()) {
-        match reason.state == State::Ready {
-            true => verdict.notes.push(reason),
-            false => verdict.reasons.push(reason),
-        }
+    for reason in drift::compare(leader, &settings) {
+        verdict.push(reason);
     }
+    let strays = stray_vip::on_unfit_hosts(election, leader, reports);
+    verdict.reasons.extend(strays);
+    takeover
 }

@@ -16,8 +16,8 @@ use super::links::Links;
 use super::network::NetworkReport;
 use super::servers::{Running, ServerFaults};
 use super::value::Reason;
-use crate::status::GroupReport;
 use crate::status::reported::Statement;
+use crate::status::{GroupReport, Role};
 use crate::wording::{self, Wording};
 
 #[derive(Clone)]
@@ -157,6 +157,26 @@ impl<'a> Facts<'a> {
         self.daemon?.host_report.as_ref()
     }
 
+    /// Returns whether this host's probes show that another host of the group answers for the VIP.
+    pub(super) fn vip_answers(&self) -> bool {
+        self.own_report().is_some_and(|own| own.address_answers)
+    }
+
+    /// Returns whether this host's daemon leads.
+    pub(super) fn leads_here(&self) -> bool {
+        self.daemon.is_some_and(|own| own.role == Role::Leader)
+    }
+
+    /// Returns the reasons that only this host's daemon can find.
+    pub(super) fn own_reasons(&self) -> &'a [Reason] {
+        self.own_report().map_or(&[], |own| &own.reasons)
+    }
+
+    /// Returns the state of the store's servers, if it is known.
+    pub(super) fn store_health(&self) -> Option<&'a StoreHealth> {
+        self.servers?.as_ref().ok()
+    }
+
     /// Returns the present report of each host that has one.
     pub(super) fn reports(&self) -> Reports<'a> {
         let stored = self.election.into_iter().flat_map(|election| {
@@ -171,11 +191,8 @@ impl<'a> Facts<'a> {
             })
         });
         // The name of an idle twin may stand for the leader.
-        let own = self
-            .daemon
-            .filter(|daemon| !daemon.is_idle_twin())
-            .map(|daemon| daemon.value.as_str())
-            .zip(self.own_report().cloned());
+        let daemon = self.daemon.filter(|daemon| !daemon.is_idle_twin());
+        let own = daemon.and_then(|daemon| Some((&*daemon.value, daemon.host_report.clone()?)));
         stored.chain(own).collect()
     }
 
@@ -183,9 +200,7 @@ impl<'a> Facts<'a> {
     pub(super) fn running(&self, reports: &Reports<'_>) -> Running<'a> {
         let live = self.election.into_iter().flat_map(Election::live);
         let heard = live.filter_map(|entry| self.server_on(&entry.value, reports));
-        let own = self
-            .own_report()
-            .and_then(|report| report.server.as_deref());
+        let own = self.own_report().and_then(|own| own.server.as_deref());
         Running {
             own: own.or(self.own),
             heard: heard.map(|server| server.name.as_str()).collect(),
@@ -195,19 +210,14 @@ impl<'a> Facts<'a> {
 
     /// Returns the members of the private etcd of whose machines the group has no trace. Each of them is meant to run it.
     pub(super) fn newcomers(&self) -> Vec<&'a Server> {
-        let (Some(election), Some(Ok(health)), true) =
-            (self.election, self.servers, self.store.is_private)
-        else {
+        let health = self.store_health().filter(|_| self.store.is_private);
+        let Some((election, health)) = self.election.zip(health) else {
             return Vec::new();
         };
         let known = election.entries.known.iter().map(|host| &*host.value);
         let members = election.entries.members.iter().map(|host| &*host.value);
-        let hosts = election
-            .live()
-            .map(|host| &*host.value)
-            .chain(known)
-            .chain(members)
-            .chain(self.own);
+        let live = election.live().map(|host| &*host.value);
+        let hosts = live.chain(known).chain(members).chain(self.own);
         let taken = Vec::from_iter(hosts.filter_map(|host| {
             let last = HostReport::stored(election.entries, host);
             server_on(&health.servers, host, last.as_ref(), Some(election.entries))
@@ -231,13 +241,9 @@ impl<'a> Facts<'a> {
 
     /// Returns the server of the store that runs on a host.
     pub(super) fn server_on(&self, host: &str, reports: &Reports<'_>) -> Option<&'a Server> {
-        let servers = &self.servers?.as_ref().ok()?.servers;
-        server_on(
-            servers,
-            host,
-            reports.get(host),
-            self.election.map(|election| election.entries),
-        )
+        let servers = &self.store_health()?.servers;
+        let entries = self.election.map(|election| election.entries);
+        server_on(servers, host, reports.get(host), entries)
     }
 }
 
@@ -249,29 +255,27 @@ pub(super) fn server_on<'a>(
     report: Option<&HostReport>,
     entries: Option<&GroupRead>,
 ) -> Option<&'a Server> {
-    let name = report
-        .and_then(|report| report.server.as_deref())
-        .unwrap_or(host);
-    let contact = entries.and_then(|entries| {
-        let held = entries
-            .candidates
-            .iter()
-            .chain(&entries.witnesses)
-            .find(|entry| entry.value == host);
-        held.and_then(|entry| entry.contact).or_else(|| {
-            Some(
-                entries
-                    .members
-                    .iter()
-                    .find(|member| member.value == host)?
-                    .contact,
-            )
-        })
-    });
+    let name = report.and_then(|report| report.server.as_deref());
+    let address = entries.and_then(|entries| published_address(entries, host));
     servers.voters.iter().find(|server| {
-        server.name == name
-            || contact.is_some_and(|contact| server.addresses.contains(&contact.address.ip()))
+        server.name == name.unwrap_or(host)
+            || address.is_some_and(|address| server.addresses.contains(&address))
     })
+}
+
+/// Returns the IP address at which a host receives heartbeats.
+fn published_address(entries: &GroupRead, host: &str) -> Option<IpAddr> {
+    let mut live = entries.candidates.iter().chain(&entries.witnesses);
+    let member = entries.members.iter().find(|member| member.value == host);
+    let contact = live
+        .find(|entry| entry.value == host)
+        .and_then(|entry| entry.contact);
+    Some(
+        contact
+            .or(member.map(|member| member.contact))?
+            .address
+            .ip(),
+    )
 }
 
 impl HostReport {

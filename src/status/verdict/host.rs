@@ -44,45 +44,50 @@ pub(crate) fn reasons(store: &Wording, daemon: &GroupReport) -> Vec<Reason> {
         let (what, remedy) = conflict.words(&daemon.group);
         add(Down, Kind::TwoHolders, &what, &remedy);
     }
-    add_network_reasons(daemon, &mut add);
-    // A leader that withholds an address says why. Moving the group would not help.
-    let mut reported = daemon.host_report.iter().flat_map(|report| &report.reasons);
-    let withholds = reported.any(|reason| {
+    let report = daemon.host_report.as_ref();
+    let network = report.and_then(|report| report.network.as_ref());
+    if daemon.cut_off {
+        let state = if leads { Down } else { AtRisk };
+        add(state, Kind::CutOff, CUT_OFF, IF_CUT_OFF);
+    } else if leads && network.is_some_and(|network| network.reaches_neighbour == Some(false)) {
+        // Without a standby's report, it is unknown whether any other machine is on that network.
+        add(Unknown, Kind::CutOff, CUT_OFF, IF_CUT_OFF);
+    }
+    if let Some(port) =
+        network.and_then(|network| network.service_port.filter(|_| network.is_closed))
+    {
+        let what = format!("another host could not reach its TCP port {port}");
+        let (state, or_move) = match leads {
+            true => (Unknown, ", or run vip-elector switchover"),
+            false => (AtRisk, ""),
+        };
+        let remedy = format!("open it in the firewall of {host}{or_move}");
+        add(state, Kind::Firewall, &what, &remedy);
+    }
+    // A leader that withholds a VIP says why. Moving the group would not help.
+    let reported = report.map_or(&[][..], |report| &report.reasons);
+    let withholds = reported.iter().any(|reason| {
         reason.state == Down && reason.is(Kind::NoAddress) || reason.is(Kind::NewAddress)
     });
-    if let Some(lacking) = daemon
-        .addresses
-        .iter()
-        .filter(|it| !removed::addresses_of(daemon).contains(&it.address))
-        .find(|address| leads && !withholds && !address.held)
-    {
+    let removed = removed::addresses_of(daemon);
+    let mut vips = daemon.addresses.iter().filter(|_| leads && !withholds);
+    if let Some(vip) = vips.find(|vip| !vip.held && !removed.contains(&vip.address)) {
         let what = format!(
             "it leads, but {} is not up on {}",
-            lacking.address, lacking.interface
+            vip.address, vip.interface
         );
         add(Down, Kind::NotUp, &what, NOT_UP);
     }
     if let Some(why) = &daemon.unrouted {
-        add(
-            Down,
-            Kind::NoAddress,
-            why,
-            "the follower tries again by itself; its log has Hetzner's answers",
-        );
+        let remedy = "the follower tries again by itself; its log has Hetzner's answers";
+        add(Down, Kind::NoAddress, why, remedy);
     }
     if let Some(unanswered) = daemon.unanswered.as_ref().filter(|_| !withholds) {
         let (what, remedy) = unanswered.words();
         let what = Since::Aside.time(&what, &whole_seconds(&unanswered.since));
-        add(
-            if unanswered.silent == unanswered.asking {
-                Down
-            } else {
-                AtRisk
-            },
-            Kind::Unanswered,
-            &what,
-            remedy,
-        );
+        let answers_none = unanswered.silent == unanswered.asking;
+        let state = if answers_none { Down } else { AtRisk };
+        add(state, Kind::Unanswered, &what, remedy);
     }
     if let Some(twin) = daemon.twin {
         let (what, remedy) = twin_words(host, twin);
@@ -92,53 +97,10 @@ pub(crate) fn reasons(store: &Wording, daemon: &GroupReport) -> Vec<Reason> {
         add(AtRisk, Kind::OtherAddress, mismatch, IF_MISMATCHED);
     }
     if !daemon.silent_hosts.is_empty() {
-        let what = format!(
-            "it hears no heartbeats or answers from {}",
-            daemon.silent_hosts.join(", ")
-        );
+        let hosts = daemon.silent_hosts.join(", ");
+        let what = format!("it hears no heartbeats or answers from {hosts}");
         add(AtRisk, Kind::ClosedPort, &what, OPEN_THE_PORT);
     }
-    if let Some(report) = &daemon.host_report {
-        reasons.extend_from_slice(&report.reasons);
-    }
+    reasons.extend_from_slice(reported);
     reasons
-}
-
-/// Calls `add` if the host is cut off from the VIP's network, or its service port is closed.
-fn add_network_reasons(daemon: &GroupReport, mut add: impl FnMut(State, Kind, &str, &str)) {
-    let (host, leads) = (&daemon.value, daemon.role == Role::Leader);
-    let network = daemon
-        .host_report
-        .as_ref()
-        .and_then(|report| report.network.as_ref());
-    if daemon.cut_off {
-        add(
-            if leads { Down } else { AtRisk },
-            Kind::CutOff,
-            CUT_OFF,
-            IF_CUT_OFF,
-        );
-    } else if leads && network.is_some_and(|network| network.reaches_neighbour == Some(false)) {
-        // Without a standby's word, it is unknown whether any other machine is left on that network.
-        add(Unknown, Kind::CutOff, CUT_OFF, IF_CUT_OFF);
-    }
-    if let Some(port) = network
-        .filter(|network| network.is_closed)
-        .and_then(|network| network.service_port)
-    {
-        let what = format!("another host could not reach its TCP port {port}");
-        add(
-            if leads { Unknown } else { AtRisk },
-            Kind::Firewall,
-            &what,
-            &format!(
-                "open it in the firewall of {host}{}",
-                if leads {
-                    ", or run vip-elector switchover"
-                } else {
-                    ""
-                }
-            ),
-        );
-    }
 }

@@ -84,7 +84,7 @@ pub(super) fn nobody(facts: &Facts<'_>, election: Election<'_>) -> Reason {
 /// Returns the reason for a long wait, during which the last leader may still serve with the
 /// support of its voters. The daemon's probes of the VIP decide the state.
 fn long_wait(facts: &Facts<'_>, lock: &LockState, what: &str, remedy: &str) -> Reason {
-    if facts.own_report().is_some_and(|own| own.address_answers) {
+    if facts.vip_answers() {
         return without_session(facts.store, lost_leader(lock).unwrap_or("the last leader"));
     }
     // An unknown machine that answers may be a gateway with proxy ARP.
@@ -112,10 +112,8 @@ fn of_lock(facts: &Facts<'_>, election: Election<'_>) -> Reason {
     }
     let why = match state {
         LockState::NotALock { found, .. } => {
-            return down(
-                "nobody leads: the trigger key cannot be used",
-                &facts.store.aim(&found.message, &facts.endpoints),
-            );
+            let remedy = facts.store.aim(&found.message, &facts.endpoints);
+            return down("nobody leads: the trigger key cannot be used", &remedy);
         }
         LockState::Released { .. } => "the last leader has given the lock up",
         LockState::Abandoned { list: Some(_), .. } => {
@@ -142,11 +140,8 @@ fn of_lock(facts: &Facts<'_>, election: Election<'_>) -> Reason {
         LockState::Held { value, .. }
             if facts.own == Some(value) && is_new(Kind::NoLeader.code(), daemon) =>
         {
-            return Unknown.because(
-                Kind::NoLeader,
-                "this host had the lock when it last looked, and does not lead now",
-                ASK_AGAIN,
-            );
+            let what = "this host had the lock when it last looked, and does not lead now";
+            return Unknown.because(Kind::NoLeader, what, ASK_AGAIN);
         }
         LockState::Held { .. } => "the daemon that has the lock does not say that it leads",
     };
@@ -170,7 +165,7 @@ fn next_leader(facts: &Facts<'_>, election: Election<'_>, why: &str) -> Reason {
         return down(&format!("nobody leads: {why}"), remedy);
     }
     // A host is no candidate while it waits for a new address, and the lock says nothing about that.
-    let mut own_reasons = facts.own_report().into_iter().flat_map(|it| &it.reasons);
+    let mut own_reasons = facts.own_reasons().iter();
     if let Some(wait) = own_reasons.find(|reason| reason.is(Kind::NewAddress)) {
         return down(&format!("nobody leads: {}", wait.what), &wait.remedy);
     }
@@ -181,11 +176,8 @@ fn next_leader(facts: &Facts<'_>, election: Election<'_>, why: &str) -> Reason {
             .map(|remedy| format!("{}; {remedy}", host.what));
         host
     });
-    down(
-        &format!("nobody leads: {why}; there is no standby"),
-        "start vip-elector on the hosts",
-    )
-    .caused_by(cause.as_ref())
+    let what = format!("nobody leads: {why}; there is no standby");
+    down(&what, "start vip-elector on the hosts").caused_by(cause.as_ref())
 }
 
 /// Returns what follows from a free lock that a list of voters guards.

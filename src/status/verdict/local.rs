@@ -1,7 +1,8 @@
 //! Pure: adds the troubles that a command has found on its own machine to a verdict, and removes their symptoms.
 
 use super::kind::Kind;
-use super::value::{Reason, State, Verdict};
+use super::value::State::{AtRisk, Down, Unknown};
+use super::value::{Reason, Verdict};
 use crate::private_etcd::{Effect, Trouble};
 
 const IF_REFUSED: &str =
@@ -24,11 +25,10 @@ impl Verdict {
     /// run without its unit.
     pub(crate) fn agrees_with(&self, trouble: &Trouble, has_daemon: bool) -> bool {
         let of_store = [Kind::StoreQuorum, Kind::StoreSilent, Kind::StoreTrouble];
-        let mut all = self.reasons.iter().chain(&self.notes);
+        let mut all = self.reasons_and_notes();
         match trouble.effect {
             Effect::MemberDown => {
-                matches!(self.state, State::Down | State::Unknown)
-                    || all.any(|reason| reason.is_any(&of_store))
+                matches!(self.state, Down | Unknown) || all.any(|reason| reason.is_any(&of_store))
             }
             Effect::DaemonDown => !has_daemon,
             Effect::LockedOut | Effect::Refused | Effect::DiskFills | Effect::Later => true,
@@ -38,25 +38,16 @@ impl Verdict {
     /// Puts this machine's troubles before what follows from them.
     pub(crate) fn explain_by(&mut self, troubles: &[Trouble], is_store_silent: bool) {
         // `AtRisk` would imply that the address is served.
-        let risk = if self.state == State::Unknown {
-            State::Unknown
-        } else {
-            State::AtRisk
-        };
-        let state = if is_store_silent {
-            self.state.max(risk)
-        } else {
-            risk
+        let is_unknown = self.state == Unknown;
+        let risk = if is_unknown { Unknown } else { AtRisk };
+        let state = match is_store_silent {
+            true => self.state.max(risk),
+            false => risk,
         };
         let (mut causes, mut later) = (Vec::new(), Vec::new());
-        for Trouble {
-            effect,
-            what,
-            remedy,
-        } in troubles
-        {
-            let kind = Kind::from(*effect);
-            if effect.is_later() {
+        for trouble in troubles {
+            let (kind, what, remedy) = (Kind::from(trouble.effect), &trouble.what, &trouble.remedy);
+            if trouble.effect.is_later() {
                 later.push(risk.because(kind, what, remedy));
             } else {
                 let replaced = self.reasons.iter().find(|it| it.code == kind.code());
@@ -78,36 +69,27 @@ impl Verdict {
         leader: Option<&str>,
         is_healthy: bool,
     ) {
-        let wait = self
-            .reasons
-            .iter()
-            .find(|reason| reason.is(Kind::LongWait))
-            .cloned();
-        self.hide_symptoms(Kind::ServedByHand);
-        let what = format!("{addresses} was added by hand on this host");
         let remedy =
             |when| format!("remove it {when}; sudo vip-elector status prints the commands");
-        let in_time = remedy("BEFORE another host is switched on")
-            + &String::from_iter(wait.map(|wait| {
-                format!(
-                    "; nobody serves then while the hosts wait for the lost leader: {}",
-                    wait.remedy
-                )
-            }));
+        let mut in_time = remedy("BEFORE another host is switched on");
+        if let Some(wait) = self.find(Kind::LongWait) {
+            in_time += "; nobody serves then while the hosts wait for the lost leader: ";
+            in_time += &wait.remedy;
+        }
+        self.hide_symptoms(Kind::ServedByHand);
+        let what = |rest: &str| format!("{addresses} was added by hand on this host, {rest}");
         let reason = match leader {
-            Some(leader) => State::Down.because(
-                Kind::TwoHolders,
-                format!("{what}, and {leader} leads"),
-                remedy("now"),
-            ),
-            None if is_healthy => State::AtRisk.because(
+            Some(leader) => {
+                let what = what(&format!("and {leader} leads"));
+                Down.because(Kind::TwoHolders, what, remedy("now"))
+            }
+            None if is_healthy => {
+                let what = what("and nothing moves or removes it");
+                AtRisk.because(Kind::ServedByHand, what, in_time)
+            }
+            None => Down.because(
                 Kind::ServedByHand,
-                format!("{what}, and nothing moves or removes it"),
-                in_time,
-            ),
-            None => State::Down.because(
-                Kind::ServedByHand,
-                format!("{what}, whose health check fails"),
+                what("whose health check fails"),
                 in_time,
             ),
         };
@@ -129,7 +111,7 @@ impl Verdict {
     pub(crate) fn add_risk(&mut self, risk: &Reason) {
         if self.reasons.iter().all(|reason| reason.code != risk.code) {
             self.reasons.push(risk.clone());
-            if self.state == State::Unknown {
+            if self.state == Unknown {
                 self.drop_risks();
             }
             self.rank();

@@ -8,7 +8,7 @@ use vip_core::vip::leader_watch::Answerer;
 
 use super::kind::Kind;
 use super::value::State::Unknown;
-use super::value::Verdict;
+use super::value::{Reason, Verdict};
 
 /// The remedy while a proof is pending. A fault that blocks the proof is reported as a separate reason.
 pub(super) const WAIT: &str =
@@ -87,10 +87,7 @@ pub(super) fn judge(
     verdict: &mut Verdict,
 ) {
     if of_standby.awaits_answer {
-        let what = format!("{standby} has had no answer from the address yet");
-        return verdict
-            .reasons
-            .push(Unknown.because(Kind::NotChecked, what, WAIT));
+        return verdict.push(awaits_answer(standby));
     }
     verdict.unchecked.extend(match of_standby.answered_by {
         Answerer::Nobody => Some(format!("whether the address answers {standby}")),
@@ -110,17 +107,19 @@ pub(super) fn judge(
     let is_pending = of_leader.is_some_and(|report| !report.passes.contains_key(standby))
         || of_standby.listens && ways == [Some(true), Some(false)] && !of_standby.is_closed;
     if of_standby.service_port.is_none() {
-        verdict
-            .unchecked
-            .push("firewalls, for lack of a health-port or service-port".to_owned());
+        let what = "firewalls, for lack of a health-port or service-port";
+        verdict.unchecked.push(what.to_owned());
     } else if is_pending {
         let what = format!("{leader} has not reached the service's port on {standby} yet");
-        verdict
-            .reasons
-            .push(Unknown.because(Kind::NotChecked, what, WAIT));
+        verdict.push(Unknown.because(Kind::NotChecked, what, WAIT));
     } else if ways != [Some(true); 2] {
-        verdict
-            .unchecked
-            .push(format!("the firewalls of {leader} and {standby}"));
+        let what = format!("the firewalls of {leader} and {standby}");
+        verdict.unchecked.push(what);
     }
+}
+
+/// Returns the reason for a standby whose probes of the VIP have had no reply yet.
+pub(super) fn awaits_answer(standby: &str) -> Reason {
+    let what = format!("{standby} has had no answer from the address yet");
+    Unknown.because(Kind::NotChecked, what, WAIT)
 }

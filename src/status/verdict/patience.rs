@@ -25,15 +25,10 @@ pub(crate) struct Symptoms(BTreeMap<String, Timestamp>);
 impl Symptoms {
     /// Records a look at all groups, and returns the kinds that have lasted.
     pub(crate) fn lasting(&mut self, verdicts: &[Verdict], now: Timestamp) -> BTreeSet<String> {
-        let seen = verdicts
-            .iter()
-            .flat_map(|verdict| verdict.reasons.iter().chain(&verdict.notes));
+        let seen = verdicts.iter().flat_map(Verdict::reasons_and_notes);
         let since = |kind: &str| (kind.to_owned(), self.0.get(kind).copied().unwrap_or(now));
         self.0 = seen.map(|reason| since(lasts_as(&reason.code))).collect();
-        let lasting = self
-            .0
-            .iter()
-            .filter(|(_, since)| now.since(**since) >= PATIENCE);
+        let lasting = self.0.iter().filter(|(_, at)| now >= **at + PATIENCE);
         lasting.map(|(kind, _)| kind.clone()).collect()
     }
 }
@@ -56,10 +51,12 @@ pub(super) fn postpone(mut reason: Reason, daemon: Option<&GroupReport>) -> Reas
     reason
 }
 
-pub(super) fn postpone_silence(reason: Reason, daemon: Option<&GroupReport>) -> Reason {
-    match reason.kind().is_some_and(|kind| kind.rules().waits) {
-        true => postpone(reason, daemon),
-        false => reason,
+/// Holds back the advice of each new reason whose kind always rests on a silence.
+pub(super) fn postpone_silences(verdict: &mut Verdict, daemon: Option<&GroupReport>) {
+    for reason in &mut verdict.reasons {
+        if reason.kind().is_some_and(|kind| kind.rules().waits) {
+            *reason = postpone(reason.clone(), daemon);
+        }
     }
 }
 

@@ -16,110 +16,74 @@ pub(super) fn judge(
     patroni: &Patroni,
     verdict: &mut Verdict,
 ) -> Option<Duration> {
-    let (own, reasons) = (patroni.name.as_str(), &mut verdict.reasons);
-    let is_chosen = facts.leader == Some(own);
-    let holds = facts.daemon.is_some_and(|it| it.role == Role::Leader);
-    match patroni.has_leader {
-        Some(true) => {}
-        Some(false) => {
-            let is_held = holds || facts.own_report().is_some_and(|it| it.address_answers);
-            let what = if patroni.is_for_replicas {
-                "no member matches the trigger key"
-            } else {
-                "Patroni has no leader"
-            };
-            let state = if is_held { AtRisk } else { Down };
-            reasons.push(state.because(
-                Kind::NoLeader,
-                what,
-                "see patronictl list; if all is well there, check trigger-key",
-            ));
-            return None;
-        }
-        None => {
-            reasons.push(Unknown.because(
-                Kind::NotChecked,
-                "Patroni has not been asked yet",
-                "look again in a moment",
-            ));
-            return None;
-        }
-    }
-    let Some(daemon) = facts.daemon else {
-        reasons.push(no_follower(is_chosen, patroni.has_address));
+    let own = patroni.name.as_str();
+    let Some(has_leader) = patroni.has_leader else {
+        let what = "Patroni has not been asked yet";
+        verdict.push(Unknown.because(Kind::NotChecked, what, "look again in a moment"));
         return None;
     };
-    add_followers(facts, daemon, own, reasons);
-    for (member, why) in patroni
-        .members
-        .iter()
-        .filter_map(|(name, it)| Some((name, it.as_ref().err()?)))
-    {
-        let what = format!("{own} gets no answer from the Patroni of {member}: {why}");
-        reasons.push(AtRisk.because(
-            Kind::PatroniPort,
-            what,
-            "start Patroni there, and let the port of its REST API through between all members",
-        ));
+    if !has_leader {
+        let what = match patroni.is_for_replicas {
+            true => "no member matches the trigger key",
+            false => "Patroni has no leader",
+        };
+        let is_held = facts.leads_here() || facts.vip_answers();
+        let state = if is_held { AtRisk } else { Down };
+        let remedy = "see patronictl list; if all is well there, check trigger-key";
+        verdict.push(state.because(Kind::NoLeader, what, remedy));
+        return None;
+    }
+    let Some(daemon) = facts.daemon else {
+        verdict.push(no_follower(facts.leader == Some(own), patroni.has_address));
+        return None;
+    };
+    add_followers(facts, daemon, own, &mut verdict.reasons);
+    let mut has_successor = false;
+    for (member, is_eligible) in &patroni.members {
+        has_successor |= facts.leader != Some(member) && *is_eligible != Ok(false);
+        if let Err(why) = is_eligible {
+            let what = format!("{own} gets no answer from the Patroni of {member}: {why}");
+            let remedy =
+                "start Patroni there, and let the port of its REST API through between all members";
+            verdict.push(AtRisk.because(Kind::PatroniPort, what, remedy));
+        }
     }
     if patroni.is_paused && !patroni.is_for_replicas {
-        reasons.push(AtRisk.because(
-            Kind::PatroniPaused,
-            "Patroni is paused, and promotes nobody",
-            "patronictl resume",
-        ));
+        let what = "Patroni is paused, and promotes nobody";
+        verdict.push(AtRisk.because(Kind::PatroniPaused, what, "patronictl resume"));
     }
     if patroni.members.is_empty() {
-        reasons.push(Unknown.because(
-            Kind::NotChecked,
-            "Patroni's members are not known",
-            "see that Patroni runs, and that the follower may read its members",
-        ));
+        let remedy = "see that Patroni runs, and that the follower may read its members";
+        verdict.push(Unknown.because(Kind::NotChecked, "Patroni's members are not known", remedy));
         return None;
     }
-    if !patroni
-        .members
-        .iter()
-        .any(|(name, it)| Some(&**name) != facts.leader && *it != Ok(false))
-    {
-        let reason = AtRisk.because(
-            Kind::NoStandby,
-            "no other member of Patroni could get the address",
-            "bring a replica back: patronictl list",
-        );
-        reasons.push(reason.if_lost(facts.leader));
+    if !has_successor {
+        let what = "no other member of Patroni could get the address";
+        let remedy = "bring a replica back: patronictl list";
+        let reason = AtRisk.because(Kind::NoStandby, what, remedy);
+        verdict.push(reason.if_lost(facts.leader));
         return None;
     }
-    verdict
-        .unchecked
-        .push("the lag and the tags of the replicas: patronictl list shows them".to_owned());
-    verdict
-        .unchecked
-        .push("interface, routes and certificates on the other members: ask there".to_owned());
+    verdict.unchecked.extend([
+        "the lag and the tags of the replicas: patronictl list shows them".to_owned(),
+        "interface, routes and certificates on the other members: ask there".to_owned(),
+    ]);
     Some(patroni.failover)
 }
 
 /// Returns the reason for a host on which no follower answers.
 fn no_follower(is_chosen: bool, has_address: bool) -> Reason {
-    let (state, what) = match (is_chosen, has_address) {
-        (true, false) => (
-            Down,
-            "the address is for this host, but no follower runs here to add it",
-        ),
-        (true, true) => (
-            Unknown,
-            "this host has the address, but no follower answers here",
-        ),
-        (false, _) => (
-            Unknown,
-            "no follower answers on this host, and only a follower knows whether the address is held",
-        ),
+    let what = match (is_chosen, has_address) {
+        (true, false) => "the address is for this host, but no follower runs here to add it",
+        (true, true) => "this host has the address, but no follower answers here",
+        (false, _) => {
+            "no follower answers on this host, and only a follower knows whether the address is held"
+        }
     };
-    state.because(
-        Kind::NoFollower,
-        what,
-        format!("{START}; if it runs, ask with sudo"),
-    )
+    let is_missing = is_chosen && !has_address;
+    let state = if is_missing { Down } else { Unknown };
+    let remedy = format!("{START}; if it runs, ask with sudo");
+    state.because(Kind::NoFollower, what, remedy)
 }
 
 /// Adds the reasons about silent followers, and about this host's follower, whose name is `own`.
@@ -136,25 +100,15 @@ fn add_followers(facts: &Facts<'_>, daemon: &GroupReport, own: &str, reasons: &m
             true => (AtRisk, "which should have the address"),
             false => (AtRisk, "so the address would go there late, or not at all"),
         };
-        reasons.insert(
-            0,
-            state.because(
-                Kind::NoFollower,
-                format!("no follower answers on {member}, {what}"),
-                remedy,
-            ),
-        );
+        let what = format!("no follower answers on {member}, {what}");
+        reasons.insert(0, state.because(Kind::NoFollower, what, remedy));
     }
     if daemon.role != Role::Leader && (is_chosen || !daemon.candidate) {
-        let (state, kind) = if is_chosen {
-            (Down, Kind::NoAddress)
-        } else {
-            (AtRisk, Kind::NoStandby)
+        let (state, kind) = match is_chosen {
+            true => (Down, Kind::NoAddress),
+            false => (AtRisk, Kind::NoStandby),
         };
-        reasons.push(state.because(
-            kind,
-            format!("{own}: {}", daemon.why.as_deref().unwrap_or_default()),
-            "if that lasts, see this follower's log",
-        ));
+        let what = format!("{own}: {}", daemon.why.as_deref().unwrap_or_default());
+        reasons.push(state.because(kind, what, "if that lasts, see this follower's log"));
     }
 }

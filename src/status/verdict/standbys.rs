@@ -36,10 +36,8 @@ pub(super) fn judge(
         .candidates
         .iter()
         .find(|entry| entry.value == leader);
-    let vips = own.map_or_else(
-        || entries.vips.of_list.clone(),
-        |entry| entries.vips.of(&entry.session),
-    );
+    let of_entry = own.map(|entry| entries.vips.of(&entry.session));
+    let vips = of_entry.unwrap_or_else(|| entries.vips.of_list.clone());
     let standbys = entries.candidates.iter().filter(|entry| {
         entry.value != leader
             && is_fit(election, entry)
@@ -53,28 +51,16 @@ pub(super) fn judge(
         .is_some_and(|at| election.at.saturating_sub(at) <= HostReport::OUTDATED);
     let network_of = |host: &str| reports.get(host)?.network.as_ref();
     for Candidate { value: standby, .. } in standbys.clone() {
-        match network_of(standby) {
-            Some(report) => {
-                network::judge((standby, report), (leader, network_of(leader)), verdict)
-            }
+        let is_reporting = reports.contains_key(standby.as_str());
+        if let Some(report) = network_of(standby) {
+            network::judge((standby, report), (leader, network_of(leader)), verdict);
+        } else if is_reporting && !vips.is_empty() {
             // The standby does not manage the VIP itself, so it runs no network checks.
-            None if !vips.is_empty() && reports.contains_key(standby.as_str()) => {
-                verdict
-                    .unchecked
-                    .push(format!("port, firewall and hooks of {standby}"));
-            }
+            let what = format!("port, firewall and hooks of {standby}");
+            verdict.unchecked.push(what);
+        } else if !is_reporting && has_reported(standby) && shares_reports {
             // The standby has just started or was resumed, and its last process did report.
-            None if !reports.contains_key(standby.as_str())
-                && has_reported(standby)
-                && shares_reports =>
-            {
-                network::judge(
-                    (standby, &NetworkReport::pending()),
-                    (leader, None),
-                    verdict,
-                );
-            }
-            None => {}
+            verdict.push(network::awaits_answer(standby));
         }
     }
     weigh_own_silence(facts, leader, reports, verdict);
@@ -82,27 +68,9 @@ pub(super) fn judge(
     add_failing(entries, leader, standby, reports, verdict);
     verdict.notes.extend(warnings(reports));
     let absent = Vec::from_iter(absent(facts, election, leader));
-    match (standby, absent.first()) {
-        (Some(_), _) => verdict.notes.extend(absent),
-        (None, first) => {
-            let why = String::from_iter(absent.iter().map(|reason| format!("; {}", reason.what)));
-            // A file written by `join` cannot be copied: it has the name and the address of its own machine.
-            let second_host = match facts.store.is_private {
-                true => {
-                    "start vip-elector on a second host that has joined, or add one with `init --update --add-host`"
-                }
-                false => "start vip-elector on a second host, with the same file",
-            };
-            let lacking = lacking(facts);
-            let why = why + &String::from_iter(lacking.iter().map(|it| format!("; {}", it.what)));
-            let what = format!("there is no standby to take over from {leader}{why}");
-            verdict.reasons.push(
-                AtRisk
-                    .because(Kind::NoStandby, what, second_host)
-                    .caused_by(first.or(lacking.as_ref()))
-                    .if_lost(leader),
-            );
-        }
+    match standby {
+        Some(_) => verdict.notes.extend(absent),
+        None => verdict.push(no_standby(facts, leader, absent)),
     }
     verdict.reasons.extend(other_addresses(entries));
     add_reports(facts, election, leader, reports, verdict);
@@ -111,6 +79,22 @@ pub(super) fn judge(
     Some(failover_time(
         facts, election, leader, lock_delay, reports, verdict,
     ))
+}
+
+/// Returns the reason for a leader without a standby, with the remedy for the first `absent` host.
+fn no_standby(facts: &Facts<'_>, leader: &str, mut absent: Vec<Reason>) -> Reason {
+    absent.extend(lacking(facts));
+    let why = String::from_iter(absent.iter().map(|reason| format!("; {}", reason.what)));
+    let what = format!("there is no standby to take over from {leader}{why}");
+    // A file written by `join` cannot be copied: it has the name and the address of its own machine.
+    let remedy = match facts.store.is_private {
+        true => {
+            "start vip-elector on a second host that has joined, or add one with `init --update --add-host`"
+        }
+        false => "start vip-elector on a second host, with the same file",
+    };
+    let reason = AtRisk.because(Kind::NoStandby, what, remedy);
+    reason.caused_by(absent.first()).if_lost(leader)
 }
 
 /// Returns the longest time that a failover takes, and notes which timers it assumes.
@@ -138,10 +122,8 @@ fn failover_time(
     if store.has_known_timers {
         return store.election + wait + TAKING;
     }
-    let is_beside_raft_leader = match reports
-        .get(leader)
-        .filter(|report| report.leads && report.server.is_some())
-    {
+    let report = reports.get(leader);
+    let is_beside_raft_leader = match report.filter(|own| own.leads && own.server.is_some()) {
         Some(report) => report.beside_raft_leader,
         None => facts.server_on(leader, reports).is_some(),
     };
@@ -169,16 +151,15 @@ fn weigh_own_silence(
         return;
     };
     let port = |report: &NetworkReport| report.service_port.filter(|_| !report.is_health_port);
-    let others = reports
-        .iter()
-        .filter(|(host, _)| **host != leader && facts.own != Some(**host));
-    let mut others = others.filter_map(|(_, report)| report.network.as_ref());
-    if others.any(|other| other.answered_by == Answerer::Host && port(other) == port(own)) {
-        let silences = verdict
-            .reasons
-            .iter_mut()
-            .filter(|reason| reason.is(Kind::NoAddress));
-        silences.for_each(|reason| reason.state = reason.state.min(AtRisk));
+    let is_answered = |(host, report): (&&str, &HostReport)| {
+        let is_other = *host != leader && facts.own != Some(host);
+        let other = report.network.as_ref().filter(|_| is_other);
+        other.is_some_and(|other| other.answered_by == Answerer::Host && port(other) == port(own))
+    };
+    for reason in &mut verdict.reasons {
+        if reason.is(Kind::NoAddress) && reports.iter().any(is_answered) {
+            reason.state = reason.state.min(AtRisk);
+        }
     }
 }
 
@@ -190,37 +171,25 @@ fn add_failing(
     reports: &Reports<'_>,
     verdict: &mut Verdict,
 ) {
-    let demoted = entries
-        .candidates
-        .iter()
-        .filter(|entry| is_demoted(entry.priority));
+    let candidates = entries.candidates.iter();
+    let demoted = candidates.filter(|entry| is_demoted(entry.priority));
+    let mut hosts = BTreeSet::from_iter(demoted.map(|entry| entry.value.as_str()));
     // A leader may have no entry.
-    let says_so = reports
-        .get(leader)
-        .is_some_and(|report| report.failing.is_some());
-    for host in std::collections::BTreeSet::from_iter(
-        demoted
-            .map(|entry| entry.value.as_str())
-            .chain(says_so.then_some(leader)),
-    ) {
+    if reports.get(leader).is_some_and(|own| own.failing.is_some()) {
+        hosts.insert(leader);
+    }
+    for host in hosts {
         let why = HostReport::why_failing(reports.get(host));
-        let reason = |state: State, what| {
-            state.because(
-                Kind::CheckFails,
-                format!("{host} {what}: {why}"),
-                format!("mend that on {host}"),
-            )
+        let reason = |state: State, role| {
+            let what = format!("{host} {role}is not healthy: {why}");
+            state.because(Kind::CheckFails, what, format!("mend that on {host}"))
         };
         if host == leader {
-            verdict
-                .reasons
-                .insert(0, reason(AtRisk, "leads, and is not healthy"));
+            verdict.reasons.insert(0, reason(AtRisk, "leads, and "));
         } else if best.is_some_and(|best| is_demoted(best.priority)) {
-            verdict
-                .reasons
-                .push(reason(AtRisk, "would take over, and is not healthy").if_lost(leader));
+            verdict.push(reason(AtRisk, "would take over, and ").if_lost(leader));
         } else {
-            verdict.notes.push(reason(Ready, "is not healthy"));
+            verdict.push(reason(Ready, ""));
         }
     }
 }
@@ -245,81 +214,57 @@ pub(super) fn absent(
     election: Election<'_>,
     leader: &str,
 ) -> impl Iterator<Item = Reason> {
-    let GroupRead {
-        known,
-        members,
-        drained,
-        ..
-    } = election.entries;
-    let all = known
-        .iter()
-        .map(|host| &host.value)
-        .chain(members.iter().map(|member| &member.value));
-    let mut hosts = BTreeSet::from_iter(all.chain(drained).chain(election.unfit.keys()));
-    hosts.retain(|host| {
-        *host != leader
-            && !election
-                .live()
-                .any(|entry| entry.value == **host && is_fit(election, entry))
-    });
-    let mut hosts = Vec::from_iter(hosts);
-    hosts.sort_by_key(|host| !drained.contains(host));
-    hosts.into_iter().map(move |host| {
-        let word = shell_word(host);
-        let server = facts.server_on(host, &Reports::new());
-        let or_retire = |when| match facts.may_retire(host) {
-            true => format!("; if it {when}: vip-elector retire {word}"),
-            false => String::new(),
-        };
-        let (what, remedy) = match election.unfit.get(host) {
-            why if drained.contains(host)
-                || why.is_some_and(|why| why.has(Reported::Drained)) =>
-            {
-                return Ready.because(
-                    Kind::NoStandby,
-                    format!("{host} is drained"),
-                    format!("to end that: vip-elector resume {word}"),
-                );
-            }
-            Some(why) => (
-                format!("cannot lead: {}", why.text),
-                format!("mend that on {host}"),
-            ),
-            None if members.iter().any(|member| member.value == *host) => (
-                "cannot lead".to_owned(),
-                "vip-elector status says why".to_owned(),
-            ),
-            None if facts.own == Some(host) => (
-                "is missing".to_owned(),
-                "start vip-elector on this host, or see its log".to_owned(),
-            ),
-            None if facts.hides_illness => (
-                "fails its check, or is missing".to_owned(),
-                format!(
-                    "see vip-elector status on {host}; from here, {}",
-                    facts.how_to_see_illness()
-                ),
-            ),
-            None if server.is_some_and(|server| server.is_up == Some(true)) => (
-                "is missing".to_owned(),
-                format!(
-                    "{host} is on, so start vip-elector there; if it runs, see vip-elector status there{}",
-                    or_retire("is not to return")
-                ),
-            ),
-            None => (
-                "is missing".to_owned(),
-                format!(
-                    "switch on {host}, or start vip-elector there{}",
-                    or_retire("is gone for good")
-                ),
-            ),
-        };
-        postpone(
-            Ready.because(Kind::NoStandby, format!("{host} {what}"), remedy),
-            facts.daemon,
-        )
-    })
+    let entries = election.entries;
+    let known = entries.known.iter().map(|host| &host.value);
+    let members = entries.members.iter().map(|member| &member.value);
+    let all = known.chain(members).chain(&entries.drained);
+    let mut hosts = BTreeSet::from_iter(all.chain(election.unfit.keys()));
+    for entry in election.live().filter(|entry| is_fit(election, entry)) {
+        hosts.remove(&entry.value);
+    }
+    let mut hosts = Vec::from_iter(hosts.into_iter().filter(|host| *host != leader));
+    hosts.sort_by_key(|host| !entries.drained.contains(host));
+    hosts
+        .into_iter()
+        .map(move |host| why_absent(facts, election, host))
+}
+
+/// Returns why a host could not lead, as a note.
+fn why_absent(facts: &Facts<'_>, election: Election<'_>, host: &String) -> Reason {
+    let (entries, word, why) = (election.entries, shell_word(host), election.unfit.get(host));
+    let note =
+        |what: &str, remedy: &str| Ready.because(Kind::NoStandby, format!("{host} {what}"), remedy);
+    if entries.drained.contains(host) || why.is_some_and(|why| why.has(Reported::Drained)) {
+        let remedy = format!("to end that: vip-elector resume {word}");
+        return note("is drained", &remedy);
+    }
+    let or_retire = |when| match facts.may_retire(host) {
+        true => format!("; if it {when}: vip-elector retire {word}"),
+        false => String::new(),
+    };
+    let server = facts.server_on(host, &Reports::new());
+    let reason = if let Some(why) = why {
+        let what = format!("cannot lead: {}", why.text);
+        note(&what, &format!("mend that on {host}"))
+    } else if entries.members.iter().any(|member| member.value == *host) {
+        note("cannot lead", "vip-elector status says why")
+    } else if facts.own == Some(host) {
+        let remedy = "start vip-elector on this host, or see its log";
+        note("is missing", remedy)
+    } else if facts.hides_illness {
+        let how = facts.how_to_see_illness();
+        let remedy = format!("see vip-elector status on {host}; from here, {how}");
+        note("fails its check, or is missing", &remedy)
+    } else if server.is_some_and(|server| server.is_up == Some(true)) {
+        let start = "start vip-elector there; if it runs, see vip-elector status there";
+        let retire = or_retire("is not to return");
+        note("is missing", &format!("{host} is on, so {start}{retire}"))
+    } else {
+        let retire = or_retire("is gone for good");
+        let remedy = format!("switch on {host}, or start vip-elector there{retire}");
+        note("is missing", &remedy)
+    };
+    postpone(reason, facts.daemon)
 }
 
 /// Adds what the daemons of the other hosts say. One standby with a fault is a risk: it may be the one that takes over.
@@ -331,12 +276,8 @@ fn add_reports(
     verdict: &mut Verdict,
 ) {
     let mut unreported = Vec::new();
-    for host in BTreeSet::from_iter(
-        election
-            .live()
-            .map(|entry| entry.value.as_str())
-            .chain([leader]),
-    ) {
+    let live = election.live().map(|entry| entry.value.as_str());
+    for host in BTreeSet::from_iter(live.chain([leader])) {
         match reports.get(host) {
             Some(_) if facts.daemon.is_some_and(|daemon| daemon.value == host) => {}
             Some(HostReport { at: Some(at), .. })
@@ -345,11 +286,8 @@ fn add_reports(
                 let what = format!(
                     "{host} has written nothing to the store for minutes, and may be locked out"
                 );
-                verdict.reasons.push(Unknown.because(
-                    Kind::NotChecked,
-                    what,
-                    "see vip-elector status there, and compare the clocks",
-                ));
+                let remedy = "see vip-elector status there, and compare the clocks";
+                verdict.push(Unknown.because(Kind::NotChecked, what, remedy));
             }
             // What a host has said in its last role is out of date.
             Some(report) if report.leads == (host == leader) => {
@@ -383,60 +321,37 @@ fn judge_vouching(
         election.live().partition(|entry| entry.contact.is_some());
     for host in deaf {
         let what = format!("{} has no port for heartbeats", host.value);
-        verdict.reasons.push(AtRisk.because(
-            Kind::ClosedPort,
-            what,
-            "free the port there (ss -ulnp shows who has it), or set peer-listen",
-        ));
+        let remedy = "free the port there (ss -ulnp shows who has it), or set peer-listen";
+        verdict.push(AtRisk.because(Kind::ClosedPort, what, remedy));
     }
-    if election.lock.list().is_none()
-        && !verdict
-            .reasons
-            .iter()
-            .any(|reason| reason.is(Kind::ClosedPort))
-    {
+    if election.lock.list().is_none() && !verdict.has(Kind::ClosedPort) {
         let what = format!(
             "no other host vouches for {leader}: it gives the address up when {store} falls silent"
         );
-        verdict.reasons.push(AtRisk.because(
-            Kind::ClosedPort,
-            what,
-            format!("vip-elector status on {leader} says whom it does not hear"),
-        ));
+        let remedy = format!("vip-elector status on {leader} says whom it does not hear");
+        verdict.push(AtRisk.because(Kind::ClosedPort, what, remedy));
     }
-    // The only other host stays a voter even while it runs the raft leader, and its server may become raft leader at any time.
-    if let [only] = Vec::from_iter(
-        others
-            .iter()
-            .map(|entry| &entry.value)
-            .filter(|host| *host != leader),
-    )[..]
+    // The only other host stays a voter even while it runs the raft leader, and its server may
+    // become raft leader at any time.
+    let voters = others.iter().map(|entry| entry.value.as_str());
+    if let [only] = Vec::from_iter(voters.filter(|host| *host != leader))[..]
         && facts.server_on(only, reports).is_some()
     {
         let what = format!(
             "if {only} is lost while it runs {store}'s raft leader, nobody vouches for {leader}, which drops the address and its connections"
         );
         let remedy = "run vip-elector on a third machine, as a standby or with `witness: true`";
-        verdict.reasons.push(
-            AtRisk
-                .because(Kind::NoWitness, what, remedy)
-                .caused_by(
-                    absent(facts, election, leader)
-                        .last()
-                        .or_else(|| lacking(facts))
-                        .as_ref(),
-                )
-                .if_lost(only.as_str()),
-        );
+        let cause = absent(facts, election, leader).last();
+        let cause = cause.or_else(|| lacking(facts));
+        let reason = AtRisk.because(Kind::NoWitness, what, remedy);
+        verdict.push(reason.caused_by(cause.as_ref()).if_lost(only));
     }
 }
 
 /// Returns which hosts have other virtual IPs than the first one, if any have.
 fn other_addresses(entries: &GroupRead) -> Option<Reason> {
-    let mut hosts = entries
-        .candidates
-        .iter()
-        .filter(|one| one.addresses.is_some());
+    let candidates = entries.candidates.iter();
+    let mut hosts = candidates.filter(|host| host.addresses.is_some());
     let first = hosts.next()?;
     let others = hosts.filter(|one| one.addresses != first.addresses);
     let name = |host: &Candidate| match &*entries.vips.of(&host.session) {
@@ -444,11 +359,7 @@ fn other_addresses(entries: &GroupRead) -> Option<Reason> {
         vips => format!("{} ({})", host.value, list(vips)),
     };
     let others = Vec::from_iter(others.map(name)).join(", ");
-    (!others.is_empty()).then(|| {
-        let what = format!(
-            "{} and {others} have different virtual IPs for this key",
-            name(first)
-        );
-        AtRisk.because(Kind::OtherAddress, what, IF_MISMATCHED)
-    })
+    let first = name(first);
+    let what = format!("{first} and {others} have different virtual IPs for this key");
+    (!others.is_empty()).then(|| AtRisk.because(Kind::OtherAddress, what, IF_MISMATCHED))
 }

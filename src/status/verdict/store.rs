@@ -7,7 +7,7 @@ use super::kind::Kind;
 use super::patience::postpone;
 use super::servers::{Running, ServerFaults, switch_on};
 use super::value::State::{AtRisk, Down, Ready, Unknown};
-use super::value::Verdict;
+use super::value::{Reason, Verdict};
 use crate::status::Role;
 use crate::wording::Wording;
 
@@ -23,10 +23,8 @@ pub(crate) fn keep_running(store: &Wording) -> String {
 /// Judges a group that the store does not show. Only a daemon can know then that the address is held.
 pub(super) fn judge_silent(facts: &Facts<'_>, why: &str, verdict: &mut Verdict) {
     let store = facts.store.title;
-    let is_held = sees_address(facts);
-    let is_starting = facts
-        .daemon
-        .is_some_and(|daemon| daemon.role == Role::Joining);
+    let is_held = facts.leads_here() || facts.vip_answers();
+    let is_starting = facts.daemon.is_some_and(|own| own.role == Role::Joining);
     let remedy = match facts.store.is_private {
         true if is_starting => {
             switch_on(facts.store, "another machine") + "; in a new site, join the others"
@@ -37,36 +35,23 @@ pub(super) fn judge_silent(facts: &Facts<'_>, why: &str, verdict: &mut Verdict) 
     let silence = facts.daemon.and_then(|daemon| daemon.unanswered.as_ref());
     if let Some(silence) = silence.filter(|_| !is_held) {
         let (cause, remedy) = cause_of_silence(facts).unwrap_or((why.to_owned(), remedy));
-        let what = format!(
-            "{} does not answer, and no host can take over: {cause}",
-            silence.address
-        );
+        let vip = silence.address;
+        let what = format!("{vip} does not answer, and no host can take over: {cause}");
+        let reason = Down.because(Kind::Stranded, what, remedy);
         verdict.hide_symptoms(Kind::Stranded);
-        return verdict.reasons.insert(
-            0,
-            postpone(Down.because(Kind::Stranded, what, remedy), facts.daemon),
-        );
+        return verdict.reasons.insert(0, postpone(reason, facts.daemon));
     }
     if !is_held {
         let what = format!("it is not known whether a host has the address: {why}");
         verdict.doubt(Kind::StoreSilent, &what, &remedy);
-    } else if !verdict
-        .reasons
-        .iter()
-        .any(|reason| reason.is_any(&[Kind::StoreSilent, Kind::StoreTrouble]))
-    {
-        let reason = AtRisk.because(
-            Kind::StoreSilent,
-            format!("no host can take over without {store}: {why}"),
-            keep_running(facts.store),
-        );
+    } else if !verdict.has(Kind::StoreSilent) && !verdict.has(Kind::StoreTrouble) {
+        let what = format!("no host can take over without {store}: {why}");
+        let reason = AtRisk.because(Kind::StoreSilent, what, keep_running(facts.store));
         verdict.reasons.insert(0, reason.if_lost(facts.leader));
     }
+    let is_silence = |reason: &Reason| reason.is(Kind::StoreSilent);
     if let Some((cause, remedy)) = cause_of_silence(facts)
-        && let Some(place) = verdict
-            .reasons
-            .iter()
-            .position(|reason| reason.is(Kind::StoreSilent))
+        && let Some(place) = verdict.reasons.iter().position(is_silence)
     {
         let mut reason = verdict.reasons.remove(place);
         (reason.what, reason.remedy) = (format!("{cause}; {}", reason.what), remedy);
@@ -75,30 +60,19 @@ pub(super) fn judge_silent(facts: &Facts<'_>, why: &str, verdict: &mut Verdict) 
     }
 }
 
-/// Returns whether this host knows without the store that the address is served.
-fn sees_address(facts: &Facts<'_>) -> bool {
-    facts
-        .daemon
-        .is_some_and(|daemon| daemon.role == Role::Leader)
-        || facts
-            .own_report()
-            .is_some_and(|report| report.address_answers)
-}
-
 /// Returns whether the store names a leader that may well lack the address. A store that is too slow for leases and reports still
 /// answers a read with a long timeout.
 pub(super) fn shows_only_lock(facts: &Facts<'_>, reports: &Reports<'_>) -> bool {
-    let health = facts.servers.and_then(|health| health.as_ref().ok());
-    let cannot_commit = health.is_some_and(|health| {
+    let cannot_commit = facts.store_health().is_some_and(|health| {
         !ServerFaults::of(health, None).leave_quorum(&health.servers, &[], true)
     });
-    let mut own = facts
-        .own_report()
-        .into_iter()
-        .flat_map(|report| &report.reasons);
-    let is_late = own.any(|reason| reason.is(Kind::StoreSilent));
+    let is_late = facts
+        .own_reasons()
+        .iter()
+        .any(|own| own.is(Kind::StoreSilent));
     let leader = facts.leader.and_then(|leader| reports.get(leader));
-    (cannot_commit || is_late || leader.is_some_and(|report| !report.leads)) && !sees_address(facts)
+    let is_served = facts.leads_here() || facts.vip_answers();
+    (cannot_commit || is_late || leader.is_some_and(|report| !report.leads)) && !is_served
 }
 
 /// Returns why the store is silent and what to do, if that is known of its servers.
@@ -118,19 +92,17 @@ pub(super) fn cause_of_silence(facts: &Facts<'_>) -> Option<(String, String)> {
     if silent == faults.voters.div_ceil(2) {
         remedy = running.revive(store, &faults.silent, " or ");
     }
-    Some((
-        format!("{} {fault}", store.title),
-        format!("{remedy}; do not stop any vip-elector meanwhile"),
-    ))
+    remedy += "; do not stop any vip-elector meanwhile";
+    Some((format!("{} {fault}", store.title), remedy))
 }
 
 fn faults(facts: &Facts<'_>) -> Option<ServerFaults> {
     let daemon = facts
         .own_report()
-        .and_then(|report| report.server_faults.as_ref());
-    match facts.servers {
-        Some(Ok(health)) => Some(ServerFaults::of(health, daemon)),
-        Some(Err(_)) | None => daemon.cloned(),
+        .and_then(|own| own.server_faults.as_ref());
+    match facts.store_health() {
+        Some(health) => Some(ServerFaults::of(health, daemon)),
+        None => daemon.cloned(),
     }
 }
 
@@ -150,30 +122,25 @@ pub(super) fn judge(facts: &Facts<'_>, reports: &Reports<'_>, verdict: &mut Verd
     let has_quorum = judge_quorum(facts, health, &faults, reports, verdict);
     let alarm = health.servers.alarms.iter().flatten().next();
     if let Some(alarm) = alarm {
-        let reason = AtRisk.because(
-            Kind::StoreFull,
-            format!("{title} takes no writes ({alarm}): no other host can take over"),
-            format!(
-                "do not stop or restart any vip-elector; {}",
-                store.make_room
-            ),
+        let what = format!("{title} takes no writes ({alarm}): no other host can take over");
+        let remedy = format!(
+            "do not stop or restart any vip-elector; {}",
+            store.make_room
         );
+        let reason = AtRisk.because(Kind::StoreFull, what, remedy);
         verdict.reasons.insert(0, reason.if_lost(facts.leader));
     }
+    let unchecked = &mut verdict.unchecked;
     if let Err(why) = &health.servers.alarms {
-        verdict
-            .unchecked
-            .push(format!("whether {title} is full: {why}"));
+        unchecked.push(format!("whether {title} is full: {why}"));
     }
-    let unchecked = match (&health.disks_unchecked, &faults.links_unchecked) {
+    let parts = match (&health.disks_unchecked, &faults.links_unchecked) {
         (Some(why), Some(_)) => Some(("disks and links", why)),
         (Some(why), None) => Some(("disks", why)),
         (None, Some(why)) => Some(("links", why)),
         (None, None) => None,
     };
-    verdict
-        .unchecked
-        .extend(unchecked.map(|(what, why)| format!("the {what} of {title}'s servers: {why}")));
+    unchecked.extend(parts.map(|(what, why)| format!("the {what} of {title}'s servers: {why}")));
     has_quorum && alarm.is_none()
 }
 
@@ -188,66 +155,42 @@ fn judge_quorum(
     let (title, all) = (facts.store.title, &health.servers.voters);
     let can_spare =
         |server: &Server, if_unseen| faults.leave_quorum(&health.servers, &[server], if_unseen);
-    let fault = faults.explain(
-        facts.store,
-        health.raft_leader.as_ref(),
-        &facts.running(reports),
-    );
-    let needed = Vec::from_iter(
-        all.iter()
-            .filter(|server| server.is_up != Some(false) && !can_spare(server, true)),
-    );
-    let Some(first) = needed
-        .first()
-        .copied()
-        .or(all.first().filter(|server| !can_spare(server, true)))
-    else {
-        verdict.notes.extend(fault.map(|(fault, remedy)| {
-            postpone(
-                Ready.because(Kind::StoreQuorum, format!("{title} {fault}"), remedy),
-                facts.daemon,
-            )
-        }));
-        let unseen = format!(
-            "{title} does not show the state of {}",
-            names(all.iter().filter(|server| server.is_up.is_none()))
-        );
+    let running = facts.running(reports);
+    let fault = faults.explain(facts.store, health.raft_leader.as_ref(), &running);
+    let is_needed = |server: &&Server| server.is_up != Some(false) && !can_spare(server, true);
+    let without_quorum = all.first().filter(|server| !can_spare(server, true));
+    let Some(first) = all.iter().find(is_needed).or(without_quorum) else {
+        if let Some((fault, remedy)) = fault {
+            let note = Ready.because(Kind::StoreQuorum, format!("{title} {fault}"), remedy);
+            verdict.notes.push(postpone(note, facts.daemon));
+        }
+        let hidden = all.iter().filter(|server| server.is_up.is_none());
+        let hidden = Vec::from_iter(hidden.map(|server| server.name.as_str())).join(", ");
+        let why = format!("{title} does not show the state of {hidden}");
         return all.iter().all(|server| can_spare(server, false))
-            || not_checked(facts, &unseen, verdict);
+            || not_checked(facts, &why, verdict);
     };
-    let leader = facts.leader.filter(|leader| {
-        facts
-            .server_on(leader, reports)
-            .is_some_and(|server| needed.contains(&server))
-    });
+    let runs_needed = |host: &&str| facts.server_on(host, reports).filter(is_needed).is_some();
+    let leader = facts.leader.filter(runs_needed);
     let machine = leader.unwrap_or(&first.name);
     let spread = "run three or five servers, each on a machine of its own";
-    let (why, remedy) = match (&fault, all.len()) {
-        (Some((fault, remedy)), count @ 2..) => (
-            format!("{title} has {count} servers, and {fault}"),
-            remedy.as_str(),
-        ),
-        (_, 1) => (format!("{title} has only one server"), spread),
-        (_, 2) => (format!("{title} has only two servers"), spread),
-        (_, _) => (
-            format!("several servers of {title} share a machine"),
-            spread,
-        ),
+    let why = match (&fault, all.len()) {
+        (Some((fault, _)), count @ 2..) => format!("{title} has {count} servers, and {fault}"),
+        (_, 1) => format!("{title} has only one server"),
+        (_, 2) => format!("{title} has only two servers"),
+        (_, _) => format!("several servers of {title} share a machine"),
     };
+    let repair = fault.as_ref().filter(|_| all.len() > 1);
+    let remedy = repair.map_or(spread, |(_, remedy)| remedy);
     let what = format!("{why}: if {machine} is lost, it has no quorum, and no host can take over");
-    // A machine that is off is also why a standby or its heartbeats are missing.
-    let place = if faults.silent.is_empty() {
-        verdict.reasons.len()
-    } else {
-        0
-    };
-    let reason = AtRisk
-        .because(Kind::StoreQuorum, what, remedy)
-        .if_lost(machine);
+    let reason = AtRisk.because(Kind::StoreQuorum, what, remedy);
     // Postpone the advice only for a fault: waiting does not help if there are too few servers.
-    verdict
-        .reasons
-        .insert(place, postpone(reason, fault.and(facts.daemon)));
+    let reason = postpone(reason.if_lost(machine), fault.and(facts.daemon));
+    // A machine that is off is also why a standby or its heartbeats are missing.
+    match faults.silent.is_empty() {
+        true => verdict.reasons.push(reason),
+        false => verdict.reasons.insert(0, reason),
+    }
     all.len() == 1 && leader.is_none()
 }
 
@@ -260,7 +203,7 @@ fn not_checked(facts: &Facts<'_>, why: &str, verdict: &mut Verdict) -> bool {
         verdict.unchecked.push(what);
         return true;
     }
-    let health = facts.servers.and_then(|health| health.as_ref().ok());
+    let health = facts.store_health();
     let voters = health.map_or(&[][..], |health| &health.servers.voters);
     let hidden = voters
         .iter()
@@ -276,8 +219,4 @@ fn not_checked(facts: &Facts<'_>, why: &str, verdict: &mut Verdict) -> bool {
     let daemon = facts.daemon.filter(|_| may_pass);
     verdict.reasons.push(postpone(reason, daemon));
     false
-}
-
-fn names<'a>(servers: impl Iterator<Item = &'a Server>) -> String {
-    Vec::from_iter(servers.map(|server| server.name.as_str())).join(", ")
 }

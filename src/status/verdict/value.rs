@@ -138,23 +138,18 @@ impl Reason {
         kinds.iter().any(|kind| self.is(*kind))
     }
 
-    pub(crate) fn if_lost<'a>(self, machine: impl Into<Option<&'a str>>) -> Self {
-        Self {
-            machine: machine.into().map(line),
-            ..self
-        }
+    /// Names the machine whose loss would not be survived.
+    pub(crate) fn if_lost<'a>(mut self, machine: impl Into<Option<&'a str>>) -> Self {
+        self.machine = machine.into().map(line);
+        self
     }
 
     /// Takes the remedy of its cause, if that is known.
-    pub(super) fn caused_by(self, cause: Option<&Self>) -> Self {
-        let Self {
-            remedy, postponed, ..
-        } = cause.unwrap_or(&self).clone();
-        Self {
-            remedy,
-            postponed,
-            ..self
+    pub(super) fn caused_by(mut self, cause: Option<&Self>) -> Self {
+        if let Some(cause) = cause {
+            (self.remedy, self.postponed) = (cause.remedy.clone(), cause.postponed.clone());
         }
+        self
     }
 
     /// Returns the reason with each text cut to one line of bounded length, because another host may have written it.
@@ -200,7 +195,28 @@ impl Verdict {
         }
     }
 
-    /// Adds why it is not known whether the address is held.
+    /// Adds a reason, or a note if its state is `Ready`.
+    pub(super) fn push(&mut self, reason: Reason) {
+        match reason.state == State::Ready {
+            true => self.notes.push(reason),
+            false => self.reasons.push(reason),
+        }
+    }
+
+    pub(super) fn reasons_and_notes(&self) -> impl Iterator<Item = &Reason> {
+        self.reasons.iter().chain(&self.notes)
+    }
+
+    /// Returns the first reason of this kind, or of a finer one.
+    pub(super) fn find(&self, kind: Kind) -> Option<&Reason> {
+        self.reasons.iter().find(|reason| reason.is(kind))
+    }
+
+    pub(super) fn has(&self, kind: Kind) -> bool {
+        self.find(kind).is_some()
+    }
+
+    /// Adds why it is not known whether the VIP is served.
     pub(super) fn doubt(&mut self, kind: Kind, what: &str, remedy: &str) {
         self.drop_risks();
         self.reasons.retain(|reason| !reason.is(kind));
@@ -214,13 +230,13 @@ impl Verdict {
             .retain(|reason| !reason.is_any(cause.rules().hides));
     }
 
-    /// Turns each `AtRisk` into `Unknown`, because `AtRisk` would imply that the address is served.
+    /// Turns each `AtRisk` into `Unknown`, because `AtRisk` would imply that the VIP is served.
     pub(super) fn drop_risks(&mut self) {
-        let risks = self
-            .reasons
-            .iter_mut()
-            .filter(|reason| reason.state == State::AtRisk);
-        risks.for_each(|reason| reason.state = State::Unknown);
+        for reason in &mut self.reasons {
+            if reason.state == State::AtRisk {
+                reason.state = State::Unknown;
+            }
+        }
     }
 
     /// Derives the state from the reasons. `takeover` is how long a takeover takes; `None` if it would fail, which rules out `Ready`.
@@ -236,28 +252,21 @@ impl Verdict {
             self.drop_risks();
         }
         // The advice to go on with a change of addresses is right only once the new one is known to be free.
-        if self.reasons.iter().any(|it| it.is(Kind::NewAddress)) {
+        if self.has(Kind::NewAddress) {
             self.hide_symptoms(Kind::NewAddress);
         }
         let mut reasons = distinct(self.reasons.iter().map(Reason::bounded));
         // A file that is out of date is why hosts differ, or have no standby.
-        reasons.sort_by_key(|reason| {
-            (
-                Reverse(reason.state),
-                !reason.is(Kind::Removed),
-                reason.is(Kind::NoWitness),
-            )
-        });
-        let state = reasons
-            .first()
-            .map(|reason| reason.state)
+        reasons.sort_by_key(|reason| (!reason.is(Kind::Removed), reason.is(Kind::NoWitness)));
+        reasons.sort_by_key(|reason| Reverse(reason.state));
+        let worst = reasons.first().map(|reason| reason.state);
+        let state = worst
             .or(takeover.and(Some(State::Ready)))
             .unwrap_or_default();
+        let within = takeover.filter(|_| state == State::Ready);
         Self {
             state,
-            within_ms: takeover
-                .filter(|_| state == State::Ready)
-                .and_then(|time| time.as_millis().try_into().ok()),
+            within_ms: within.and_then(|time| time.as_millis().try_into().ok()),
             reasons,
             notes: distinct(self.notes.iter().map(Reason::bounded)),
             unchecked: distinct(self.unchecked.iter().map(|what| line(what))),
@@ -267,10 +276,8 @@ impl Verdict {
 
     /// Returns the worst reason, or else what is promised.
     pub(crate) fn summary(&self) -> String {
-        match (
-            self.reasons.first(),
-            self.within_ms.map(|millis| millis.div_ceil(100)),
-        ) {
+        let tenths = self.within_ms.map(|millis| millis.div_ceil(100));
+        match (self.reasons.first(), tenths) {
             (Some(reason), _) => reason.what.clone(),
             (None, Some(tenths)) => format!(
                 "if any one machine is lost, the address is served within {}.{} s",
@@ -284,57 +291,39 @@ impl Verdict {
 
 /// Returns the line and the exit status of a monitoring plugin for these groups.
 pub(crate) fn check_line(all: &[(String, Verdict)]) -> (String, u8) {
-    let Some((group, worst)) = all
-        .iter()
-        .rev()
-        .max_by_key(|(_, verdict)| (verdict.state, verdict.within_ms))
-    else {
-        return (
-            "UNKNOWN: there is no group".to_owned(),
-            State::Unknown.number(),
-        );
+    let severity = |(_, verdict): &&(String, Verdict)| (verdict.state, verdict.within_ms);
+    let Some((group, worst)) = all.iter().rev().max_by_key(severity) else {
+        let line = "UNKNOWN: there is no group".to_owned();
+        return (line, State::Unknown.number());
     };
-    let subject = match (
-        all.iter()
-            .filter(|(_, verdict)| verdict.state == worst.state)
-            .count(),
-        all.len(),
-    ) {
-        (_, _) if group.is_empty() => String::new(),
-        (_, 1) => format!("{group}: "),
-        (_, all) if worst.state == State::Ready => format!("{all} groups: "),
-        (some, all) => format!("{some} of {all} groups: {group}: "),
+    let alike = all.iter().filter(|(_, other)| other.state == worst.state);
+    let subject = match all.len() {
+        _ if group.is_empty() => String::new(),
+        1 => format!("{group}: "),
+        total if worst.state == State::Ready => format!("{total} groups: "),
+        total => format!("{} of {total} groups: {group}: ", alike.count()),
     };
+    let (summary, unchecked) = (worst.summary(), worst.unchecked.join("; "));
     let mut what = match &worst.reasons[..] {
-        [] if worst.unchecked.is_empty() => worst.summary(),
-        [] => format!(
-            "{} (not checked: {})",
-            worst.summary(),
-            worst.unchecked.join("; ")
-        ),
+        [] if unchecked.is_empty() => summary,
+        [] => format!("{summary} (not checked: {unchecked})"),
         [only] => only.to_string(),
         [first, more @ ..] => format!("{first} (and {} more: vip-elector status)", more.len()),
     };
     // The advice for the worst group may be to switch a host on, which must wait until no address is served by hand.
-    let others = all.iter().filter(|(other, _)| other != group);
-    let mut reasons = others.flat_map(|(_, verdict)| &verdict.reasons);
-    if let Some(by_hand) = reasons.find(|reason| reason.is(Kind::ByHand)) {
+    let mut others = all.iter().filter(|(other, _)| other != group);
+    if let Some(by_hand) = others.find_map(|(_, verdict)| verdict.find(Kind::ByHand)) {
         what += &format!("; also, {by_hand}");
     }
-    let mut notes = all
-        .iter()
-        .flat_map(|(group, verdict)| verdict.notes.iter().map(move |note| (group, note)));
-    if worst.state == State::Ready
-        && let Some((group, note)) = notes
-            .find(|(_, note)| note.is_any(&[Kind::LacksCheck, Kind::CheckWarns, Kind::UnreadFile]))
-    {
-        let group = if all.len() > 1 {
-            &format!(" on {group}")
-        } else {
-            ""
-        };
-        what += &format!("; note{group}: {}", note.what);
-    }
+    let shown = [Kind::LacksCheck, Kind::CheckWarns, Kind::UnreadFile];
+    let note = all.iter().find_map(|(group, verdict)| {
+        let note = &verdict.notes.iter().find(|note| note.is_any(&shown))?.what;
+        Some(match all.len() {
+            1 => format!("; note: {note}"),
+            _ => format!("; note on {group}: {note}"),
+        })
+    });
+    what.extend(note.filter(|_| worst.state == State::Ready));
     // What follows a bar would be taken for performance data.
     let text = format!("{}: {subject}{what}", worst.state.name().to_uppercase()).replace('|', "/");
     (printable(&text), worst.state.number())
@@ -350,8 +339,6 @@ fn distinct<T: PartialEq>(all: impl Iterator<Item = T>) -> Vec<T> {
 }
 
 pub(crate) fn line(text: &str) -> String {
-    cut(
-        &printable(&Vec::from_iter(text.split_whitespace()).join(" ")),
-        MAX_SENTENCE,
-    )
+    let words = Vec::from_iter(text.split_whitespace());
+    cut(&printable(&words.join(" ")), MAX_SENTENCE)
 }
