@@ -82,8 +82,8 @@ pub(super) async fn of_store(
         let faults = memory.compare(&mut health);
         board.update_checks(|checks| {
             checks.at = time_of_day();
+            checks.links = memory.confirm(tried, &checks.links);
             if let Ok(health) = &health {
-                checks.links = memory.confirm(tried, &checks.links);
                 checks.own_server = own_server;
                 checks.unlisted = unlisted(&reach, health);
                 found.reasons.extend(only_endpoint(&reach, health));

@@ -115,7 +115,7 @@ fn of_lock(facts: &Facts<'_>, election: Election<'_>) -> Reason {
             let remedy = facts.store.aim(&found.message, &facts.endpoints);
             return down("nobody leads: the trigger key cannot be used", &remedy);
         }
-        LockState::Released { .. } => "the last leader has given the lock up",
+        LockState::Released { .. } => "the lock is free",
         LockState::Abandoned { list: Some(_), .. } => {
             // A voter that waits for the lock-delay has stopped vouching.
             if daemon.is_some_and(|daemon| daemon.lock_delay_left_ms.is_some()) {
