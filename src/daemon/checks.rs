@@ -14,6 +14,7 @@ use vip_base::clock::tick;
 use vip_core::election::call::{Failure, FailureKind};
 use vip_store::access::Endpoint;
 use vip_store::admin::Admin;
+use vip_store::consul::rule::Rule;
 use vip_store::servers::{Server, StoreHealth};
 
 use super::certificates::Reach;
@@ -295,10 +296,12 @@ pub(super) async fn of_host(
             manager = update.await.unwrap_or_default();
         }
         let of_group = |group: &Arc<Group>| {
-            let reasons = match &kernel {
+            let mut reasons = match &kernel {
                 Some(kernel) => of_routes(group, kernel),
                 None => of_vip_manager(group, manager.is_stopped, store.is_some()),
             };
+            let check_id = group.session.check_id.as_deref();
+            reasons.extend(check_id.filter(|id| polled.is_hidden(id)).map(hidden_check));
             (!reasons.is_empty()).then(|| (group.name().to_owned(), reasons))
         };
         let of_groups = configured.iter().filter_map(of_group).collect();
@@ -388,6 +391,16 @@ fn of_vip_manager(group: &Group, is_stopped: bool, checks_vip: bool) -> Vec<Reas
     });
     let missing = missing.map(|what| state.because(Kind::NoAddress, what, remedy));
     missing.chain(stopped).collect()
+}
+
+/// Returns the reason of a host whose Consul agent does not show the check `id` to the daemon.
+fn hidden_check(id: &str) -> Reason {
+    let what =
+        format!("Consul does not show check '{id}', so a script's exit status 1 goes unnoticed");
+    let rule = Rule::read("service_prefix", "");
+    let remedy =
+        format!("add `{rule}` to the token's policy, or register the check if it is missing");
+    State::Unknown.because(Kind::NotChecked, what, remedy)
 }
 
 /// Returns a reason for each route of the group that this host could not add.

@@ -114,7 +114,7 @@ impl Warning {
 
 // The IDs that Consul gives to the check of its gossip and to those of `consul maint`,
 // <https://developer.hashicorp.com/consul/api-docs/agent>.
-const SERF_HEALTH: &str = "serfHealth";
+pub(super) const SERF_HEALTH: &str = "serfHealth";
 const NODE_MAINTENANCE: &str = "_node_maintenance";
 const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
 

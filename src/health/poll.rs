@@ -42,6 +42,8 @@ pub struct GroupChecks {
     /// A channel for the health of the groups with each check.
     pub(super) healths: watch::Sender<BTreeMap<GroupCheck, watch::Sender<Health>>>,
     warnings: watch::Sender<BTreeMap<String, String>>,
+    /// The IDs of the checks that the agent does not show.
+    hidden: watch::Sender<BTreeSet<String>>,
 }
 
 impl GroupChecks {
@@ -59,6 +61,11 @@ impl GroupChecks {
     /// Returns what a check warns of without changing the health.
     pub(crate) fn warning(&self, id: &str) -> Option<String> {
         self.warnings.borrow().get(id).cloned()
+    }
+
+    /// Returns whether the agent does not show a check that is bound to a session.
+    pub(crate) fn is_hidden(&self, id: &str) -> bool {
+        self.hidden.borrow().contains(id)
     }
 
     /// Forgets the checks that nobody listens to, and returns the IDs of the others.
@@ -118,6 +125,8 @@ pub(super) async fn follow(
             .iter()
             .filter_map(|(id, check)| Some((id.clone(), check.harmless_warning(now)?)));
         report_change(&groups.warnings, warnings.collect());
+        let hidden = checks.iter().filter(|(_, check)| check.is_hidden);
+        report_change(&groups.hidden, hidden.map(|(id, _)| id.clone()).collect());
         answer = tokio::select! {
             answer = agent.answer() => Some(answer),
             _ = polls.tick(), if !checks.is_empty() => None,

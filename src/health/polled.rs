@@ -20,6 +20,9 @@ pub(super) struct PolledCheck {
     blip_since: Option<Timestamp>,
     /// What it warned of in the last answer that the judge has got.
     warning: Option<Warning>,
+    /// Whether the agent has not shown a check that is bound to the session, so that its warnings
+    /// go unnoticed. An agent never lists a check that only the catalog has.
+    pub(super) is_hidden: bool,
 }
 
 impl PolledCheck {
@@ -29,6 +32,7 @@ impl PolledCheck {
             judge: CheckJudge::new(now),
             blip_since: None,
             warning: None,
+            is_hidden: false,
         }
     }
 
@@ -56,6 +60,11 @@ impl PolledCheck {
             return;
         }
         self.blip_since = None;
+        let in_catalog = self.own(listed).and_then(|listed| listed.seen.as_ref());
+        self.is_hidden = mode == CheckMode::Session
+            && state.is_none()
+            && in_catalog.is_none_or(|seen| *seen == Seen::Missing)
+            && self.id != judge::SERF_HEALTH;
         self.warning = shown.and_then(|shown| shown.warnings.get(&self.id).cloned());
         match (seen, mode) {
             (Seen::Missing, CheckMode::Session) => self.judge.leave_to_session(now),
@@ -159,6 +168,26 @@ mod tests {
             }
         };
         answers.chars().map(play).collect()
+    }
+
+    #[test]
+    fn session_check_is_hidden_while_neither_agent_nor_catalog_shows_it() {
+        let shown = Shown {
+            states: [("db".to_owned(), Seen::Passing)].into(),
+            warnings: [].into(),
+        };
+        for (id, shown, mode, is_hidden) in [
+            ("db", None, CheckMode::Session, true),
+            ("web", Some(&shown), CheckMode::Session, true),
+            ("db", Some(&shown), CheckMode::Session, false),
+            ("db", None, CheckMode::Watch, false),
+            ("serfHealth", Some(&shown), CheckMode::Session, false),
+        ] {
+            let mut polled = PolledCheck::new(id, Timestamp::ZERO);
+            assert!(!polled.is_hidden);
+            polled.take(Timestamp::ZERO, shown, mode, &Listed::default());
+            assert_eq!(polled.is_hidden, is_hidden, "{id}");
+        }
     }
 
     #[test]
