@@ -22,7 +22,7 @@ use crate::trace::Trace;
 pub struct RunOptions {
     /// The store that is simulated.
     pub store: StoreKind,
-    /// The rule of [`Rule::COMPANION`] that the daemons break, if any.
+    /// The rule of [`COMPANION`](crate::rules::election::COMPANION) that the daemons break, if any.
     pub broken: Option<Rule>,
 }
 

@@ -1,5 +1,8 @@
 //! Pure: the rules that are enforced outside `vip-core`, and that the simulation therefore breaks in
-//! its own model of the daemon.
+//! its own model of the daemon. The submodules list the rules of `vip-core`.
+
+pub mod election;
+pub mod follower;
 
 use std::fmt;
 

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::ops::Range;
 
 use vip_core::election::rules::Rule;
-use vip_sim::rules::ModelRule;
+use vip_sim::rules::{self, ModelRule};
 use vip_sim::sweep::sweep;
 use vip_sim::world::{CountedViolations, RunOptions, why_never_noticed};
 use vip_sim::{StoreKind, follow};
@@ -30,9 +30,9 @@ pub(crate) fn print(store: StoreKind, several: bool) -> io::Result<bool> {
         )?,
     }
     let rules = if several {
-        &Rule::SHARED[..]
+        &rules::election::SHARED[..]
     } else {
-        &Rule::ALL[..]
+        &rules::election::ALL[..]
     };
     for rule in rules {
         let line = if let Some(why) = why_never_noticed(store, *rule) {
@@ -46,7 +46,7 @@ pub(crate) fn print(store: StoreKind, several: bool) -> io::Result<bool> {
         writeln!(
             out,
             "{:<58} {}",
-            rule.text(),
+            rules::election::text(*rule),
             line.unwrap_or_else(|| "not noticed".to_owned())
         )?;
         out.flush()?;
@@ -71,7 +71,7 @@ pub(crate) fn print_of_follower() -> io::Result<bool> {
     let mut out = io::stdout().lock();
     let mut all = true;
     writeln!(out, "{:<72} {:>11}", "rule broken", "schedules")?;
-    for rule in vip_core::follow::Rule::ALL {
+    for rule in rules::follower::ALL {
         let options = follow::RunOptions {
             broken: Some(rule),
             ..follow::RunOptions::default()
@@ -80,7 +80,7 @@ pub(crate) fn print_of_follower() -> io::Result<bool> {
         let first = swept.failures.first().map(|it| (it.seed + 1).to_string());
         all &= first.is_some();
         let first = first.as_deref().unwrap_or("not noticed");
-        writeln!(out, "{:<72} {first:>11}", rule.text())?;
+        writeln!(out, "{:<72} {first:>11}", rules::follower::text(rule))?;
     }
     Ok(all)
 }

@@ -10,9 +10,8 @@ use std::time::Instant;
 
 use anyhow::bail;
 use clap::Parser;
-use vip_core::election::rules::Rule;
 use vip_sim::invariants::Violation;
-use vip_sim::rules::ModelRule;
+use vip_sim::rules::{self, ModelRule};
 use vip_sim::shrink::shrink;
 use vip_sim::simulation::Simulation;
 use vip_sim::sweep::{Failed, Swept, sweep};
@@ -82,7 +81,10 @@ fn run(arguments: &Arguments) -> anyhow::Result<bool> {
         if let Some(rule) = broken_in_model {
             bail!("{rule} is a rule of hosts that manage the VIP: leave --companion out");
         }
-        let (store, broken) = (arguments.store, broken(arguments, &Rule::COMPANION)?);
+        let (store, broken) = (
+            arguments.store,
+            broken(arguments, &rules::election::COMPANION)?,
+        );
         return simulate(arguments, companion::RunOptions { store, broken });
     }
     if let Some(rule) = broken_in_model.filter(|rule| rule.of_kernel().is_none())
@@ -91,7 +93,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<bool> {
         bail!("{rule} is a rule of one group's election: leave --follow and --many out");
     }
     if arguments.follow {
-        let broken = broken(arguments, &vip_core::follow::Rule::ALL)?;
+        let broken = broken(arguments, &rules::follower::ALL)?;
         return match arguments.rules {
             true => Ok(broken_rules::print_of_follower()?),
             false => simulate(
@@ -103,9 +105,12 @@ fn run(arguments: &Arguments) -> anyhow::Result<bool> {
             ),
         };
     }
-    let broken = broken(arguments, &[&Rule::ALL[..], &Rule::SHARED[..]].concat())?;
+    let broken = broken(
+        arguments,
+        &[&rules::election::ALL[..], &rules::election::SHARED[..]].concat(),
+    )?;
     if let Some(rule) = broken
-        && Rule::SHARED.contains(&rule) != arguments.many
+        && rules::election::SHARED.contains(&rule) != arguments.many
     {
         bail!(
             "{rule:?} is a rule of {}",

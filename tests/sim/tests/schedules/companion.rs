@@ -1,8 +1,8 @@
 //! Tests of electors alongside vip-managers that may stop or lag.
 
-use vip_core::election::rules::Rule;
 use vip_sim::StoreKind;
 use vip_sim::companion::{RunOptions, Violation};
+use vip_sim::rules;
 use vip_sim::simulation::Simulation;
 use vip_sim::trace::Trace;
 
@@ -30,11 +30,11 @@ fn planned_moves_never_leave_vip_behind() {
 fn broken_companion_rules_are_noticed() {
     let expected = [Violation::MovedWithVip(0), Violation::Unsettled];
     for store in STORES {
-        for (rule, expected) in Rule::COMPANION.into_iter().zip(expected) {
+        for (rule, expected) in rules::election::COMPANION.into_iter().zip(expected) {
             let broken = Some(rule);
             let run = |seed| RunOptions { store, broken }.run_seed(seed, Trace::default());
             let mut violations = (0..500).filter_map(|seed| run(seed).violation);
-            assert!(violations.any(|(_, seen)| seen == expected), "{rule}");
+            assert!(violations.any(|(_, seen)| seen == expected), "{rule:?}");
         }
     }
 }

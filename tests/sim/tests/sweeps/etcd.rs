@@ -5,6 +5,7 @@
 use vip_core::election::rules::Rule;
 use vip_sim::StoreKind;
 use vip_sim::fault::Fault;
+use vip_sim::rules;
 use vip_sim::simulation::Simulation;
 use vip_sim::trace::Trace;
 use vip_sim::world::{self, why_never_noticed};
@@ -108,8 +109,8 @@ fn is_caught(simulation: impl Simulation) -> bool {
 #[test]
 fn every_rule_that_applies_is_caught_when_it_is_broken() {
     let applies = |rule: &Rule| why_never_noticed(STORE, *rule).is_none() && !has_own_test(*rule);
-    let of_one = Rule::ALL.into_iter().filter(applies);
-    let of_several = Rule::SHARED.into_iter();
+    let of_one = rules::election::ALL.into_iter().filter(applies);
+    let of_several = rules::election::SHARED.into_iter();
     let missed: Vec<Rule> = of_one
         .filter(|rule| !is_caught(one(Some(*rule))))
         .chain(of_several.filter(|rule| !is_caught(several(Some(*rule)))))

@@ -4,6 +4,7 @@
 
 use vip_core::follow::Rule;
 use vip_sim::follow::{Fault, RunOptions};
+use vip_sim::rules;
 use vip_sim::sweep::sweep;
 
 use crate::busy_kernel::assert_kernels_were_busy;
@@ -59,7 +60,7 @@ fn every_rule_of_a_follower_is_caught_when_it_is_broken() {
     };
     // Other rules hide this one in the schedules, so the core's unit test
     // `handed_over_lease_counts_from_earlier_confirmation` breaks it instead.
-    let rules = Rule::ALL
+    let rules = rules::follower::ALL
         .into_iter()
         .filter(|rule| *rule != Rule::HandoverCountsFromEarlierProof);
     assert_eq!(Vec::from_iter(rules.filter(is_missed)), []);

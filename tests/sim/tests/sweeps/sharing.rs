@@ -6,6 +6,7 @@
 use std::ops::Range;
 
 use vip_core::election::rules::Rule;
+use vip_sim::rules;
 use vip_sim::sweep::sweep;
 use vip_sim::world::RunOptions;
 
@@ -89,7 +90,7 @@ fn every_rule_of_what_is_shared_is_missed_where_it_is_broken() {
         );
         !swept.failures.is_empty()
     };
-    let missed: Vec<Rule> = Rule::SHARED
+    let missed: Vec<Rule> = rules::election::SHARED
         .into_iter()
         .filter(|rule| !is_caught(rule))
         .collect();

@@ -9,6 +9,7 @@ use std::time::Duration;
 use vip_core::election::rules::Rule;
 use vip_sim::StoreKind;
 use vip_sim::fault::Fault;
+use vip_sim::rules;
 use vip_sim::schedule::{HostPlan, Schedule, TTL};
 use vip_sim::sweep::sweep;
 use vip_sim::world::RunOptions;
@@ -143,7 +144,7 @@ fn every_rule_that_is_broken_is_caught() {
         let failures = sweep(begin..begin + SLICE.end, options, 1).failures;
         !failures.is_empty()
     };
-    let missed: Vec<Rule> = Rule::ALL
+    let missed: Vec<Rule> = rules::election::ALL
         .into_iter()
         .filter(|rule| !has_own_test(*rule) && !is_caught(rule))
         .collect();
