@@ -53,7 +53,7 @@ use core::time::Duration;
 
 use self::batches::UnderWay;
 use self::detaching::{DETACH_TIMEOUT, PendingDetaches};
-use self::pending_calls::{PendingCall, PendingCalls};
+use self::pending_calls::PendingCalls;
 use self::service::Service;
 use self::session_pool::SessionPool;
 use self::shared_calls::SharedCalls;
@@ -154,13 +154,13 @@ impl Sharing {
         self.classes.insert(group, class);
         match before {
             PreviousSession::Adoptable { session, .. } => {
-                self.sessions.adopt(session, group, class)
+                self.sessions.join(session, class, None, [group])
             }
             PreviousSession::Leftover {
                 session: Some(session),
                 ..
             } => {
-                self.sessions.adopt(session, group, class);
+                self.sessions.join(session, class, None, [group]);
                 self.sessions.spend(group, session);
             }
             PreviousSession::Leftover { session: None, .. } | PreviousSession::Nothing => {}
@@ -229,96 +229,15 @@ impl Sharing {
         self.now = now;
         self.retry_detaches(now);
         let ticket = Ticket(self.number());
-        let class = self.classes.get(&group).copied();
-        let asked = PendingCall {
-            group,
-            call: call.clone(),
-            timeout,
-        };
-        self.calls.insert(ticket, asked);
-        if let Call::Change(change) = &call {
-            self.withdrawals.changing(group, change);
-        }
-        match (&call, class) {
-            (Call::Read, _) => self.queue_read(ticket, group),
-            (Call::Change(Change::HandOver { .. } | Change::Release { .. }), _)
-                if self.changes.len() > OPERATIONS && self.calls.changes_of(group) == 1 =>
-            {
-                // The address is on no host meanwhile, so this does not wait for a long queue. It overtakes no
-                // change of its own group.
-                self.changes.insert(OPERATIONS, ticket);
-            }
-            (Call::Change(_), _) => self.changes.push_back(ticket),
-            (Call::DestroySession(session) | Call::Depose(session), _)
-                if self.sessions.has_ended(session) =>
-            {
-                self.answers.push((ticket, Ok(Answer::Done)));
-            }
-            (Call::DestroySession(session), Some(_)) if self.sessions.has_left(group, session) => {
-                self.answers.push((ticket, Ok(Answer::Done)));
-            }
-            (Call::DestroySession(session), Some(_)) => {
-                let session = session.clone();
-                if self.sessions.may_destroy(group, &session)
-                    || !self.keeps(Rule::OneGroupEndsNoOther)
-                {
-                    self.shared_calls.ask(ticket, group, class, call, timeout);
-                } else if self.sessions.has_left_cleanly(group, &session)
-                    || self.withdrawals.is_proven(group, &session)
-                {
-                    self.detached(group, &session);
-                    self.answers.push((ticket, Ok(Answer::Done)));
-                } else {
-                    self.detach(group, session, Some(ticket), timeout);
-                }
-            }
-            (Call::CreateSession { .. }, Some(of)) => {
-                let result = self.known(now, group, &call, timeout);
-                match result.or_else(|| self.refusal(now, of).map(Err)) {
-                    Some(result) => self.answers.push((ticket, result)),
-                    None => self.shared_calls.ask(ticket, group, class, call, timeout),
-                }
-            }
-            (Call::RenewSession(_) | Call::PassLivenessCheck, _) => {
-                match self.known(now, group, &call, timeout) {
-                    Some(result) => self.answers.push((ticket, result)),
-                    None => self.shared_calls.ask(ticket, group, class, call, timeout),
-                }
-            }
-            (Call::RegisterLivenessCheck { leads }, Some(of)) => {
-                match self
-                    .services
-                    .entry(of)
-                    .or_default()
-                    .set_leads(group, *leads)
-                {
-                    Some(leads) => {
-                        let call = Call::RegisterLivenessCheck { leads };
-                        self.shared_calls.ask(ticket, group, class, call, timeout);
-                    }
-                    None => self.answers.push((ticket, Ok(Answer::Done))),
-                }
-            }
-            (Call::DeregisterLivenessCheck, Some(of)) => {
-                match self.services.entry(of).or_default().remove_group(group) {
-                    Some(call) => self.shared_calls.ask(ticket, group, class, call, timeout),
-                    None => self.answers.push((ticket, Ok(Answer::Done))),
-                }
-            }
-            (Call::SessionLockDelay(holder), _) => {
-                // The group asks this because a watch has shown that `holder` holds its key.
-                self.detach_foreign(group, holder.clone(), timeout);
-                self.shared_calls.ask(ticket, group, class, call, timeout);
-            }
-            (
-                Call::FindSession { .. }
-                | Call::Depose(_)
-                | Call::Watch { .. }
-                | Call::WatchThroughLeader { .. }
-                | Call::WatchGroup { .. },
-                _,
-            )
-            | (_, None) => self.shared_calls.ask(ticket, group, class, call, timeout),
+        self.calls.insert(ticket, group, call.clone(), timeout);
+        if call == Call::Read {
+            self.queue_read(ticket, group);
+        } else if let Call::Change(change) = &call {
+            self.queue_change(ticket, group, change);
+        } else if let Some(result) = self.known_or_refused(group, &call, timeout) {
+            self.answers.push((ticket, result));
+        } else {
+            self.share(ticket, group, call, timeout);
         }
         ticket
     }
@@ -336,6 +255,71 @@ impl Sharing {
             self.calls.remove(*ticket);
         }
         core::mem::take(&mut self.answers)
+    }
+
+    /// Returns the result of a creation, renewal or check refresh if it needs no request.
+    fn known_or_refused(
+        &mut self,
+        group: LocalGroupId,
+        call: &Call,
+        timeout: Duration,
+    ) -> Option<Result<Answer, Failure>> {
+        match (call, self.classes.get(&group).copied()) {
+            (Call::CreateSession { .. }, Some(class)) => {
+                let known = self.known(self.now, group, call, timeout);
+                known.or_else(|| self.refusal(self.now, class).map(Err))
+            }
+            (Call::RenewSession(_) | Call::PassLivenessCheck, _) => {
+                self.known(self.now, group, call, timeout)
+            }
+            (_, _) => None,
+        }
+    }
+
+    /// Handles a call that is neither a read nor a change. The call is answered at once if there is
+    /// nothing left for the store to do.
+    fn share(&mut self, ticket: Ticket, group: LocalGroupId, call: Call, timeout: Duration) {
+        let class = self.classes.get(&group).copied();
+        let needed = match (&call, class) {
+            (Call::DestroySession(session) | Call::Depose(session), _)
+                if self.sessions.has_ended(session) =>
+            {
+                None
+            }
+            (Call::DestroySession(session), Some(_)) => {
+                if self.sessions.has_left(group, session) {
+                    None
+                } else if self.sessions.may_destroy(group, session)
+                    || !self.keeps(Rule::OneGroupEndsNoOther)
+                {
+                    Some(call)
+                } else if self.sessions.has_left_cleanly(group, session)
+                    || self.withdrawals.is_proven(group, session)
+                {
+                    self.detached(group, session);
+                    None
+                } else {
+                    return self.detach(group, session.clone(), Some(ticket), timeout);
+                }
+            }
+            (Call::RegisterLivenessCheck { leads }, Some(class)) => {
+                let service = self.services.entry(class).or_default();
+                service.set_leads(group, *leads)
+            }
+            (Call::DeregisterLivenessCheck, Some(class)) => {
+                self.services.entry(class).or_default().remove_group(group)
+            }
+            (Call::SessionLockDelay(holder), _) => {
+                // The group asks this because a watch has shown that `holder` holds its key.
+                self.detach_foreign(group, holder.clone(), timeout);
+                Some(call)
+            }
+            (_, _) => Some(call),
+        };
+        match needed {
+            Some(call) => self.shared_calls.ask(ticket, group, class, call, timeout),
+            None => self.answers.push((ticket, Ok(Answer::Done))),
+        }
     }
 
     fn answer(&mut self, ticket: Ticket, result: Result<Answer, Failure>) {

@@ -397,6 +397,14 @@ impl FailureKind {
             Self::SessionGone | Self::Held | Self::LockDelayed | Self::Changed
         )
     }
+
+    /// Returns whether a health check or the liveness check prevents a session.
+    pub(crate) const fn is_about_check(self) -> bool {
+        matches!(
+            self,
+            Self::CheckMissing | Self::CheckRemoved | Self::CheckCritical | Self::CheckPending
+        )
+    }
 }
 
 /// A request that is under way.

@@ -39,8 +39,9 @@ impl Sharing {
     /// Returns the next request to send, if there is one. Calls that are made at the same instant
     /// should all be recorded before this is called, so that they are combined.
     pub fn next_batch(&mut self) -> Option<Batch> {
-        let under_way =
-            |kind: fn(&UnderWay) -> bool| self.under_way.values().filter(|it| kind(it)).count();
+        let under_way = |kind: fn(&UnderWay) -> bool| {
+            self.under_way.values().filter(|calls| kind(calls)).count()
+        };
         let reads = under_way(|kind| matches!(kind, UnderWay::Read(_)));
         let overdue = under_way(|kind| matches!(kind, UnderWay::Read(reading) if reading.overdue));
         let changes = under_way(|kind| matches!(kind, UnderWay::Change(_)));
@@ -61,12 +62,8 @@ impl Sharing {
                 .shared_calls
                 .next(id, self.now, |ticket| calls.has(ticket))?;
             self.under_way.insert(id, UnderWay::One);
-            let what = BatchKind::One(group, call);
-            return Some(Batch {
-                id,
-                timeout,
-                kind: what,
-            });
+            let kind = BatchKind::One(group, call);
+            return Some(Batch { id, timeout, kind });
         }
         None
     }
@@ -119,6 +116,17 @@ impl Sharing {
         self.reads.push_back(ticket);
     }
 
+    pub(super) fn queue_change(&mut self, ticket: Ticket, group: LocalGroupId, change: &Change) {
+        self.withdrawals.changing(group, change);
+        // During a handover the VIP is on no host, so it does not wait for a long queue. It
+        // overtakes no change of its own group.
+        let is_urgent = matches!(change, Change::HandOver { .. } | Change::Release { .. });
+        match is_urgent && self.changes.len() > OPERATIONS && self.calls.changes_of(group) == 1 {
+            true => self.changes.insert(OPERATIONS, ticket),
+            false => self.changes.push_back(ticket),
+        }
+    }
+
     fn next_reads(&mut self) -> Option<Batch> {
         let (mut tickets, mut groups, mut timeout) = (Vec::new(), Vec::new(), Duration::ZERO);
         while groups.len() < OPERATIONS
@@ -149,11 +157,9 @@ impl Sharing {
         let (mut tickets, mut changes, mut timeout) = (Vec::new(), Vec::new(), Duration::ZERO);
         let mut operations = 0;
         while let Some(ticket) = self.changes.front() {
-            let Some(asked) = self.calls.get(*ticket) else {
-                self.changes.pop_front();
-                continue;
-            };
-            let Call::Change(change) = &asked.call else {
+            let asked = self.calls.get(*ticket);
+            let Some((asked, Call::Change(change))) = asked.map(|asked| (asked, &asked.call))
+            else {
                 self.changes.pop_front();
                 continue;
             };
@@ -171,14 +177,10 @@ impl Sharing {
         (!tickets.is_empty()).then(|| self.send(UnderWay::Change(tickets), timeout, what))
     }
 
-    fn send(&mut self, kind: UnderWay, timeout: Duration, what: BatchKind) -> Batch {
+    fn send(&mut self, calls: UnderWay, timeout: Duration, kind: BatchKind) -> Batch {
         let id = BatchId(self.number());
-        self.under_way.insert(id, kind);
-        Batch {
-            id,
-            timeout,
-            kind: what,
-        }
+        self.under_way.insert(id, calls);
+        Batch { id, timeout, kind }
     }
 }
 

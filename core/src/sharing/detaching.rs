@@ -13,7 +13,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::{LocalGroupId, PendingCall, Sharing, Ticket};
+use super::{LocalGroupId, Sharing, Ticket};
 use crate::election::call::{Answer, Call, Change, Failure, FailureKind};
 use crate::election::lock::LockState;
 use crate::election::rules::Rule;
@@ -244,20 +244,12 @@ impl Sharing {
     /// Makes the next call that detaching takes. No group can withdraw it.
     fn step(&mut self, detach: Detach, call: Call) {
         let ticket = Ticket(self.number());
-        let reads = call == Call::Read;
-        self.calls.insert(
-            ticket,
-            PendingCall {
-                group: detach.group,
-                call,
-                timeout: detach.timeout,
-            },
-        );
-        self.detaches.add(ticket, detach);
-        if reads {
-            self.reads.push_back(ticket);
-        } else {
-            self.changes.push_back(ticket);
+        match call == Call::Read {
+            true => self.reads.push_back(ticket),
+            false => self.changes.push_back(ticket),
         }
+        self.calls
+            .insert(ticket, detach.group, call, detach.timeout);
+        self.detaches.add(ticket, detach);
     }
 }

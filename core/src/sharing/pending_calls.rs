@@ -24,9 +24,22 @@ pub(super) struct PendingCalls {
 }
 
 impl PendingCalls {
-    pub(super) fn insert(&mut self, ticket: Ticket, asked: PendingCall) {
-        self.of_groups.insert((asked.group, ticket));
-        self.all.insert(ticket, asked);
+    pub(super) fn insert(
+        &mut self,
+        ticket: Ticket,
+        group: LocalGroupId,
+        call: Call,
+        timeout: Duration,
+    ) {
+        self.of_groups.insert((group, ticket));
+        self.all.insert(
+            ticket,
+            PendingCall {
+                group,
+                call,
+                timeout,
+            },
+        );
     }
 
     pub(super) fn remove(&mut self, ticket: Ticket) {

@@ -32,7 +32,7 @@ impl Sharing {
         let Some(asked) = self.calls.get(ticket) else {
             return;
         };
-        let group = asked.group;
+        let (group, timeout) = (asked.group, asked.timeout);
         match (&asked.call, &result) {
             (Call::Change(Change::UnregisterCandidate(session)), Ok(_))
                 if self.sessions.knows_all_calls(group, session)
@@ -43,9 +43,7 @@ impl Sharing {
             }
             (Call::Read, Ok(Answer::Lock(read))) => {
                 self.withdrawals.read(group, ticket, &read.state);
-                let holder = read.state.holder().cloned();
-                let timeout = asked.timeout;
-                if let Some(holder) = holder {
+                if let Some(holder) = read.state.holder().cloned() {
                     self.sessions.lives(&holder);
                     self.detach_foreign(group, holder, timeout);
                 }
@@ -54,7 +52,6 @@ impl Sharing {
                 Call::Change(Change::RegisterCandidate(_) | Change::RegisterDemoted(_)),
                 Err(failure),
             ) if failure.kind == FailureKind::Held => {
-                let timeout = asked.timeout;
                 self.sessions.all_may_live();
                 // Only this host writes its candidate entry. So a session that other groups keep
                 // alive holds it, because this host has written the entry with that session before,
@@ -74,10 +71,7 @@ impl Sharing {
                     ..
                 }),
                 Ok(_),
-            ) => {
-                let session = session.clone();
-                self.sessions.leaves_cleanly(group, session);
-            }
+            ) => self.sessions.leaves_cleanly(group, session.clone()),
             (_, _) => {}
         }
         self.answer(ticket, result);
@@ -90,38 +84,22 @@ impl Sharing {
         shared: &SharedCall,
         result: &Result<Answer, Failure>,
     ) {
-        let SharedCall {
-            call,
-            class,
-            tickets,
-            sent_at,
-            ..
-        } = shared;
-        let class = *class;
-        let calls = &self.calls;
-        let groups = || {
-            tickets
-                .iter()
-                .filter_map(|ticket| calls.get(*ticket).map(|asked| asked.group))
-        };
+        let (class, sent_at) = (shared.class, shared.sent_at);
+        let asked = shared.tickets.iter();
+        let mut groups = asked
+            .filter_map(|ticket| Some(self.calls.get(*ticket)?.group))
+            .peekable();
         let service = class.and_then(|class| self.services.get_mut(&class));
-        match (call, result) {
+        match (&shared.call, result) {
             (Call::CreateSession { liveness, .. }, Ok(Answer::Created(session))) => {
-                if let Some(class) = class {
-                    self.sessions
-                        .record_created(session, class, *liveness, groups());
+                // If no group waits for the session any more, the group that needs it looks for it
+                // by its name.
+                if let Some(class) = class.filter(|_| groups.peek().is_some()) {
+                    self.sessions.join(session, class, Some(*liveness), groups);
                 }
             }
             (Call::CreateSession { .. }, Err(failure)) => {
-                let checks = [
-                    FailureKind::CheckMissing,
-                    FailureKind::CheckRemoved,
-                    FailureKind::CheckCritical,
-                    FailureKind::CheckPending,
-                ];
-                if let Some(class) = class
-                    && checks.contains(&failure.kind)
-                {
+                if let Some(class) = class.filter(|_| failure.kind.is_about_check()) {
                     self.refusals.insert(class, (now, failure.clone()));
                 }
                 // The missing check may be our liveness check: the agent was restarted, or removed
@@ -134,15 +112,15 @@ impl Sharing {
             }
             (Call::FindSession { .. }, Ok(Answer::Found(Some(session)))) => {
                 if let Some(class) = class {
-                    self.sessions.found(session, class, groups());
+                    self.sessions.join(session, class, None, groups);
                 }
             }
             (Call::FindSession { id: Some(id), .. }, Ok(Answer::Found(None))) => {
-                for group in groups() {
+                for group in groups {
                     self.sessions.left(group, id);
                 }
             }
-            (Call::RenewSession(session), Ok(_)) => self.sessions.record_renewal(*sent_at, session),
+            (Call::RenewSession(session), Ok(_)) => self.sessions.record_renewal(sent_at, session),
             (Call::RenewSession(session), Err(failure)) => {
                 if failure.kind == FailureKind::SessionGone {
                     self.sessions.mark_gone(session);
@@ -152,8 +130,8 @@ impl Sharing {
                 self.sessions.ended(session);
             }
             (Call::RegisterLivenessCheck { leads }, result) => {
-                if let Some(service) = service {
-                    service.record_registration(*leads, result.is_ok());
+                if let (Some(service), Ok(_)) = (service, result) {
+                    service.record_registration(*leads);
                 }
                 // The check that was missing may be the one of this service.
                 if let Some(class) = class {
@@ -162,7 +140,7 @@ impl Sharing {
             }
             (Call::PassLivenessCheck, result) => {
                 if let Some(service) = service {
-                    service.record_pass(*sent_at, result);
+                    service.record_pass(sent_at, result);
                 }
             }
             (_, _) => {}

@@ -30,9 +30,8 @@ pub(super) struct Service {
 }
 
 impl Service {
-    /// Records whether a group leads. Returns whether any group does, if the agent does not know
-    /// that yet.
-    pub(super) fn set_leads(&mut self, group: LocalGroupId, leads: bool) -> Option<bool> {
+    /// Records whether a group leads. Returns the call that tells the agent, if one is needed.
+    pub(super) fn set_leads(&mut self, group: LocalGroupId, leads: bool) -> Option<Call> {
         self.groups.insert(group);
         match leads {
             true => self.leaders.insert(group),
@@ -48,19 +47,15 @@ impl Service {
         is_known && self.set_leads(group, leads).is_none()
     }
 
-    fn news(&mut self) -> Option<bool> {
-        let any = !self.leaders.is_empty();
-        let news = (self.registered_leads != Some(any)).then_some(any);
-        if news.is_some() {
-            self.registered_leads = None;
-        }
-        news
+    fn news(&mut self) -> Option<Call> {
+        let leads = !self.leaders.is_empty();
+        self.registered_leads.take_if(|known| *known != leads);
+        let call = Call::RegisterLivenessCheck { leads };
+        self.registered_leads.is_none().then_some(call)
     }
 
-    pub(super) fn record_registration(&mut self, leads: bool, done: bool) {
-        if done {
-            self.registered_leads = Some(leads);
-        }
+    pub(super) fn record_registration(&mut self, leads: bool) {
+        self.registered_leads = Some(leads);
     }
 
     /// Records that the agent may not know the service any more.
@@ -96,7 +91,6 @@ impl Service {
             return Some(Call::DeregisterLivenessCheck);
         }
         self.news()
-            .map(|leads| Call::RegisterLivenessCheck { leads })
     }
 
     pub(super) fn depart(&mut self, group: LocalGroupId) {

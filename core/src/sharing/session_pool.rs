@@ -80,36 +80,27 @@ impl SessionPool {
         self.keys.insert(group, key.into());
     }
 
-    /// Records that a group goes on with a session of the previous process.
-    pub(super) fn adopt(&mut self, session: &SessionId, group: LocalGroupId, class: SessionClass) {
-        self.shared(session, class, None).add_users([group]);
-    }
-
-    /// Records that a session was created for these groups.
-    pub(super) fn record_created(
+    /// Records that these groups use a session. `liveness` is `None` unless it was just created.
+    pub(super) fn join(
         &mut self,
         session: &SessionId,
         class: SessionClass,
-        liveness: bool,
-        groups: impl Iterator<Item = LocalGroupId>,
+        liveness: Option<bool>,
+        groups: impl IntoIterator<Item = LocalGroupId>,
     ) {
-        let groups: Vec<LocalGroupId> = groups.collect();
-        // If no group waits for the session any more, the group that needs it looks for it by its
-        // name.
-        if !groups.is_empty() {
-            self.shared(session, class, Some(liveness))
-                .add_users(groups);
-        }
-    }
-
-    /// Records that these groups have found a session.
-    pub(super) fn found(
-        &mut self,
-        session: &SessionId,
-        class: SessionClass,
-        groups: impl Iterator<Item = LocalGroupId>,
-    ) {
-        self.shared(session, class, None).add_users(groups);
+        self.made += 1;
+        let new = SharedSession {
+            class,
+            liveness,
+            users: BTreeSet::new(),
+            joined: 0,
+            barred: BTreeSet::new(),
+            number: self.made,
+            renewed_at: None,
+            gone: false,
+        };
+        let shared = self.sessions.entry(session.clone()).or_insert(new);
+        shared.add_users(groups);
     }
 
     /// Returns a session that a group may use, if there is one, and records that the group uses it.
@@ -327,27 +318,6 @@ impl SessionPool {
         self.spent.retain(|(_, spent)| spent != session);
         self.cleanly_left.retain(|(_, left)| left != session);
     }
-
-    fn shared(
-        &mut self,
-        session: &SessionId,
-        class: SessionClass,
-        liveness: Option<bool>,
-    ) -> &mut SharedSession {
-        self.made += 1;
-        self.sessions
-            .entry(session.clone())
-            .or_insert(SharedSession {
-                class,
-                liveness,
-                users: BTreeSet::new(),
-                joined: 0,
-                barred: BTreeSet::new(),
-                number: self.made,
-                renewed_at: None,
-                gone: false,
-            })
-    }
 }
 
 #[cfg(test)]
@@ -360,7 +330,7 @@ mod tests {
         let mut pool = SessionPool::default();
         let sessions = Vec::from_iter((0..sessions).map(|it| SessionId::new(it.to_string())));
         for session in &sessions {
-            pool.adopt(session, LocalGroupId(1), SessionClass(1));
+            pool.join(session, SessionClass(1), None, [LocalGroupId(1)]);
         }
         (pool, sessions)
     }

@@ -56,9 +56,7 @@ impl SharedCall {
             (_, _) => self.class == class && self.call == *call,
         }
     }
-}
 
-impl SharedCall {
     /// Returns whether groups make this call again without waiting for the answer, which may take
     /// long or never come.
     fn is_repeated(&self) -> bool {

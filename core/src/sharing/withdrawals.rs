@@ -43,14 +43,12 @@ impl Withdrawals {
     /// Records that a group's entry is deleted. The session must be one that this process has created: the
     /// acquires of an earlier process are not known.
     pub(super) fn withdrew(&mut self, group: LocalGroupId, session: SessionId, after: Ticket) {
-        self.withdrawn.insert(
-            group,
-            Withdrawal {
-                session,
-                after,
-                is_proven: false,
-            },
-        );
+        let withdrawal = Withdrawal {
+            session,
+            after,
+            is_proven: false,
+        };
+        self.withdrawn.insert(group, withdrawal);
     }
 
     /// Records the answer to a consistent read.

@@ -20,7 +20,7 @@ impl Process {
         for group in groups() {
             pool.enter(group, &group.0.to_string());
         }
-        pool.record_created(&id("0"), ONE, false, groups());
+        pool.join(&id("0"), ONE, Some(false), groups());
         Self {
             pool,
             sessions: vec![id("0"); GROUPS],
@@ -36,8 +36,7 @@ impl Process {
         self.sessions[number] = given.unwrap_or_else(|| {
             self.made += 1;
             let new = id(&self.made.to_string());
-            self.pool
-                .record_created(&new, ONE, false, [group].into_iter());
+            self.pool.join(&new, ONE, Some(false), [group]);
             new
         });
     }
