@@ -228,43 +228,6 @@ impl Call {
             Self::Watch { .. } | Self::WatchThroughLeader { .. } | Self::WatchGroup { .. }
         )
     }
-
-    /// Returns an id that all calls of one kind share. Only a machine that breaks
-    /// `Rule::StaleAnswersDropped` uses it.
-    pub(super) fn kind(&self) -> OpId {
-        OpId(match self {
-            Self::CreateSession { .. } => 1,
-            Self::FindSession { .. } => 2,
-            Self::RenewSession(_) => 3,
-            Self::DestroySession(_) => 4,
-            Self::SessionLockDelay(_) => 5,
-            Self::Read => 6,
-            Self::Watch { .. } => 7,
-            Self::RegisterLivenessCheck { .. } => 13,
-            Self::PassLivenessCheck => 14,
-            Self::DeregisterLivenessCheck => 15,
-            Self::WatchGroup { .. } => 16,
-            Self::Depose(_) => 20,
-            Self::WatchThroughLeader { .. } => 21,
-            Self::Change(change) => match change {
-                Change::MarkAbandoned { .. } => 8,
-                Change::Acquire { .. } => 9,
-                Change::Restore(_) => 10,
-                Change::Release { .. } => 11,
-                Change::HandOver { .. } => 12,
-                Change::RegisterCandidate(_) | Change::RegisterDemoted(_) => 17,
-                Change::UnregisterCandidate(_) => 18,
-                Change::DropSwitchover { .. } => 19,
-                Change::DetachSession { .. } => 22,
-                Change::SetVoters { .. } => 23,
-                Change::Free { .. } => 24,
-                Change::RegisterMember => 25,
-                Change::UnregisterMember { .. } => 26,
-                Change::Vacate(_) => 27,
-                Change::TakeOver { .. } => 28,
-            },
-        })
-    }
 }
 
 impl fmt::Display for Call {
@@ -355,6 +318,11 @@ impl Failure {
     /// Returns whether `cause` is among the causes of this failure.
     pub fn has(&self, cause: &Cause) -> bool {
         self.causes.contains(cause)
+    }
+
+    /// Returns whether it is of no use to ask again.
+    pub fn is_final(&self) -> bool {
+        matches!(self.kind, FailureKind::Denied | FailureKind::Refused)
     }
 }
 

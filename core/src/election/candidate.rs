@@ -114,6 +114,11 @@ pub struct GroupRead {
     pub reports: Vec<(String, Arc<[u8]>)>,
 }
 
+impl GroupRead {
+    /// How many candidates of a group are read at most, and how many witnesses.
+    pub const MAX_CANDIDATES: usize = 256;
+}
+
 /// The virtual IPs of the hosts of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NamedVips {

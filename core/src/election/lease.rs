@@ -132,14 +132,9 @@ impl LeaseTerms {
     /// its session may have died without its knowledge.
     pub const fn companion(lock_delay: Duration, ttl: Duration) -> Self {
         Self {
-            lock_delay,
-            ttl,
             manage_vip: false,
             kernel_lease: false,
-            has_fence: false,
-            direct: None,
-            unlisted_wait: UNLISTED_WAIT,
-            broken: None,
+            ..Self::managed(lock_delay, ttl)
         }
     }
 
@@ -454,15 +449,6 @@ impl Lease {
         let margin = Duration::from_millis(50) + limit / 100;
         let latest = proven_at + limit.saturating_sub(margin + terms.usable_span());
         Self::new(terms, asked_at.min(latest))
-    }
-
-    /// Returns the lease that ends later.
-    pub(super) fn later(self, other: Self) -> Self {
-        if other.end() > self.end() {
-            other
-        } else {
-            self
-        }
     }
 
     /// Returns the terms that this lease was made from.

@@ -51,6 +51,7 @@ pub use self::probes::old_holder::HOLDER_ANSWER_TIME;
 use self::roles::adopting::Adopting;
 use self::roles::joining::Joining;
 use self::roles::member::{Member, Position};
+use self::roles::member_entry::leave_members;
 use self::roles::preflight::Preflight;
 use self::roles::resigning::Resigning;
 use self::roles::session::Session;
@@ -59,6 +60,7 @@ pub use self::store_state::removed;
 use self::times::RECOVERY;
 pub use self::times::WATCH_DELAY_AFTER_NEWS;
 use crate::election::call::{Answer, Failure, OpId};
+use crate::election::lease::Lease;
 use crate::election::note::PreviousSession;
 use crate::election::peer::{Datagram, Message, VoterAnswer};
 use crate::election::rules::Rule;
@@ -112,18 +114,17 @@ impl Machine {
     /// machine looks for that first. Otherwise, if this daemon manages the address, it sends
     /// nothing before a report says that no address of ours is up.
     pub fn start(params: Params, now: Timestamp, seed: u64) -> (Self, Vec<Action>) {
-        let (role, leftover) = match params.previous_session.clone() {
-            PreviousSession::Nothing => (State::Clearing, None),
-            PreviousSession::Leftover { name, session } => (State::Clearing, Some((name, session))),
+        let state = match params.previous_session.clone() {
+            PreviousSession::Nothing | PreviousSession::Leftover { .. } => State::Clearing,
             PreviousSession::Adoptable { name, session } => {
-                (State::Adopting(Adopting::new(name, session, now)), None)
+                State::Adopting(Adopting::new(name, session, now))
             }
         };
-        let mut core = MachineContext::new(params, now, seed, leftover);
+        let mut core = MachineContext::new(params, now, seed);
         let member = Box::new(Member::new(&mut core, now));
         let mut machine = Self {
             core,
-            state: role,
+            state,
             member,
             now,
         };
@@ -138,10 +139,14 @@ impl Machine {
         self.core.vip.set_left_behind(false);
         let has_permit = matches!(event, Event::Turn);
         match event {
-            Event::DeadlineReached => {}
+            Event::DeadlineReached | Event::Turn => {}
             Event::Completed { op, result } => self.completed(now, op, result),
             Event::Vip(report) => self.core.vip.record_report(report),
-            Event::Remembered { op, kept } => self.remembered(now, op, kept),
+            Event::Remembered { op, kept } => {
+                if let State::Resigning(resigning) = &mut self.state {
+                    resigning.remembered(&self.core, now, op, kept);
+                }
+            }
             Event::Heard { at, from, said } => {
                 // A promise must not count from before its question.
                 self.vouch(now.max(at), from, &said);
@@ -158,8 +163,7 @@ impl Machine {
             }
             Event::Vouched(answers) => self.vouched(now, &answers),
             Event::Neighbours(neighbours) => {
-                let leads = self.member.leading().is_some() || self.core.carried.is_some();
-                self.core.record_neighbours(now, neighbours, leads);
+                self.core.record_neighbours(now, neighbours, self.leads())
             }
             Event::Probed(Some(rival)) if self.heeds_claims() => self.core.meet_rival(now, rival),
             Event::NewAddressesProbed(replies) => {
@@ -186,12 +190,10 @@ impl Machine {
                 is_isolated,
                 is_missed,
             } => {
-                let is_leader_heard = self.core.listener.is_leader_heard();
-                self.core
-                    .connectivity
-                    .set_isolated(is_isolated, is_leader_heard);
-                self.core
-                    .reachability
+                let core = &mut self.core;
+                let is_leader_heard = core.listener.is_leader_heard();
+                core.connectivity.set_isolated(is_isolated, is_leader_heard);
+                core.reachability
                     .record_finding(now, leader, found, is_missed);
             }
             Event::Moved(contact) => {
@@ -204,9 +206,8 @@ impl Machine {
             Event::Withdraw => self.core.departure.withdraw(),
             Event::Stop => {
                 self.core.departure.stop();
-                self.core.leave_members(now);
+                leave_members(&mut self.core, now);
             }
-            Event::Turn => {}
         }
         self.settle(now, has_permit);
 
@@ -227,16 +228,13 @@ impl Machine {
 
     /// Returns whether this host would give way to a machine that claims the address. The caller reports one as [`Event::Probed`].
     pub fn heeds_claims(&self) -> bool {
-        self.core.first_leader.skips_wait()
-            && (self.member.leading().is_some() || self.core.carried.is_some())
+        self.core.first_leader.skips_wait() && self.leads()
     }
 
     /// Returns the session of the leader whose heartbeats the machine waits for, if there is one.
     pub fn listens_to(&self) -> Option<&SessionId> {
-        self.core
-            .listener
-            .listens_to()
-            .or_else(|| self.core.listener.last_followed())
+        let listener = &self.core.listener;
+        listener.listens_to().or(listener.last_followed())
     }
 
     /// Returns when, and why, [`step`](Self::step) must be called with [`Event::DeadlineReached`].
@@ -277,7 +275,7 @@ impl Machine {
     fn deadlines(&self) -> Vec<(Timestamp, DeadlineReason)> {
         let mut deadlines = Vec::new();
         if let Some(carried) = &self.core.carried {
-            deadlines.push((carried.lease().end(), DeadlineReason::LeaseEnd));
+            deadlines.push((carried.tenure.lease().end(), DeadlineReason::LeaseEnd));
             deadlines.extend(self.core.beat_deadline());
         }
         deadlines.extend(self.new_address_deadline());
@@ -339,8 +337,12 @@ impl Machine {
             }
             return;
         }
-        if let Some(gone) = core.deposed(now, op, &result) {
-            if gone {
+        if let Some(deposed) = core.listener.completed(now, op, &result) {
+            core.problems.record(StoreOperation::Deposing, &result);
+            core.problems
+                .disable_if_refused(Feature::PeerWatch, &result);
+            if deposed.is_some() {
+                core.notes.deposed = deposed;
                 self.member.look_again(now);
             }
             return;
@@ -393,25 +395,18 @@ impl Machine {
             // A question that was not asked yet is forged.
             let asked_at = Timestamp::from_sequence(answer.question);
             if asked_at <= now {
-                self.core
-                    .backing
-                    .vouched(asked_at, &answer.by, answer.voter);
+                let backing = &mut self.core.backing;
+                backing.vouched(asked_at, &answer.by, answer.voter);
                 is_answered = true;
             }
         }
         if !is_answered {
             return;
         }
-        if self.core.carried.is_none() && self.member.leading().is_none() {
+        if !self.leads() {
             self.core.decline_vouching(now);
         } else {
             self.core.prolong_by_voters(now, self.member.tenure());
-        }
-    }
-
-    fn remembered(&mut self, now: Timestamp, op: OpId, kept: bool) {
-        if let State::Resigning(resigning) = &mut self.state {
-            resigning.remembered(&self.core, now, op, kept);
         }
     }
 
@@ -424,9 +419,8 @@ impl Machine {
         self.core.update_skipped_wait(now);
         self.core.update_new_addresses(now);
         self.core.reachability.forget_old_answers(now);
-        self.core
-            .old_holder
-            .forget_old_silence(now, self.core.longest_wait());
+        let longest_wait = self.core.longest_wait();
+        self.core.old_holder.forget_old_silence(now, longest_wait);
         self.core.check_carried(now);
         self.order();
         while let Some(role) = self.next_state(now) {
@@ -448,7 +442,7 @@ impl Machine {
             State::Resigning(resigning) => resigning.send(core, now),
         }
         if let Some(carried) = &core.carried {
-            let session = carried.session().clone();
+            let session = carried.session.clone();
             core.beat(now, &session);
         }
         if core.backing.asked_at() != asked_at && core.backing.lists_nobody_else(&core.params.terms)
@@ -456,34 +450,35 @@ impl Machine {
             core.prolong_by_voters(now, self.member.tenure());
         }
         if self.new_address_deadline().is_some_and(|(at, _)| at <= now) {
-            self.core
-                .outbox
-                .push(self.core.new_addresses.begin_probe(now));
+            let probe = self.core.new_addresses.begin_probe(now);
+            self.core.outbox.push(probe);
         }
         // A leader may just have shortened its lease.
         self.order();
-        self.show_backing(now);
     }
 
     fn order(&mut self) {
-        let target = match (&self.core.carried, &self.state) {
-            (Some(carried), _) => VipTarget::HeldUntil(carried.lease()),
-            (None, State::InSession(_)) => match &self.member.position {
-                Position::Leading(leading) => VipTarget::HeldUntil(leading.tenure.lease()),
-                Position::Standby(standby) if standby.keeps_address() => VipTarget::Kept,
-                Position::Standby(_) => VipTarget::Absent,
-            },
-            (None, State::Adopting(_)) => VipTarget::Kept,
-            (
-                None,
-                State::Clearing
-                | State::Preflight(_)
-                | State::Joining(_)
-                | State::Resigning(_)
-                | State::Stopped(_),
-            ) => VipTarget::Absent,
+        let is_kept = match self.state.live_session() {
+            Some(_) => self.member.standby().is_some_and(Standby::keeps_address),
+            None => matches!(self.state, State::Adopting(_)),
         };
-        self.core.vip.set_target(target);
+        self.core.vip.set_target(match self.lease() {
+            Some(lease) => VipTarget::HeldUntil(lease),
+            None if is_kept => VipTarget::Kept,
+            None => VipTarget::Absent,
+        });
+    }
+
+    /// Returns the lease of this host while it leads, with a session or without.
+    fn lease(&self) -> Option<Lease> {
+        let carried = self.core.carried.as_ref().map(|carried| &carried.tenure);
+        let leading = self.state.live_session().and(self.member.leading());
+        let tenure = carried.or(leading.map(|leading| &leading.tenure))?;
+        Some(tenure.lease())
+    }
+
+    const fn leads(&self) -> bool {
+        self.member.leading().is_some() || self.core.carried.is_some()
     }
 
     const fn is_voter(&self) -> bool {

@@ -54,6 +54,23 @@ pub struct Datagram {
     pub message: Message,
 }
 
+impl Datagram {
+    /// Returns a datagram about `leader` that the session `from` sends at `now`.
+    pub(crate) fn new(
+        now: Timestamp,
+        from: &SessionId,
+        leader: &SessionId,
+        message: Message,
+    ) -> Self {
+        Self {
+            from: from.clone(),
+            leader: leader.clone(),
+            sequence: now.sequence(),
+            message,
+        }
+    }
+}
+
 /// The content of a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Message {

@@ -38,7 +38,7 @@ pub enum Verdict {
 }
 
 /// Decides how to react to claims of one address that is held.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct AddressDefence {
     since: Timestamp,
     defended: Option<Timestamp>,
@@ -54,14 +54,10 @@ pub struct AddressDefence {
 
 impl AddressDefence {
     /// Starts at `now`, when the address has come up.
-    pub const fn new(now: Timestamp) -> Self {
+    pub fn new(now: Timestamp) -> Self {
         Self {
             since: now,
-            defended: None,
-            heard: None,
-            owes_defence: false,
-            told_answer: None,
-            missed: None,
+            ..Self::default()
         }
     }
 

@@ -17,6 +17,12 @@ pub(crate) enum Attempt {
     Sent(Pending),
 }
 
+impl Default for Attempt {
+    fn default() -> Self {
+        Self::Due(Timestamp::ZERO)
+    }
+}
+
 impl Attempt {
     /// Returns the request if `op` is its id. The caller must then set when the next one is due.
     pub(super) fn answered_by(&self, op: OpId) -> Option<Pending> {
@@ -78,7 +84,7 @@ impl Series {
         self.due = self.due.min(at);
     }
 
-    /// Returns the request if `op` is its id. The caller must then call [`go_on`](Self::schedule_next).
+    /// Returns the request if `op` is its id. The caller must then call [`Self::schedule_next`].
     pub(super) fn answered_by(&mut self, op: OpId) -> Option<Pending> {
         let at = self.under_way.iter().rposition(|sent| sent.op == op)?;
         Some(self.under_way.remove(at))

@@ -18,6 +18,7 @@ mod voters;
 
 use core::time::Duration;
 
+use self::voters::Carried;
 use super::Params;
 use super::heartbeats::connectivity::Connectivity;
 use super::heartbeats::listener::LeaderListener;
@@ -38,10 +39,10 @@ use super::store_state::history::History;
 use super::store_state::liveness::Liveness;
 use super::store_state::lock_delays::LockDelays;
 use super::store_state::problems::StoreProblems;
-use super::store_state::sessions::{Leftover, OwnSessions};
+use super::store_state::sessions::OwnSessions;
 use super::times::WATCH_TIMEOUT;
 use super::voters::support::VoterSupport;
-use super::voters::tenure::Carried;
+
 use super::voters::vouching::Vouching;
 use crate::election::lock::LockProof;
 use crate::election::rules::Rule;
@@ -90,12 +91,7 @@ pub(crate) struct MachineContext {
 
 impl MachineContext {
     /// Returns the state before any event.
-    pub(super) fn new(
-        params: Params,
-        now: Timestamp,
-        seed: u64,
-        leftover: Option<Leftover>,
-    ) -> Self {
+    pub(super) fn new(params: Params, now: Timestamp, seed: u64) -> Self {
         let proven = params.proven.clone();
         let mut core = Self {
             rng: fastrand::Rng::with_seed(seed),
@@ -109,7 +105,7 @@ impl MachineContext {
             group: Group::default(),
             history: History::default(),
             lock_delays: LockDelays::default(),
-            sessions: OwnSessions::new(leftover),
+            sessions: OwnSessions::after(&params.previous_session),
             liveness: Liveness::default(),
             problems: StoreProblems::default(),
             backing: VoterSupport::default(),

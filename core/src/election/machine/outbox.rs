@@ -2,6 +2,8 @@
 //!
 //! Invariant: an ID is never used twice, so a late or repeated response matches no other request.
 
+use alloc::collections::BTreeMap;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -17,8 +19,9 @@ use crate::election::time::Timestamp;
 #[derive(Debug)]
 pub(crate) struct Outbox {
     last_op: u64,
-    /// True only when the simulation breaks [`Rule::StaleAnswersDropped`].
-    reuses_ids: bool,
+    /// The first ID of each kind of request. `None` unless the simulation breaks
+    /// [`Rule::StaleAnswersDropped`], which gives all requests of a kind the same ID.
+    ids_by_kind: Option<BTreeMap<String, OpId>>,
     actions: Vec<Action>,
 }
 
@@ -26,7 +29,7 @@ impl Outbox {
     pub(crate) fn new(terms: &LeaseTerms) -> Self {
         Self {
             last_op: 0,
-            reuses_ids: !terms.keeps(Rule::StaleAnswersDropped),
+            ids_by_kind: (!terms.keeps(Rule::StaleAnswersDropped)).then(BTreeMap::new),
             actions: Vec::new(),
         }
     }
@@ -37,11 +40,10 @@ impl Outbox {
 
     /// Has the driver send a request.
     pub(super) fn call(&mut self, now: Timestamp, timeout: Duration, call: Call) -> Pending {
-        let op = if self.reuses_ids {
-            call.kind()
-        } else {
-            self.next_op()
-        };
+        let mut op = self.next_op();
+        if let Some(ids) = &mut self.ids_by_kind {
+            op = *ids.entry(call.to_string()).or_insert(op);
+        }
         self.actions.push(Action::Call { op, call, timeout });
         Pending { op, issued_at: now }
     }

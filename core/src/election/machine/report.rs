@@ -1,108 +1,115 @@
 //! Pure: what a machine shows of its state.
 
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::IpAddr;
 
 use super::probes::new_addresses::NewAddresses;
-use super::roles::member::Position;
+
 use super::roles::standby::Standby;
+use super::voters::support::SILENT_FOR;
 use super::{Machine, State};
-use crate::election::status::{Holder, Phase, Status};
-use crate::election::time::Timestamp;
+use crate::election::status::{Holder, Phase, Status, VoterSupport};
 
 impl Machine {
     /// Returns the state of the machine, as other parts of the daemon see it.
     pub fn status(&self) -> Status {
         let session = self.state.live_session();
-        let notes = self.core.notes.get().clone();
-        let carried = self.core.carried.as_ref();
-        let leads = carried.is_some() || self.member.leading().is_some();
+        let (core, notes, leads) = (&self.core, &self.core.notes, self.leads());
         let standby = self.member.standby().filter(|_| self.takes_part());
-        let setback = self.core.flaps.hold_down().filter(|_| !leads);
-        let vouches_for = standby.and_then(|standby| standby.vouches_for(&self.core, self.now));
+        let setback = core.flaps.hold_down().filter(|_| !leads);
+        let vouches_for = standby.and_then(|standby| standby.vouches_for(core, self.now));
         let holder = standby.and_then(Standby::holder);
         let holder = holder.filter(|holder| Some(&holder.session) != self.session().as_ref());
         Status {
-            phase: match (carried, &self.state) {
-                (Some(carried), _) => Phase::Leading(carried.lease()),
+            phase: match (self.lease(), &self.state) {
+                (Some(lease), _) => Phase::Leading(lease),
                 (None, State::Adopting(_)) => Phase::Adopting,
                 (None, State::Clearing) => Phase::Clearing,
                 (None, State::Preflight(_)) => Phase::Preflight,
                 (None, State::Joining(_)) => Phase::Joining,
-                (None, State::InSession(_)) => match &self.member.position {
-                    Position::Standby(_) => Phase::Standby,
-                    Position::Leading(leading) => Phase::Leading(leading.tenure.lease()),
-                },
+                (None, State::InSession(_)) => Phase::Standby,
                 (None, State::Resigning(_)) => Phase::Resigning,
                 (None, State::Stopped(outcome)) => Phase::Stopped(outcome.clone()),
             },
             session: self.session(),
-            address_answers: self.core.reachability.address_answers(holder.as_ref()),
-            unanswered: self.core.reachability.unanswered().filter(|_| leads),
-            came_unanswered: leads && self.core.reachability.came_unanswered(),
-            occupant: self
-                .core
+            address_answers: core.reachability.address_answers(holder.as_ref()),
+            unanswered: core.reachability.unanswered().filter(|_| leads),
+            came_unanswered: leads && core.reachability.came_unanswered(),
+            occupant: core
                 .first_leader
                 .occupant()
-                .filter(|_| self.core.would_lead_first()),
-            old_holder: self
-                .core
+                .filter(|_| core.would_lead_first()),
+            old_holder: core
                 .old_holder
-                .holder_in_the_way(self.now, self.core.longest_wait())
-                .filter(|_| self.core.may_lead()),
-            mismatch: self.core.group.mismatch(&self.core.params),
+                .holder_in_the_way(self.now, core.longest_wait())
+                .filter(|_| core.may_lead()),
+            mismatch: core.group.mismatch(&core.params),
             holder,
             vouches_for: vouches_for.clone(),
-            ending: self.core.departure.reason().cloned(),
-            blocker: self.core.blocker().or(setback).cloned(),
-            was_blocked: self.core.blocker().is_none() && setback.is_some(),
-            is_prepared: standby.is_some_and(|it| it.is_prepared(&self.core, self.now)),
+            ending: core.departure.reason().cloned(),
+            blocker: core.blocker().or(setback).cloned(),
+            was_blocked: core.blocker().is_none() && setback.is_some(),
+            is_prepared: standby.is_some_and(|standby| standby.is_prepared(core, self.now)),
             lock_delay: standby
-                .and_then(|standby| standby.lock_delay(&self.core, self.now))
+                .and_then(|standby| standby.lock_delay(core, self.now))
                 .filter(|_| vouches_for.is_none() && !leads),
-            trouble: self.core.problems.worst().cloned(),
+            trouble: core.problems.worst().cloned(),
             not_a_lock: standby
                 .and_then(Standby::not_a_lock)
-                .filter(|_| !self.core.history.was_lock(&self.core.params.terms))
+                .filter(|_| !core.history.was_lock(&core.params.terms))
                 .cloned(),
             overwritten: notes.overwritten,
-            health: self.core.fitness(),
-            drained: self.core.is_drained(),
+            health: core.fitness(),
+            drained: core.is_drained(),
             candidate: session.is_some_and(|session| session.candidacy.registered)
-                && !self.core.params.options.witness,
-            lost: self.core.problems.lost_features().clone(),
-            is_address_left: self.core.vip.is_left_behind(),
-            handed_to: notes.handed_to,
-            predecessor: self.core.sessions.predecessor().cloned(),
-            twin: self.core.identity.twin(),
-            refused_request: notes.refused_request,
-            refused_move: notes.refused_move,
-            deposed: notes.deposed,
-            cut_off: self.core.connectivity.is_cut_off(),
-            backing: notes.backing,
-            silent_hosts: notes.silent_hosts,
-            caution: self.core.backing.long_lease_reason().filter(|_| leads),
+                && !core.params.options.witness,
+            lost: core.problems.lost_features().clone(),
+            is_address_left: core.vip.is_left_behind(),
+            handed_to: notes.handed_to.clone(),
+            predecessor: core.sessions.predecessor().cloned(),
+            twin: core.identity.twin(),
+            refused_request: notes.refused_request.clone(),
+            refused_move: notes.refused_move.clone(),
+            deposed: notes.deposed.clone(),
+            cut_off: core.connectivity.is_cut_off(),
+            backing: self.voter_support(),
+            silent_hosts: self.silent_hosts(),
+            caution: core.backing.long_lease_reason().filter(|_| leads),
         }
     }
 
-    pub(super) fn show_backing(&mut self, now: Timestamp) {
+    /// Returns which voters keep this host leading, if it leads and manages the VIP.
+    fn voter_support(&self) -> Option<VoterSupport> {
         let core = &self.core;
-        let show = |own, needed| {
+        let (own, needed) = match (&core.carried, self.state.live_session()) {
+            (Some(carried), _) => (&carried.session, true),
+            (None, session) => (
+                &session?.id,
+                self.member.leading()?.stands_on_voters(self.now),
+            ),
+        };
+        let shown = || {
             core.backing
-                .shown(now, &core.params, &core.list_basis(own), needed)
+                .shown(self.now, &core.params, &core.list_basis(own), needed)
         };
-        let shown = match (&core.carried, &self.state) {
-            (Some(carried), _) => Some(show(carried.session(), true)),
-            (None, State::InSession(session)) => self
-                .member
-                .leading()
-                .map(|leading| show(&session.id, leading.stands_on_voters(now))),
-            (None, _) => None,
-        };
-        let leads_since = self.member.leading().map(|leading| leading.tenure.since());
-        let silent = core.silent_hosts(now, leads_since);
-        let shown = shown.filter(|_| core.params.terms.is_managed());
-        self.core.notes.record_voters(shown, silent);
+        core.params.terms.is_managed().then(shown)
+    }
+
+    /// Returns the hosts that reach the store and have long not been heard: for a leader those that
+    /// do not answer it, and for a standby the leader.
+    fn silent_hosts(&self) -> Vec<String> {
+        let (core, now) = (&self.core, self.now);
+        let asks = core.params.options.machine.is_some() && core.identity.contact().is_some();
+        let silent_for = SILENT_FOR * core.params.pacing.voter_time_factor;
+        match self.member.leading().map(|leading| leading.tenure.since()) {
+            Some(since) if asks => core.backing.silent_hosts(now, since, &core.params),
+            // The leader sends no heartbeats to a host that has published no address for them.
+            None if core.identity.contact().is_some() => {
+                Vec::from_iter(core.listener.unheard_leader(now, silent_for, &core.group))
+            }
+            Some(_) | None => Vec::new(),
+        }
     }
 
     /// Returns the hosts that this process has met, if a stranger with only some of the addresses is no answer to

@@ -1,22 +1,14 @@
-//! Pure: facts that only the status shows.
-//!
-//! Invariant: no decision of the election reads them. The fields that describe one step are cleared
-//! when the next step begins.
+//! Pure: events that only the status shows. Like the actions, they are an output of a step: no
+//! decision of the election reads them.
 
 use alloc::string::String;
-use alloc::vec::Vec;
 use core::time::Duration;
 
-use crate::election::status::{Ending, Holder, VoterSupport as ShownSupport};
+use crate::election::status::{Ending, Holder};
 
+/// Each field becomes the field of `Status` with the same name.
 #[derive(Debug, Default)]
-pub(crate) struct StatusNotes(Notes);
-
-/// A read-only view of [`StatusNotes`]. Each field becomes a field of `Status`.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Notes {
-    pub(crate) backing: Option<ShownSupport>,
-    pub(crate) silent_hosts: Vec<String>,
+pub(crate) struct StatusNotes {
     pub(crate) overwritten: u64,
     // The remaining fields describe one step.
     pub(crate) handed_to: Option<String>,
@@ -26,37 +18,9 @@ pub(crate) struct Notes {
 }
 
 impl StatusNotes {
-    pub(crate) const fn get(&self) -> &Notes {
-        &self.0
-    }
-
     pub(crate) fn begin_step(&mut self) {
-        (self.0.handed_to, self.0.refused_request, self.0.deposed) = (None, None, None);
-        self.0.refused_move = None;
-    }
-
-    pub(crate) fn record_voters(&mut self, backing: Option<ShownSupport>, silent: Vec<String>) {
-        (self.0.backing, self.0.silent_hosts) = (backing, silent);
-    }
-
-    pub(crate) const fn record_overwrite(&mut self) {
-        self.0.overwritten += 1;
-    }
-
-    pub(crate) fn record_handover(&mut self, to: String) {
-        self.0.handed_to = Some(to);
-    }
-
-    pub(crate) fn record_refused_request(&mut self, reason: String) {
-        self.0.refused_request = Some(reason);
-    }
-
-    pub(crate) fn record_refused_move(&mut self, planned: Ending) {
-        self.0.refused_move = Some(planned);
-    }
-
-    pub(crate) fn record_deposed(&mut self, leader: Holder, silence: Duration) {
-        self.0.deposed = Some((leader, silence));
+        (self.handed_to, self.refused_request) = (None, None);
+        (self.refused_move, self.deposed) = (None, None);
     }
 }
 
@@ -66,12 +30,12 @@ mod tests {
 
     #[test]
     fn next_step_clears_events_and_keeps_counters() {
-        let mut notes = StatusNotes::default();
-        notes.record_handover("web2".into());
-        notes.record_overwrite();
-        assert!(notes.get().handed_to.is_some());
+        let mut notes = StatusNotes {
+            overwritten: 1,
+            handed_to: Some("web2".into()),
+            ..StatusNotes::default()
+        };
         notes.begin_step();
-        assert!(notes.get().handed_to.is_none());
-        assert_eq!(notes.get().overwritten, 1);
+        assert_eq!((notes.handed_to, notes.overwritten), (None, 1));
     }
 }

@@ -82,12 +82,7 @@ impl MachineContext {
 
     /// The same among equally good candidates.
     fn turn_among_equals(&self, own: &SessionId, free_at: Timestamp, is_vacant: bool) -> Timestamp {
-        let Params {
-            value,
-            group,
-            terms,
-            ..
-        } = &self.params;
+        let Params { value, group, .. } = &self.params;
         let Some(pause) = self.params.pacing.equal_candidate_pause else {
             return free_at;
         };
@@ -99,7 +94,8 @@ impl MachineContext {
         if self.history.has_seen_other_leader() || !self.has_candidates() {
             return free_at + TURN_PAUSE_IF_VACANT * ahead;
         }
-        let pause = (terms.lock_delay() / 2).clamp(TURN_PAUSE_IF_VACANT, LONGEST_TURN_PAUSE);
+        let lock_delay = self.params.terms.lock_delay();
+        let pause = (lock_delay / 2).clamp(TURN_PAUSE_IF_VACANT, LONGEST_TURN_PAUSE);
         match self.group.since_of(own) {
             Some(seen_at) => free_at.max(seen_at) + pause * ahead,
             // Who does not see its own entry yet does not see those of the hosts that have started with it.

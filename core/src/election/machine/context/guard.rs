@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use super::MachineContext;
 use crate::election::call::VotersChange;
-use crate::election::machine::Params;
+
 use crate::election::machine::times::WAIT_EXTRA;
 use crate::election::rules::Rule;
 use crate::election::voters::{ListNumber, Voters};
@@ -54,16 +54,11 @@ impl MachineContext {
     }
 
     fn is_listed(&self, voters: &Voters) -> bool {
-        let Params {
-            value,
-            options,
-            terms,
-            ..
-        } = &self.params;
-        if !terms.keeps(Rule::VoterIsOneMachine) {
-            return voters.names(value, options.machine);
+        let (value, machine) = (&self.params.value, self.params.options.machine);
+        if !self.keeps(Rule::VoterIsOneMachine) {
+            return voters.names(value, machine);
         }
-        voters.lists(value, options.machine, self.identity.address())
+        voters.lists(value, machine, self.identity.address())
             || self.backing.wrote(Some(voters.number))
     }
 

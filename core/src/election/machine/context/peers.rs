@@ -6,22 +6,22 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use super::MachineContext;
-use crate::election::call::{Answer, Failure, OpId};
+
 use crate::election::candidate::Contact;
 use crate::election::machine::heartbeats::connectivity::CUT_OFF_PACE;
-use crate::election::machine::heartbeats::listener::KnownLeader;
+
 use crate::election::machine::heartbeats::monitor::{HeartbeatMonitor, Verdict};
 use crate::election::machine::times::RECOVERY;
 use crate::election::machine::{Action, DeadlineReason};
 use crate::election::peer::{Datagram, Message};
 use crate::election::session::SessionId;
-use crate::election::status::{Feature, StoreOperation};
+use crate::election::status::{Feature, Holder};
 use crate::election::time::Timestamp;
 
 impl MachineContext {
     /// Sends a heartbeat that asks for no vouch. Returns the time until the next one.
     pub(crate) fn beat_without_question(&mut self, now: Timestamp, own: &SessionId) -> Duration {
-        let interval = self.peer_interval().unwrap_or(CUT_OFF_PACE);
+        let interval = self.params.options.peer_interval.unwrap_or(CUT_OFF_PACE);
         let (patience, question) = (self.tenure_terms().patience(interval), 0);
         self.say_to_all(now, own, own, Message::Heartbeat { patience, question });
         interval
@@ -57,17 +57,13 @@ impl MachineContext {
             }
         }
         for contact in contacts {
-            let datagram = Datagram {
-                from: own.clone(),
-                leader: leader.clone(),
-                sequence: now.sequence(),
-                message,
-            };
+            let datagram = Datagram::new(now, own, leader, message);
             self.outbox.send(contact, datagram);
         }
     }
 
-    /// Sends a heartbeat to all other hosts if one is due.
+    /// Sends a heartbeat to all other hosts if one is due. A leader does so even if it may no longer
+    /// read the candidates, because they would end the session of a leader that falls silent.
     pub(crate) fn beat(&mut self, now: Timestamp, own: &SessionId) {
         self.listener.stop();
         let Some(interval) = self.heartbeats.poll(now, own, &self.params) else {
@@ -105,14 +101,23 @@ impl MachineContext {
     }
 
     /// Listens to the leader that this standby sees in the key, and acts if that leader is silent.
-    pub(crate) fn listen(&mut self, now: Timestamp, own: &SessionId, seen: KnownLeader) {
-        let Some(interval) = self.peer_interval().filter(|_| self.has_candidates()) else {
+    /// `is_known` is false while the standby is still finding out who holds the lock.
+    pub(crate) fn listen(
+        &mut self,
+        now: Timestamp,
+        own: &SessionId,
+        is_known: bool,
+        holder: Option<Holder>,
+    ) {
+        let interval = self.params.options.peer_interval;
+        let Some(interval) = interval.filter(|_| self.has_candidates()) else {
             return self.listener.stop();
         };
-        let leader = match seen {
-            KnownLeader::Leader(leader) if leader.session != *own => leader,
-            KnownLeader::Unknown => return self.listener.pause(),
-            KnownLeader::Leader(_) | KnownLeader::Nobody => return self.listener.stop(),
+        if !is_known {
+            return self.listener.pause();
+        }
+        let Some(leader) = holder.filter(|holder| holder.session != *own) else {
+            return self.listener.stop();
         };
         let session = leader.session.clone();
         if self.listener.listens_to() != Some(&session) {
@@ -131,10 +136,8 @@ impl MachineContext {
             Verdict::Wait(_) => {}
             Verdict::Ask { first } => {
                 if first {
-                    let leader = self
-                        .listener
-                        .monitor()
-                        .and_then(HeartbeatMonitor::leader_host);
+                    let monitor = self.listener.monitor();
+                    let leader = monitor.and_then(HeartbeatMonitor::leader_host);
                     // Replies that come later are of no use.
                     let within = interval * 3 / 2;
                     self.outbox.push(Action::AskNeighbours { leader, within });
@@ -167,7 +170,7 @@ impl MachineContext {
         own: Option<&SessionId>,
         said: Datagram,
     ) {
-        let Some(interval) = self.peer_interval() else {
+        let Some(interval) = self.params.options.peer_interval else {
             return;
         };
         let is_about_us = own == Some(&said.leader);
@@ -206,35 +209,11 @@ impl MachineContext {
                 }
             }
             Message::Heard { question, ago } => {
-                self.listener
-                    .record_reply(now, &said.leader, question, ago, interval);
+                if let Some(monitor) = self.listener.hearing_of(&said.leader) {
+                    monitor.answered(now, question, ago, interval);
+                }
             }
         }
-    }
-
-    /// Handles the response to a depose. Returns whether the leader's session is gone, or `None` if `op`
-    /// is the ID of another request.
-    pub(crate) fn deposed(
-        &mut self,
-        now: Timestamp,
-        op: OpId,
-        result: &Result<Answer, Failure>,
-    ) -> Option<bool> {
-        let deposed = self.listener.completed(now, op, result)?;
-        self.problems.record(StoreOperation::Deposing, result);
-        self.problems.disable_if_refused(Feature::PeerWatch, result);
-        let Some((leader, silence)) = deposed else {
-            return Some(false);
-        };
-        self.notes.record_deposed(leader, silence);
-        Some(true)
-    }
-
-    /// Returns the interval between two heartbeats, if any are sent. That does not depend on
-    /// whether we may still read the candidates: the known addresses are good for as long as their
-    /// hosts listen there, and those hosts would end the session of a leader that falls silent.
-    fn peer_interval(&self) -> Option<Duration> {
-        self.params.options.peer_interval
     }
 
     /// Records that this host receives datagrams at another address from now on. Until the leader
@@ -268,30 +247,14 @@ impl MachineContext {
     pub(crate) fn send_receipt(&mut self, now: Timestamp, own: &SessionId) {
         let has_address = self.vip.order().is_none() || self.vip.is_held();
         if has_address && let Some(contact) = self.heartbeats.take_receipt() {
-            self.say_given(now, contact, own, own);
+            let group = self.params.group;
+            let receipt = Datagram::new(now, own, own, Message::Given { group });
+            self.outbox.send(contact, receipt);
         }
     }
 
     pub(crate) fn says_given(&self, said: &Datagram, to: &SessionId) -> bool {
         let group = self.params.group;
         said.message == Message::Given { group } && said.leader == *to
-    }
-
-    pub(crate) fn say_given(
-        &mut self,
-        now: Timestamp,
-        contact: Contact,
-        own: &SessionId,
-        to: &SessionId,
-    ) {
-        let datagram = Datagram {
-            from: own.clone(),
-            leader: to.clone(),
-            sequence: now.sequence(),
-            message: Message::Given {
-                group: self.params.group,
-            },
-        };
-        self.outbox.send(contact, datagram);
     }
 }

@@ -22,10 +22,8 @@ impl MachineContext {
     /// Returns from when on this candidate should lead instead of this host, if it should. An address that has answered
     /// nobody elsewhere does not go back.
     pub(crate) fn preferred_from(&self, candidate: &Candidate) -> Option<Timestamp> {
-        let (options, since) = (
-            &self.params.options,
-            self.group.since_of(&candidate.session)?,
-        );
+        let options = &self.params.options;
+        let since = self.group.since_of(&candidate.session)?;
         if let Health::Failing { interval, .. } = *self.health.checks()
             && self.passes(candidate)
             && !(options.gives_up_unanswered && self.reachability.came_unanswered())

@@ -60,14 +60,10 @@ impl MachineContext {
     /// Ends a session of this host that the store has brought back, if it holds this host's candidate
     /// entry again.
     pub(crate) fn end_restored_candidate(&mut self, now: Timestamp, own: &SessionId) {
-        let restored = self
-            .group
-            .other_voters(own)
-            .map(|other| &other.session)
-            .find(|session| self.was_ours(session))
-            .cloned();
-        if let Some(session) = restored {
-            self.end_restored_session(now, Some(own), &session);
+        let mut others = self.group.other_voters(own);
+        if let Some(entry) = others.find(|entry| self.was_ours(&entry.session)) {
+            let call = Call::DestroySession(entry.session.clone());
+            self.outbox.call(now, CALL_TIMEOUT, call);
         }
     }
 
@@ -89,17 +85,5 @@ impl MachineContext {
         self.history.has_had(session)
             || self.sessions.predecessor() == Some(session)
             || self.history.is_restored() && names_us()
-    }
-
-    /// Deletes this host's entry because it stops. A large process leaves that to the leaders, so that it stops in time.
-    pub(crate) fn leave_members(&mut self, now: Timestamp) {
-        let own = self
-            .group
-            .member(&self.params.value)
-            .filter(|entry| Some(entry.contact) == self.identity.contact());
-        if let Some(own) = own.filter(|_| self.params.pacing.deletes_member_entry) {
-            self.outbox
-                .call(now, CALL_TIMEOUT, Call::Change(own.deletion()));
-        }
     }
 }

@@ -1,23 +1,33 @@
 //! Pure: rules that connect a leader's voters with its lease, also while it has no session.
 
-use alloc::string::String;
-use alloc::vec::Vec;
-
 use super::MachineContext;
 use crate::election::candidate::Candidate;
 use crate::election::lease::LeaseTerms;
 use crate::election::machine::probes::first_leader::ending_beside;
-use crate::election::machine::voters::support::{ListBasis, SILENT_FOR};
-use crate::election::machine::voters::tenure::{Carried, Tenure};
+use crate::election::machine::voters::support::ListBasis;
+use crate::election::machine::voters::tenure::Tenure;
 use crate::election::session::SessionId;
 use crate::election::status::{Ending, Feature, NoVotersReason};
 use crate::election::time::Timestamp;
+
+/// The role of a leader whose session has ended. It leads while its voters vouch for it, and takes
+/// the lock again with another session.
+#[derive(Debug)]
+pub(crate) struct Carried {
+    /// The session that has ended.
+    pub(crate) session: SessionId,
+    pub(crate) tenure: Tenure,
+    /// Whether its voters answer. If not, they may have ended its session because nobody reaches
+    /// the VIP.
+    pub(crate) is_backed: bool,
+}
 
 impl MachineContext {
     pub(crate) fn list_basis(&self, own: &SessionId) -> ListBasis {
         ListBasis {
             obstacle: self.obstacle_to_voters(own),
             address: self.identity.address(),
+            is_fenced: self.vip.is_fenced(&self.params.terms.direct()),
         }
     }
 
@@ -47,43 +57,16 @@ impl MachineContext {
         self.backing.tenure_terms(self.params.terms)
     }
 
-    /// Sends another voter list if that is due.
-    pub(crate) fn write_voters(&mut self, now: Timestamp, own: &SessionId, basis: &ListBasis) {
-        let is_fenced = self.vip.is_fenced(&self.params.terms.direct());
-        let (rng, outbox) = (&mut self.rng, &mut self.outbox);
-        self.backing
-            .write_list(now, own, &self.params, basis, is_fenced, rng, outbox);
-    }
-
     /// Returns whether this candidate has vouched and then stopped, and so is probably dead.
     pub(crate) fn has_fallen_silent(&self, candidate: &Candidate) -> bool {
         self.backing
             .has_fallen_silent(candidate, &self.group, &self.params, self.gives_way())
     }
 
-    /// Returns the hosts that reach the store and have long not been heard: for a leader those that do
-    /// not answer it, and for a standby the leader.
-    pub(crate) fn silent_hosts(
-        &self,
-        now: Timestamp,
-        leads_since: Option<Timestamp>,
-    ) -> Vec<String> {
-        let asks = self.params.options.machine.is_some() && self.identity.contact().is_some();
-        let silent_for = SILENT_FOR * self.params.pacing.voter_time_factor;
-        match leads_since {
-            Some(since) if asks => self.backing.silent_hosts(now, since, &self.params),
-            // The leader sends no heartbeats to a host that has published no address for them.
-            None if self.identity.contact().is_some() => {
-                Vec::from_iter(self.listener.unheard_leader(now, silent_for, &self.group))
-            }
-            Some(_) | None => Vec::new(),
-        }
-    }
-
     /// Lets the lease of a leader follow the answers of its voters.
     pub(crate) fn prolong_by_voters(&mut self, now: Timestamp, leading: Option<&mut Tenure>) {
         let Some(backed) = self.backed() else { return };
-        let carried = self.carried.as_mut().map(Carried::tenure_mut);
+        let carried = self.carried.as_mut().map(|carried| &mut carried.tenure);
         if let Some(tenure) = leading.or(carried) {
             tenure.vouch(now, backed);
             self.liveness.record_sign_of_life();
@@ -94,7 +77,11 @@ impl MachineContext {
     pub(crate) fn carry(&mut self, now: Timestamp, session: &SessionId, tenure: Tenure) {
         self.heartbeats
             .rely_on_voters(now, true, &self.params.pacing);
-        self.carried = Some(Carried::new(session.clone(), tenure));
+        self.carried = Some(Carried {
+            session: session.clone(),
+            tenure,
+            is_backed: false,
+        });
     }
 
     /// Gives up leading without a session, if this host does.
@@ -107,14 +94,12 @@ impl MachineContext {
 
     /// Ends the lead of a host without a session if its lease is over, or if something prevents it.
     pub(crate) fn check_carried(&mut self, now: Timestamp) {
-        let is_backed = !self
-            .backing
-            .misses_voter(now, &self.params, self.identity.address());
         let Some(carried) = &mut self.carried else {
             return;
         };
-        carried.set_backed(is_backed);
-        if !carried.lease().is_live(now) {
+        let address = self.identity.address();
+        carried.is_backed = !self.backing.misses_voter(now, &self.params, address);
+        if !carried.tenure.lease().is_live(now) {
             self.drop_carried(now, Ending::LeaseExpired);
         } else if let Some(rival) = self.first_leader.rival() {
             self.drop_carried(now, ending_beside(rival));

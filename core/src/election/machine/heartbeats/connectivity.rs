@@ -21,7 +21,7 @@ pub(crate) const CUT_OFF_PACE: Duration = Duration::from_secs(1);
 /// How often a host that hears no leader asks later on. Some networks let no heartbeat through.
 const UNHEARD_PACE: Duration = Duration::from_secs(60);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Connectivity {
     /// Whether no machine answers on the network of the VIP.
     cut_off: bool,
@@ -39,14 +39,11 @@ pub(crate) struct Connectivity {
 }
 
 impl Connectivity {
-    pub(crate) const fn new(now: Timestamp) -> Self {
+    pub(crate) fn new(now: Timestamp) -> Self {
         Self {
-            cut_off: false,
-            is_isolated: false,
-            is_doubted: false,
             due: now,
             asked_at: now,
-            reaches_others: false,
+            ..Self::default()
         }
     }
 

@@ -135,11 +135,10 @@ impl LeaderListener {
         group: &Group,
     ) -> Option<String> {
         let hearing = self.hearing.as_ref()?;
-        let sends = group
-            .by_session(&hearing.leader().session)?
-            .contact
-            .is_some();
-        (sends && hearing.known_silence(now)? >= time).then(|| hearing.leader().value.clone())
+        group.by_session(&hearing.leader().session)?.contact?;
+        // A group that sleeps has not looked into the silence.
+        (hearing.is_missed() && hearing.silence(now) >= time)
+            .then(|| hearing.leader().value.clone())
     }
 
     /// Returns whether the leader's last heartbeat was that of a leader whose lease is shorter than usual.
@@ -267,10 +266,7 @@ impl LeaderListener {
         result: &Result<Answer, Failure>,
     ) -> Option<Option<(Holder, Duration)>> {
         let (_, leader, silence) = self.deposing.take_if(|(pending, ..)| pending.op == op)?;
-        let is_gone = result
-            .as_ref()
-            .err()
-            .is_none_or(|failure| failure.kind == FailureKind::SessionGone);
+        let is_gone = !matches!(result, Err(failure) if failure.kind != FailureKind::SessionGone);
         match is_gone {
             true => self.hold_off(now),
             false => self.not_before = self.not_before.max(now + DEPOSE_PAUSE),
@@ -338,27 +334,8 @@ impl LeaderListener {
             .retain(|session, _| group.by_session(session).is_some());
         self.questions.insert(said.from, said.sequence);
         let (question, ago) = (said.sequence, now.since(heard_at));
-        let reply = Datagram {
-            from: own.clone(),
-            leader: said.leader,
-            sequence: now.sequence(),
-            message: Message::Heard { question, ago },
-        };
+        let reply = Datagram::new(now, own, &said.leader, Message::Heard { question, ago });
         Some((contact, reply))
-    }
-
-    /// Records for how long another candidate has not heard `leader`.
-    pub(crate) fn record_reply(
-        &mut self,
-        now: Timestamp,
-        leader: &SessionId,
-        question: u64,
-        ago: Duration,
-        interval: Duration,
-    ) {
-        if let Some(hearing) = self.hearing_of(leader) {
-            hearing.answered(now, question, ago, interval);
-        }
     }
 
     /// Records which machines answer on the network of the VIP.
@@ -401,20 +378,12 @@ impl LeaderListener {
         self.lost_store
     }
 
-    fn hearing_of(&mut self, leader: &SessionId) -> Option<&mut HeartbeatMonitor> {
+    /// Returns the monitor of `leader`, if this host listens to that leader.
+    pub(crate) fn hearing_of(&mut self, leader: &SessionId) -> Option<&mut HeartbeatMonitor> {
         self.hearing
             .as_mut()
             .filter(|hearing| hearing.leader().session == *leader)
     }
-}
-
-/// The leader, as far as a standby knows.
-#[derive(Debug)]
-pub(crate) enum KnownLeader {
-    /// The standby is still finding out.
-    Unknown,
-    Nobody,
-    Leader(Holder),
 }
 
 #[cfg(test)]

@@ -61,7 +61,7 @@ struct Heartbeat {
 }
 
 /// A silence that is being looked into.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 struct Suspicion {
     /// When the others were first asked, and the number of that question.
     since: Timestamp,
@@ -150,14 +150,9 @@ impl HeartbeatMonitor {
         now.since(self.heartbeat.map_or(self.since, |heard| heard.at))
     }
 
-    /// Returns for how long the leader has been silent, if that was looked into. A group that sleeps has not looked.
-    pub(crate) fn known_silence(&self, now: Timestamp) -> Option<Duration> {
-        self.is_missed().then(|| self.silence(now))
-    }
-
     /// Returns whether the leader was never heard, or not since its silence was last looked into.
     pub(crate) fn is_missed(&self) -> bool {
-        self.suspicion.is_some() || self.heartbeat.is_none_or(|it| it.at < self.since)
+        self.suspicion.is_some() || self.heartbeat.is_none_or(|last| last.at < self.since)
     }
 
     /// Returns when the leader was last heard, if it was heard in this tenure.
@@ -230,9 +225,7 @@ impl HeartbeatMonitor {
                     first: question,
                     asked_at: now,
                     last: question,
-                    is_shared: false,
-                    host_answers: false,
-                    connected_at: None,
+                    ..Suspicion::default()
                 });
             }
         }

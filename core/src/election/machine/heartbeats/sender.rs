@@ -19,7 +19,7 @@ pub const LONGEST_SPARSE_BEAT: Duration = Duration::from_millis(3400);
 /// which it takes note of with each of them.
 const BEATS_ON_VOTERS: u32 = 15;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct HeartbeatSender {
     /// When the next heartbeat is due, if this host leads.
     beat_at: Timestamp,
@@ -34,13 +34,11 @@ pub(crate) struct HeartbeatSender {
 }
 
 impl HeartbeatSender {
-    pub(crate) const fn new(now: Timestamp) -> Self {
+    pub(crate) fn new(now: Timestamp) -> Self {
         Self {
             beat_at: now,
-            led_as: None,
             give_way_at: now,
-            needs_voters: false,
-            receipt_to: None,
+            ..Self::default()
         }
     }
 

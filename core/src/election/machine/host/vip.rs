@@ -9,7 +9,7 @@ use crate::election::lease::{Lease, LeaseTerms};
 use crate::election::target::{Blocker, VipOrder, VipReport, VipTarget};
 use crate::election::time::Timestamp;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Vip {
     /// `None` if this daemon does not manage the VIP. Then there is no report either.
     order: Option<VipOrder>,
@@ -21,12 +21,10 @@ pub(crate) struct Vip {
 }
 
 impl Vip {
-    pub(crate) const fn new(order: Option<VipOrder>) -> Self {
+    pub(crate) fn new(order: Option<VipOrder>) -> Self {
         Self {
             order,
-            report: None,
-            fence_works: false,
-            is_left_behind: false,
+            ..Self::default()
         }
     }
 

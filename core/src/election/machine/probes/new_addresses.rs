@@ -188,7 +188,7 @@ impl NewAddressWait {
         }
     }
 
-    /// Updates the self. This comes before any decision.
+    /// Updates the wait. This comes before any decision.
     pub(crate) fn update(
         &mut self,
         now: Timestamp,
@@ -323,7 +323,7 @@ impl NewAddressWait {
         self.update_contested();
     }
 
-    /// A leader that cannot add its own addresses takes nothing back, so that the next one need not self.
+    /// A leader that cannot add its own addresses takes nothing back, so that the next one need not wait.
     fn choose_unserved(&mut self, is_held: bool) {
         if !is_held {
             self.has_chosen = false;

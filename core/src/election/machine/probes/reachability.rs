@@ -43,7 +43,7 @@ const HEARING: Duration = Duration::from_secs(6);
 /// From how many standbys answers are kept.
 const MAX_STANDBYS: usize = 256;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct AddressReachability {
     /// What this standby has last found, and the leader whose address that is about.
     found: Option<(SessionId, Reachability)>,
@@ -77,15 +77,8 @@ impl AddressReachability {
     /// does not know why that process led.
     pub(crate) fn after(previous: &PreviousSession) -> Self {
         Self {
-            found: None,
-            is_missed: false,
-            is_miss_confirmed: false,
-            tell_at: Timestamp::ZERO,
-            told: BTreeMap::new(),
-            told_since: Timestamp::ZERO,
-            answers_since: None,
-            came_unanswered: false,
             may_give_up: !matches!(previous, PreviousSession::Adoptable { .. }),
+            ..Self::default()
         }
     }
 
@@ -121,36 +114,21 @@ impl AddressReachability {
         outbox: &mut Outbox,
     ) {
         let to_tell = leader.zip(self.finding_to_tell(leader, group));
-        let Some((leader, (contact, found))) = to_tell else {
+        let Some((leader, (contact, found))) = to_tell.filter(|_| now >= self.tell_at) else {
             return;
         };
-        if now < self.tell_at {
-            return;
-        }
         self.tell_at = now + REPEAT;
         let silence = match found {
             Reachability::Answers => Duration::ZERO,
             Reachability::SilentSince(since) => now.since(since).max(Duration::from_millis(1)),
         };
-        let datagram = Datagram {
-            from: own.clone(),
-            leader: leader.session.clone(),
-            sequence: now.sequence(),
-            message: Message::Asked {
-                group: group_id,
-                silence,
-            },
-        };
+        let mut send =
+            |message| outbox.send(contact, Datagram::new(now, own, &leader.session, message));
         if self.is_missed && found == Reachability::Answers {
-            outbox.send(
-                contact,
-                Datagram {
-                    message: Message::Question,
-                    ..datagram.clone()
-                },
-            );
+            send(Message::Question);
         }
-        outbox.send(contact, datagram);
+        let group = group_id;
+        send(Message::Asked { group, silence });
     }
 
     pub(crate) fn deadline(

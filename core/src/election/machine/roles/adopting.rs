@@ -72,25 +72,13 @@ impl Adopting {
                 core.history.record_session(&found);
                 Some(State::InSession(Session::adopted(core, name, found, now)))
             }
-            Ok(_) => Some(State::Clearing),
-            Err(failure) => match failure.kind {
-                FailureKind::Unavailable => {
-                    let retry = now + self.backoff.next(&mut core.rng);
-                    self.find.schedule_next(sent, retry);
-                    None
-                }
-                // If we may not look for the session, it dies when its own TTL is over.
-                FailureKind::Denied
-                | FailureKind::Refused
-                | FailureKind::CheckMissing
-                | FailureKind::CheckCritical
-                | FailureKind::CheckRemoved
-                | FailureKind::CheckPending
-                | FailureKind::SessionGone
-                | FailureKind::Held
-                | FailureKind::LockDelayed
-                | FailureKind::Changed => Some(State::Clearing),
-            },
+            Err(failure) if failure.kind == FailureKind::Unavailable => {
+                let retry = now + self.backoff.next(&mut core.rng);
+                self.find.schedule_next(sent, retry);
+                None
+            }
+            // If we may not look for the session, it dies when its own TTL is over.
+            Ok(_) | Err(_) => Some(State::Clearing),
         }
     }
 }

@@ -16,12 +16,12 @@ use crate::election::time::Timestamp;
 const ENTRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// The candidate entry of one session.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Candidacy {
     entry: Attempt,
     /// What the request for the entry that is under way asks for: `true` to write it, `false` to
     /// delete it.
-    asked: Option<bool>,
+    asked: bool,
     entry_backoff: Backoff,
     /// Whether the session holds its entry, as far as we know.
     pub(crate) registered: bool,
@@ -39,13 +39,7 @@ impl Candidacy {
     pub(crate) fn new(now: Timestamp) -> Self {
         Self {
             entry: Attempt::Due(now),
-            asked: None,
-            entry_backoff: Backoff::default(),
-            registered: false,
-            is_taken: false,
-            outdated: false,
-            demoted: false,
-            left_out: false,
+            ..Self::default()
         }
     }
 
@@ -55,29 +49,18 @@ impl Candidacy {
     }
 
     pub(crate) fn send(&mut self, core: &mut MachineContext, now: Timestamp, own: &SessionId) {
-        if !core.has_candidates() {
+        if self.deadline(core).is_none_or(|(due, _)| now < due) {
             return;
         }
-        let (stands, demoted) = (self.stands(core), core.health.is_failing());
-        if self.is_wrong(core)
-            && let Attempt::Due(_) = self.entry
-        {
-            let timeout = core.queued_timeout(core.params.pacing.entry_timeout);
-            self.entry.send_if_due(&mut core.outbox, now, timeout, || {
-                if stands && demoted {
-                    Call::Change(Change::RegisterDemoted(own.clone()))
-                } else if stands {
-                    Call::Change(Change::RegisterCandidate(own.clone()))
-                } else {
-                    Call::Change(Change::UnregisterCandidate(own.clone()))
-                }
-            });
-            if let Attempt::Sent(_) = self.entry {
-                self.asked = Some(stands);
-                self.outdated = false;
-                self.demoted = demoted;
-            }
-        }
+        (self.asked, self.demoted) = (self.stands(core), core.health.is_failing());
+        self.outdated = false;
+        let change = match (self.asked, self.demoted) {
+            (true, true) => Change::RegisterDemoted(own.clone()),
+            (true, false) => Change::RegisterCandidate(own.clone()),
+            (false, _) => Change::UnregisterCandidate(own.clone()),
+        };
+        let timeout = core.queued_timeout(core.params.pacing.entry_timeout);
+        self.entry = Attempt::Sent(core.outbox.call(now, timeout, Call::Change(change)));
     }
 
     /// Has the entry written again, because its content has changed.
@@ -128,7 +111,7 @@ impl Candidacy {
         let is_full = core.group.is_full(core.params.options.witness);
         let entry = core.group.by_session(own);
         // A request that was given up may have overtaken a later one.
-        self.outdated |= entry.is_some_and(|it| is_demoted(it.priority) != self.demoted);
+        self.outdated |= entry.is_some_and(|entry| is_demoted(entry.priority) != self.demoted);
         let is_listed = entry.is_some();
         let left_out = is_full && !is_listed;
         if core::mem::replace(&mut self.left_out, left_out) != left_out {
@@ -170,7 +153,7 @@ impl Candidacy {
         now: Timestamp,
         result: &Result<Answer, Failure>,
     ) {
-        let asked = self.asked.take().unwrap_or_default();
+        let asked = self.asked;
         self.outdated |= asked && result.is_err();
         let pause = match result {
             Ok(_) => {

@@ -14,7 +14,7 @@ use crate::election::time::Timestamp;
 /// addresses are removed goes on waiting: it might add that of another server.
 const FIRST_LOOKS: u32 = 3;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct GroupWatch {
     watch: Attempt,
     backoff: Backoff,
@@ -31,11 +31,7 @@ impl GroupWatch {
     pub(crate) fn new(now: Timestamp) -> Self {
         Self {
             watch: Attempt::Due(now),
-            backoff: Backoff::default(),
-            index: 0,
-            unseen: 0,
-            is_key_missing: false,
-            is_abandoned: false,
+            ..Self::default()
         }
     }
 

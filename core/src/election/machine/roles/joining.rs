@@ -21,7 +21,7 @@ const CHECK_PAUSE: Duration = Duration::from_secs(1);
 /// How many times to search for the session of an earlier process if only its name is known.
 const SEARCHES: u32 = 5;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Joining {
     attempt: Attempt,
     backoff: Backoff,
@@ -45,12 +45,8 @@ impl Joining {
         core.health.recheck_drain();
         Self {
             attempt: Attempt::Due(now),
-            backoff: Backoff::default(),
-            unanswered: false,
             leftover: core.sessions.take_leftover(),
-            searches: 0,
-            registering: false,
-            deregistering: false,
+            ..Self::default()
         }
     }
 
@@ -59,16 +55,16 @@ impl Joining {
     }
 
     pub(crate) fn send(&mut self, core: &mut MachineContext, now: Timestamp) {
-        if let Attempt::Due(_) = self.attempt
-            && core.departure.is_stopping()
-            && core.liveness.may_exist()
-        {
+        let Attempt::Due(due) = self.attempt else {
+            return;
+        };
+        if core.departure.is_stopping() && core.liveness.may_exist() {
             self.deregistering = true;
-            self.attempt = Attempt::Due(now);
-            self.attempt
-                .send_if_due(&mut core.outbox, now, DEREGISTER_TIMEOUT, || {
-                    Call::DeregisterLivenessCheck
-                });
+            let call = Call::DeregisterLivenessCheck;
+            self.attempt = Attempt::Sent(core.outbox.call(now, DEREGISTER_TIMEOUT, call));
+            return;
+        }
+        if now < due {
             return;
         }
         let find = match &self.leftover {
@@ -77,10 +73,7 @@ impl Joining {
                 .unanswered
                 .then(|| (core.sessions.next_name(&core.params.session_name), None)),
         };
-        match self.attempt {
-            Attempt::Due(at) if at <= now => {}
-            Attempt::Due(_) | Attempt::Sent(_) => return,
-        }
+
         let liveness = core.liveness_ttl().is_some();
         self.registering = find.is_none() && liveness && !core.liveness.is_registered();
         let call = match find {
@@ -98,8 +91,7 @@ impl Joining {
             true => self.backoff.patience(CALL_TIMEOUT),
             false => CALL_TIMEOUT,
         };
-        self.attempt
-            .send_if_due(&mut core.outbox, now, timeout, || call);
+        self.attempt = Attempt::Sent(core.outbox.call(now, timeout, call));
         if core.liveness.is_registered() {
             core.feed(now, false);
         }
@@ -108,18 +100,12 @@ impl Joining {
     /// Returns the next state if the process is stopping. A creation that is under way is waited
     /// for, so that its session can be destroyed.
     pub(crate) fn next_state(&self, core: &MachineContext) -> Option<State> {
-        match &self.attempt {
-            Attempt::Due(_) if core.departure.is_stopping() && core.liveness.may_exist() => None,
-            Attempt::Due(_)
-                if core.departure.is_stopping() && (self.unanswered || self.leftover.is_some()) =>
-            {
-                Some(State::Stopped(Outcome::SessionLeft))
-            }
-            Attempt::Due(_) if core.departure.is_stopping() => {
-                Some(State::Stopped(Outcome::Stopped))
-            }
-            Attempt::Due(_) | Attempt::Sent(_) => None,
-        }
+        let is_done = matches!(self.attempt, Attempt::Due(_)) && !core.liveness.may_exist();
+        let outcome = match self.unanswered || self.leftover.is_some() {
+            true => Outcome::SessionLeft,
+            false => Outcome::Stopped,
+        };
+        (is_done && core.departure.is_stopping()).then_some(State::Stopped(outcome))
     }
 
     pub(crate) fn completed(
@@ -174,44 +160,32 @@ impl Joining {
             Ok(Answer::Lock(_) | Answer::Group(_) | Answer::LockDelay(_) | Answer::Done) => {
                 Attempt::Due(now + self.backoff.next(&mut core.rng))
             }
-            Err(failure) => match failure.kind {
-                FailureKind::CheckMissing
-                | FailureKind::CheckCritical
-                | FailureKind::CheckRemoved
-                | FailureKind::CheckPending => {
-                    if let FailureKind::CheckCritical | FailureKind::CheckRemoved = failure.kind {
-                        // The service behind the VIP has failed or was stopped.
-                        core.drop_carried(now, Ending::Unhealthy((&failure).into()));
-                    }
-                    if let FailureKind::CheckMissing | FailureKind::CheckRemoved = failure.kind {
-                        // The liveness check may be missing too: Consul names only the first one.
-                        core.liveness.forget();
-                    }
-                    Attempt::Due(now + jitter(CHECK_PAUSE, &mut core.rng))
+            Err(failure) if failure.kind.is_about_check() => {
+                if let FailureKind::CheckCritical | FailureKind::CheckRemoved = failure.kind {
+                    // The service behind the VIP has failed or was stopped.
+                    core.drop_carried(now, Ending::Unhealthy((&failure).into()));
                 }
-                FailureKind::Unavailable => {
-                    self.search(core);
-                    Attempt::Due(now + self.backoff.next(&mut core.rng))
+                if let FailureKind::CheckMissing | FailureKind::CheckRemoved = failure.kind {
+                    // The liveness check may be missing too: Consul names only the first one.
+                    core.liveness.forget();
                 }
-                // If we may not look for sessions, one that was left dies when its own TTL is over.
-                FailureKind::Denied
-                | FailureKind::Refused
-                | FailureKind::SessionGone
-                | FailureKind::Held
-                | FailureKind::LockDelayed
-                | FailureKind::Changed => {
-                    // The rights may be back before the next attempt, for the liveness check too.
-                    core.problems.enable_all();
-                    self.give_up_searching(core);
-                    Attempt::Due(now + self.backoff.next(&mut core.rng))
-                }
-            },
+                Attempt::Due(now + jitter(CHECK_PAUSE, &mut core.rng))
+            }
+            Err(failure) if failure.kind == FailureKind::Unavailable => {
+                self.search(core);
+                Attempt::Due(now + self.backoff.next(&mut core.rng))
+            }
+            // If we may not look for sessions, one that was left dies when its own TTL is over.
+            Err(_) => {
+                // The rights may be back before the next attempt, for the liveness check too.
+                core.problems.enable_all();
+                self.give_up_searching(core);
+                Attempt::Due(now + self.backoff.next(&mut core.rng))
+            }
         };
         None
     }
-}
 
-impl Joining {
     /// Handles the answer to the registration of the liveness check. Returns when to go on.
     fn service_registered(
         &mut self,

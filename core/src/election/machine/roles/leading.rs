@@ -1,21 +1,21 @@
 //! Pure: holding the lock, and proving again and again that it is still ours.
 
-use alloc::borrow::ToOwned;
-use alloc::format;
+mod step_down;
+mod switchover;
+
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::member::Next;
-use super::planned_move::{HandoverPlan, PlannedMoves};
+use super::planned_move::PlannedMoves;
 use super::standby::Standby;
 use crate::election::backoff::jitter;
 use crate::election::call::{Answer, Call, Change, Failure, FailureKind, OpId, Pending};
-use crate::election::candidate::{Candidate, Request};
-use crate::election::health::Health;
+
 use crate::election::lease::Lease;
 use crate::election::lock::{LockRead, LockState};
 use crate::election::machine::attempt::{Attempt, Series};
-use crate::election::machine::times::RECOVERY;
+
 use crate::election::machine::voters::tenure::Tenure;
 use crate::election::machine::{CALL_TIMEOUT, DeadlineReason, MachineContext};
 use crate::election::rules::Rule;
@@ -72,200 +72,6 @@ impl Leading {
         }
     }
 
-    /// Returns why this host resigns now, and to whom. Returns `None` while it waits for a handover
-    /// permit, and for a planned move that must first wait for vip-manager; it starts that move.
-    pub(crate) fn resigns_now(
-        &mut self,
-        core: &mut MachineContext,
-        now: Timestamp,
-        own: &SessionId,
-    ) -> Option<(Ending, HandoverPlan)> {
-        self.moves.update_drain_pause(core, now);
-        let (ending, plan) = self.reason_to_resign(core, now, own)?;
-        let may_refuse = core.may_refuse(&ending);
-        // A drained leader retries early for a switchover request, which must not go unanswered.
-        let is_paused = self.moves.is_drain_paused() && self.new_request(core).is_none();
-        if may_refuse && (self.moves.is_pending() || is_paused) {
-            return None;
-        }
-        core.departure
-            .take_permit(&core.params.pacing, self.is_proof_old(now))?;
-        if !may_refuse {
-            return Some((ending, plan));
-        }
-        self.restore = None;
-        self.moves.begin(now, self.tenure.since(), ending, plan);
-        None
-    }
-
-    /// Handles [`Event::Looked`](crate::election::machine::Event::Looked). If that refuses a planned move, writes this
-    /// host's name back and deletes the switchover request.
-    pub(crate) fn looked(
-        &mut self,
-        core: &mut MachineContext,
-        now: Timestamp,
-        stays_for: Option<Duration>,
-        is_seen: bool,
-    ) {
-        let Some(refused) = self.moves.looked(core, now, stays_for, is_seen) else {
-            return;
-        };
-        core.notes.record_refused_move(refused);
-        self.restore = Some(Attempt::Due(now));
-        if let Some(request) = self.new_request(core) {
-            self.dropping = Some((request.index, Some(Attempt::Due(now))));
-        }
-    }
-
-    /// Returns why this host should give the lock up, and to whom, if there is a reason.
-    fn reason_to_resign(
-        &self,
-        core: &mut MachineContext,
-        now: Timestamp,
-        own: &SessionId,
-    ) -> Option<(Ending, HandoverPlan)> {
-        if let Some(blocker) = core.blocker() {
-            return Some((Ending::Blocked(blocker.clone()), HandoverPlan::default()));
-        }
-        if self.stands_on_voters(now) {
-            // The store is silent, so the lock cannot be handed over.
-            return Some((
-                core.health.illness(&core.params.terms)?,
-                HandoverPlan::default(),
-            ));
-        }
-        if let Health::Bad(reason) = core.fitness() {
-            let ending = if core.is_drained() {
-                Ending::Drained
-            } else {
-                Ending::Unhealthy(reason)
-            };
-            return Some((ending, HandoverPlan::default()));
-        }
-        if core.gives_way()
-            && self.tenure.proven_at() >= self.confirmed_since + RECOVERY
-            && !self.is_proof_old(now)
-            && core.eligible(own, None).next().is_some()
-        {
-            let reason = "its check has not been seen passing for too long".into();
-            return Some((Ending::Unhealthy(reason), HandoverPlan::default()));
-        }
-        if let Some(request) = self.new_request(core)
-            && let Some(successor) = core.lasting_successor(own, request.to.as_deref())
-        {
-            let plan = HandoverPlan {
-                to: Some(successor.value.clone()),
-                requested: true,
-            };
-            return Some((Ending::Switchover(successor.value), plan));
-        }
-        if let Some(to) = core.reached_elsewhere(now, own) {
-            let plan = HandoverPlan {
-                to: Some(to.clone()),
-                requested: false,
-            };
-            return Some((Ending::Unanswered(to), plan));
-        }
-        let due = self.challengers(core, own).filter(|(_, at)| *at <= now);
-        let to = core
-            .best_of(due.map(|(candidate, _)| candidate))?
-            .value
-            .clone();
-        let plan = HandoverPlan {
-            to: Some(to.clone()),
-            requested: false,
-        };
-        if let Health::Failing { reason, .. } = core.health.checks() {
-            return (!self.is_proof_old(now)).then(|| (Ending::Unhealthy(reason.clone()), plan));
-        }
-        Some((Ending::Preempted(to), plan))
-    }
-
-    /// Returns the better candidates, and when each has been so for long enough.
-    fn challengers<'a>(
-        &self,
-        core: &'a MachineContext,
-        own: &'a SessionId,
-    ) -> impl Iterator<Item = (&'a Candidate, Timestamp)> {
-        let mut earliest = self.tenure.since() + NEWS_DELAY;
-        if !core.health.is_failing() {
-            earliest = earliest.max(self.moves.preemptible_from());
-        }
-        let agreeing = core
-            .eligible(own, None)
-            .filter(|candidate| !core.group.differs_from(&candidate.session, &core.params));
-        agreeing.filter_map(move |candidate| {
-            Some((candidate, core.preferred_from(candidate)?.max(earliest)))
-        })
-    }
-
-    /// Returns the switchover request that was made to this leader, unless it was found that it
-    /// cannot be followed.
-    fn new_request<'a>(&self, core: &'a MachineContext) -> Option<&'a Request> {
-        let request = core.group.request()?;
-        let dropped = self
-            .dropping
-            .as_ref()
-            .is_some_and(|(index, _)| *index >= request.index);
-        (request.index > self.tenure.taken_at()? && !dropped).then_some(request)
-    }
-
-    /// Returns the switchover request that is not followed, when to delete it, and whether it is
-    /// older than this leader's tenure.
-    fn unwanted<'a>(
-        &self,
-        core: &'a MachineContext,
-        own: &SessionId,
-    ) -> Option<(&'a Request, Timestamp, bool)> {
-        let (request, taken_at) = (core.group.request()?, self.tenure.taken_at()?);
-        let known = |(index, _): &(u64, _)| *index >= request.index;
-        // A request that waits for its turn, or for vip-manager, is followed.
-        if core.departure.wants_permit()
-            || self.moves.is_pending()
-            || core
-                .backing
-                .is_unprepared_for(request, core.backed(), &core.params.terms)
-            || self.dropping.as_ref().is_some_and(known)
-        {
-            return None;
-        }
-        let old = request.index <= taken_at;
-        // A silent host soon answers again, or loses its entry.
-        let mut named = core.eligible(own, request.to.as_deref());
-        if !old && named.any(|candidate| core.has_fallen_silent(candidate)) {
-            return None;
-        }
-        let at = self.tenure.since() + if old { NEWS_DELAY } else { Duration::ZERO };
-        Some((request, at, old))
-    }
-
-    fn drop_request(&mut self, core: &mut MachineContext, now: Timestamp, own: &SessionId) {
-        let Some((request, at, old)) = self.unwanted(core, own) else {
-            return;
-        };
-        if now < at {
-            return;
-        }
-        let why = match &request.to {
-            _ if old => "it was made before this host led".to_owned(),
-            Some(to) if *to == core.params.value => format!("{to} leads already"),
-            Some(to) if core.group.is_drained(to) => format!("{to} is drained"),
-            Some(to) if core.group.knows_other_addresses_of(to, &core.params) => {
-                format!("{to} has other virtual IPs for this key")
-            }
-            to if core.successor(own, to.as_deref()).is_some() => {
-                "the health check of the next leader fails".to_owned()
-            }
-            Some(to) => format!("{to} is no standby"),
-            None => "there is no standby".to_owned(),
-        };
-        self.dropping = Some((request.index, Some(Attempt::Due(now))));
-        let is_fulfilled = old && core.is_named() || request.is_warning();
-        if !is_fulfilled {
-            core.notes.record_refused_request(why);
-        }
-    }
-
     pub(crate) fn deadlines(
         &self,
         core: &MachineContext,
@@ -284,10 +90,8 @@ impl Leading {
             .beat_deadline()
             .unwrap_or((Timestamp::ZERO, DeadlineReason::Heartbeat));
         into.extend(challenged_at.map(|at| (at.max(beat_at), DeadlineReason::Preempt)));
-        into.extend(
-            self.unwanted(core, own)
-                .map(|(_, at, _)| (at, DeadlineReason::Retry)),
-        );
+        let unwanted = self.unwanted(core, own);
+        into.extend(unwanted.map(|(_, at, _)| (at, DeadlineReason::Retry)));
         into.push((self.tenure.lease().end(), DeadlineReason::LeaseEnd));
         let (at, reason) = self.confirm.deadline(DeadlineReason::Confirm);
         into.push((self.shared_confirm_time(core, at), reason));
@@ -296,22 +100,14 @@ impl Leading {
         if self.relaxed {
             into.extend(core.backed().map(|at| (self.missed_at(core, at), reason)));
         }
-        into.extend(
-            self.restore
-                .as_ref()
-                .and_then(|r| r.deadline(DeadlineReason::Retry)),
-        );
+        let restore = self.restore.as_ref();
+        into.extend(restore.and_then(|restore| restore.deadline(DeadlineReason::Retry)));
     }
 
     pub(crate) fn send(&mut self, core: &mut MachineContext, now: Timestamp, own: &SessionId) {
-        let warning = self
-            .new_request(core)
-            .filter(|request| request.is_warning());
-        core.backing.heed_warning(
-            now,
-            warning.map(|request| request.index),
-            &core.params.terms,
-        );
+        let request = self.new_request(core);
+        let warning = request.and_then(|request| request.is_warning().then_some(request.index));
+        core.backing.heed_warning(now, warning, &core.params.terms);
         let basis = core.list_basis(own);
         core.backing
             .choose_terms(now, &core.params, &basis, &self.tenure.lease());
@@ -366,7 +162,9 @@ impl Leading {
             .rely_on_voters(now, is_late, &core.params.pacing);
         // A restore that is carried out after a list would take its guard off.
         if self.restore.is_none() && !self.is_proof_old(now) {
-            core.write_voters(now, own, &basis);
+            let (rng, outbox) = (&mut core.rng, &mut core.outbox);
+            core.backing
+                .write_list(now, own, &core.params, &basis, rng, outbox);
         }
         self.moves.send(core, now, own);
         self.drop_request(core, now, own);
@@ -479,49 +277,39 @@ impl Leading {
             // Our session has ended, and nobody else has had the lock.
             return Some(Next::SessionGone);
         }
-        let ending = match state {
-            // A list of the previous process has arrived late, and may say a shorter lock-delay than any lease of ours.
-            LockState::Held { by, list, .. }
-                if by == own && core.backing.is_foreign_list(*list, &core.params.terms) =>
-            {
+        if let LockState::Held {
+            by, index, list, ..
+        } = state
+            && by == own
+        {
+            // A list of the previous process has arrived late, and may say a shorter lock-delay than
+            // any lease of ours.
+            if core.backing.is_foreign_list(*list, &core.params.terms) {
                 return Some(Next::StandBy(Standby::in_doubt(now), Ending::LeaseExpired));
             }
-            LockState::Held {
-                by, index, list, ..
-            } if by == own => {
-                core.backing.observe(now, *index, *list);
-                core.backing.record_proof_time(now.since(sent.issued_at));
-                self.prolong(
-                    core,
-                    sent,
-                    now,
-                    again,
-                    core.backing.read_gives_lease(*list, &core.params.terms),
-                );
-                core.liveness.record_sign_of_life();
-                core.heartbeats.beat_now(now);
-                self.tenure.record_index(*index);
-                let is_vacated = self.is_left_vacated(core, state);
-                match &self.restore {
-                    None if self.moves.is_pending() => {}
-                    None if !is_ours(core, own, state) => {
-                        core.notes.record_overwrite();
-                        self.restore = Some(Attempt::Due(now));
-                    }
-                    None if is_vacated => self.restore = Some(Attempt::Due(now)),
-                    Some(Attempt::Due(_)) if is_ours(core, own, state) && !is_vacated => {
-                        self.restore = None;
-                    }
-                    None | Some(_) => {}
+            core.backing.observe(now, *index, *list);
+            core.backing.record_proof_time(now.since(sent.issued_at));
+            let gives_lease = core.backing.read_gives_lease(*list, &core.params.terms);
+            self.prolong(core, sent, now, again, gives_lease);
+            core.liveness.record_sign_of_life();
+            core.heartbeats.beat_now(now);
+            self.tenure.record_index(*index);
+            let is_vacated = self.is_left_vacated(core, state);
+            match &self.restore {
+                None if self.moves.is_pending() => {}
+                None if !is_ours(core, own, state) => {
+                    core.notes.overwritten += 1;
+                    self.restore = Some(Attempt::Due(now));
                 }
-                return Some(Next::Seen(read.index));
+                None if is_vacated => self.restore = Some(Attempt::Due(now)),
+                Some(Attempt::Due(_)) if is_ours(core, own, state) && !is_vacated => {
+                    self.restore = None;
+                }
+                None | Some(_) => {}
             }
-            LockState::Held { .. }
-            | LockState::Missing
-            | LockState::Released { .. }
-            | LockState::Abandoned { .. }
-            | LockState::NotALock { .. } => ending_of(state),
-        };
+            return Some(Next::Seen(read.index));
+        }
+        let ending = ending_of(state);
         // Otherwise a store that is restored to this tenure would not seem to have gone back.
         core.record_proof(now, sent.issued_at, Some(own), &read);
         Some(Next::StandBy(
@@ -607,14 +395,5 @@ pub(crate) fn ending_of(state: &LockState) -> Ending {
 
 /// Returns whether our session holds the lock, and the key says what we write into it.
 fn is_ours(core: &MachineContext, own: &SessionId, state: &LockState) -> bool {
-    let LockState::Held {
-        by,
-        value,
-        is_marked,
-        ..
-    } = state
-    else {
-        return false;
-    };
-    by == own && *is_marked && *value == core.params.value
+    matches!(state, LockState::Held { by, value, is_marked: true, .. } if by == own && *value == core.params.value)
 }

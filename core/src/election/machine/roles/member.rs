@@ -155,7 +155,7 @@ impl Member {
                 match own {
                     _ if core.carried.is_some() => {}
                     Some(own) => {
-                        core.listen(now, own, standby.seen_leader());
+                        core.listen(now, own, standby.knows_lock(), standby.holder());
                         core.look_for_neighbours(now, own);
                         core.reachability.tell_leader(
                             now,
@@ -200,35 +200,24 @@ impl Member {
         if let Position::Standby(standby) = &mut self.position {
             standby.notice_successor(&session.id);
         }
-        let registered = session.candidacy.registered;
         let led_since = self.leading().map(|leading| leading.tenure.since());
-        let resigning = |plan: HandoverPlan| {
-            let (name, id) = (&session.name, &session.id);
-            Resigning::holding_the_lock(name, id, registered, plan, led_since, now)
-        };
-        let give_up = |plan| State::Resigning(resigning(plan));
-        match &mut self.position {
+        let (ending, plan) = match &mut self.position {
             Position::Leading(leading) if !leading.tenure.lease().is_live(now) => {
                 // The lock may well still be ours. If a proof shows that, this host leads again.
                 core.departure.record_reason(Ending::LeaseExpired);
                 core.listener.hold_off(now);
                 self.position = Position::Standby(Standby::lapsed(core, now, leading.late));
-                self.next_state(core, now, session)
+                return self.next_state(core, now, session);
             }
             Position::Leading(leading) if core.departure.is_stopping() => {
                 core.departure
                     .take_permit(&core.params.pacing, leading.is_proof_old(now))?;
-                core.departure.record_reason(Ending::Stopping);
-                Some(give_up(HandoverPlan::default()))
+                (Ending::Stopping, HandoverPlan::default())
             }
             Position::Leading(leading) => {
-                let (ending, resigning) = match leading.moves.take_cleared() {
-                    Some((ending, plan)) => (ending, resigning(plan).after_vacating()),
-                    None => {
-                        let (ending, plan) = leading.resigns_now(core, now, &session.id)?;
-                        (ending, resigning(plan))
-                    }
-                };
+                let cleared = leading.moves.take_cleared();
+                let (ending, plan) =
+                    cleared.or_else(|| leading.resigns_now(core, now, &session.id))?;
                 if let Ending::Blocked(blocker) = &ending {
                     core.flaps
                         .record_flap(now, leading.tenure.since(), blocker.clone());
@@ -238,8 +227,7 @@ impl Member {
                 if !matches!(ending, Ending::Drained | Ending::Unhealthy(_)) {
                     core.flaps.step_back(now, &mut core.rng);
                 }
-                core.departure.record_reason(ending);
-                Some(State::Resigning(resigning))
+                (ending, plan)
             }
             Position::Standby(standby)
                 if !core.departure.is_stopping()
@@ -247,28 +235,28 @@ impl Member {
                     && core.eligible(&session.id, None).next().is_some() =>
             {
                 core.flaps.record_flap(now, now, Blocker::SlowConsul);
-                core.departure
-                    .record_reason(Ending::Blocked(Blocker::SlowConsul));
                 core.flaps.step_back(now, &mut core.rng);
-                Some(give_up(HandoverPlan::default()))
+                (
+                    Ending::Blocked(Blocker::SlowConsul),
+                    HandoverPlan::default(),
+                )
             }
             Position::Standby(standby) if core.departure.is_stopping() => {
                 if core.params.pacing.leaving_needs_permit {
                     core.departure
                         .take_permit(&core.params.pacing, session.is_proof_old(core, now))?;
                 }
-                core.departure.record_reason(Ending::Stopping);
-                if standby.may_hold() {
-                    return Some(give_up(HandoverPlan::default()));
+                if !standby.may_hold() {
+                    core.departure.record_reason(Ending::Stopping);
+                    return Some(State::Resigning(Resigning::of_standby(session, now)));
                 }
-                let id = session.id.clone();
-                Some(State::Resigning(match registered {
-                    true => Resigning::of_a_candidate(&session.name, id, now),
-                    false => Resigning::holding_nothing(id, now),
-                }))
+                (Ending::Stopping, HandoverPlan::default())
             }
-            Position::Standby(_) => None,
-        }
+            Position::Standby(_) => return None,
+        };
+        core.departure.record_reason(ending);
+        let resigning = Resigning::holding_the_lock(session, plan, led_since, now);
+        Some(State::Resigning(resigning))
     }
 
     pub(crate) fn completed(

@@ -60,13 +60,8 @@ impl MemberEntry {
             let heard = core.backing.last_answer_of(&member.value).max(since);
             heard.is_some_and(|at| now >= at + KEPT)
         };
-        let silent = core
-            .group
-            .members()
-            .iter()
-            .find(is_silent)
-            .map(Member::deletion);
-        self.change(core, now, silent);
+        let silent = core.group.members().iter().find(is_silent);
+        self.change(core, now, silent.map(deletion));
     }
 
     fn change(&mut self, core: &mut MachineContext, now: Timestamp, change: Option<Change>) {
@@ -75,6 +70,17 @@ impl MemberEntry {
             core.outbox
                 .call(now, core.queued_timeout(CALL_TIMEOUT), Call::Change(change));
         }
+    }
+}
+
+/// Deletes this host's entry because it stops. A large process leaves that to the leaders, so that
+/// it stops in time.
+pub(crate) fn leave_members(core: &mut MachineContext, now: Timestamp) {
+    let own = core.group.member(&core.params.value);
+    let own = own.filter(|entry| Some(entry.contact) == core.identity.contact());
+    if let Some(own) = own.filter(|_| core.params.pacing.deletes_member_entry) {
+        let call = Call::Change(deletion(own));
+        core.outbox.call(now, CALL_TIMEOUT, call);
     }
 }
 
@@ -88,11 +94,11 @@ fn wanted(core: &MachineContext, session: Option<&Session>) -> Option<Change> {
         Some(entry.contact) == core.identity.contact() && entry.value != core.params.value
     };
     if let Some(earlier) = core.group.members().iter().find(is_renamed) {
-        return Some(earlier.deletion());
+        return Some(deletion(earlier));
     }
     let entry = core.group.member(&core.params.value);
     let is_needed = match session.map(|session| &session.candidacy) {
-        Some(candidacy) if candidacy.registered => return entry.map(Member::deletion),
+        Some(candidacy) if candidacy.registered => return entry.map(deletion),
         Some(candidacy) => {
             candidacy.is_taken || !core.stands() && core.fitness() != Health::Unknown
         }
@@ -102,4 +108,12 @@ fn wanted(core: &MachineContext, session: Option<&Session>) -> Option<Change> {
     let is_there = entry.is_some_and(|entry| (entry.contact, entry.machine) == own);
     let keeps_rule = core.params.terms.keeps(Rule::MemberNeedsNoSession);
     (is_needed && !is_there && keeps_rule).then_some(Change::RegisterMember)
+}
+
+/// Returns the change that deletes a member's entry, unless it is written again first.
+fn deletion(member: &Member) -> Change {
+    Change::UnregisterMember {
+        value: member.value.clone(),
+        index: member.index,
+    }
 }

@@ -10,7 +10,7 @@
 use core::time::Duration;
 
 use crate::election::machine::MachineContext;
-use crate::election::peer::Datagram;
+use crate::election::peer::{Datagram, Message};
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
@@ -44,7 +44,9 @@ impl Notice {
         let Some(contact) = contact.filter(|_| self.sent < NOTICES) else {
             return false;
         };
-        core.say_given(now, contact, own, &self.successor);
+        let group = core.params.group;
+        let notice = Datagram::new(now, own, &self.successor, Message::Given { group });
+        core.outbox.send(contact, notice);
         self.sent += 1;
         self.due = now + NOTICE_PAUSE;
         true

@@ -30,6 +30,18 @@ pub(crate) struct HandoverPlan {
     pub(crate) to: Option<String>,
     /// Whether a switchover request is followed.
     pub(crate) requested: bool,
+    /// Whether the wait for vip-manager has already ended without a refusal.
+    pub(crate) has_vacated: bool,
+}
+
+impl HandoverPlan {
+    /// Returns the plan to give the lock to the host with this trigger value.
+    pub(crate) fn to(value: &str) -> Self {
+        Self {
+            to: Some(value.into()),
+            ..Self::default()
+        }
+    }
 }
 
 /// The planned moves of one tenure.
@@ -48,8 +60,6 @@ struct PendingMove {
     ending: Ending,
     plan: HandoverPlan,
     vacating: Vacating,
-    /// Whether the wait has ended without a refusal.
-    is_cleared: bool,
 }
 
 impl PlannedMoves {
@@ -71,13 +81,12 @@ impl PlannedMoves {
             ending,
             plan,
             vacating: Vacating::new(now, led_since),
-            is_cleared: false,
         });
     }
 
     /// Returns the pending move once the leader may resign for it.
     pub(crate) fn take_cleared(&mut self) -> Option<(Ending, HandoverPlan)> {
-        let cleared = self.pending.take_if(|pending| pending.is_cleared)?;
+        let cleared = self.pending.take_if(|pending| pending.plan.has_vacated)?;
         Some((cleared.ending, cleared.plan))
     }
 
@@ -108,8 +117,7 @@ impl PlannedMoves {
     pub(crate) fn send(&mut self, core: &mut MachineContext, now: Timestamp, own: &SessionId) {
         self.update_drain_pause(core, now);
         if let Some(pending) = &mut self.pending {
-            let timeout = core.queued_timeout(core.params.pacing.handover_timeout);
-            pending.vacating.send(core, now, own, timeout);
+            pending.vacating.send(core, now, own);
         }
     }
 
@@ -142,7 +150,7 @@ impl PlannedMoves {
             return None;
         }
         if !is_seen {
-            pending.is_cleared = true;
+            pending.plan.has_vacated = true;
             return None;
         }
         let pause = self

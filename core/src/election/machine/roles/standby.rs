@@ -22,7 +22,7 @@ use crate::election::call::{OpId, Pending};
 use crate::election::lease::Lease;
 use crate::election::lock::{LockProof, LockRead, LockState, NotALock};
 use crate::election::machine::MachineContext;
-use crate::election::machine::heartbeats::listener::KnownLeader;
+
 use crate::election::machine::times::DELAY_AFTER_SETBACK;
 use crate::election::machine::voters::tenure::Tenure;
 use crate::election::rules::Rule;
@@ -33,7 +33,7 @@ use crate::election::time::Timestamp;
 /// How many proofs in a row may come too late to hold the address before another host should try.
 const LATE_PROOFS: u32 = 3;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Standby {
     view: View,
     under_way: Option<(Pending, Request)>,
@@ -74,8 +74,9 @@ pub(crate) struct Standby {
 }
 
 /// What is known of the lock: a proof, or a hint that a proof or the acquire will check.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 enum View {
+    #[default]
     Unknown,
     Known(LockState),
     /// Our session holds the lock, and this host leads once this request has succeeded.
@@ -95,25 +96,8 @@ impl Standby {
     /// Returns a standby that knows nothing, and starts by reading the key.
     pub(crate) fn unknown(now: Timestamp) -> Self {
         Self {
-            view: View::Unknown,
-            under_way: None,
-            earlier: Vec::new(),
-            asked_at: None,
-            cleared: None,
-            held: None,
-            lapse: None,
             not_before: now,
-            backoff: Backoff::default(),
-            abandoned: None,
-            released: None,
-            held_at: None,
-            proven_at: None,
-            delayed: false,
-            hint: 0,
-            may_hold: false,
-            unanswered: None,
-            adopted: false,
-            late: 0,
+            ..Self::default()
         }
     }
 
@@ -232,15 +216,9 @@ impl Standby {
         }
     }
 
-    /// Returns the leader whose heartbeats we should listen for. That is nobody if it is not known
-    /// who leads.
-    pub(crate) fn seen_leader(&self) -> KnownLeader {
-        match &self.view {
-            View::Unknown | View::Ours(_) => KnownLeader::Unknown,
-            View::Known(_) => self
-                .holder()
-                .map_or(KnownLeader::Nobody, KnownLeader::Leader),
-        }
+    /// Returns whether this host has finished finding out who holds the lock.
+    pub(crate) const fn knows_lock(&self) -> bool {
+        matches!(self.view, View::Known(_))
     }
 
     /// Records a proof of the lock's state.

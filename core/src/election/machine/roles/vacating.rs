@@ -52,19 +52,14 @@ impl Vacating {
         }
     }
 
-    pub(crate) fn send(
-        &mut self,
-        core: &mut MachineContext,
-        now: Timestamp,
-        own: &SessionId,
-        timeout: Duration,
-    ) {
+    pub(crate) fn send(&mut self, core: &mut MachineContext, now: Timestamp, own: &SessionId) {
         match &mut self.step {
             Step::Look(at) if *at <= now => {
                 self.step = Step::Looking;
                 core.outbox.push(Action::LookForAddress);
             }
             Step::Write(attempt) => {
+                let timeout = core.queued_timeout(core.params.pacing.handover_timeout);
                 attempt.send_if_due(&mut core.outbox, now, timeout, || {
                     Call::Change(Change::Vacate(own.clone()))
                 });

@@ -16,7 +16,7 @@ use core::time::Duration;
 
 use self::check_skew::CheckSkew;
 use super::removed::Tombstones;
-use crate::election::call::{Change, Failure, FailureKind};
+
 use crate::election::candidate::{Candidate, GroupRead, Member, NamedVips, Request, is_demoted};
 use crate::election::machine::Params;
 use crate::election::peer::GroupId;
@@ -70,32 +70,18 @@ impl Group {
     }
 
     pub(crate) fn update(&mut self, now: Timestamp, read: GroupRead) {
-        let GroupRead {
-            reports: _,
-            versions: _,
-            candidates,
-            witnesses,
-            request,
-            drained,
-            voters,
-            members,
-            vips,
-            known: _,
-            index: _,
-        } = read;
+        let (candidates, voters, members) = (read.candidates, read.voters, read.members);
         self.check_skew.record_candidates(now, &candidates);
         self.arrivals.retain(|(_, at)| now < *at + SETTLING);
         // A host whose check passes again counts as one that has just come.
-        for was in self
-            .candidates
+        for entry in candidates
             .iter()
-            .filter(|entry| is_demoted(entry.priority))
+            .filter(|entry| !is_demoted(entry.priority))
         {
-            if candidates
-                .iter()
-                .any(|entry| entry.session == was.session && !is_demoted(entry.priority))
-            {
-                self.since.retain(|(of, _)| *of != was.session);
+            let was_failing =
+                |was: &Candidate| was.session == entry.session && is_demoted(was.priority);
+            if self.candidates.iter().any(was_failing) {
+                self.since.retain(|(of, _)| *of != entry.session);
             }
         }
         if !self.since.is_empty() {
@@ -121,14 +107,14 @@ impl Group {
         let leaving = leaving.into_iter().filter(|one| !listed(one));
         self.gone.extend(leaving.map(|one| (one, now)));
         self.candidates = candidates;
-        self.request = request;
-        self.drained = drained.into_iter().collect();
-        self.vips = vips;
+        self.request = read.request;
+        self.drained = read.drained.into_iter().collect();
+        self.vips = read.vips;
         if voters.is_some() && voters != self.voters {
             self.leader_vips = Some(Arc::clone(&self.vips.of_list));
         }
         self.voters = voters;
-        self.witnesses = witnesses;
+        self.witnesses = read.witnesses;
         if self.members_since.is_none() || self.members != members {
             self.members_since = Some(now);
             self.members = members;
@@ -314,28 +300,6 @@ fn draw(group: GroupId, value: &str) -> u64 {
     let mix = |sum: u64| (sum ^ (sum >> 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     let add = |sum, byte| mix(sum ^ u64::from(byte));
     mix(value.bytes().fold(group.0, add))
-}
-
-impl GroupRead {
-    /// How many candidates of a group are read at most, and how many witnesses.
-    pub const MAX_CANDIDATES: usize = 256;
-}
-
-impl Failure {
-    /// Returns whether it is of no use to ask again.
-    pub fn is_final(&self) -> bool {
-        matches!(self.kind, FailureKind::Denied | FailureKind::Refused)
-    }
-}
-
-impl Member {
-    /// Returns the change that deletes this entry, unless it is written again first.
-    pub(crate) fn deletion(&self) -> Change {
-        Change::UnregisterMember {
-            value: self.value.clone(),
-            index: self.index,
-        }
-    }
 }
 
 #[cfg(test)]

@@ -177,17 +177,8 @@ impl History {
     /// may have gone back to that session, which then shows only in who holds the key.
     fn is_brought_back(&self, state: &LockState) -> bool {
         let before = self.lock.as_ref().and_then(|lock| lock.holder.as_ref());
-        match (before, state) {
-            (
-                Some(before),
-                LockState::Held {
-                    by,
-                    is_marked: false,
-                    ..
-                },
-            ) => by != before,
-            (_, _) => false,
-        }
+        let is_other = |by| before.is_some_and(|before| before != by);
+        matches!(state, LockState::Held { by, is_marked: false, .. } if is_other(by))
     }
 
     fn note_trace(&mut self, state: &LockState) {

@@ -116,22 +116,11 @@ impl Liveness {
                 self.registered_leads = registered_leads.or(self.registered_leads);
                 self.may_exist |= registered_leads.is_some();
             }
-            Err(failure) => match failure.kind {
-                // The agent was restarted, and does not know the check any more.
-                FailureKind::CheckMissing => self.forget(),
-                // A session that is bound to the check cannot do without it. So the check is tried
-                // again even if it was refused.
-                FailureKind::Denied
-                | FailureKind::Refused
-                | FailureKind::CheckCritical
-                | FailureKind::CheckRemoved
-                | FailureKind::CheckPending
-                | FailureKind::SessionGone
-                | FailureKind::Held
-                | FailureKind::LockDelayed
-                | FailureKind::Changed
-                | FailureKind::Unavailable => self.fed_at = None,
-            },
+            // The agent was restarted, and does not know the check any more.
+            Err(failure) if failure.kind == FailureKind::CheckMissing => self.forget(),
+            // A session that is bound to the check cannot do without it. So the check is tried
+            // again even if it was refused.
+            Err(_) => self.fed_at = None,
         }
         true
     }

@@ -2,6 +2,9 @@
 //!
 //! Such an address may be another server's by now, so no host adds it. A leader that has it up keeps it: it cannot have been
 //! given away, and the clients of an address that is being changed have no other yet.
+//!
+//! Invariant: [`Tombstones`] reflects exactly one read of the group. It blocks this host only if
+//! that read has a tombstone for each of its VIPs.
 
 use alloc::format;
 use alloc::string::ToString;

@@ -29,11 +29,12 @@ pub(crate) struct OwnSessions {
 }
 
 impl OwnSessions {
-    pub(crate) fn new(leftover: Option<Leftover>) -> Self {
-        Self {
-            leftover,
-            ..Self::default()
+    pub(crate) fn after(previous: &PreviousSession) -> Self {
+        let mut sessions = Self::default();
+        if let PreviousSession::Leftover { name, session } = previous {
+            sessions.leftover = Some((name.clone(), session.clone()));
         }
+        sessions
     }
 
     pub(crate) fn next_name(&self, prefix: &str) -> String {
@@ -116,7 +117,7 @@ mod tests {
             contact: Some(earlier),
             ..voter(1)
         }];
-        let mut sessions = OwnSessions::new(None);
+        let mut sessions = OwnSessions::default();
         let found = sessions.find_predecessor(&web1(), entries.iter());
         assert_eq!(found.as_ref(), Some(&entries[0].session));
         assert_eq!(sessions.find_predecessor(&web1(), entries.iter()), None);
@@ -124,7 +125,7 @@ mod tests {
 
     #[test]
     fn used_name_is_not_repeated() {
-        let mut sessions = OwnSessions::new(None);
+        let mut sessions = OwnSessions::default();
         assert_eq!(sessions.next_name("key"), "key-0");
         sessions.use_name();
         assert_eq!(sessions.next_name("key"), "key-1");

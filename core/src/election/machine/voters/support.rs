@@ -79,6 +79,8 @@ pub(crate) struct ListBasis {
     pub(crate) obstacle: Option<NoVotersReason>,
     /// The leader's UDP address.
     pub(crate) address: Option<SocketAddr>,
+    /// Whether the fence already enforces the short lease.
+    pub(crate) is_fenced: bool,
 }
 
 /// A list that was sent to the store. Without a number, the request takes the guard off.
@@ -262,18 +264,13 @@ impl VoterSupport {
         }
     }
 
-    /// Sends another list if that is due. `is_fenced` says whether the fence already enforces the short lease.
-    #[expect(
-        clippy::too_many_arguments,
-        reason = "a component is given all that it reads"
-    )]
+    /// Sends another list if that is due.
     pub(crate) fn write_list(
         &mut self,
         now: Timestamp,
         own: &SessionId,
         params: &Params,
         basis: &ListBasis,
-        is_fenced: bool,
         rng: &mut fastrand::Rng,
         outbox: &mut Outbox,
     ) {
@@ -285,7 +282,7 @@ impl VoterSupport {
         }
         let usual = params.terms;
         let direct = usual.direct();
-        let is_kept = is_fenced || !usual.keeps(Rule::LeaseFollowsList);
+        let is_kept = basis.is_fenced || !usual.keeps(Rule::LeaseFollowsList);
         // The next process takes a long lease if it finds no list, and this one may still be on its way then.
         let in_force = self.in_force;
         let follows_list = in_force.is_some() || !usual.keeps(Rule::ShortListFollowsList);
@@ -367,9 +364,8 @@ impl VoterSupport {
         // A list that was refused still counts until the next proof. The request may have been sent
         // twice, through two endpoints, and refused only because it had been carried out already.
         if result.is_err() || self.lock_index != Some(index) {
-            self.wants_proof |= result
-                .as_ref()
-                .is_err_and(|failure| failure.kind == FailureKind::Changed);
+            self.wants_proof |=
+                matches!(result, Err(failure) if failure.kind == FailureKind::Changed);
             return Some(None);
         }
         // The lock has another index now, so all other lists are replaced or void.
@@ -443,6 +439,7 @@ mod tests {
         let basis = ListBasis {
             obstacle: None,
             address: Some(contact(1).address),
+            is_fenced: false,
         };
         let (mut support, mut outbox) = (VoterSupport::default(), Outbox::new(&terms()));
         support.meet_voters(at(0), &group_of(vec![voter(2), voter(3)]), &params);
@@ -450,7 +447,7 @@ mod tests {
         support.vouched(at(10), &contact(2).secret, VoterKind::Prompt);
         support.vouched(at(20), &contact(3).secret, VoterKind::Prompt);
         let rng = &mut fastrand::Rng::with_seed(1);
-        support.write_list(at(30), &own, &params, &basis, false, rng, &mut outbox);
+        support.write_list(at(30), &own, &params, &basis, rng, &mut outbox);
         assert_eq!(support.backed(&terms(), basis.address), None);
         support.completed(at(40), only_request(&outbox.take()), &Ok(Answer::Done));
         assert_eq!(support.backed(&terms(), basis.address), Some(at(10)));

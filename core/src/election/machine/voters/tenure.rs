@@ -7,7 +7,7 @@ use core::time::Duration;
 
 use crate::election::lease::{Lease, LeaseTerms};
 use crate::election::rules::Rule;
-use crate::election::session::SessionId;
+
 use crate::election::time::Timestamp;
 
 #[derive(Debug)]
@@ -20,17 +20,6 @@ pub(crate) struct Tenure {
     /// The index at which the lock was first seen as ours. An older switchover request was not
     /// meant for this leader.
     taken_at: Option<u64>,
-}
-
-/// A leader whose session has ended, and that takes the lock again with another one. Meanwhile, it
-/// leads while its voters vouch for it.
-#[derive(Debug)]
-pub(crate) struct Carried {
-    /// The session that has ended.
-    session: SessionId,
-    tenure: Tenure,
-    /// Whether its voters answer. If not, they may have ended its session because nobody reaches the address.
-    is_backed: bool,
 }
 
 impl Tenure {
@@ -57,7 +46,10 @@ impl Tenure {
     pub(crate) fn prove(&mut self, terms: LeaseTerms, sent_at: Timestamp, now: Timestamp) {
         self.follow(terms);
         self.proven_at = self.proven_at.max(sent_at);
-        self.lease = self.lease.later(Lease::from_confirm(terms, sent_at, now));
+        let proven = Lease::from_confirm(terms, sent_at, now);
+        if proven.end() > self.lease.end() {
+            self.lease = proven;
+        }
     }
 
     /// Makes the lease count from the oldest question that the voters have answered.
@@ -103,40 +95,6 @@ impl Tenure {
     /// Records an index at which the lock is ours. Only the first one counts.
     pub(crate) fn record_index(&mut self, index: u64) {
         self.taken_at.get_or_insert(index);
-    }
-}
-
-impl Carried {
-    pub(crate) const fn new(session: SessionId, tenure: Tenure) -> Self {
-        Self {
-            session,
-            tenure,
-            is_backed: false,
-        }
-    }
-
-    pub(crate) const fn session(&self) -> &SessionId {
-        &self.session
-    }
-
-    pub(crate) const fn lease(&self) -> Lease {
-        self.tenure.lease
-    }
-
-    pub(crate) const fn is_backed(&self) -> bool {
-        self.is_backed
-    }
-
-    pub(crate) const fn set_backed(&mut self, is_backed: bool) {
-        self.is_backed = is_backed;
-    }
-
-    pub(crate) const fn tenure_mut(&mut self) -> &mut Tenure {
-        &mut self.tenure
-    }
-
-    pub(crate) fn into_tenure(self) -> Tenure {
-        self.tenure
     }
 }
 

@@ -11,7 +11,7 @@ use crate::election::lock::{LockRead, LockState};
 use crate::election::machine::roles::leading::{Leading, ending_of};
 use crate::election::machine::roles::member::Next;
 use crate::election::machine::times::WATCH_PACE;
-use crate::election::machine::voters::tenure::{Carried, Tenure};
+use crate::election::machine::voters::tenure::Tenure;
 use crate::election::machine::{CALL_TIMEOUT, MachineContext};
 use crate::election::session::SessionId;
 use crate::election::status::StoreOperation;
@@ -42,50 +42,40 @@ impl Standby {
             }
             self.under_way = Some((sent, Request::Proof));
         }
-        if self
-            .under_way
-            .as_ref()
-            .is_none_or(|(pending, _)| pending.op != op)
-        {
-            return None;
-        }
-        let (sent, request) = self.under_way.take()?;
+        let (sent, request) = self.under_way.take_if(|(sent, _)| sent.op == op)?;
+        let doing = match request == Request::Proof {
+            true => StoreOperation::Reading,
+            false => StoreOperation::Locking,
+        };
+        core.problems.record(doing, &result);
         if let (Request::TakeOver { holder, .. }, Ok(_)) = (&request, &result) {
             let silent_since = core.vouching.last_at().unwrap_or(sent.issued_at);
-            let silence = now.since(silent_since);
-            core.notes.record_deposed(holder.clone(), silence);
+            core.notes.deposed = Some((holder.clone(), now.since(silent_since)));
         }
         match request {
-            Request::Proof => {
-                core.problems.record(StoreOperation::Reading, &result);
-                self.proven(core, now, sent, own, result)
-            }
+            Request::Proof => self.proven(core, now, sent, own, result),
             Request::Mark { .. }
             | Request::Free { .. }
             | Request::TakeOver { session: None, .. } => {
-                core.problems.record(StoreOperation::Locking, &result);
-                self.view = View::Unknown;
-                self.pause_after(core, now, &result);
-                if result.is_err() && matches!(request, Request::Mark { index: Some(_) }) {
+                (self.view, self.not_before) = (View::Unknown, now);
+                let kind = result.err()?.kind;
+                if kind != FailureKind::Changed {
+                    self.not_before = now + self.backoff.next(&mut core.rng);
+                }
+                if matches!(request, Request::Mark { index: Some(_) }) {
                     // The list may be gone, which only the watch of the group can show.
                     self.not_before = self.not_before.max(now + WATCH_PACE);
                 }
                 None
             }
             Request::Acquire { index, voters, .. } => {
-                core.problems.record(StoreOperation::Locking, &result);
                 self.acquired(core, now, sent, index, voters, result)
             }
-            Request::TakeOver { index, .. } => {
-                core.problems.record(StoreOperation::Locking, &result);
-                self.acquired(core, now, sent, index, VotersChange::Deleted, result)
+            // This host can never lead on this lock, and others need it.
+            Request::Reclaim { .. } if result.as_ref().is_err_and(Failure::is_final) => {
+                Some(Next::SessionGone)
             }
-            Request::Reclaim { index, .. } => {
-                core.problems.record(StoreOperation::Locking, &result);
-                if result.as_ref().is_err_and(Failure::is_final) {
-                    // This host can never lead on this lock, and others need it.
-                    return Some(Next::SessionGone);
-                }
+            Request::Reclaim { index, .. } | Request::TakeOver { index, .. } => {
                 self.acquired(core, now, sent, index, VotersChange::Deleted, result)
             }
         }
@@ -110,7 +100,7 @@ impl Standby {
         // under way. After a suspend, that one may be far beyond its timeout.
         let recent = now.before(CALL_TIMEOUT)..=sent.issued_at;
         let is_cleared =
-            |it: &Pending| Some(it.op) == self.cleared && recent.contains(&it.issued_at);
+            |proof: &Pending| Some(proof.op) == self.cleared && recent.contains(&proof.issued_at);
         if self.earlier.iter().any(is_cleared) {
             self.cleared = Some(sent.op);
         }
@@ -233,7 +223,7 @@ impl Standby {
             return self.lead(core, now, sent, Some(index));
         }
         if let Some(carried) = core.carried.take() {
-            return Some(Next::Lead(Leading::new(carried.into_tenure())));
+            return Some(Next::Lead(Leading::new(carried.tenure)));
         }
         self.view = View::Ours(Claim::Write(index));
         None
@@ -249,7 +239,7 @@ impl Standby {
         taken_at: Option<u64>,
     ) -> Option<Next> {
         core.backing.forget_lock_index(&core.params.terms);
-        if let Some(mut tenure) = core.carried.take().map(Carried::into_tenure) {
+        if let Some(mut tenure) = core.carried.take().map(|carried| carried.tenure) {
             tenure.prove(core.tenure_terms(), sent.issued_at, now);
             return Some(Next::Lead(Leading::new(tenure)));
         }
@@ -269,28 +259,11 @@ impl Standby {
         }
         self.late = self.late.saturating_add(1);
         (self.held, self.lapse) = (None, None);
-        let (store, limit) = (
-            core.params.words.store,
-            core.vip.longest_answer(&core.params.terms),
-        );
-        core.problems
-            .record_slow_answer(store, now.since(sent.issued_at), limit);
+        let limit = core.vip.longest_answer(&core.params.terms);
+        let (store, took) = (core.params.words.store, now.since(sent.issued_at));
+        core.problems.record_slow_answer(store, took, limit);
         self.view = View::Unknown;
         self.not_before = now + self.backoff.next(&mut core.rng);
         None
-    }
-
-    fn pause_after(
-        &mut self,
-        core: &mut MachineContext,
-        now: Timestamp,
-        result: &Result<Answer, Failure>,
-    ) {
-        self.not_before = match result {
-            Err(failure) if failure.kind != FailureKind::Changed => {
-                now + self.backoff.next(&mut core.rng)
-            }
-            Ok(_) | Err(_) => now,
-        };
     }
 }

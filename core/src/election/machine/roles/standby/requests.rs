@@ -45,14 +45,8 @@ pub(super) enum Request {
 
 impl Request {
     pub(super) const fn takes_lock(&self) -> bool {
-        matches!(
-            self,
-            Self::Acquire { .. }
-                | Self::TakeOver {
-                    session: Some(_),
-                    ..
-                }
-        )
+        let is_takeover = matches!(self, Self::TakeOver { session, .. } if session.is_some());
+        is_takeover || matches!(self, Self::Acquire { .. })
     }
 }
 
@@ -130,28 +124,23 @@ impl Standby {
             } => {
                 self.forget_holder_proof();
                 let entry = core.group.by_session(&holder.session);
-                let entry = entry.filter(|it| it.value != core.params.value);
+                let entry = entry.filter(|entry| entry.value != core.params.value);
                 let checks = core.params.terms.keeps(Rule::TakeoverChecksIndex);
                 Call::Change(Change::TakeOver {
                     holder: holder.session.clone(),
-                    entry: entry.map(|it| it.value.clone()),
+                    entry: entry.map(|entry| entry.value.clone()),
                     index: if checks { index } else { 0 },
                     session: session.clone(),
                 })
             }
             Request::Free { index } => Call::Change(Change::Free { index }),
         };
-        match request {
-            Request::Proof => {
-                self.asked_at = Some(now);
-                self.earlier
-                    .extend(self.under_way.take().map(|(sent, _)| sent));
-            }
-            Request::Mark { .. }
-            | Request::Acquire { .. }
-            | Request::Reclaim { .. }
-            | Request::TakeOver { .. }
-            | Request::Free { .. } => self.earlier.clear(),
+        if request == Request::Proof {
+            self.asked_at = Some(now);
+            self.earlier
+                .extend(self.under_way.take().map(|(sent, _)| sent));
+        } else {
+            self.earlier.clear();
         }
         let timeout = core.queued_timeout(CALL_TIMEOUT);
         let sent = core.outbox.call(now, timeout, call);
@@ -196,11 +185,8 @@ impl Standby {
         own: Option<&SessionId>,
     ) -> Option<(Timestamp, DeadlineReason, Request)> {
         let urgent = || {
-            Some((
-                self.urgent_proof_at(core)?,
-                DeadlineReason::Silence,
-                Request::Proof,
-            ))
+            let at = self.urgent_proof_at(core)?;
+            Some((at, DeadlineReason::Silence, Request::Proof))
         };
         match &self.under_way {
             Some((_, Request::Proof)) => return urgent(),
@@ -233,17 +219,12 @@ impl Standby {
         let at = self.not_before;
         let retry = |request| Some((at, DeadlineReason::Retry, request));
         let can_hold = own.is_some() && core.may_lead();
-        let acquire = |at, reason, index: &u64, voters| {
-            let (session, index) = (own?.clone(), *index);
-            Some((
-                at,
-                reason,
-                Request::Acquire {
-                    session,
-                    index,
-                    voters,
-                },
-            ))
+        let acquire = |index: &u64, voters| {
+            Some(Request::Acquire {
+                session: own?.clone(),
+                index: *index,
+                voters,
+            })
         };
         match lock {
             // This host leads on without a session, and takes its lock again.
@@ -252,15 +233,12 @@ impl Standby {
                 list: Some(number),
                 ..
             } if core.carried.is_some() => {
-                core.carried
-                    .as_ref()
-                    .filter(|carried| carried.is_backed())?;
-                let (number, index_of_list) = (*number, None);
+                core.carried.as_ref().filter(|carried| carried.is_backed)?;
                 let voters = VotersChange::Kept {
-                    number,
-                    index: index_of_list,
+                    number: *number,
+                    index: None,
                 };
-                acquire(at, DeadlineReason::Retry, index, voters)
+                retry(acquire(index, voters)?)
             }
             LockState::Missing if own.is_some() && core.prepares_to_lead() => {
                 retry(Request::Mark { index: None })
@@ -276,7 +254,7 @@ impl Standby {
                     None => at,
                 };
                 let voters = core.voters_when_taken(false, true);
-                acquire(at, DeadlineReason::Retry, index, voters)
+                Some((at, DeadlineReason::Retry, acquire(index, voters)?))
             }
             // Somebody has written over the lock.
             LockState::Abandoned {
@@ -300,7 +278,7 @@ impl Standby {
                 let turn_at = core.turn_at(own?, free_at, value == VACANT);
                 let at = at.max(core.flaps.campaign_after()).max(turn_at);
                 let voters = core.voters_when_taken(list.is_some(), false);
-                acquire(at, DeadlineReason::WaitedOut, index, voters)
+                Some((at, DeadlineReason::WaitedOut, acquire(index, voters)?))
             }
             // This host may have been the last leader itself.
             LockState::Abandoned { index, list, value }

@@ -122,10 +122,8 @@ impl Standby {
 
     /// Records that a proof has shown the holder.
     pub(super) fn prove_holder(&mut self, core: &MachineContext, now: Timestamp, sent: Pending) {
-        if let Some(held) = self
-            .held
-            .as_mut()
-            .filter(|held| held.proven_at(core).is_none())
+        if let Some(held) = &mut self.held
+            && held.proven_at(core).is_none()
         {
             held.proof = Some((sent.issued_at, now));
         }

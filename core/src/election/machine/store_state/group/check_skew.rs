@@ -4,6 +4,9 @@
 //! therefore looks healthier than another for up to one check interval. The first handover does not
 //! wait that long, because the failure is usually the leader's own. A leader that has taken over
 //! from a failing host does, so failures that all hosts share move the VIP at most once.
+//!
+//! Invariant: the wait is never shorter than [`SHORTEST_WAIT`], and an estimated interval is at
+//! most [`LONGEST_ASSUMED_INTERVAL`]. It only delays a handover, so safety does not depend on it.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;

@@ -93,16 +93,14 @@ impl VoterSupport {
         params: &Params,
         address: Option<SocketAddr>,
     ) {
-        let (is_missed, patience) = (
-            self.misses_voter(now, params, address),
-            params.voter_timeout(),
-        );
-        match is_missed {
+        match self.misses_voter(now, params, address) {
             true => self.missed_at = Some(now),
             false => self.missed_at = self.missed_at.filter(|at| now < *at + STEADY),
         }
         let answers = self.known.iter().filter_map(|known| known.answered);
-        let silent_since = answers.filter(|at| now >= *at + patience).max();
+        let silent_since = answers
+            .filter(|at| now >= *at + params.voter_timeout())
+            .max();
         if silent_since > self.silent_since && params.pacing.allows_short_lease {
             self.silent_since = silent_since;
             if self.in_force.is_some() {

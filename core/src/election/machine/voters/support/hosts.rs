@@ -113,13 +113,8 @@ impl VoterSupport {
         let held = held
             .filter_map(|entry| KnownHost::new(&entry.value, entry.machine, entry.contact?, true));
         let mut entered: Vec<KnownHost> = held.collect();
-        for entered_member in group.members() {
-            let member = KnownHost::new(
-                &entered_member.value,
-                entered_member.machine,
-                entered_member.contact,
-                false,
-            );
+        for entry in group.members() {
+            let member = KnownHost::new(&entry.value, entry.machine, entry.contact, false);
             let is_entered = |member: &KnownHost| {
                 entered.iter().any(|one| {
                     one.host == member.host

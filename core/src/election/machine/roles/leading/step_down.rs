@@ -1,0 +1,128 @@
+//! Pure: why and when a leader steps down although it still holds the lock.
+
+use core::time::Duration;
+
+use super::{Leading, NEWS_DELAY};
+use crate::election::candidate::Candidate;
+use crate::election::health::Health;
+use crate::election::machine::MachineContext;
+use crate::election::machine::attempt::Attempt;
+use crate::election::machine::roles::planned_move::HandoverPlan;
+use crate::election::machine::times::RECOVERY;
+use crate::election::session::SessionId;
+use crate::election::status::Ending;
+use crate::election::time::Timestamp;
+
+impl Leading {
+    /// Returns why this host resigns now, and to whom. Returns `None` while it waits for a handover
+    /// permit, and for a planned move that must first wait for vip-manager; it starts that move.
+    pub(crate) fn resigns_now(
+        &mut self,
+        core: &mut MachineContext,
+        now: Timestamp,
+        own: &SessionId,
+    ) -> Option<(Ending, HandoverPlan)> {
+        self.moves.update_drain_pause(core, now);
+        let (ending, plan) = self.reason_to_resign(core, now, own)?;
+        let may_refuse = core.may_refuse(&ending);
+        // A drained leader retries early for a switchover request, which must not go unanswered.
+        let is_paused = self.moves.is_drain_paused() && self.new_request(core).is_none();
+        if may_refuse && (self.moves.is_pending() || is_paused) {
+            return None;
+        }
+        core.departure
+            .take_permit(&core.params.pacing, self.is_proof_old(now))?;
+        if !may_refuse {
+            return Some((ending, plan));
+        }
+        self.restore = None;
+        self.moves.begin(now, self.tenure.since(), ending, plan);
+        None
+    }
+
+    /// Handles [`Event::Looked`](crate::election::machine::Event::Looked). If that refuses a planned move, writes this
+    /// host's name back and deletes the switchover request.
+    pub(crate) fn looked(
+        &mut self,
+        core: &mut MachineContext,
+        now: Timestamp,
+        stays_for: Option<Duration>,
+        is_seen: bool,
+    ) {
+        let Some(refused) = self.moves.looked(core, now, stays_for, is_seen) else {
+            return;
+        };
+        core.notes.refused_move = Some(refused);
+        self.restore = Some(Attempt::Due(now));
+        if let Some(request) = self.new_request(core) {
+            self.dropping = Some((request.index, Some(Attempt::Due(now))));
+        }
+    }
+
+    /// Returns why this host should give the lock up, and to whom, if there is a reason.
+    fn reason_to_resign(
+        &self,
+        core: &mut MachineContext,
+        now: Timestamp,
+        own: &SessionId,
+    ) -> Option<(Ending, HandoverPlan)> {
+        let to_any_host = |ending| Some((ending, HandoverPlan::default()));
+        if let Some(blocker) = core.blocker() {
+            return to_any_host(Ending::Blocked(blocker.clone()));
+        }
+        if self.stands_on_voters(now) {
+            // The store is silent, so the lock cannot be handed over.
+            return to_any_host(core.health.illness(&core.params.terms)?);
+        }
+        if let Health::Bad(reason) = core.fitness() {
+            return to_any_host(match core.is_drained() {
+                true => Ending::Drained,
+                false => Ending::Unhealthy(reason),
+            });
+        }
+        if core.gives_way()
+            && self.tenure.proven_at() >= self.confirmed_since + RECOVERY
+            && !self.is_proof_old(now)
+            && core.eligible(own, None).next().is_some()
+        {
+            let reason = "its check has not been seen passing for too long".into();
+            return to_any_host(Ending::Unhealthy(reason));
+        }
+        if let Some(request) = self.new_request(core)
+            && let Some(successor) = core.lasting_successor(own, request.to.as_deref())
+        {
+            let mut plan = HandoverPlan::to(&successor.value);
+            plan.requested = true;
+            return Some((Ending::Switchover(successor.value), plan));
+        }
+        if let Some(to) = core.reached_elsewhere(now, own) {
+            let plan = HandoverPlan::to(&to);
+            return Some((Ending::Unanswered(to), plan));
+        }
+        let due = self.challengers(core, own).filter(|(_, at)| *at <= now);
+        let best = core.best_of(due.map(|(candidate, _)| candidate))?;
+        let plan = HandoverPlan::to(&best.value);
+        if let Health::Failing { reason, .. } = core.health.checks() {
+            return (!self.is_proof_old(now)).then(|| (Ending::Unhealthy(reason.clone()), plan));
+        }
+        Some((Ending::Preempted(best.value.clone()), plan))
+    }
+
+    /// Returns the better candidates, and when each has been so for long enough.
+    pub(super) fn challengers<'a>(
+        &self,
+        core: &'a MachineContext,
+        own: &'a SessionId,
+    ) -> impl Iterator<Item = (&'a Candidate, Timestamp)> {
+        let mut earliest = self.tenure.since() + NEWS_DELAY;
+        if !core.health.is_failing() {
+            earliest = earliest.max(self.moves.preemptible_from());
+        }
+        let agreeing = core
+            .eligible(own, None)
+            .filter(|candidate| !core.group.differs_from(&candidate.session, &core.params));
+        agreeing.filter_map(move |candidate| {
+            Some((candidate, core.preferred_from(candidate)?.max(earliest)))
+        })
+    }
+}

@@ -1,0 +1,84 @@
+//! Pure: which switchover request a leader follows, and when it deletes one that it cannot follow.
+
+use alloc::borrow::ToOwned;
+use alloc::format;
+use core::time::Duration;
+
+use super::{Leading, NEWS_DELAY};
+use crate::election::candidate::Request;
+use crate::election::machine::MachineContext;
+use crate::election::machine::attempt::Attempt;
+use crate::election::session::SessionId;
+use crate::election::time::Timestamp;
+
+impl Leading {
+    /// Returns the switchover request that was made to this leader, unless it was found that it
+    /// cannot be followed.
+    pub(super) fn new_request<'a>(&self, core: &'a MachineContext) -> Option<&'a Request> {
+        let request = core.group.request()?;
+        (request.index > self.tenure.taken_at()? && !self.has_dropped(request)).then_some(request)
+    }
+
+    /// Returns the switchover request that is not followed, when to delete it, and whether it is
+    /// older than this leader's tenure.
+    pub(super) fn unwanted<'a>(
+        &self,
+        core: &'a MachineContext,
+        own: &SessionId,
+    ) -> Option<(&'a Request, Timestamp, bool)> {
+        let (request, taken_at) = (core.group.request()?, self.tenure.taken_at()?);
+
+        // A request that waits for its turn, or for vip-manager, is followed.
+        if core.departure.wants_permit()
+            || self.moves.is_pending()
+            || core
+                .backing
+                .is_unprepared_for(request, core.backed(), &core.params.terms)
+            || self.has_dropped(request)
+        {
+            return None;
+        }
+        let old = request.index <= taken_at;
+        // A silent host soon answers again, or loses its entry.
+        let mut named = core.eligible(own, request.to.as_deref());
+        if !old && named.any(|candidate| core.has_fallen_silent(candidate)) {
+            return None;
+        }
+        let at = self.tenure.since() + if old { NEWS_DELAY } else { Duration::ZERO };
+        Some((request, at, old))
+    }
+
+    pub(super) fn drop_request(
+        &mut self,
+        core: &mut MachineContext,
+        now: Timestamp,
+        own: &SessionId,
+    ) {
+        let unwanted = self.unwanted(core, own);
+        let Some((request, _, old)) = unwanted.filter(|(_, at, _)| now >= *at) else {
+            return;
+        };
+        let why = match &request.to {
+            _ if old => "it was made before this host led".to_owned(),
+            Some(to) if *to == core.params.value => format!("{to} leads already"),
+            Some(to) if core.group.is_drained(to) => format!("{to} is drained"),
+            Some(to) if core.group.knows_other_addresses_of(to, &core.params) => {
+                format!("{to} has other virtual IPs for this key")
+            }
+            to if core.successor(own, to.as_deref()).is_some() => {
+                "the health check of the next leader fails".to_owned()
+            }
+            Some(to) => format!("{to} is no standby"),
+            None => "there is no standby".to_owned(),
+        };
+        self.dropping = Some((request.index, Some(Attempt::Due(now))));
+        let is_fulfilled = old && core.is_named() || request.is_warning();
+        if !is_fulfilled {
+            core.notes.refused_request = Some(why);
+        }
+    }
+
+    fn has_dropped(&self, request: &Request) -> bool {
+        matches!(self.dropping, Some((index, _)) if index >= request.index)
+    }
+}
