@@ -13,7 +13,7 @@ use vip_core::election::rules::Rule;
 use vip_store::access::StoreKind;
 
 pub use self::schedule::Schedule;
-use crate::rules::ModelRule;
+
 use crate::simulation::{Ended, Simulation};
 use crate::trace::Trace;
 
@@ -78,10 +78,6 @@ impl Simulation for RunOptions {
 
     fn broken(self) -> Option<Rule> {
         self.broken
-    }
-
-    fn broken_in_model(self) -> Option<ModelRule> {
-        None
     }
 
     fn store(self) -> StoreKind {

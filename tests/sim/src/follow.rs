@@ -7,11 +7,10 @@ mod world;
 
 use std::fmt;
 
-use vip_core::election;
 use vip_core::follow::Rule;
 
 pub use self::schedule::{Fault, Schedule};
-use crate::StoreKind;
+
 use crate::kernel::KernelRule;
 use crate::rules::ModelRule;
 use crate::simulation::{Ended, Simulation};
@@ -90,17 +89,8 @@ impl Simulation for RunOptions {
         world::run(schedule, self, trace)
     }
 
-    fn broken(self) -> Option<election::rules::Rule> {
-        None
-    }
-
     fn broken_in_model(self) -> Option<ModelRule> {
         self.broken_kernel_rule.map(ModelRule::Kernel)
-    }
-
-    /// A follower only reads one key, which is the same on both stores.
-    fn store(self) -> StoreKind {
-        StoreKind::default()
     }
 
     fn flag(self) -> Option<&'static str> {

@@ -30,14 +30,20 @@ pub trait Simulation: Copy + Sync {
     /// Runs a schedule to its end or to the first violation.
     fn run(self, schedule: &Self::Schedule, trace: Trace) -> Ended<Self::Violation>;
 
-    /// Returns the rule that is broken, if any.
-    fn broken(self) -> Option<Rule>;
+    /// Returns the rule of the election that is broken, if any.
+    fn broken(self) -> Option<Rule> {
+        None
+    }
 
     /// Returns the rule that is broken in the model of the daemon, if any.
-    fn broken_in_model(self) -> Option<ModelRule>;
+    fn broken_in_model(self) -> Option<ModelRule> {
+        None
+    }
 
-    /// Returns the store that is simulated.
-    fn store(self) -> StoreKind;
+    /// Returns the store that is simulated. The default suits a simulation in which both are alike.
+    fn store(self) -> StoreKind {
+        StoreKind::default()
+    }
 
     /// Returns the flag with which `cargo lab simulate` runs this simulation, if it needs one.
     fn flag(self) -> Option<&'static str>;
