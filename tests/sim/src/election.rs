@@ -97,7 +97,7 @@ pub struct Election {
     pub(crate) reclaim: Reclaim,
     pub(crate) delegation: Delegation,
     /// Where the process now receives datagrams, if the driver has not handled that yet.
-    pub(crate) new_contact: Option<Contact>,
+    pub(crate) new_contact: Option<Option<Contact>>,
     /// How long it has to wait as a first leader.
     pub(crate) first_wait: FirstWait,
     /// Whether it waits for new addresses, its probe for one, and how long it has to wait.

@@ -91,6 +91,9 @@ pub struct Surroundings {
     pub delegates_vouching: bool,
     /// Whether a daemon receives datagrams at another address after it was frozen, as in a migrated VM.
     pub rebinds_after_freeze: bool,
+    /// For how long a daemon has no address for datagrams after it was frozen, as in a migrated VM
+    /// that waits for DHCP. It gets another one when all faults have ended, at the latest.
+    pub lacks_address_after_freeze: Option<Duration>,
     /// Whether the files that the owner edits lack `machine-file`.
     pub has_plain_files: bool,
     /// The `reclaim-after` of all hosts.

@@ -28,7 +28,7 @@ macro_rules! inputs {
 inputs! {
     DeadlineReached, Completed, Vip, Remembered, Heard, Vouched, Neighbours, Probed, HolderAnswer,
     Looked, Reachability, Moved, Health, Withdraw, Stop, Turn, Fence, DelegatedVouch, Listened,
-    NewAddressesProbed
+    NewAddressesProbed, AddressLost
 }
 
 impl Given {
@@ -54,7 +54,8 @@ impl Given {
             Event::HolderAnswer { .. } => Self::HolderAnswer,
             Event::Looked { .. } => Self::Looked,
             Event::Reachability { .. } => Self::Reachability,
-            Event::Moved(_) => Self::Moved,
+            Event::Moved(Some(_)) => Self::Moved,
+            Event::Moved(None) => Self::AddressLost,
             Event::Health(_) => Self::Health,
             Event::Withdraw => Self::Withdraw,
             Event::Stop => Self::Stop,

@@ -410,6 +410,10 @@ impl<'a> World<'a> {
             Event::Healed => self.healed(),
             Event::Poll => self.poll(),
             Event::Tidy => self.tidy(),
+            Event::AddressBack { host } => {
+                self.rebind(host);
+                self.pump(host);
+            }
             Event::Reload { host } => self.reload(host),
             Event::GroupTooLong { seat, id } => self.group_too_long(seat, id),
         }

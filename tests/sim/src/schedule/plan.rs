@@ -131,9 +131,11 @@ impl HostPlan {
         SocketAddr::new(crate::group::address(host).ip(), self.udp_port)
     }
 
-    /// Returns how others reach the process with this secret, if it sends heartbeats.
+    /// Returns how others reach the process with this secret, if it sends heartbeats and has an
+    /// address. Port 0 stands for none.
     pub fn contact(&self, host: usize, secret: u64) -> Option<Contact> {
-        self.peer_interval.map(|_| Contact {
+        let has_address = self.peer_interval.is_some() && self.udp_port != 0;
+        has_address.then(|| Contact {
             address: self.udp_address(host),
             ..crate::group::contact(host, secret)
         })

@@ -150,7 +150,9 @@ impl World<'_> {
             let process = process.number;
             self.after(STOP_TIMEOUT, Event::TooLong { host, process });
         }
-        if self.schedule.surroundings.rebinds_after_freeze {
+        if let Some(duration) = self.schedule.surroundings.lacks_address_after_freeze {
+            self.lose_address(host, duration);
+        } else if self.schedule.surroundings.rebinds_after_freeze {
             self.rebind(host);
         }
         let pause = self.nap();

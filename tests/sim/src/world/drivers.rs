@@ -146,7 +146,7 @@ impl World<'_> {
             } else if let Some(input) = election.next_stop_input(local, notice) {
                 input
             } else if let Some(contact) = election.new_contact.take() {
-                Input::Moved(Some(contact))
+                Input::Moved(contact)
             } else if let Some(health) = election.health.take() {
                 Input::Health(health)
             } else if let Some(report) = election.report.take() {

@@ -125,6 +125,8 @@ pub(super) enum Event {
     Healed,
     /// An operator removes what is not a lock from the trigger key.
     Tidy,
+    /// A host that has lost its address for datagrams gets another one.
+    AddressBack { host: usize },
     /// A daemon starts and stops groups to match its configuration.
     Reload { host: usize },
     /// The stop of one group may have taken too long.

@@ -10,7 +10,7 @@ use vip_core::election::machine::{DeadlineReason, Event as Input, Observation, d
 use vip_core::election::peer::{Datagram, Message};
 use vip_core::election::time::Timestamp;
 
-use super::World;
+use super::{Event, World};
 use crate::election::{Election, Stop};
 use crate::group::{self, Seat};
 use crate::tally::Given;
@@ -125,15 +125,28 @@ impl World<'_> {
 
     /// Binds a host's socket to another address, and tells its groups.
     pub(super) fn rebind(&mut self, host: usize) {
+        if self.hosts[host].process.is_some() {
+            self.hosts[host].plan.udp_port += 1;
+            self.bind(host, self.hosts[host].plan.udp_port);
+        }
+    }
+
+    /// Leaves a host's daemon without an address for datagrams for this long.
+    pub(super) fn lose_address(&mut self, host: usize, duration: Duration) {
+        self.bind(host, 0);
+        let back_at = (self.now + duration).min(self.schedule.healed());
+        self.at(back_at.max(self.now), Event::AddressBack { host });
+    }
+
+    fn bind(&mut self, host: usize, port: u16) {
         let machine = &mut self.hosts[host];
         let Some(process) = &mut machine.process else {
             return;
         };
-        process.plan.udp_port += 1;
-        machine.plan.udp_port = process.plan.udp_port;
+        process.plan.udp_port = port;
         let contact = process.plan.contact(host, process.secret);
         for election in machine.seats.iter_mut().flat_map(|seat| &mut seat.election) {
-            election.new_contact = contact;
+            election.new_contact = process.plan.peer_interval.map(|_| contact);
         }
     }
 }

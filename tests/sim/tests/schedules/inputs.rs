@@ -1,7 +1,14 @@
 //! Tests that the schedules give the election every input that the daemon gives.
 
+use std::time::Duration;
+
+use vip_sim::StoreKind;
+use vip_sim::fault::Fault;
+use vip_sim::schedule::Schedule;
+use vip_sim::simulation::Simulation;
 use vip_sim::sweep::sweep;
-use vip_sim::tally::Given;
+use vip_sim::tally::{Given, Tally};
+use vip_sim::trace::Trace;
 use vip_sim::world::RunOptions;
 
 #[test]
@@ -16,7 +23,44 @@ fn schedules_give_every_input() {
         .iter()
         .copied()
         .filter(|input| !tally.has_given(*input));
-    // `companion` gives the first, and `voter_of_short_lease_withdraws_before_it_stops` the second.
-    let expected = [Given::Looked, Given::Withdraw];
+    // `companion` gives the first, `voter_of_short_lease_withdraws_before_it_stops` the second, and
+    // the next test the third.
+    let expected = [Given::Looked, Given::Withdraw, Given::AddressLost];
     assert_eq!(Vec::from_iter(missing), expected);
+}
+
+/// Plays the first 40 drawn schedules that `adapt` changes, and returns their counts.
+fn assert_adapted_stay_right(store: StoreKind, adapt: impl Fn(&mut Schedule) -> bool) -> Tally {
+    let options = RunOptions {
+        store,
+        ..RunOptions::default()
+    };
+    let drawn = (0..10_000).map(|seed| Schedule::draw_on(store, seed));
+    let adapted = drawn.filter_map(|mut schedule| adapt(&mut schedule).then_some(schedule));
+    let mut tally = Tally::default();
+    for schedule in adapted.take(40) {
+        let ended = options.run(&schedule, Trace::default());
+        if ended.violation.is_some() {
+            let trace = options.run(&schedule, Trace::kept()).trace.join("\n");
+            panic!("{schedule}{trace}");
+        }
+        tally.add(&ended.tally);
+    }
+    assert_eq!(tally.schedules, 40);
+    tally
+}
+
+#[test]
+fn host_that_loses_its_address_for_datagrams_violates_no_invariant() {
+    for store in [StoreKind::Consul, StoreKind::Etcd] {
+        let tally = assert_adapted_stay_right(store, |schedule| {
+            let duration = Duration::from_millis(500 << (schedule.seed % 6));
+            schedule.surroundings.lacks_address_after_freeze = Some(duration);
+            let mut faults = schedule.faults.iter().map(|timed| timed.fault);
+            // A calm network promises times that need heartbeats.
+            !schedule.has_calm_network()
+                && faults.any(|fault| matches!(fault, Fault::Freeze { .. }))
+        });
+        assert!(tally.has_given(Given::AddressLost), "{tally}");
+    }
 }
