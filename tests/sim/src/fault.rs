@@ -51,6 +51,8 @@ pub enum Symptom {
     Silent,
     /// It was deregistered with its service.
     Deregistered,
+    /// Its script exits with 1, so it warns. That ends no session.
+    Warning,
 }
 
 /// A key that a lock has in etcd, besides the trigger key.

@@ -44,6 +44,8 @@ pub struct Process {
     pub judge: Option<CheckJudge>,
     /// What that check says about the health of the host.
     pub checked: Health,
+    /// Whether the agent has last shown that check as warning.
+    pub has_warning: bool,
     /// Whether it was told to stop.
     pub is_stopping: bool,
     /// When its drivers wake up next, if that is scheduled.
@@ -67,6 +69,7 @@ impl Process {
             pending: Vec::new(),
             inbox: VecDeque::new(),
             judge: None,
+            has_warning: false,
             checked: match plan.has_check_id {
                 true => Health::Unknown,
                 false => Health::Good,

@@ -78,7 +78,8 @@ impl World<'_> {
         match leader {
             Some(leader) => {
                 let command = match self.hosts[node].check.symptom(self.now) {
-                    None => set_check(node, CHECK, Health::Passing),
+                    // For sessions, a check that warns is as good as one that passes.
+                    None | Some(Symptom::Warning) => set_check(node, CHECK, Health::Passing),
                     Some(Symptom::Loud | Symptom::Silent) => {
                         set_check(node, CHECK, Health::Critical)
                     }

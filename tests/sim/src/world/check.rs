@@ -37,12 +37,17 @@ impl Check {
         }
     }
 
+    /// Returns whether the check allows a session.
+    pub(super) fn passes_or_warns(&self, now: Duration) -> bool {
+        matches!(self.symptom(now), None | Some(Symptom::Warning))
+    }
+
     /// Returns whether the agent lists the check as failing, and no restart explains that.
     pub(super) fn shows_illness(&self, now: Duration) -> bool {
         match self.symptom(now) {
             Some(Symptom::Loud) => true,
             Some(Symptom::Silent) => self.restarted.is_none_or(|at| now > at + GRACE),
-            Some(Symptom::Deregistered) | None => false,
+            Some(Symptom::Deregistered | Symptom::Warning) | None => false,
         }
     }
 
@@ -116,13 +121,20 @@ impl World<'_> {
             it.check.interrupted = Some(self.now);
         } else if answers {
             let symptom = it.check.symptom(self.now);
-            it.check.restarted.take_if(|_| symptom.is_none());
+            process.has_warning = symptom == Some(Symptom::Warning);
+            if it.check.passes_or_warns(self.now) {
+                it.check.restarted = None;
+            }
             match seen(symptom) {
                 Seen::Missing => judge.leave_to_session(now),
                 seen @ (Seen::Passing | Seen::Critical { .. }) => judge.saw(now, seen),
             }
         }
         let health = match judge.verdict(now) {
+            Verdict::Passing if process.has_warning => Health::Failing {
+                reason: "check exits with 1".into(),
+                interval: Some(CHECK_INTERVAL),
+            },
             Verdict::NeverSeen | Verdict::Passing => Health::Good,
             Verdict::NotRunYet => Health::Unknown,
             Verdict::Stale => Health::Stale,
@@ -156,7 +168,7 @@ fn seen(symptom: Option<Symptom>) -> Seen {
         output: output.to_owned(),
     };
     match symptom {
-        None => Seen::Passing,
+        None | Some(Symptom::Warning) => Seen::Passing,
         Some(Symptom::Loud) => critical("refused"),
         Some(Symptom::Silent) => critical(""),
         Some(Symptom::Deregistered) => Seen::Missing,

@@ -5,6 +5,7 @@ use std::time::Duration;
 use vip_core::election::session::SessionId;
 
 use super::World;
+use crate::fault::Symptom;
 use crate::group::Seat;
 use crate::invariants::{Promise, Violation};
 
@@ -132,6 +133,7 @@ impl World<'_> {
     }
 
     fn is_failing(&self, seat: Seat) -> bool {
-        self.hosts[seat].preferred_check.fails()
+        let symptom = self.hosts[seat.host].check.symptom(self.now);
+        self.hosts[seat].preferred_check.fails() || symptom == Some(Symptom::Warning)
     }
 }

@@ -209,7 +209,7 @@ impl World<'_> {
             && it.unfit == 0
             && !it.kernel.has_foreign_address
             && it.election.as_ref().is_some_and(|it| it.stop == Stop::No)
-            && self.hosts[host].check.symptom(self.now).is_none()
+            && self.hosts[host].check.passes_or_warns(self.now)
             && !self.cluster.newest().has_key(&drain)
     }
 

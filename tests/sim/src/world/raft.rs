@@ -215,7 +215,7 @@ impl World<'_> {
     fn told_kind(&self, server: usize, host: usize, kind: FailureKind) -> FailureKind {
         let symptom = self.hosts[host].check.symptom(self.now);
         let is_ill = self.check_at(server, host, CHECK) == Some(Health::Critical)
-            && symptom.is_some_and(|symptom| symptom != Symptom::Silent);
+            && matches!(symptom, Some(Symptom::Loud | Symptom::Deregistered));
         if kind == FailureKind::CheckCritical && !is_ill {
             FailureKind::CheckPending
         } else if kind == FailureKind::CheckMissing

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use vip_sim::StoreKind;
-use vip_sim::fault::Fault;
+use vip_sim::fault::{Fault, Symptom};
 use vip_sim::schedule::Schedule;
 use vip_sim::simulation::Simulation;
 use vip_sim::sweep::sweep;
@@ -63,4 +63,18 @@ fn host_that_loses_its_address_for_datagrams_violates_no_invariant() {
         });
         assert!(tally.has_given(Given::AddressLost), "{tally}");
     }
+}
+
+#[test]
+fn leader_whose_script_warns_hands_over_to_passing_host() {
+    let tally = assert_adapted_stay_right(StoreKind::Consul, |schedule| {
+        let mut has_warning = false;
+        for timed in &mut schedule.faults {
+            if let Fault::ServiceDown { symptom, .. } = &mut timed.fault {
+                (*symptom, has_warning) = (Symptom::Warning, true);
+            }
+        }
+        has_warning
+    });
+    assert!(tally.count("handovers to a passing host") >= 5, "{tally}");
 }
