@@ -326,7 +326,7 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
     /// Handles an event, or the deadline if it is due and there is no event.
     fn turn(&mut self, deadline: Option<Timestamp>, event: Option<Event>) {
         // The time is read after the wait, so that it includes any time for which this process was
-        // frozen. The machine compares it with the lease before it does anything about the event.
+        // frozen. The machine compares it with the lease before it returns any action.
         let now = self.clock.now();
         let due = deadline.filter(|at| *at <= now);
         if due.is_some()

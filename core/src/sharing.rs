@@ -11,9 +11,9 @@
 //! only answers the calls that were made before it was sent ([`Rule::ReadAnswersEarlierCalls`]).
 //! The result of a read that is under way, or that has come back, is never given to a later call.
 //!
-//! When a session dies, the store refuses the lock of *each* of its keys to everybody for the
-//! lock-delay. So it does not matter to the lease of a group which other groups use the same
-//! session. It does matter to the rule that a session which has sent a release never leads again
+//! When a session dies, the other hosts wait out the lock-delay for *each* of its keys. So it does
+//! not matter to the lease of a group which other groups use the same session. It does matter to
+//! the rule that a session which has sent a release never leads again
 //! ([`Rule::SpentSessionNeverLeads`]). This rule is kept for each group separately. A group that
 //! gives up a session has *left* it, and is never given it again
 //! ([`Rule::LeftSessionIsNotReturned`]). If a release takes effect late, it then finds that the key

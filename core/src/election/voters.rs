@@ -15,7 +15,7 @@
 //!   then: it carries a mark that those do not take for a lock.
 //!
 //! If the list is *direct*, a voter does not wait for the leader's session to end: it takes the lock from the leader.
-//! `machine/standby/takeover.rs` has the argument.
+//! `machine/roles/standby/takeover.rs` has the argument.
 //!
 //! A host that acquires the lock does so only if the lock, and with it the list, is still as it was
 //! when the host judged its case. So a leader has to count with every list that may be in force:
@@ -29,7 +29,7 @@
 //! - An acquire deletes the list instead of writing one, except within a tenure. The leader relies on none until a proof
 //!   shows its own.
 //! - A leader without voters removes the guard, so that a returning host waits only for D. Only if it is warned that the
-//!   store is about to lose its quorum, it lists itself alone (`machine/backing/alone.rs`).
+//!   store is about to lose its quorum, it lists itself alone (`machine/voters/support/alone.rs`).
 //! - The last leader waits for D like a voter, which is safe without knowing which process led.
 //! - Proofs and lists are not saved, so a restart while the store is unavailable costs the address.
 //! - A list counts even beside an unguarded lock, because the guard may have been overwritten.

@@ -353,7 +353,8 @@ impl Member {
         State::Resigning(Resigning::holding_nothing(session.id.clone(), now))
     }
 
-    /// Handles what a watch shows. That never decides anything: it only makes us look.
+    /// Handles what a watch shows. That starts and extends no lease. At most, it leads to a read, or
+    /// to an acquire that checks the index.
     fn on_watch_result(
         &mut self,
         core: &mut MachineContext,
