@@ -10,7 +10,6 @@ mod address;
 mod address_options;
 mod announce;
 pub mod change;
-mod credentials;
 mod describe;
 pub mod duration;
 mod file;
@@ -293,6 +292,21 @@ pub struct Sources<'a> {
     pub host_name: &'a str,
 }
 
+impl<'a> Sources<'a> {
+    /// Returns the sources of an imaginary host that has these files and every interface, but no
+    /// variables, directories or networks.
+    pub(crate) fn of_files(read: &'a dyn Fn(&Path) -> io::Result<Vec<u8>>) -> Self {
+        Self {
+            environment: &|_| None,
+            read,
+            list: &|_| Ok(Vec::new()),
+            interface_exists: &|_| true,
+            networks: &[],
+            host_name: "host",
+        }
+    }
+}
+
 /// Reads and checks the whole configuration. All problems are reported together.
 pub fn load(flags: &Flags, sources: &Sources<'_>) -> Result<Config, Problems> {
     load_up_to(MOST_GROUPS, Mode::Strict, flags, sources)
@@ -424,15 +438,8 @@ impl Group {
 /// Formats the address like ip(8): `192.0.2.1/24 on eth0`.
 impl fmt::Display for Vip {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            address,
-            prefix,
-            interface,
-            label,
-            announcing: _,
-        } = self;
-        write!(f, "{address}/{prefix} on {interface}")?;
-        match label {
+        write!(f, "{}/{} on {}", self.address, self.prefix, self.interface)?;
+        match &self.label {
             Some(label) => write!(f, " as {label}"),
             None => Ok(()),
         }

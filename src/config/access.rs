@@ -18,122 +18,90 @@ use vip_core::follow;
 use vip_store::access::{Access, Endpoint, StoreKind};
 use vip_store::secret::{self, TokenFileError};
 
-use super::credentials;
-use super::describe::{Lines, MASK};
-use super::file::Entry;
-use super::layers::ConfigLayers;
+use super::describe::MASK;
+use super::file::File;
+use super::layers::Reader;
 use super::options::{
     ADDR, CA_FILE, CA_PATH, CLIENT_CERT, HTTP_AUTH_FILE, NAMESPACE, PARTITION, SSL_VERIFY,
     TLS_SERVER_NAME, TOKEN, TOKEN_FILE,
 };
 use super::origin::{Sourced, Written};
-use super::parse::boolean;
-use super::report::{Fault, Findings, WarningKind};
+use super::report::{Fault, WarningKind};
 
 /// Resolves everything that is needed to talk to the store. Returns `None` only if a problem was
 /// reported.
-pub(super) fn resolve(
-    layers: &ConfigLayers<'_>,
-    findings: &mut Findings,
-    lines: &mut Lines,
-) -> Option<Access> {
-    match layers.store {
-        _ if layers.follows == Some(follow::Source::Patroni) => {
-            patroni::resolve(layers, findings, lines)
-        }
-        StoreKind::Consul => consul(layers, findings, lines),
-        StoreKind::Etcd => etcd::resolve(layers, findings, lines),
+pub(super) fn resolve(reader: &mut Reader<'_>) -> Option<Access> {
+    match reader.store {
+        _ if reader.follows == Some(follow::Source::Patroni) => patroni::resolve(reader),
+        StoreKind::Consul => consul(reader),
+        StoreKind::Etcd => etcd::resolve(reader),
     }
 }
 
-fn consul(layers: &ConfigLayers<'_>, findings: &mut Findings, lines: &mut Lines) -> Option<Access> {
-    let endpoints = endpoint::resolve(layers, findings);
-    for endpoint in &endpoints {
-        lines.add(ADDR.name, Some(endpoint), endpoint::show);
+fn consul(reader: &mut Reader<'_>) -> Option<Access> {
+    let endpoints = endpoint::of_consul(reader);
+    let endpoints = endpoint::described(reader, ADDR.name, endpoints);
+    let (token, token_file) = token(reader);
+    let token = token.map(|token| masked(reader, TOKEN.name, token));
+    let http_auth = http_auth(reader).map(|auth| masked(reader, "http-auth", auth));
+    let (tls, unverified) = tls::resolve(reader);
+    let scopes = [
+        (NAMESPACE, "CONSUL_NAMESPACE"),
+        (PARTITION, "CONSUL_PARTITION"),
+    ];
+    let [namespace, partition] = scopes.map(|(option, variable)| {
+        let written = reader.with_variable(&option, variable)?;
+        reader.lines.add(option.name, Some(&written));
+        Some(written.value)
+    });
+    if !endpoints.iter().any(Endpoint::speaks_tls) {
+        let options = [CA_FILE, CA_PATH, CLIENT_CERT, TLS_SERVER_NAME].map(|option| option.name);
+        warn_without_tls(reader, &options, "https:// in front of Consul's address");
+    } else if let Some(written) = &unverified {
+        let (store, flag) = ("Consul", CA_FILE.flag);
+        let caution = WarningKind::Unverified { store, flag };
+        reader.findings.warning(SSL_VERIFY.name, written, caution);
     }
-    let (token, token_file) = token(layers, findings, lines);
-    lines.add(TOKEN.name, token.as_ref(), |_| MASK.to_owned());
-    let http_auth = http_auth(layers, findings, lines);
-    lines.add("http-auth", http_auth.as_ref(), |_| MASK.to_owned());
-    let tls = tls::resolve(layers, findings, lines);
-    let namespace = layers.with_variable(&NAMESPACE, "CONSUL_NAMESPACE", findings);
-    lines.add(NAMESPACE.name, namespace.as_ref(), Clone::clone);
-    let partition = layers.with_variable(&PARTITION, "CONSUL_PARTITION", findings);
-    lines.add(PARTITION.name, partition.as_ref(), Clone::clone);
-
-    let endpoints: Vec<_> = endpoints
-        .into_iter()
-        .map(|endpoint| endpoint.value)
-        .collect();
-    if endpoints.iter().any(Endpoint::speaks_tls) {
-        if let Some(unverified) = &tls.unverified {
-            findings.warning(SSL_VERIFY.name, unverified, WarningKind::Unverified);
-        }
-    } else {
-        let settings = [
-            CA_FILE.name,
-            CA_PATH.name,
-            CLIENT_CERT.name,
-            TLS_SERVER_NAME.name,
-        ];
-        let without = "https:// in front of Consul's address";
-        warn_without_tls(&settings, without, findings, lines);
-    }
-    let usable = !endpoints.is_empty();
-    usable.then(|| Access {
+    (!endpoints.is_empty()).then_some(Access {
         endpoints,
-        token: token.map(|token| token.value),
+        token,
         token_file,
-        http_auth: http_auth.map(|auth| auth.value),
-        tls: tls.tls,
-        namespace: namespace.map(|namespace| namespace.value),
-        partition: partition.map(|partition| partition.value),
+        http_auth,
+        tls,
+        namespace,
+        partition,
     })
 }
 
-/// An operator who sets one of these expects that the connection uses TLS.
-fn warn_without_tls(
-    settings: &[&str],
-    without: &'static str,
-    findings: &mut Findings,
-    lines: &Lines,
-) {
-    for setting in settings {
-        if let Some(origin) = lines.origin(setting) {
-            findings.warning_at(setting, origin, WarningKind::Idle { without });
-        }
-    }
+/// Adds the line of a secret, which shows only its origin, and returns the secret.
+fn masked(
+    reader: &mut Reader<'_>,
+    name: &'static str,
+    secret: Sourced<SecretString>,
+) -> SecretString {
+    reader.lines.add(name, Some(&secret.with_value(MASK)));
+    secret.value
 }
 
-/// Reads a boolean variable in the format of Go's `strconv.ParseBool`. Returns `None` if it is not
-/// set or invalid.
-fn switch(
-    layers: &ConfigLayers<'_>,
-    name: &'static str,
-    setting: &str,
-    findings: &mut Findings,
-) -> Option<Sourced<bool>> {
-    let written = layers.environment(name)?;
-    findings.accept(setting, &written, boolean(&written.value))
+/// An operator who sets one of these expects that the connection uses TLS.
+fn warn_without_tls(reader: &mut Reader<'_>, settings: &[&str], without: &'static str) {
+    for setting in settings {
+        if let Some(origin) = reader.lines.origin(setting) {
+            let caution = WarningKind::Idle { without };
+            reader.findings.warning_at(setting, origin, caution);
+        }
+    }
 }
 
 /// Returns the token, and the file that it was read from, if any.
-fn token(
-    layers: &ConfigLayers<'_>,
-    findings: &mut Findings,
-    lines: &mut Lines,
-) -> (Option<Sourced<SecretString>>, Option<PathBuf>) {
-    if !layers.reads_secrets {
+fn token(reader: &mut Reader<'_>) -> (Option<Sourced<SecretString>>, Option<PathBuf>) {
+    if !reader.reads_secrets {
         return (None, None);
     }
-    match written_token(layers, findings) {
-        Some(Source::Value(token)) => {
-            let fits = secret::check(&token.value);
-            (secret(&token, TOKEN.name, fits, findings), None)
-        }
+    match written_token(reader) {
+        Some(Source::Value(token)) => (secret(reader, TOKEN.name, &token, secret::check), None),
         Some(Source::File(file)) => {
-            lines.add_file(TOKEN_FILE.name, &file);
-            let token = secret_file(layers, &file, TOKEN_FILE.name, secret::parse, findings);
+            let token = secret_file(reader, TOKEN_FILE.name, &file, secret::parse);
             (token, Some(PathBuf::from(file.value)))
         }
         None => (None, None),
@@ -146,93 +114,78 @@ enum Source {
     File(Written),
 }
 
-fn written_token(layers: &ConfigLayers<'_>, findings: &mut Findings) -> Option<Source> {
-    if let Some(token) = layers.other_flag(&TOKEN) {
-        findings.warning_at(TOKEN.name, &token.origin, WarningKind::InProcessList);
-        return Some(Source::Value(token));
-    }
-    if let Some(file) = layers.filled_flag(&TOKEN_FILE) {
-        return Some(Source::File(file));
-    }
-    // vip-manager prefers its own token to Consul's variables.
-    if let Some(token) = layers.for_follower("consul-token", findings) {
-        return Some(Source::Value(token));
-    }
-    if let Some(token) = layers.environment("CONSUL_HTTP_TOKEN") {
-        if token_file_differs(layers, &token.value) {
-            findings.warning_at(TOKEN.name, &token.origin, WarningKind::TokenFileDiffers);
-        }
-        return Some(Source::Value(token));
-    }
-    if let Some(file) = layers.environment("CONSUL_HTTP_TOKEN_FILE") {
-        return Some(Source::File(file));
-    }
-    if let Some(token) = layers.vip_environment("consul-token", findings) {
-        return Some(Source::Value(token));
-    }
-    if let Some(file) = layers.in_files(&TOKEN_FILE, findings) {
-        return Some(Source::File(file));
-    }
-    if let Some(file) = layers.credential(credentials::TOKEN) {
-        return Some(Source::File(file));
-    }
-    // This one is vip-manager's, and often may only read.
+fn written_token(reader: &mut Reader<'_>) -> Option<Source> {
     let key = "consul-token";
-    let by_file = layers.common_entry(key, |file| file.setting(key), findings);
-    by_file.and_then(Entry::single_value).map(Source::Value)
+    if let Some(token) = reader.other_flag(&TOKEN) {
+        let flag = TOKEN_FILE.flag;
+        let caution = WarningKind::InProcessList { flag };
+        reader
+            .findings
+            .warning_at(TOKEN.name, &token.origin, caution);
+        return Some(Source::Value(token));
+    }
+    let file = reader.filled_flag(&TOKEN_FILE).map(Source::File);
+    // vip-manager prefers its own token to Consul's variables.
+    file.or_else(|| reader.for_follower(key).map(Source::Value))
+        .or_else(|| in_consuls_variables(reader))
+        .or_else(|| reader.vip_environment(key).map(Source::Value))
+        .or_else(|| reader.in_files(&TOKEN_FILE).map(Source::File))
+        .or_else(|| reader.credential(key).map(Source::File))
+        .or_else(|| {
+            // This one is vip-manager's, and often may only read.
+            let entry = reader.common_entry(key, File::setting)?;
+            entry.single_value().map(Source::Value)
+        })
 }
 
-/// Returns whether Consul's own tools, which prefer `CONSUL_HTTP_TOKEN_FILE`, would not use this token.
-fn token_file_differs(layers: &ConfigLayers<'_>, token: &str) -> bool {
-    let Some(file) = layers.environment("CONSUL_HTTP_TOKEN_FILE") else {
-        return false;
+/// Warns if Consul's own tools, which prefer `CONSUL_HTTP_TOKEN_FILE`, would use another token.
+fn in_consuls_variables(reader: &mut Reader<'_>) -> Option<Source> {
+    let file = reader.environment("CONSUL_HTTP_TOKEN_FILE");
+    let Some(token) = reader.environment("CONSUL_HTTP_TOKEN") else {
+        return file.map(Source::File);
     };
-    let bytes = (layers.sources.read)(Path::new(&file.value)).ok();
+    let bytes = file.and_then(|file| (reader.sources.read)(Path::new(&file.value)).ok());
     let other = bytes.and_then(|bytes| secret::parse(&bytes).ok());
-    other.is_some_and(|other| other.expose_secret() != token.trim())
+    if other.is_some_and(|other| other.expose_secret() != token.value.trim()) {
+        let findings = &mut reader.findings;
+        findings.warning_at(TOKEN.name, &token.origin, WarningKind::TokenFileDiffers);
+    }
+    Some(Source::Value(token))
 }
 
 /// Returns the credentials for HTTP basic authentication. No flag takes the password itself,
 /// because every user of the host could read it in the process list.
-fn http_auth(
-    layers: &ConfigLayers<'_>,
-    findings: &mut Findings,
-    lines: &mut Lines,
-) -> Option<Sourced<SecretString>> {
-    let file = layers.filled_flag(&HTTP_AUTH_FILE);
-    if file.is_none()
-        && let Some(auth) = layers.environment("CONSUL_HTTP_AUTH")
+fn http_auth(reader: &mut Reader<'_>) -> Option<Sourced<SecretString>> {
+    if reader.filled_flag(&HTTP_AUTH_FILE).is_none()
+        && let Some(auth) = reader.environment("CONSUL_HTTP_AUTH")
     {
-        let fits = secret::check_http_auth(&auth.value);
-        return secret(&auth, "http-auth", fits, findings);
+        return secret(reader, "http-auth", &auth, secret::check_http_auth);
     }
-    let file = file.or_else(|| layers.in_files(&HTTP_AUTH_FILE, findings))?;
-    lines.add_file(HTTP_AUTH_FILE.name, &file);
-    let parse = secret::parse_http_auth;
-    secret_file(layers, &file, HTTP_AUTH_FILE.name, parse, findings)
+    let file = reader.written(&HTTP_AUTH_FILE)?;
+    secret_file(reader, HTTP_AUTH_FILE.name, &file, secret::parse_http_auth)
 }
 
 fn secret_file(
-    layers: &ConfigLayers<'_>,
-    file: &Written,
+    reader: &mut Reader<'_>,
     setting: &'static str,
+    file: &Written,
     parse: fn(&[u8]) -> Result<SecretString, TokenFileError>,
-    findings: &mut Findings,
 ) -> Option<Sourced<SecretString>> {
-    let bytes = (layers.sources.read)(Path::new(&file.value)).map_err(TokenFileError::Unreadable);
-    let secret = bytes.and_then(|bytes| parse(&bytes));
-    findings.accept(setting, file, secret.map_err(Fault::Secret))
+    reader.lines.add_file(setting, file);
+    let bytes = (reader.sources.read)(Path::new(&file.value)).map_err(TokenFileError::Unreadable);
+    let secret = bytes.and_then(|bytes| parse(&bytes)).map_err(Fault::Secret);
+    reader.findings.accept(setting, file, secret)
 }
 
 /// Accepts a secret that was written directly, not in a file. Its value is never reported.
 fn secret(
-    written: &Written,
+    reader: &mut Reader<'_>,
     setting: &str,
-    fits: Result<(), TokenFileError>,
-    findings: &mut Findings,
+    written: &Written,
+    check: fn(&str) -> Result<(), TokenFileError>,
 ) -> Option<Sourced<SecretString>> {
-    if let Err(error) = fits {
-        findings.problem_at(setting, &written.origin, Fault::Secret(error));
+    if let Err(fault) = check(&written.value).map_err(Fault::Secret) {
+        reader.findings.problem_at(setting, &written.origin, fault);
         return None;
     }
     Some(written.with_value(SecretString::from(written.value.as_str())))

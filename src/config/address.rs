@@ -3,10 +3,10 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use super::describe::Lines;
-use super::layers::ConfigLayers;
+use super::layers::Reader;
 use super::options::LABEL;
 use super::origin::{Origin, Sourced, Written};
-use super::report::{Fault, Findings, WarningKind};
+use super::report::{Fault, WarningKind};
 use super::text::separates_words;
 use super::{Vip, announce, network};
 
@@ -23,196 +23,159 @@ pub(super) struct Draft {
     announcing: announce::Draft,
 }
 
-/// The settings of an address as they were written.
-pub(super) struct WrittenAddress {
-    pub(super) ip: Option<Written>,
-    pub(super) netmask: Option<Written>,
-    pub(super) interface: Option<Written>,
-    pub(super) label: Option<Written>,
-    pub(super) announcing: announce::WrittenAnnouncing,
-}
-
-/// Parses addresses, and reports required settings that are missing.
-pub(super) struct Reader<'a> {
-    pub(super) layers: &'a ConfigLayers<'a>,
-    /// Whether this daemon manages the addresses.
-    pub(super) manage_vip: bool,
-    /// Whether this host may get them, and needs their interfaces.
-    pub(super) has_address: bool,
-    /// Whether an interface that is not named follows from the address's network.
-    pub(super) finds_interface: bool,
-    pub(super) findings: &'a mut Findings,
-}
-
-impl Reader<'_> {
-    /// Parses the settings of one address. Missing settings are reported at `place`.
-    pub(super) fn read(&mut self, spoken: WrittenAddress, place: &Origin) -> Draft {
-        let WrittenAddress {
-            ip,
-            netmask,
-            interface,
-            label,
-            announcing,
-        } = spoken;
-        if ip.is_none() && self.manage_vip {
-            self.missing("ip", place, "ip: 192.168.0.10");
-        }
-        if interface.is_none() && self.manage_vip && !self.finds_interface {
-            self.missing("interface", place, "interface: eth0");
-        }
-        let ip = ip.filter(|written| {
-            let fault = more_than_an_address(&written.value);
-            fault
-                .map(|fault| self.findings.problem("ip", written, fault))
-                .is_none()
-        });
-        let (ip, netmask) = self.split(ip, netmask);
-        let address = ip.and_then(|written| {
-            let meaning = host_address(&written.value);
-            self.findings.accept("ip", &written, meaning)
-        });
-        let wanted = address.as_ref().map(|address| address.value);
-        let prefix = match netmask {
-            Some(written) => {
-                let mut meaning = prefix_length(&written.value, wanted);
-                if let (Some(_), Some(IpAddr::V4(v4)), Ok(..=0 | 33..)) =
-                    (self.layers.follows, wanted, written.value.parse::<i64>())
-                {
-                    let prefix = class_prefix(v4);
-                    self.findings
-                        .warning("netmask", &written, WarningKind::ClassMask { prefix });
-                    meaning = Ok(prefix);
-                }
-                self.findings.accept("netmask", &written, meaning)
-            }
-            // The default is a host address (/32 or /128). It adds no network route that could
-            // disturb other traffic.
-            None => wanted.map(|address| Sourced::default(bits(Some(address)))),
-        };
-        if let Some(written) = &interface
-            && self.has_address
-        {
-            self.check_interface(written);
-        }
-        let interface =
-            interface.or_else(|| self.find_interface(address.as_ref()?, label.as_ref()));
-        let named = interface.as_ref().map(|interface| interface.value.as_str());
-        let address = address
-            .filter(|address| self.is_one_hosts(address, prefix.as_ref(), interface.as_ref()));
-        let label = label.and_then(|written| {
-            let meaning = label_of(&written.value, wanted, named);
-            self.findings.accept(LABEL.name, &written, meaning)
-        });
-        Draft {
-            address,
-            prefix,
-            interface,
-            label,
-            announcing: announcing.read(self.findings),
+/// Parses the settings of one address. Missing settings are reported at `place`.
+pub(super) fn read(
+    reader: &mut Reader<'_>,
+    setting: announce::Settings<'_>,
+    place: &Origin,
+) -> Draft {
+    let (interface, label) = (setting("interface"), setting(LABEL.name));
+    let finds_interface = reader.has_machine_file();
+    for (name, example, is_required) in [
+        ("ip", "ip: 192.168.0.10", true),
+        ("interface", "interface: eth0", !finds_interface),
+    ] {
+        if reader.manage_vip && is_required && setting(name).is_none() {
+            let fault = Fault::Missing { example };
+            reader.findings.problem_at(name, place, fault);
         }
     }
-
-    /// Returns the only interface in the network of an address. Without one the daemon does not start, and its unit tries again.
-    fn find_interface(
-        &mut self,
-        address: &Sourced<IpAddr>,
-        label: Option<&Written>,
-    ) -> Option<Written> {
-        if !self.finds_interface || !self.manage_vip {
-            return None;
+    let (ip, netmask) = split(reader, setting("ip"), setting("netmask"));
+    let address = ip.and_then(|written| reader.parse("ip", &written, host_address));
+    let wanted = address.as_ref().map(|address| address.value);
+    let prefix = match netmask {
+        Some(written) => prefix(reader, &written, wanted),
+        // The default is a host address (/32 or /128). It adds no network route that could disturb
+        // other traffic.
+        None => wanted.map(|address| Sourced::default(bits(Some(address)))),
+    };
+    let interface = match interface {
+        Some(written) if reader.manage_vip && !reader.is_witness => {
+            check_interface(reader, &written);
+            Some(written)
         }
-        if !self.has_address {
-            // A witness uses none, and need not be in that network.
-            let name = label.and_then(|label| label.value.split(':').next());
-            return Some(Written::default(name.unwrap_or("eth0").to_owned()));
-        }
-        let mut found = network::interfaces(address.value, self.layers.sources).into_iter();
-        let range = match (found.next(), found.next()) {
-            (Some(only), None) => return Some(address.with_value(only)),
-            (None, _) => "an address in a network that this host is in, or name its `interface`",
-            (Some(_), Some(_)) => {
-                "an address in the network of only one interface, or name its `interface`"
-            }
-        };
-        let written = address.with_value(address.value.to_string());
-        self.findings
-            .problem("ip", &written, Fault::OutOfRange { range });
-        None
-    }
-
-    /// Takes the prefix length off an address that is written with one.
-    fn split(
-        &mut self,
-        ip: Option<Written>,
-        netmask: Option<Written>,
-    ) -> (Option<Written>, Option<Written>) {
-        let Some((whole, (address, prefix))) = ip
+        None if reader.manage_vip && finds_interface => address
             .as_ref()
-            .and_then(|ip| Some((ip, ip.value.split_once('/')?)))
-        else {
-            return (ip, netmask);
-        };
-        let (address, prefix) = (address.to_owned(), prefix.to_owned());
-        if address.parse::<IpAddr>().is_err() {
-            return (ip, netmask);
-        }
-        if netmask.as_ref().is_some_and(|it| it.value != prefix) {
-            self.findings
-                .problem("ip", whole, Fault::AddressWithPrefix { address, prefix });
-            return (None, netmask);
-        }
-        (
-            Some(whole.with_value(address)),
-            Some(whole.with_value(prefix)),
-        )
+            .and_then(|ip| find_interface(reader, ip, label.as_ref())),
+        interface => interface,
+    };
+    let named = interface.as_ref().map(|interface| interface.value.as_str());
+    let parse_label = |text: &str| label_of(text, wanted, named);
+    Draft {
+        address: address.filter(|ip| is_one_hosts(reader, ip, prefix.as_ref(), named)),
+        label: label.and_then(|written| reader.parse(LABEL.name, &written, parse_label)),
+        announcing: announce::Draft::read(reader, setting),
+        prefix,
+        interface,
     }
+}
 
-    /// Returns whether a host can use this address: it is neither the network address nor the
-    /// broadcast address of its network.
-    fn is_one_hosts(
-        &mut self,
-        address: &Sourced<IpAddr>,
-        prefix: Option<&Sourced<u8>>,
-        interface: Option<&Written>,
-    ) -> bool {
-        let IpAddr::V4(one) = address.value else {
-            return true;
-        };
-        let said = prefix.map(|prefix| (one, prefix.value));
-        let found = self.layers.sources.networks.iter();
-        let found = found.filter(|(name, ..)| interface.is_some_and(|it| it.value == *name));
-        let found = found.map(|(_, member, prefix)| (*member, *prefix));
-        let mut networks = said.into_iter().chain(found);
-        let fault = networks.find_map(|(member, prefix)| no_host_of(one, member, prefix));
-        let written = address.with_value(one.to_string());
-        fault
-            .map(|fault| self.findings.problem("ip", &written, fault))
-            .is_none()
+/// Parses the prefix length of `address`. Like vip-manager, a follower takes one that is out of
+/// range for that of the address's class.
+fn prefix(
+    reader: &mut Reader<'_>,
+    written: &Written,
+    address: Option<IpAddr>,
+) -> Option<Sourced<u8>> {
+    if let (Some(_), Some(IpAddr::V4(v4)), Ok(..=0 | 33..)) =
+        (reader.follows, address, written.value.parse::<i64>())
+    {
+        let prefix = class_prefix(v4);
+        let caution = WarningKind::ClassMask { prefix };
+        reader.findings.warning("netmask", written, caution);
+        return Some(written.with_value(prefix));
     }
+    reader.parse("netmask", written, |text| prefix_length(text, address))
+}
 
-    fn missing(&mut self, setting: &'static str, place: &Origin, example: &'static str) {
-        self.findings
-            .problem_at(setting, place, Fault::Missing { example });
+/// Returns the only interface in the network of an address. Without one the daemon does not start,
+/// and its unit tries again.
+fn find_interface(
+    reader: &mut Reader<'_>,
+    address: &Sourced<IpAddr>,
+    label: Option<&Written>,
+) -> Option<Written> {
+    if reader.is_witness {
+        // A witness uses none, and need not be in that network.
+        let name = label.and_then(|label| label.value.split(':').next());
+        return Some(Written::default(name.unwrap_or("eth0").to_owned()));
     }
+    let mut found = network::interfaces(address.value, &reader.sources).into_iter();
+    let range = match (found.next(), found.next()) {
+        (Some(only), None) => return Some(address.with_value(only)),
+        (None, _) => "an address in a network that this host is in, or name its `interface`",
+        (Some(_), _) => "an address in the network of only one interface, or name its `interface`",
+    };
+    reader
+        .findings
+        .problem("ip", address, Fault::OutOfRange { range });
+    None
+}
 
-    /// Checks that the interface exists. With several groups, a missing one is only a warning, so
-    /// that a group that waits for its interface does not stop the others.
-    fn check_interface(&mut self, written: &Written) {
-        // The kernel finds an interface by the name `eth0:1`, but no address can be added to it.
-        if let Some((interface, _)) = written.value.split_once(':') {
-            let (interface, label) = (interface.to_owned(), written.value.clone());
-            let fault = Fault::InterfaceAlias { interface, label };
-            return self.findings.problem("interface", written, fault);
+/// Returns the address and its prefix length, which may be written behind the address. The address
+/// is `None` if a problem was reported.
+fn split(
+    reader: &mut Reader<'_>,
+    ip: Option<Written>,
+    netmask: Option<Written>,
+) -> (Option<Written>, Option<Written>) {
+    let Some(whole) = &ip else {
+        return (None, netmask);
+    };
+    let parts = whole.value.split_once('/');
+    let parts = parts.filter(|(address, _)| address.parse::<IpAddr>().is_ok());
+    let fault = match (more_than_an_address(&whole.value), parts) {
+        (Some(fault), _) => fault,
+        (None, None) => return (ip, netmask),
+        (None, Some((address, prefix))) => {
+            let (address, prefix) = (address.to_owned(), prefix.to_owned());
+            if netmask.as_ref().is_none_or(|mask| mask.value == prefix) {
+                let part = |text| Some(whole.with_value(text));
+                return (part(address), part(prefix));
+            }
+            Fault::AddressWithPrefix { address, prefix }
         }
-        if (self.layers.sources.interface_exists)(&written.value) {
-            return;
-        }
-        if self.layers.has_many_groups() || self.layers.follows.is_some() {
-            self.findings
-                .warning("interface", written, WarningKind::NoInterfaceYet);
-        } else {
-            self.findings
-                .problem("interface", written, Fault::NoInterface);
+    };
+    reader.findings.problem("ip", whole, fault);
+    (None, netmask)
+}
+
+/// Returns whether a host can use this address: it is neither the network address nor the broadcast
+/// address of its network.
+fn is_one_hosts(
+    reader: &mut Reader<'_>,
+    address: &Sourced<IpAddr>,
+    prefix: Option<&Sourced<u8>>,
+    interface: Option<&str>,
+) -> bool {
+    let IpAddr::V4(one) = address.value else {
+        return true;
+    };
+    let said = prefix.map(|prefix| (one, prefix.value));
+    let found = reader.sources.networks.iter();
+    let found = found.filter(|(name, ..)| interface == Some(name.as_str()));
+    let found = found.map(|(_, member, prefix)| (*member, *prefix));
+    let mut networks = said.into_iter().chain(found);
+    let Some(fault) = networks.find_map(|(member, prefix)| no_host_of(one, member, prefix)) else {
+        return true;
+    };
+    reader.findings.problem("ip", address, fault);
+    false
+}
+
+/// Checks that the interface exists. With several groups, a missing one is only a warning, so that
+/// a group that waits for its interface does not stop the others.
+fn check_interface(reader: &mut Reader<'_>, written: &Written) {
+    let findings = &mut reader.findings;
+    // The kernel finds an interface by the name `eth0:1`, but no address can be added to it.
+    if let Some((interface, _)) = written.value.split_once(':') {
+        let (interface, label) = (interface.to_owned(), written.value.clone());
+        let fault = Fault::InterfaceAlias { interface, label };
+        findings.problem("interface", written, fault);
+    } else if !(reader.sources.interface_exists)(&written.value) {
+        match reader.flags.has_many_groups() || reader.follows.is_some() {
+            true => findings.warning("interface", written, WarningKind::NoInterfaceYet),
+            false => findings.problem("interface", written, Fault::NoInterface),
         }
     }
 }
@@ -232,32 +195,22 @@ impl Draft {
 
     /// Describes the first address of a group, with one line for each of vip-manager's settings.
     pub(super) fn describe(&self, lines: &mut Lines) {
-        lines.add_to_group("ip", self.address.as_ref(), IpAddr::to_string);
-        lines.add_to_group("netmask", self.prefix.as_ref(), u8::to_string);
-        lines.add_to_group("interface", self.interface.as_ref(), Clone::clone);
-        lines.add_to_group(LABEL.name, self.label.as_ref(), Clone::clone);
+        lines.add_to_group("ip", self.address.as_ref());
+        lines.add_to_group("netmask", self.prefix.as_ref());
+        lines.add_to_group("interface", self.interface.as_ref());
+        lines.add_to_group(LABEL.name, self.label.as_ref());
         self.announcing.describe(lines);
     }
 
     /// Describes a further address on one line.
     pub(super) fn describe_briefly(&self, lines: &mut Lines) {
-        lines.add_to_group("address", self.address.as_ref(), |address| {
-            let mut text = address.to_string();
-            if let Some(prefix) = &self.prefix {
-                text.push_str(&format!("/{}", prefix.value));
-            }
-            if let Some(interface) = &self.interface {
-                text.push_str(&format!(" on {}", interface.value));
-            }
-            if let Some(label) = &self.label {
-                text.push_str(&format!(" as {}", label.value));
-            }
-            text.push_str(&announce::unusual(
-                *address,
-                self.announcing.for_address(*address),
-            ));
-            text
-        });
+        let Some(address) = &self.address else { return };
+        let mut text = address.value.to_string();
+        text.extend(self.prefix.iter().map(|bits| format!("/{}", bits.value)));
+        text.extend(self.interface.iter().map(|on| format!(" on {}", on.value)));
+        text.extend(self.label.iter().map(|name| format!(" as {}", name.value)));
+        text += &announce::unusual(address.value, self.announcing.for_address(address.value));
+        lines.add_to_group("address", Some(&address.with_value(text)));
     }
 }
 

@@ -2,14 +2,11 @@
 
 use std::time::Duration;
 
-use super::describe::Lines;
-use super::layers::ConfigLayers;
+use super::layers::Reader;
 use super::options::{
     CARRIER_DELAY, GIVE_UP_WHEN_UNREACHABLE, IPV6_DAD, MANAGE_VIP, PROBE_BEFORE_TAKEOVER,
     RESET_CLIENTS, VIP_SOURCE, VOUCH, WITNESS,
 };
-use super::report::Findings;
-use super::resolver::Reader;
 
 /// How the virtual IPs of this host behave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,26 +35,21 @@ pub struct AddressOptions {
 }
 
 /// Reads the options, which have no effect without `manage_vip`.
-pub(super) fn resolve(
-    layers: &ConfigLayers<'_>,
-    manage_vip: bool,
-    findings: &mut Findings,
-    lines: &mut Lines,
-) -> AddressOptions {
-    let mut reader = Reader::new(layers, findings, lines).only_if(manage_vip, MANAGE_VIP.name);
-    let ipv6_dad = reader.get(&IPV6_DAD);
-    let is_source = reader.get(&VIP_SOURCE);
-    let carrier_delay = reader.get(&CARRIER_DELAY);
-    let probe = reader.get(&PROBE_BEFORE_TAKEOVER);
+pub(super) fn resolve(reader: &mut Reader<'_>) -> AddressOptions {
+    let unmet = (!reader.manage_vip).then_some(MANAGE_VIP.name);
+    let ipv6_dad = reader.get_unless(unmet, &IPV6_DAD);
+    let is_source = reader.get_unless(unmet, &VIP_SOURCE);
+    let carrier_delay = reader.get_unless(unmet, &CARRIER_DELAY);
+    let probe = reader.get_unless(unmet, &PROBE_BEFORE_TAKEOVER);
     AddressOptions {
         ipv6_dad,
         is_source,
         carrier_delay,
         probe: probe.filter(|time| !time.is_zero()),
         asks_hosts: probe.is_none(),
-        resets_clients: reader.get(&RESET_CLIENTS),
-        vouches: reader.get(&VOUCH),
-        is_witness: reader.get(&WITNESS),
-        gives_up_unanswered: reader.get(&GIVE_UP_WHEN_UNREACHABLE),
+        resets_clients: reader.get_unless(unmet, &RESET_CLIENTS),
+        vouches: reader.get_unless(unmet, &VOUCH),
+        is_witness: reader.get_unless(unmet, &WITNESS),
+        gives_up_unanswered: reader.get_unless(unmet, &GIVE_UP_WHEN_UNREACHABLE),
     }
 }

@@ -7,17 +7,18 @@ use vip_core::vip::announce::Announcing;
 
 use super::describe::Lines;
 use super::duration::Go;
-use super::options::{ANNOUNCE_COUNT, ANNOUNCE_INTERVAL, ANNOUNCE_REFRESH, MANAGE_VIP};
+use super::layers::Reader;
+use super::options::{ANNOUNCE_COUNT, ANNOUNCE_INTERVAL, ANNOUNCE_REFRESH, OwnOption};
 use super::origin::{Sourced, Written};
-use super::report::{Findings, WarningKind};
 
-/// The settings as they were written.
-#[derive(Clone)]
-pub(super) struct WrittenAnnouncing {
-    count: Option<Written>,
-    interval: Option<Written>,
-    refresh: Option<Written>,
-}
+pub(super) const OPTIONS: [&str; 3] = [
+    ANNOUNCE_COUNT.name,
+    ANNOUNCE_INTERVAL.name,
+    ANNOUNCE_REFRESH.name,
+];
+
+/// Returns a setting of one address by its name, if it was written.
+pub(super) type Settings<'a> = &'a dyn Fn(&str) -> Option<Written>;
 
 /// The parsed settings. A field is `None` if it was not set, or if a problem was reported.
 pub(super) struct Draft {
@@ -26,92 +27,34 @@ pub(super) struct Draft {
     refresh: Option<Sourced<Duration>>,
 }
 
-impl WrittenAnnouncing {
-    /// Collects the settings. `said` returns the value of an option.
-    pub(super) fn new(mut said: impl FnMut(&'static str) -> Option<Written>) -> Self {
-        Self {
-            count: said(ANNOUNCE_COUNT.name),
-            interval: said(ANNOUNCE_INTERVAL.name),
-            refresh: said(ANNOUNCE_REFRESH.name),
-        }
-    }
-
-    /// Fills settings that are missing with those of `others`.
-    pub(super) fn or(self, others: &Self) -> Self {
-        Self {
-            count: self.count.or_else(|| others.count.clone()),
-            interval: self.interval.or_else(|| others.interval.clone()),
-            refresh: self.refresh.or_else(|| others.refresh.clone()),
-        }
-    }
-
-    /// Warns about these settings where the daemon does not manage addresses, because they have no
-    /// effect there.
-    pub(super) fn warn_idle(&self, findings: &mut Findings) {
-        let without = MANAGE_VIP.name;
-        for (name, written) in [
-            (ANNOUNCE_COUNT.name, &self.count),
-            (ANNOUNCE_INTERVAL.name, &self.interval),
-            (ANNOUNCE_REFRESH.name, &self.refresh),
-        ] {
-            if let Some(written) = written {
-                findings.warning(name, written, WarningKind::Idle { without });
-            }
-        }
-    }
-
-    /// Parses the settings.
-    pub(super) fn read(self, findings: &mut Findings) -> Draft {
-        let count = self.count.and_then(|written| {
-            let meaning = (ANNOUNCE_COUNT.syntax.parse)(&written.value);
-            findings.accept(ANNOUNCE_COUNT.name, &written, meaning)
-        });
-        let interval = self.interval.and_then(|written| {
-            let meaning = (ANNOUNCE_INTERVAL.syntax.parse)(&written.value);
-            findings.accept(ANNOUNCE_INTERVAL.name, &written, meaning)
-        });
-        let refresh = self.refresh.and_then(|written| {
-            findings.accept(
-                ANNOUNCE_REFRESH.name,
-                &written,
-                (ANNOUNCE_REFRESH.syntax.parse)(&written.value),
-            )
-        });
-        Draft {
-            count,
-            interval,
-            refresh,
-        }
-    }
-}
-
 impl Draft {
+    pub(super) fn read(reader: &mut Reader<'_>, setting: Settings<'_>) -> Self {
+        Self {
+            count: parse(reader, setting, &ANNOUNCE_COUNT),
+            interval: parse(reader, setting, &ANNOUNCE_INTERVAL),
+            refresh: parse(reader, setting, &ANNOUNCE_REFRESH),
+        }
+    }
+
     /// Returns the settings for `address`, with defaults for those that are not set.
     pub(super) fn for_address(&self, address: IpAddr) -> Announcing {
         let default = Announcing::of(address);
-        let refresh = |time: &Sourced<Duration>| {
-            let every = time.value;
-            (!every.is_zero()).then_some(every)
-        };
+        let refresh = value(&self.refresh).or(default.refresh);
         Announcing {
-            count: self
-                .count
-                .as_ref()
-                .map_or(default.count, |count| count.value),
-            interval: self
-                .interval
-                .as_ref()
-                .map_or(default.interval, |time| time.value),
-            refresh: self.refresh.as_ref().map_or(default.refresh, refresh),
+            count: value(&self.count).unwrap_or(default.count),
+            interval: value(&self.interval).unwrap_or(default.interval),
+            refresh: refresh.filter(|time| !time.is_zero()),
         }
     }
 
     /// Describes the settings that were written, each on its own line.
     pub(super) fn describe(&self, lines: &mut Lines) {
-        let show = |time: &Duration| Go(*time).to_string();
-        lines.add_to_group(ANNOUNCE_COUNT.name, self.count.as_ref(), u32::to_string);
-        lines.add_to_group(ANNOUNCE_INTERVAL.name, self.interval.as_ref(), show);
-        lines.add_to_group(ANNOUNCE_REFRESH.name, self.refresh.as_ref(), show);
+        let show = |time: &Sourced<Duration>| time.with_value(Go(time.value));
+        let [interval, refresh] =
+            [&self.interval, &self.refresh].map(|time| time.as_ref().map(show));
+        lines.add_to_group(ANNOUNCE_COUNT.name, self.count.as_ref());
+        lines.add_to_group(ANNOUNCE_INTERVAL.name, interval.as_ref());
+        lines.add_to_group(ANNOUNCE_REFRESH.name, refresh.as_ref());
     }
 }
 
@@ -120,18 +63,19 @@ pub(super) fn unusual(address: IpAddr, announcing: Announcing) -> String {
     if announcing == Announcing::of(address) {
         return String::new();
     }
-    let Announcing {
-        count,
-        interval,
-        refresh,
-    } = announcing;
-    let (interval, refresh) = (Go(interval), Go(refresh.unwrap_or_default()));
-    let written = [
-        (ANNOUNCE_COUNT.name, count.to_string()),
-        (ANNOUNCE_INTERVAL.name, interval.to_string()),
-        (ANNOUNCE_REFRESH.name, refresh.to_string()),
-    ];
-    written
-        .map(|(name, value)| format!(", {name} {value}"))
-        .concat()
+    let (count, interval) = (announcing.count, Go(announcing.interval));
+    let refresh = Go(announcing.refresh.unwrap_or_default());
+    format!(", announce-count {count}, announce-interval {interval}, announce-refresh {refresh}")
+}
+
+fn parse<T>(
+    reader: &mut Reader<'_>,
+    setting: Settings<'_>,
+    option: &OwnOption<T>,
+) -> Option<Sourced<T>> {
+    reader.parse(option.name, &setting(option.name)?, option.syntax.parse)
+}
+
+fn value<T: Copy>(found: &Option<Sourced<T>>) -> Option<T> {
+    Some(found.as_ref()?.value)
 }

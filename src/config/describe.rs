@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use super::options::{OwnOption, Reload};
+use super::options::OwnOption;
 use super::origin::{Origin, Sourced, Written};
 use super::text::plain;
 
@@ -14,105 +14,92 @@ pub(super) const MASK: &str = "***";
 const WIDEST: usize = 120;
 
 /// One value. Secrets are already masked.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 struct Line {
-    indent: &'static str,
+    is_of_group: bool,
     name: &'static str,
-    value: String,
-    origin: Origin,
+    shown: Written,
 }
 
 /// The lines, in the order in which they were added.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub(super) struct Lines {
     lines: Vec<Line>,
     /// The files from which certificates and passwords were read, each with its option.
-    files: Vec<(&'static str, String, Origin)>,
-    /// The active options that a reload cannot change.
-    pub(super) fixed: Vec<Fixed>,
+    files: Vec<(&'static str, Written)>,
 }
 
-/// The value of an option that only a restart can change.
-#[derive(Clone, Debug)]
+/// The value of a setting that cannot change while the election runs.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Fixed {
     pub(super) name: &'static str,
-    /// Why a reload cannot change the option.
+    /// Why a reload cannot change the setting.
     pub(super) why: &'static str,
-    /// `None` if the option is not set.
-    pub(super) value: Option<String>,
+    /// `none` if it is not set.
+    pub(super) value: String,
+}
+
+impl Fixed {
+    pub(super) fn new(name: &'static str, why: &'static str, value: Option<impl ToString>) -> Self {
+        let value = value.map_or("none".to_owned(), |value| value.to_string());
+        Self { name, why, value }
+    }
 }
 
 impl Lines {
-    pub(super) fn add<T>(
+    /// Adds the line of a value, if there is one.
+    pub(super) fn add(&mut self, name: &'static str, value: Option<&Sourced<impl ToString>>) {
+        self.add_with(name, value, ToString::to_string);
+    }
+
+    /// Like [`Self::add`], for a value that `show` formats or masks.
+    pub(super) fn add_with<T>(
         &mut self,
         name: &'static str,
         value: Option<&Sourced<T>>,
         show: impl FnOnce(&T) -> String,
     ) {
-        self.add_indented("", name, value, show);
+        self.lines.extend(value.map(|value| Line {
+            is_of_group: false,
+            name,
+            shown: value.with_value(show(&value.value)),
+        }));
     }
 
     /// Adds a line that belongs to the group above it.
-    pub(super) fn add_to_group<T>(
+    pub(super) fn add_to_group(
         &mut self,
         name: &'static str,
-        value: Option<&Sourced<T>>,
-        show: impl FnOnce(&T) -> String,
+        value: Option<&Sourced<impl ToString>>,
     ) {
-        self.add_indented("  ", name, value, show);
+        self.lines.extend(value.map(|value| Line {
+            is_of_group: true,
+            name,
+            shown: value.with_value(value.value.to_string()),
+        }));
     }
 
     /// Adds the line of an option, unless the value stands for "not set".
     pub(super) fn add_option<T>(&mut self, option: &OwnOption<T>, found: Option<&Sourced<T>>) {
         let shown = found.and_then(|found| Some(found.with_value(option.show(&found.value)?)));
-        self.add(option.name, shown.as_ref(), Clone::clone);
-    }
-
-    /// Keeps the value of an option in [`Self::fixed`], if its row says that it needs a restart.
-    pub(super) fn fix<T>(&mut self, option: &OwnOption<T>, found: Option<&Sourced<T>>) {
-        if let (Reload::NeedsRestart(why), Some(found)) = (option.reload, found) {
-            let (name, value) = (option.name, option.show(&found.value));
-            self.fixed.push(Fixed { name, why, value });
-        }
-    }
-
-    fn add_indented<T>(
-        &mut self,
-        indent: &'static str,
-        name: &'static str,
-        value: Option<&Sourced<T>>,
-        show: impl FnOnce(&T) -> String,
-    ) {
-        if let Some(Sourced { value, origin }) = value {
-            let (value, origin) = (show(value), origin.clone());
-            self.lines.push(Line {
-                indent,
-                name,
-                value,
-                origin,
-            });
-        }
+        self.add(option.name, shown.as_ref());
     }
 
     pub(super) fn add_file(&mut self, name: &'static str, file: &Written) {
-        self.files
-            .push((name, file.value.clone(), file.origin.clone()));
+        self.files.push((name, file.clone()));
     }
 
     /// Returns the file of the first of these options that has one.
     pub(super) fn file(&self, options: &[OwnOption]) -> Option<(&'static str, Written)> {
-        let of = |option: &OwnOption| self.files.iter().find(|(name, ..)| *name == option.name);
-        let (name, path, origin) = options.iter().find_map(of)?.clone();
-        Some((name, Written::new(path, origin)))
+        let of = |option: &OwnOption| self.files.iter().find(|(name, _)| *name == option.name);
+        options.iter().find_map(of).cloned()
     }
 
     /// Returns the files that keys of a configuration file name, each with its option.
     pub(super) fn files_of_keys(&self) -> Vec<(&'static str, PathBuf)> {
-        let files = self
-            .files
-            .iter()
-            .filter(|(.., origin)| matches!(origin, Origin::Key { .. }));
-        files.map(|(name, path, _)| (*name, path.into())).collect()
+        let files = self.files.iter();
+        let files = files.filter(|(_, file)| matches!(file.origin, Origin::Key { .. }));
+        Vec::from_iter(files.map(|(name, file)| (*name, (&file.value).into())))
     }
 
     pub(super) fn remove(&mut self, name: &str) {
@@ -122,24 +109,29 @@ impl Lines {
     /// Returns the origin of the value with that name, if there is one.
     pub(super) fn origin(&self, name: &str) -> Option<&Origin> {
         let line = self.lines.iter().find(|line| line.name == name);
-        line.map(|line| &line.origin)
+        line.map(|line| &line.shown.origin)
+    }
+}
+
+impl fmt::Debug for Lines {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
     }
 }
 
 impl fmt::Display for Lines {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let text = |line: &Line| format!("{}{}: {}", line.indent, line.name, plain(&line.value));
+        let text = |line: &Line| {
+            let indent = if line.is_of_group { "  " } else { "" };
+            format!("{indent}{}: {}", line.name, plain(&line.shown.value))
+        };
         // Longer values are left out: they would push all origins out of sight, and may be wider
         // than the formatter can pad to.
         let widths = self.lines.iter().map(|line| text(line).chars().count());
         let width = widths.filter(|width| *width <= WIDEST).max().unwrap_or(0);
         for line in &self.lines {
-            writeln!(
-                f,
-                "{:width$}  # {}",
-                text(line),
-                plain(&line.origin.to_string())
-            )?;
+            let origin = plain(&line.shown.origin.to_string());
+            writeln!(f, "{:width$}  # {origin}", text(line))?;
         }
         Ok(())
     }

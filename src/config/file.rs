@@ -68,6 +68,7 @@ const LISTS: [&str; 7] = [
 const OWN: &str = "vip-elector";
 
 /// The settings of one file under their current names.
+#[derive(Default)]
 pub(super) struct File {
     pub(super) path: PathBuf,
     settings: BTreeMap<&'static str, Entry>,
@@ -145,14 +146,10 @@ impl File {
     }
 
     /// Creates a file without settings, for a group that is described elsewhere.
-    pub(super) fn without_settings(path: &Path) -> Self {
+    pub(super) fn without_settings(path: impl Into<PathBuf>) -> Self {
         Self {
-            path: path.to_owned(),
-            settings: BTreeMap::new(),
-            own: BTreeMap::new(),
-            unchecked: BTreeMap::new(),
-            addresses: Vec::new(),
-            conversions: Vec::new(),
+            path: path.into(),
+            ..Self::default()
         }
     }
 
@@ -175,6 +172,11 @@ impl File {
         self.own.get(name)
     }
 
+    /// Returns the single value of one of our own options; `None` if it is missing or empty.
+    pub(super) fn own_value(&self, name: &str) -> Option<Written> {
+        self.own(name)?.single_value()
+    }
+
     /// Returns the values that vip-manager reads differently than vip-elector.
     pub(super) fn conversions(&self) -> &[Conversion] {
         &self.conversions
@@ -187,7 +189,7 @@ impl File {
 
     /// Returns the machine's file that this one names.
     pub(super) fn machine_file(&self) -> Option<Written> {
-        self.own(MACHINE_FILE.name)?.single_value()
+        self.own_value(MACHINE_FILE.name)
     }
 
     pub(super) fn set_own(&mut self, name: &'static str, entry: Entry) {
@@ -228,7 +230,7 @@ impl File {
         let written = self.key(&node, None);
         tags::report(&node, &written, findings);
         if lower == OWN {
-            return self.take_own(node, findings);
+            return self.take_own(node.content, &written, findings);
         }
         if follows && lower == "hosting-type" {
             // vip-manager's own sample file has it, so nearly every file does.
@@ -248,10 +250,9 @@ impl File {
             {
                 return findings.problem_at(&lower, &written, Fault::EdgeSpace);
             }
-            if let Some(entry) = self.entry(present, &node, written, findings) {
-                let converted = entry.items.first().filter(|_| node.plain);
-                if let Some((written, read)) = converted
-                    .and_then(|written| Some((written, conversion::converted(&written.value)?)))
+            if let Some(entry) = entry(present, &node.content, written, findings) {
+                if let Some(written) = entry.items.first().filter(|_| node.plain)
+                    && let Some(read) = conversion::converted(&written.value)
                 {
                     self.conversions.push(Conversion {
                         setting: present,
@@ -259,22 +260,12 @@ impl File {
                         read,
                     });
                 }
-                put(
-                    &mut self.settings,
-                    present,
-                    Entry { older, ..entry },
-                    findings,
-                );
+                self.put(present, Entry { older, ..entry }, findings);
             }
         } else if let Some((present, older)) = find(&NOT_OURS, &lower) {
             if older {
-                findings.warning_at(
-                    &lower,
-                    &written,
-                    WarningKind::OlderName {
-                        new: present.into(),
-                    },
-                );
+                let new = present.to_owned();
+                findings.warning_at(&lower, &written, WarningKind::OlderName { new });
             }
             if let Content::One(text) = node.content
                 && !text.is_empty()
@@ -297,27 +288,14 @@ impl File {
         }
     }
 
-    fn take_own(&mut self, node: Node, findings: &mut Findings) {
-        let found = node.content.kind();
-        let options = match node.content {
+    /// Takes the `vip-elector:` mapping, whose key is at `origin`.
+    fn take_own(&mut self, content: Content, origin: &Origin, findings: &mut Findings) {
+        let (found, example) = (content.kind(), "vip-elector: {ttl: 10s}");
+        let options = match content {
             Content::Mapping(options) => options,
             Content::Nothing => return,
             Content::One(_) | Content::List(_) => {
-                let origin = self.key(
-                    &Node {
-                        content: Content::Nothing,
-                        ..node
-                    },
-                    None,
-                );
-                return findings.problem_at(
-                    OWN,
-                    &origin,
-                    Fault::NotAMapping {
-                        found,
-                        example: "vip-elector: {ttl: 10s}",
-                    },
-                );
+                return findings.problem_at(OWN, origin, Fault::NotAMapping { found, example });
             }
         };
         for option in options {
@@ -341,61 +319,32 @@ impl File {
                 }
             }
             // YAML takes `vip-elector:` and `VIP-Elector:` for two mappings.
-            if let Some(entry) = self.entry(name, &option, origin.clone(), findings)
+            if let Some(entry) = entry(name, &option.content, origin.clone(), findings)
                 && let Some(earlier) = self.own.insert(name, entry)
             {
-                findings.warning_at(
-                    name,
-                    &earlier.origin,
-                    WarningKind::Replaced { other: origin },
-                );
+                let caution = WarningKind::Replaced { other: origin };
+                findings.warning_at(name, &earlier.origin, caution);
             }
         }
     }
 
-    /// Returns the value of a key. Returns `None` if the key has no value, as in `ip:`, or if a
-    /// problem was reported.
-    fn entry(
-        &self,
-        name: &str,
-        node: &Node,
-        origin: Origin,
-        findings: &mut Findings,
-    ) -> Option<Entry> {
-        let may_be_list = LISTS.contains(&name);
-        let items = match &node.content {
-            Content::Nothing => return None,
-            Content::One(text) => vec![Written::new(text.clone(), origin.clone())],
-            Content::List(list) if may_be_list => {
-                let items: Vec<_> = list
-                    .iter()
-                    .filter_map(|(line, content)| item(name, &origin, *line, content, findings))
-                    .collect();
-                if items.len() < list.len() {
-                    return None;
-                }
-                items
-            }
-            Content::List(_) if is_command(name) => {
-                findings.problem_at(name, &origin, Fault::CommandAsList);
-                return None;
-            }
-            Content::List(_) | Content::Mapping(_) => {
-                let found = node.content.kind();
-                findings.problem_at(name, &origin, Fault::NotOneValue { found });
-                return None;
-            }
-        };
-        // A NUL can neither be part of a command nor of an interface's name.
-        if items.iter().any(|item| item.value.contains('\0')) {
-            findings.problem_at(name, &origin, Fault::Nul);
-            return None;
+    /// Stores a setting. If a file sets it under two names, the current name wins, as in vip-manager 5.
+    fn put(&mut self, name: &'static str, entry: Entry, findings: &mut Findings) {
+        let earlier = self.settings.entry(name).or_insert_with(|| entry.clone());
+        if earlier.values(name) == entry.values(name) {
+            return;
         }
-        Some(Entry {
-            origin,
-            items,
-            older: false,
-        })
+        if earlier.older == entry.older {
+            let other = earlier.origin.clone();
+            let fault = Fault::SpellingsDiffer { other, keep: name };
+            return findings.problem_at(name, &entry.origin, fault);
+        }
+        let older = match entry.older {
+            true => entry,
+            false => std::mem::replace(earlier, entry),
+        };
+        let other = earlier.origin.clone();
+        findings.warning_at(name, &older.origin, WarningKind::OlderNameIgnored { other });
     }
 
     fn key(&self, node: &Node, parent: Option<&str>) -> Origin {
@@ -418,6 +367,12 @@ impl Entry {
             items: vec![written],
             older: false,
         }
+    }
+
+    /// Returns the value of a key that holds a single one; `None` if it is empty.
+    pub(super) fn single_value(&self) -> Option<Written> {
+        let first = self.items.first()?;
+        (!first.value.is_empty()).then(|| first.clone())
     }
 
     /// Returns the origin of the entry, unless its key is an older name.
@@ -488,14 +443,8 @@ fn cause(text: &str) -> Option<Fault> {
 
 /// Returns the first line that is not UTF-8.
 fn unreadable_line(bytes: &[u8]) -> usize {
-    let readable = match std::str::from_utf8(bytes) {
-        Ok(text) => text.len(),
-        Err(error) => error.valid_up_to(),
-    };
-    1 + bytes[..readable]
-        .iter()
-        .filter(|byte| **byte == b'\n')
-        .count()
+    let readable = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+    1 + readable.matches('\n').count()
 }
 
 fn lacks_a_value(content: &Content, is_list: bool) -> bool {
@@ -509,22 +458,40 @@ fn lacks_a_value(content: &Content, is_list: bool) -> bool {
     }
 }
 
-fn item(
-    name: &str,
-    list: &Origin,
-    line: u64,
-    content: &Content,
-    findings: &mut Findings,
-) -> Option<Written> {
-    let origin = list.at_line(line);
-    match content {
-        Content::One(text) => Some(Written::new(text.clone(), origin)),
-        Content::Nothing | Content::List(_) | Content::Mapping(_) => {
-            let found = content.kind();
-            findings.problem_at(name, &origin, Fault::NotOneValue { found });
-            None
+/// Returns the value of a key. Returns `None` if the key has no value, as in `ip:`, or if a problem
+/// was reported.
+fn entry(name: &str, content: &Content, origin: Origin, findings: &mut Findings) -> Option<Entry> {
+    let values = match content {
+        Content::Nothing => return None,
+        Content::List(list) if LISTS.contains(&name) => Vec::from_iter(
+            list.iter()
+                .map(|(line, item)| (item, origin.at_line(*line))),
+        ),
+        Content::List(_) if is_command(name) => {
+            findings.problem_at(name, &origin, Fault::CommandAsList);
+            return None;
         }
+        Content::One(_) | Content::List(_) | Content::Mapping(_) => vec![(content, origin.clone())],
+    };
+    let items = Vec::from_iter(values.into_iter().map(|(value, origin)| {
+        let Content::One(text) = value else {
+            let found = value.kind();
+            findings.problem_at(name, &origin, Fault::NotOneValue { found });
+            return None;
+        };
+        Some(Written::new(text.clone(), origin))
+    }));
+    let items: Vec<_> = items.into_iter().collect::<Option<_>>()?;
+    // A NUL can neither be part of a command nor of an interface's name.
+    if items.iter().any(|item| item.value.contains('\0')) {
+        findings.problem_at(name, &origin, Fault::Nul);
+        return None;
     }
+    Some(Entry {
+        origin,
+        items,
+        older: false,
+    })
 }
 
 /// Returns the current name of a setting, and whether `spelling` is an older name of it.
@@ -553,32 +520,4 @@ fn meant(key: &str) -> Option<String> {
 pub(super) fn is_placeholder(text: &str) -> bool {
     let in_a_shell = text.starts_with('$') || text.contains("${") || text.contains("$(");
     in_a_shell || is_template(text) || (text.starts_with('<') && text.ends_with('>'))
-}
-
-/// Stores a setting. If a file sets it under two names, the current name wins, as in vip-manager 5.
-fn put(
-    settings: &mut BTreeMap<&'static str, Entry>,
-    name: &'static str,
-    entry: Entry,
-    findings: &mut Findings,
-) {
-    let Some(earlier) = settings.get(name) else {
-        settings.insert(name, entry);
-        return;
-    };
-    if earlier.values(name) == entry.values(name) {
-        return;
-    }
-    if earlier.older == entry.older {
-        let other = earlier.origin.clone();
-        let fault = Fault::SpellingsDiffer { other, keep: name };
-        return findings.problem_at(name, &entry.origin, fault);
-    }
-    let (counts, older) = match entry.older {
-        true => (earlier.clone(), entry),
-        false => (entry, earlier.clone()),
-    };
-    let other = counts.origin.clone();
-    findings.warning_at(name, &older.origin, WarningKind::OlderNameIgnored { other });
-    settings.insert(name, counts);
 }

@@ -2,15 +2,13 @@
 
 use std::path::{Path, PathBuf};
 
-use super::describe::Lines;
 use super::file::File;
 use super::file::variables::{self, Variables};
-use super::flags::Flags;
+use super::layers::Reader;
+use super::machine_file;
 use super::options::{CONFIG, CONFIG_DIR, IP, VIP_MANAGER_CONFIG};
 use super::origin::{Origin, Written};
-use super::report::{Fault, Findings, WarningKind};
-use super::texts::Texts;
-use super::{Sources, machine_file};
+use super::report::{Fault, WarningKind};
 
 /// Stand for the file of a group that is described by environment variables or by flags alone.
 const ENVIRONMENT: &str = "VIP_*";
@@ -19,147 +17,75 @@ const NO_FILE: &str = "the flags and variables, as there is no --config";
 
 /// Reads the files named by flags, in the order of the flags, then those in the directory, sorted
 /// by name.
-pub(super) fn read(
-    flags: &Flags,
-    sources: &Sources<'_>,
-    findings: &mut Findings,
-    lines: &mut Lines,
-    texts: &mut Texts,
-) -> Vec<File> {
+pub(super) fn read(reader: &mut Reader<'_>) -> Vec<File> {
+    let flags = reader.flags;
     let typed = match flags.has_go_flag {
         true => VIP_MANAGER_CONFIG,
         false => CONFIG,
     };
     let flag = Origin::Flag(typed.flag);
-    let mut paths: Vec<_> = named(flags)
-        .map(|path| (path.clone(), flag.clone()))
-        .collect();
-    match directory(flags) {
-        Some(directory) => paths.extend(listed(directory, sources, findings, lines)),
-        None if paths.is_empty() && flags.get(IP.name).is_some() => {
-            return vec![File::without_settings(Path::new(FLAGS))];
+    let mut paths = Vec::from_iter(flags.files().map(|path| (path.clone(), flag.clone())));
+    // Debian's package of vip-manager is configured by environment variables alone.
+    let has_variable = |name| reader.environment(name).is_some();
+    match flags.directory() {
+        Some(directory) => paths.extend(listed(directory, reader)),
+        None if !paths.is_empty() => {}
+        None if flags.get(IP.name).is_some() => return vec![File::without_settings(FLAGS)],
+        None if has_variable("VIP_TRIGGER_KEY") || has_variable("VIP_KEY") => {
+            return vec![File::without_settings(ENVIRONMENT)];
         }
-        None if paths.is_empty() => {
-            // Debian's package of vip-manager is configured by environment variables alone.
-            let mut keys = ["VIP_TRIGGER_KEY", "VIP_KEY"]
-                .iter()
-                .filter_map(|name| (sources.environment)(name));
-            if keys.any(|key| !key.is_empty()) {
-                return vec![File::without_settings(Path::new(ENVIRONMENT))];
-            }
-            findings.problem_at(typed.name, &flag, Fault::NoFile);
-        }
-        None => {}
+        None => reader.findings.problem_at(typed.name, &flag, Fault::NoFile),
     }
-    let read = |(path, origin): (PathBuf, Origin)| match (sources.read)(&path) {
-        Ok(bytes) => {
-            texts.add(&path, &bytes);
-            let file = File::parse_or_report(typed.name, &path, &bytes, false, findings)?;
-            machine_file::complete(file, sources, findings, texts)
-        }
-        Err(error) => {
-            let written = Written::new(path.display().to_string(), origin);
-            findings.problem(typed.name, &written, Fault::Unreadable(error));
-            None
-        }
+    let read = |(path, origin): (PathBuf, Origin)| {
+        let bytes = reader.read_config(typed.name, &Written::path(&path, origin), &path)?;
+        let file = File::parse_or_report(typed.name, &path, &bytes, false, &mut reader.findings)?;
+        machine_file::complete(file, reader)
     };
     paths.into_iter().filter_map(read).collect()
 }
 
-/// Reads the one file of a follower, which needs none. A file of variables has no settings of its own.
-pub(super) fn read_for_follower(
-    flags: &Flags,
-    sources: &Sources<'_>,
-    findings: &mut Findings,
-    texts: &mut Texts,
-) -> (Vec<File>, Variables) {
-    const VARIABLE: &str = "VIP_CONFIG";
-    let typed = flags
-        .config
-        .first()
-        .map(|path| (path.clone(), Origin::Flag(CONFIG.flag)));
-    let variable = || {
-        Some((
-            (sources.environment)(VARIABLE)?.into(),
-            Origin::Environment(VARIABLE.to_owned()),
-        ))
+/// Reads the one file of a follower, which needs none. A file of variables has no settings of its
+/// own, and is returned as its variables. Returns `None` only if a problem was reported.
+pub(super) fn read_for_follower(reader: &mut Reader<'_>) -> Option<(File, Variables)> {
+    let named = match reader.flags.config.first() {
+        Some(path) => Some((path.clone(), Origin::Flag(CONFIG.flag))),
+        None => reader
+            .environment("VIP_CONFIG")
+            .map(|path| (path.value.into(), path.origin)),
     };
-    let named = typed
-        .or_else(variable)
-        .filter(|(path, _)| !path.as_os_str().is_empty());
-    let Some((path, origin)) = named else {
-        return (
-            vec![File::without_settings(Path::new(NO_FILE))],
-            Variables::new(),
-        );
+    let Some((path, origin)) = named.filter(|(path, _)| !path.as_os_str().is_empty()) else {
+        return Some((File::without_settings(NO_FILE), Variables::new()));
     };
-    let bytes = match (sources.read)(&path) {
-        Ok(bytes) => bytes,
-        Err(error) => {
-            let written = Written::new(path.display().to_string(), origin);
-            findings.problem(CONFIG.name, &written, Fault::Unreadable(error));
-            return (Vec::new(), Variables::new());
-        }
-    };
-    texts.add(&path, &bytes);
-    match variables::parse(&path, &bytes, findings) {
-        Some(variables) => (vec![File::without_settings(&path)], variables),
-        None => (
-            Vec::from_iter(File::parse_or_report(
-                CONFIG.name,
-                &path,
-                &bytes,
-                true,
-                findings,
-            )),
-            Variables::new(),
-        ),
+    let bytes = reader.read_config(CONFIG.name, &Written::path(&path, origin), &path)?;
+    if let Some(variables) = variables::parse(&path, &bytes, &mut reader.findings) {
+        return Some((File::without_settings(&path), variables));
     }
+    let file = File::parse_or_report(CONFIG.name, &path, &bytes, true, &mut reader.findings)?;
+    Some((file, Variables::new()))
 }
 
-/// Returns the files named on the command line.
-pub(super) fn named(flags: &Flags) -> impl Iterator<Item = &PathBuf> {
-    let paths = flags.vip_manager_config.iter();
-    paths.filter(|path| !path.as_os_str().is_empty())
-}
-
-/// Returns the directory of configuration files, if one is set.
-pub(super) fn directory(flags: &Flags) -> Option<&Path> {
-    let directory = flags.config_dir.as_deref();
-    directory.filter(|directory| !directory.as_os_str().is_empty())
-}
-
-fn listed(
-    directory: &Path,
-    sources: &Sources<'_>,
-    findings: &mut Findings,
-    lines: &mut Lines,
-) -> Vec<(PathBuf, Origin)> {
-    let flag = Origin::Flag(CONFIG_DIR.flag);
-    let mut paths = match (sources.list)(directory) {
-        Ok(paths) => paths,
-        Err(error) => {
-            let written = Written::new(directory.display().to_string(), flag);
-            findings.problem(CONFIG_DIR.name, &written, Fault::UnreadableDirectory(error));
-            return Vec::new();
-        }
-    };
-    paths.retain(|path| !is_hidden(path));
+fn listed(directory: &Path, reader: &mut Reader<'_>) -> Vec<(PathBuf, Origin)> {
+    let (flag, findings) = (Origin::Flag(CONFIG_DIR.flag), &mut reader.findings);
+    let mut paths = (reader.sources.list)(directory).unwrap_or_else(|error| {
+        let written = Written::path(directory, flag.clone());
+        findings.problem(CONFIG_DIR.name, &written, Fault::UnreadableDirectory(error));
+        Vec::new()
+    });
     paths.sort();
-    // What editors and package managers leave there describes no group.
-    let (groups, skipped): (Vec<_>, Vec<_>) = paths.into_iter().partition(|path| is_group(path));
-    for path in skipped {
-        let written = Written::new(path.display().to_string(), flag.clone());
-        // Other programs read such files from their directories, so it is probably meant to be read.
-        match ends_in(&path, &["conf", "cfg"]) {
-            true => findings.warning("file", &written, WarningKind::SkippedFile),
-            false => lines.add("skipped", Some(&written), Clone::clone),
+    let mut groups = Vec::new();
+    for path in paths.into_iter().filter(|path| !is_hidden(path)) {
+        let written = Written::path(&path, flag.clone());
+        if is_group(&path) {
+            groups.push((path, written.origin));
+        } else if ends_in(&path, &["conf", "cfg"]) {
+            // Other programs read such files from their directories, so it is probably meant to be read.
+            findings.warning("file", &written, WarningKind::SkippedFile);
+        } else {
+            // What editors and package managers leave there describes no group.
+            reader.lines.add("skipped", Some(&written));
         }
     }
     groups
-        .into_iter()
-        .map(|path| (path, flag.clone()))
-        .collect()
 }
 
 /// Returns whether a file in a directory of groups describes one.

@@ -3,7 +3,7 @@
 //! Values stay text here, so that a wrong duration and a wrong file are reported together.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use secrecy::{ExposeSecret, SecretString};
 
@@ -28,6 +28,30 @@ pub struct Flags {
 }
 
 impl Flags {
+    /// Returns the flags of an elector that has only this file.
+    pub(crate) fn for_file(path: impl Into<PathBuf>) -> Self {
+        let mut flags = Self::default();
+        flags.vip_manager_config.push(path.into());
+        flags
+    }
+
+    /// Returns an elector's files, without empty paths.
+    pub(super) fn files(&self) -> impl Iterator<Item = &PathBuf> {
+        let paths = self.vip_manager_config.iter();
+        paths.filter(|path| !path.as_os_str().is_empty())
+    }
+
+    /// Returns the directory of configuration files, if one is set.
+    pub(super) fn directory(&self) -> Option<&Path> {
+        let directory = self.config_dir.as_deref();
+        directory.filter(|directory| !directory.as_os_str().is_empty())
+    }
+
+    /// Returns whether this process has several groups, or may get them later.
+    pub(super) fn has_many_groups(&self) -> bool {
+        self.files().nth(1).is_some() || self.directory().is_some()
+    }
+
     /// Returns the value of the flag `name`. If the flag was repeated, the last value applies.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.all(name).next_back()

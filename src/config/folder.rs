@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use std::{fmt, io};
 
 use super::file::{Entry, File};
+use super::layers::Reader;
 use super::machine_file::{complete, heartbeats, local_file};
 use super::options::PEER_LISTEN;
 use super::origin::Written;
 use super::report::{Fault, Findings, Problem};
 use super::text::plain;
-use super::texts::Texts;
 use super::{Sources, files};
 
 /// Where `systemctl enable` links our services, and where systemd has a link for each unit that runs. The daemon's sandbox
@@ -45,28 +45,30 @@ impl fmt::Display for Stray {
 
 /// Refuses a key, a port or an address that the file of another service has, too. Each has a process of its own, which would
 /// not notice. Returns what else is to be said of the folder.
-pub(super) fn compare(file: &File, sources: &Sources<'_>, findings: &mut Findings) -> Vec<Stray> {
+pub(super) fn compare(file: &File, reader: &mut Reader<'_>) -> Vec<Stray> {
     if file.machine_file().is_none() {
         return Vec::new();
     }
+    let sources = &reader.sources;
     let (mut shared, mut strays) = (vec![file.path.clone()], Vec::new());
     for path in files_beside(&file.path, sources) {
         // Its own mistakes are no reason to refuse this one.
-        let ignored = &mut Findings::default();
+        let ignored = &mut Reader::new(reader.flags, *sources);
         let is_other = path.file_name() != file.path.file_name();
         let other = is_other.then(|| (sources.read)(&path).ok()).flatten();
-        let other = other.and_then(|bytes| File::parse(&path, &bytes, false, ignored).ok());
+        let other =
+            other.and_then(|bytes| File::parse(&path, &bytes, false, &mut ignored.findings).ok());
         if other.as_ref().is_none_or(|it| it.machine_file().is_some()) {
             shared.push(path.clone());
         }
         let other = other.filter(|it| it.machine_file().is_some());
-        let other = other.and_then(|it| complete(it, sources, ignored, &mut Texts::default()));
+        let other = other.and_then(|it| complete(it, ignored));
         let repeated = other.map_or_else(Vec::new, |it| repetitions(file, &it));
         match repeated.first() {
             Some(first) if !has_service(&path, sources.list) => {
                 strays.push(Stray::Copy(first.to_string()));
             }
-            Some(_) | None => findings.problems.extend(repeated),
+            Some(_) | None => reader.findings.problems.extend(repeated),
         }
     }
     let mut locals = files_beside(&local_file(&file.path), sources);
@@ -109,12 +111,8 @@ fn repetitions(file: &File, theirs: &File) -> Vec<Problem> {
     if let Some(own) = heartbeats(file).filter(|own| heartbeats(theirs) == Some(*own))
         && let Some(entry) = file.own(PEER_LISTEN.name)
     {
-        let own = Written::new(own.to_string(), entry.origin.clone());
-        findings.problem(
-            PEER_LISTEN.name,
-            &own,
-            Fault::SameAddress { other: other() },
-        );
+        let (own, other) = (Written::new(own.to_string(), entry.origin.clone()), other());
+        findings.problem(PEER_LISTEN.name, &own, Fault::SameAddress { other });
     }
     for (own, address) in addresses(file) {
         if addresses(theirs).any(|(_, same)| same == address) {

@@ -1,7 +1,6 @@
 //! Pure: the settings that only a follower has, and those of an election, which it refuses.
 
 use std::net::{Ipv6Addr, SocketAddr};
-use std::path::Path;
 use std::time::Duration;
 
 use secrecy::SecretString;
@@ -13,13 +12,13 @@ use vip_store::renewal::Reread;
 use super::access::patroni;
 use super::describe::Lines;
 use super::duration::Go;
-use super::group;
-use super::layers::ConfigLayers;
+use super::layers::Reader;
 use super::misplaced::refuse;
 use super::options::{LOCK_DELAY, MANAGE_VIP, PEER_LISTEN, PEER_SECRET_FILE, ROWS, Role};
 use super::origin::{Origin, Sourced, Written};
-use super::report::{Fault, Findings, WarningKind};
+use super::report::{Fault, WarningKind};
 use super::text::{keyword, parse_bool};
+use super::{group, parse};
 
 /// The paths at which only Patroni's leader answers 200.
 const OF_THE_LEADER: [&str; 7] = [
@@ -64,47 +63,40 @@ pub(super) struct Draft {
 
 impl Draft {
     /// Returns `None` for an elector.
-    pub(super) fn resolve(
-        layers: &ConfigLayers<'_>,
-        findings: &mut Findings,
-        lines: &mut Lines,
-    ) -> Option<Self> {
+    pub(super) fn resolve(reader: &mut Reader<'_>) -> Option<Self> {
         // A follower always manages its address, so it may be told to.
-        let is_implied = layers.flags.get(MANAGE_VIP.name).and_then(parse_bool) == Some(true);
-        refuse(layers, findings, |option| match option.scope.role? {
+        let is_implied = reader.flags.get(MANAGE_VIP.name).and_then(parse_bool) == Some(true);
+        let follows = reader.follows;
+        refuse(reader, |option| match option.scope.role? {
             Role::Elector if is_implied && option.name == MANAGE_VIP.name => None,
-            Role::Elector => layers.follows.is_some().then_some(Fault::OfElection),
-            Role::Follower => layers.follows.is_none().then_some(Fault::OfFollower),
+            Role::Elector => follows.is_some().then_some(Fault::OfElection),
+            Role::Follower => follows.is_none().then_some(Fault::OfFollower),
         });
-        let source = layers.follows?;
-        let manager = layers.for_follower("manager-type", findings);
-        lines.add("manager-type", manager.as_ref(), Clone::clone);
+        let source = follows?;
+        let manager = reader.for_follower("manager-type");
+        reader.lines.add("manager-type", manager.as_ref());
         // vip-manager takes `Hetzner` for basic, so this word is case-sensitive.
-        let is_hetzner = manager.as_ref().is_some_and(|it| it.value == "hetzner");
-        if let Some(other) = manager.filter(|it| !is_hetzner && keyword(&it.value) != "basic") {
-            findings.warning("manager-type", &other, WarningKind::ManagerType);
+        let is_hetzner = manager.as_ref().is_some_and(|kind| kind.value == "hetzner");
+        if let Some(other) = manager.filter(|kind| !is_hetzner && keyword(&kind.value) != "basic") {
+            reader
+                .findings
+                .warning("manager-type", &other, WarningKind::ManagerType);
         }
-        let interval = layers
-            .for_follower("interval", findings)
-            .and_then(|written| {
-                let interval = written.value.parse().map(Duration::from_millis);
-                findings.accept("interval", &written, interval.map_err(|_| Fault::Interval))
-            });
-        lines.add("interval", interval.as_ref(), |it| Go(*it).to_string());
-        let is_for_replicas = source == Source::Patroni && is_for_replicas(layers, findings);
+        let interval = reader.for_follower("interval");
+        let interval = interval.and_then(|text| reader.parse("interval", &text, parse::interval));
+        reader.lines.add("interval", interval.as_ref());
+        let is_for_replicas = source == Source::Patroni && is_for_replicas(reader);
         let mut listen = PEER_LISTEN.syntax.default;
         // The follower of an address for replicas runs beside that of the primary's.
         listen.set_port(listen.port() + u16::from(is_for_replicas));
-        if layers
-            .for_follower("ip", findings)
-            .is_some_and(|ip| ip.value.contains(':'))
-        {
+        let ip = reader.for_follower("ip");
+        if ip.is_some_and(|ip| ip.value.contains(':')) {
             listen.set_ip(Ipv6Addr::UNSPECIFIED.into());
         }
         Some(Self {
             source,
             listen,
-            interval: interval.map_or(Duration::MAX, |it| it.value),
+            interval: interval.map_or(Duration::MAX, |interval| interval.value.0),
             is_managed: !is_hetzner,
             is_for_replicas,
         })
@@ -113,24 +105,18 @@ impl Draft {
     /// Returns `None` only if a problem was reported.
     pub(super) fn finish(
         self,
-        layers: &ConfigLayers<'_>,
-        group: Option<&group::Draft>,
+        reader: &mut Reader<'_>,
+        group: Option<&group::Draft<'_>>,
         access: Option<&Access>,
-        findings: &mut Findings,
-        lines: &mut Lines,
     ) -> Option<Follow> {
         let of_store = access.cloned().unwrap_or_else(|| Access::plain(Vec::new()));
-        let url = patroni::url(layers, findings, lines);
-        let patroni_tls = patroni::with_own_files(of_store.tls, layers, findings, lines);
-        let secret = secret(layers, findings, lines);
+        let url = patroni::url(reader);
+        let patroni_tls = patroni::with_own_files(of_store.tls, reader);
+        let secret = secret(reader);
         let lock_delay = group?.terms.lock_delay.as_ref()?;
         if lock_delay.value.duration < LEAST_LOCK_DELAY {
-            let written = lock_delay.with_value(lock_delay.value.text.clone());
-            findings.problem(
-                LOCK_DELAY.name,
-                &written,
-                Fault::OutOfRange { range: "3s to 60s" },
-            );
+            let fault = Fault::OutOfRange { range: "3s to 60s" };
+            reader.findings.problem(LOCK_DELAY.name, lock_delay, fault);
         }
         Some(Follow {
             terms: Terms {
@@ -163,14 +149,13 @@ impl Follow {
             }
         }
         lines.remove(LOCK_DELAY.name);
-        let lock_delay = Sourced::new(self.terms.lock_delay, self.lock_delay_origin.clone());
-        lines.add_to_group(LOCK_DELAY.name, Some(&lock_delay), |it| Go(*it).to_string());
+        let lock_delay = Sourced::new(Go(self.terms.lock_delay), self.lock_delay_origin.clone());
+        lines.add_to_group(LOCK_DELAY.name, Some(&lock_delay));
     }
 }
 
-fn is_for_replicas(layers: &ConfigLayers<'_>, findings: &mut Findings) -> bool {
-    let [path, status] =
-        ["trigger-key", "trigger-value"].map(|it| layers.for_follower(it, findings));
+fn is_for_replicas(reader: &mut Reader<'_>) -> bool {
+    let [path, status] = ["trigger-key", "trigger-value"].map(|name| reader.for_follower(name));
     let is_leaders = |path: &Written| {
         let path = path.value.split('?').next().unwrap_or_default();
         OF_THE_LEADER
@@ -184,25 +169,21 @@ fn is_for_replicas(layers: &ConfigLayers<'_>, findings: &mut Findings) -> bool {
     let Some((name, written)) = path.or(status.map(|it| ("trigger-value", it))) else {
         return false;
     };
-    findings.warning(name, &written, WarningKind::SeveralMatch);
+    reader
+        .findings
+        .warning(name, &written, WarningKind::SeveralMatch);
     true
 }
 
-fn secret(
-    layers: &ConfigLayers<'_>,
-    findings: &mut Findings,
-    lines: &mut Lines,
-) -> Option<SecretString> {
-    let file = layers.in_files(&PEER_SECRET_FILE, findings)?;
-    lines.add_file(PEER_SECRET_FILE.name, &file);
-    lines.add(PEER_SECRET_FILE.name, Some(&file), Clone::clone);
-    let bytes = (layers.sources.read)(Path::new(&file.value)).map_err(Fault::Unreadable);
-    let secret = bytes.and_then(|bytes| match str::from_utf8(&bytes).map(str::trim) {
-        Ok(text) if text.len() >= LEAST_SECRET => Ok(text.into()),
-        Ok(_) => Err(Fault::ShortSecret {
-            least: LEAST_SECRET,
-        }),
+fn secret(reader: &mut Reader<'_>) -> Option<SecretString> {
+    let (file, least) = (reader.in_files(&PEER_SECRET_FILE)?, LEAST_SECRET);
+    reader.lines.add_file(PEER_SECRET_FILE.name, &file);
+    reader.lines.add(PEER_SECRET_FILE.name, Some(&file));
+    let parse = |bytes: Vec<u8>| match str::from_utf8(&bytes).map(str::trim) {
+        Ok(text) if text.len() >= least => Ok(text.into()),
+        Ok(_) => Err(Fault::ShortSecret { least }),
         Err(_) => Err(Fault::NotText),
-    });
-    Some(findings.accept(PEER_SECRET_FILE.name, &file, secret)?.value)
+    };
+    let secret = reader.parse_file(PEER_SECRET_FILE.name, &file, parse)?;
+    Some(secret.value)
 }

@@ -1,24 +1,24 @@
 //! Pure: the settings of one group: trigger key, trigger value, addresses, and those of our own
 //! options that belong to a group.
 
-use std::path::PathBuf;
+use std::collections::BTreeMap;
 use std::time::Duration;
+use std::{mem, slice};
 
 use vip_core::follow::Source;
 use vip_store::access::StoreKind;
 
-use super::address::{self, WrittenAddress};
 use super::describe::Lines;
-use super::file::{Conversion, File, is_placeholder};
-use super::layers::{ConfigLayers, OF_ONE_GROUP};
-use super::options::{ADDRESSES, HOSTNAME, LABEL, MANAGE_VIP, ROUTES};
+use super::file::{File, is_placeholder};
+use super::layers::{OF_ONE_GROUP, Reader};
+use super::options::{ADDRESSES, CHECK_ID, CHECK_MODE, GroupValue, HOSTNAME, MANAGE_VIP, ROUTES};
 use super::origin::{Origin, Sourced, Written};
 use super::process::Process;
-use super::report::{Fault, Findings, WarningKind};
+use super::report::{Fault, WarningKind};
 use super::scale::LongTimes;
-use super::session::SessionOptions;
+use super::session::{self, SessionOptions};
 use super::text::keyword;
-use super::{Group, announce, files, route};
+use super::{Group, address, announce, parse, route};
 
 /// The longest trigger value, in bytes. It is limited because the value is part of a candidate's
 /// key.
@@ -27,72 +27,129 @@ const MAX_VALUE: usize = 256;
 /// The default of vip-manager's `interval`.
 const INTERVAL: Duration = Duration::from_secs(1);
 
+/// The warning for an option that only a daemon which manages the VIP uses.
+const UNMANAGED: WarningKind = WarningKind::Idle {
+    without: MANAGE_VIP.name,
+};
+
 /// A group, as far as it could be read. If a required field is missing, a problem was reported.
-pub(super) struct Draft {
-    path: PathBuf,
-    pub(super) file: Origin,
-    pub(super) key: Option<Sourced<String>>,
-    value: Option<Sourced<String>>,
+pub(super) struct Draft<'a> {
+    pub(super) file: &'a File,
+    pub(super) key: Option<Written>,
+    value: Option<Written>,
     /// The addresses, beginning with vip-manager's.
     pub(super) addresses: Vec<address::Draft>,
     routes: Vec<Sourced<route::Owned>>,
-    pub(super) terms: SessionOptions,
     is_routed: bool,
+    /// The group with the values of its options, but without the fields above.
+    pub(super) group: Option<Group>,
+    pub(super) terms: SessionOptions,
+    /// The options to describe, each with its origin.
+    options: Vec<(&'static str, Sourced<GroupValue>)>,
 }
 
 /// Reads one group from each file.
-pub(super) fn resolve(
-    layers: &ConfigLayers<'_>,
-    manage_vip: bool,
-    has_address: bool,
-    findings: &mut Findings,
-) -> Vec<Draft> {
-    if layers.has_many_groups() {
-        refuse_variables(layers, findings);
+pub(super) fn resolve<'a>(reader: &mut Reader<'a>) -> Vec<Draft<'a>> {
+    let files = reader.files;
+    if reader.flags.has_many_groups() {
+        refuse_variables(reader);
     }
-    if layers.files.is_empty() {
+    if files.is_empty() {
         // Without a file, the flags are still checked, so that their problems are reported too.
-        let _ = SessionOptions::resolve(layers, (!manage_vip).then_some(INTERVAL), findings);
+        let interval = (!reader.manage_vip).then_some(INTERVAL);
+        session::resolve(reader, interval);
     }
-    let mut drafts = Vec::new();
-    for file in layers.files {
-        let mut reader = Reader {
-            layers: &layers.of_group(file),
-            file,
-            alone: !layers.has_many_groups(),
-            manage_vip,
-            has_address,
-            findings,
-        };
-        drafts.push(reader.draft());
-    }
+    let drafts = Vec::from_iter(files.iter().map(|file| Draft::read(reader, file)));
+    reader.files = files;
     drafts
 }
 
-fn refuse_variables(layers: &ConfigLayers<'_>, findings: &mut Findings) {
-    let count = files::named(layers.flags).count();
+fn refuse_variables(reader: &mut Reader<'_>) {
+    let files = reader.flags.files().count();
     for key in OF_ONE_GROUP {
-        if let Some(written) = layers.vip_environment(key, findings) {
-            let fault = match files::directory(layers.flags) {
+        if let Some(written) = reader.vip_environment(key) {
+            let fault = match reader.flags.directory() {
                 Some(_) => Fault::GroupsOfADirectory { key },
-                None => Fault::SeveralGroups { files: count, key },
+                None => Fault::SeveralGroups { files, key },
             };
-            findings.problem(key, &written, fault);
+            reader.findings.problem(key, &written, fault);
         }
     }
 }
 
-impl Draft {
-    /// Returns the group, or `None` if a required field is missing.
+impl<'a> Draft<'a> {
+    fn read(reader: &mut Reader<'a>, file: &'a File) -> Self {
+        reader.files = slice::from_ref(file);
+        let is_routed = is_hetzner(reader);
+        let interval = (!reader.manage_vip).then(|| {
+            check_conversions(reader, file);
+            interval(reader)
+        });
+        let (group, terms) = session::resolve(reader, interval);
+        let (key, value, addresses) = (key(reader, file), value(reader), addresses(reader, file));
+        Self {
+            file,
+            key,
+            value,
+            routes: routes(reader, file, &addresses),
+            addresses,
+            is_routed,
+            group,
+            terms,
+            options: mem::take(&mut reader.group_options),
+        }
+    }
+
+    /// Describes and returns the group, or `None` if a required field is missing.
     pub(super) fn finish(
         self,
-        manage_vip: bool,
-        long_times: Option<LongTimes>,
         process: &Process,
-        lines: &mut Lines,
+        long_times: Option<LongTimes>,
+        reader: &mut Reader<'_>,
     ) -> Option<Group> {
-        lines.add("trigger-key", self.key.as_ref(), Clone::clone);
-        lines.add_to_group("trigger-value", self.value.as_ref(), Clone::clone);
+        self.describe(&mut reader.lines);
+        let mut group = Group {
+            file: self.file.path.clone(),
+            trigger_key: self.key?.value,
+            trigger_value: self.value?.value,
+            routes: self.routes.into_iter().map(|route| route.value).collect(),
+            is_routed: self.is_routed,
+            ..self.group?
+        };
+        for draft in self.addresses {
+            match reader.manage_vip {
+                true => group.vips.push(draft.finish()?),
+                false => group.unmanaged.extend(draft.address.map(|ip| ip.value)),
+            }
+        }
+        group.vips.shrink_to_fit();
+        let lengthened = long_times.map(|times| times.apply(&group));
+        for (name, Sourced { value, origin }) in self.options {
+            let active = value(lengthened.as_deref().unwrap_or(&group));
+            let origin = if active == value(&group) {
+                origin
+            } else {
+                Origin::Scale
+            };
+            let shown = active.map(|active| Sourced::new(active, origin));
+            reader.lines.add_to_group(name, shown.as_ref());
+            // The process has one mode, which only matters to a group with a check.
+            if let Some(mode) = process
+                .check_mode
+                .as_ref()
+                .filter(|_| name == CHECK_ID.name)
+            {
+                let mode = mode.with_value(mode.value.name());
+                reader.lines.add_to_group(CHECK_MODE.name, Some(&mode));
+            }
+        }
+        Some(group)
+    }
+
+    /// Describes the group's names, addresses and routes.
+    fn describe(&self, lines: &mut Lines) {
+        lines.add("trigger-key", self.key.as_ref());
+        lines.add_to_group("trigger-value", self.value.as_ref());
         for (number, address) in self.addresses.iter().enumerate() {
             match number {
                 0 => address.describe(lines),
@@ -100,269 +157,161 @@ impl Draft {
             }
         }
         for route in &self.routes {
-            lines.add_to_group("route", Some(route), |(_, route)| route.to_string());
+            lines.add_to_group("route", Some(&route.with_value(&route.value.1)));
         }
-        self.terms
-            .describe(process.check_mode.as_ref(), long_times, lines);
-        if manage_vip {
-            self.terms.describe_managed(lines);
-        }
-        let named = self.addresses.iter().filter(|_| !manage_vip);
-        let unmanaged = named.filter_map(|one| Some(one.address.as_ref()?.value));
-        let unmanaged = unmanaged.collect();
-        let addresses = self.addresses.into_iter().filter(|_| manage_vip);
-        let vips = addresses.map(address::Draft::finish);
-        let mut vips = vips.collect::<Option<Vec<_>>>()?;
-        // The vector would otherwise keep the capacity of the drafts.
-        vips.shrink_to_fit();
-        Some(Group {
-            file: self.path,
-            trigger_key: self.key?.value,
-            trigger_value: self.value?.value,
-            vips,
-            routes: self.routes.into_iter().map(|it| it.value).collect(),
-            unmanaged,
-            removal_time: self.terms.removal_time,
-            is_routed: self.is_routed,
-            session: self.terms.session()?,
-            liveness_ttl: self.terms.liveness_ttl(),
-            priority: self.terms.priority.as_ref()?.value,
-            preempt_after: self.terms.preempt_after(),
-            service_port: self.terms.service_port(),
-        })
     }
 }
 
-struct Reader<'a> {
-    layers: &'a ConfigLayers<'a>,
-    file: &'a File,
-    /// Whether there can be no other group. Only then may environment variables set its key and its
-    /// address.
-    alone: bool,
-    manage_vip: bool,
-    /// Whether this host may get the address, and needs its interface.
-    has_address: bool,
-    findings: &'a mut Findings,
+fn routes(
+    reader: &mut Reader<'_>,
+    file: &File,
+    addresses: &[address::Draft],
+) -> Vec<Sourced<route::Owned>> {
+    let findings = &mut reader.findings;
+    match file.own(ROUTES.name) {
+        Some(entry) if reader.manage_vip => {
+            return route::resolve(&entry.items, addresses, findings);
+        }
+        Some(entry) => findings.warning_at(ROUTES.name, &entry.origin, UNMANAGED),
+        None => {}
+    }
+    Vec::new()
 }
 
-impl Reader<'_> {
-    fn draft(&mut self) -> Draft {
-        let is_routed = self.is_hetzner();
-        if !self.manage_vip {
-            self.check_conversions();
-        }
-        let rhythm = (!self.manage_vip).then(|| self.interval());
-        let terms = SessionOptions::resolve(self.layers, rhythm, self.findings);
-        let (key, value, addresses) = (self.key(), self.value(), self.addresses());
-        Draft {
-            path: self.file.path.clone(),
-            file: self.file.origin(),
-            key,
-            value,
-            routes: self.routes(&addresses),
-            addresses,
-            terms,
-            is_routed,
+/// Reads all addresses of the group. Those in our own `addresses` list use the interface of
+/// vip-manager's address and the `announce-*` options beside the list, unless they set their own.
+fn addresses(reader: &mut Reader<'_>, file: &File) -> Vec<address::Draft> {
+    for name in announce::OPTIONS {
+        if let Some(written) = file.own_value(name).filter(|_| !reader.manage_vip) {
+            reader.findings.warning(name, &written, UNMANAGED);
         }
     }
-
-    fn routes(&mut self, addresses: &[address::Draft]) -> Vec<Sourced<route::Owned>> {
-        let Some(entry) = self.file.own(ROUTES.name) else {
-            return Vec::new();
-        };
-        if !self.manage_vip {
-            let without = MANAGE_VIP.name;
-            self.findings
-                .warning_at(ROUTES.name, &entry.origin, WarningKind::Idle { without });
-            return Vec::new();
-        }
-        route::resolve(&entry.items, addresses, self.findings)
+    let top = ["ip", "netmask", "interface"].map(|name| (name, written(reader, name)));
+    let top = BTreeMap::from(top);
+    if let Some(entry) = file.addresses().first().filter(|_| !reader.manage_vip) {
+        let findings = &mut reader.findings;
+        findings.warning_at(ADDRESSES.name, &entry.origin, UNMANAGED);
     }
-
-    /// Reads all addresses of the group. Those in our own `addresses` list use the interface of
-    /// vip-manager's address and the `announce-*` options beside the list, unless they set their
-    /// own.
-    fn addresses(&mut self) -> Vec<address::Draft> {
-        let announcing = announce::WrittenAnnouncing::new(|name| {
-            self.layers
-                .common_entry(name, |file| file.own(name), self.findings)?
-                .single_value()
-        });
-        if !self.manage_vip {
-            announcing.warn_idle(self.findings);
-        }
-        let first = WrittenAddress {
-            ip: self.written("ip"),
-            netmask: self.written("netmask"),
-            interface: self.written("interface"),
-            label: self.layers.in_files(&LABEL, self.findings),
-            announcing: announcing.clone(),
+    let of_first = |name: &str| {
+        top.get(name)
+            .map_or_else(|| file.own_value(name), Clone::clone)
+    };
+    let mut drafts = vec![address::read(reader, &of_first, &file.origin())];
+    let interface = drafts[0].interface.clone();
+    for entry in file.addresses() {
+        let setting = |name: &str| match entry.setting(name) {
+            None if name == "interface" => interface.clone(),
+            None if announce::OPTIONS.contains(&name) => file.own_value(name),
+            written => written.cloned(),
         };
-        let more = self.file.addresses();
-        if let (Some(one), false) = (more.first(), self.manage_vip) {
-            let without = MANAGE_VIP.name;
-            self.findings
-                .warning_at(ADDRESSES.name, &one.origin, WarningKind::Idle { without });
-        }
-        let mut reader = address::Reader {
-            layers: self.layers,
-            manage_vip: self.manage_vip,
-            has_address: self.has_address,
-            finds_interface: self.file.machine_file().is_some(),
-            findings: self.findings,
-        };
-        let first = reader.read(first, &self.file.origin());
-        let more = more.iter().map(|entry| {
-            let said = |name| entry.setting(name).cloned();
-            let spoken = WrittenAddress {
-                ip: said("ip"),
-                netmask: said("netmask"),
-                interface: said("interface").or_else(|| first.interface.clone()),
-                label: said(LABEL.name),
-                announcing: announce::WrittenAnnouncing::new(said).or(&announcing),
-            };
-            reader.read(spoken, &entry.origin)
-        });
-        let more: Vec<_> = more.collect();
-        std::iter::once(first).chain(more).collect()
+        drafts.push(address::read(reader, &setting, &entry.origin));
     }
+    drafts
+}
 
-    /// Returns a setting of vip-manager: from its environment variable, else from the file.
-    fn written(&mut self, setting: &'static str) -> Option<Written> {
-        let by_environment = if self.alone || !OF_ONE_GROUP.contains(&setting) {
-            self.layers.vip_environment(setting, self.findings)
+/// Returns a setting of vip-manager: from its environment variable, else from the group's file.
+/// Variables may only set the key and the address if there can be no other group.
+fn written(reader: &mut Reader<'_>, setting: &'static str) -> Option<Written> {
+    let has_variable = !(reader.flags.has_many_groups() && OF_ONE_GROUP.contains(&setting));
+    let variable = has_variable.then(|| reader.vip_environment(setting));
+    let in_file = || reader.files.first()?.setting(setting)?.single_value();
+    variable.flatten().or_else(in_file)
+}
+
+/// Reports values that vip-manager reads differently than they are written. vip-manager would
+/// compare the trigger key's value with the converted one, and send converted values to the store.
+fn check_conversions(reader: &mut Reader<'_>, file: &File) {
+    let findings = &mut reader.findings;
+    for conversion in file.conversions() {
+        let (setting, written) = (conversion.setting, &conversion.written);
+        if setting == "consul-token" {
+            let read = "another one".to_owned();
+            findings.problem_at(setting, &written.origin, Fault::Unquoted { read });
         } else {
-            None
-        };
-        by_environment.or_else(|| self.file.setting(setting)?.single_value())
-    }
-
-    fn missing(&mut self, setting: &'static str, example: &'static str) {
-        self.findings
-            .problem_at(setting, &self.file.origin(), Fault::Missing { example });
-    }
-
-    /// Reports values that vip-manager reads differently than they are written. vip-manager would
-    /// compare the trigger key's value with the converted one, and send converted values to the store.
-    fn check_conversions(&mut self) {
-        for conversion in self.file.conversions() {
-            let Conversion {
-                setting,
-                written,
-                read,
-            } = conversion;
-            if *setting == "consul-token" {
-                let read = "another one".to_owned();
-                self.findings
-                    .problem_at(setting, &written.origin, Fault::Unquoted { read });
-            } else {
-                let read = read.clone();
-                self.findings
-                    .problem(setting, written, Fault::Unquoted { read });
-            }
+            let read = conversion.read.clone();
+            findings.problem(setting, written, Fault::Unquoted { read });
         }
     }
+}
 
-    /// Returns how long vip-manager may take to notice a change of the leader.
-    fn interval(&mut self) -> Duration {
-        let Some(written) = self.written("interval") else {
-            return INTERVAL;
-        };
-        let interval = written.value.parse().map(Duration::from_millis);
-        let interval = interval.map_err(|_| Fault::Interval);
-        let interval = self.findings.accept("interval", &written, interval);
-        interval.map_or(INTERVAL, |interval| interval.value)
-    }
+/// Returns how long vip-manager may take to notice a change of the leader.
+fn interval(reader: &mut Reader<'_>) -> Duration {
+    let written = written(reader, "interval");
+    let interval = written.and_then(|written| reader.parse("interval", &written, parse::interval));
+    interval.map_or(INTERVAL, |interval| interval.value.0)
+}
 
-    /// Checks an elector's `manager-type`, and returns whether it is `hetzner`.
-    fn is_hetzner(&mut self) -> bool {
-        let Some(written) = self
-            .written("manager-type")
-            .filter(|_| self.layers.follows.is_none())
-        else {
-            return false;
-        };
-        let fault = match written.value.as_str() {
-            text if keyword(text) == "basic" => return false,
-            // vip-manager takes `Hetzner` for basic, so this word is case-sensitive.
-            "hetzner" if self.manage_vip => Fault::Hetzner,
-            "hetzner" => return true,
-            _ => Fault::NotOneOf { known: "basic" },
-        };
-        self.findings.problem("manager-type", &written, fault);
-        false
-    }
+/// Checks an elector's `manager-type`, and returns whether it is `hetzner`.
+fn is_hetzner(reader: &mut Reader<'_>) -> bool {
+    let Some(written) = written(reader, "manager-type").filter(|_| reader.follows.is_none()) else {
+        return false;
+    };
+    let fault = match written.value.as_str() {
+        text if keyword(text) == "basic" => return false,
+        // vip-manager takes `Hetzner` for basic, so this word is case-sensitive.
+        "hetzner" if reader.manage_vip => Fault::Hetzner,
+        "hetzner" => return true,
+        _ => Fault::NotOneOf { known: "basic" },
+    };
+    reader.findings.problem("manager-type", &written, fault);
+    false
+}
 
-    fn key(&mut self) -> Option<Sourced<String>> {
-        if self.layers.follows == Some(Source::Patroni) {
-            let written = self
-                .written("trigger-key")
-                .unwrap_or_else(|| Written::default("/leader".to_owned()));
-            return self
-                .findings
-                .accept("trigger-key", &written, path(&written.value));
-        }
-        let example = "trigger-key: service/db/leader";
-        let Some(written) = self.written("trigger-key") else {
-            self.missing("trigger-key", example);
-            return None;
-        };
-        self.findings.accept(
-            "trigger-key",
-            &written,
-            trigger_key(&written.value, self.layers.store, example),
-        )
+fn key(reader: &mut Reader<'_>, file: &File) -> Option<Written> {
+    let (name, store) = ("trigger-key", reader.store);
+    let written = written(reader, name);
+    if reader.follows == Some(Source::Patroni) {
+        let written = written.unwrap_or_else(|| Written::default("/leader".to_owned()));
+        return reader.parse(name, &written, path);
     }
+    let example = "trigger-key: service/db/leader";
+    if written.is_none() {
+        let fault = Fault::Missing { example };
+        reader.findings.problem_at(name, &file.origin(), fault);
+    }
+    reader.parse(name, &written?, |text| trigger_key(text, store, example))
+}
 
-    fn value(&mut self) -> Option<Sourced<String>> {
-        let compared = self.written("trigger-value");
-        if self.layers.follows == Some(Source::Patroni) {
-            let written = compared.unwrap_or_else(|| Written::default("200".to_owned()));
-            let status = written
-                .value
-                .parse()
-                .ok()
-                .filter(|it: &u16| (100..600).contains(it));
-            let status = status.map(|it| it.to_string()).ok_or(Fault::HttpStatus);
-            return self.findings.accept("trigger-value", &written, status);
-        }
-        let typed = self.layers.other_flag(&HOSTNAME);
-        if let (Some(typed), Some(compared)) = (&typed, &compared)
-            && typed.value != compared.value
-        {
-            let other = format!("{:?} ({})", compared.value, compared.origin);
-            self.findings.warning(
-                HOSTNAME.name,
-                typed,
-                WarningKind::NotTheTriggerValue { other },
-            );
-        }
-        let written = typed.or(compared).or_else(|| self.host_name())?;
-        if written.value.contains('/') {
-            self.findings
-                .warning("trigger-value", &written, WarningKind::NoCandidate);
-        }
-        let meaning = trigger_value(&written.value);
-        self.findings.accept("trigger-value", &written, meaning)
+fn value(reader: &mut Reader<'_>) -> Option<Written> {
+    let name = "trigger-value";
+    let compared = written(reader, name);
+    if reader.follows == Some(Source::Patroni) {
+        let written = compared.unwrap_or_else(|| Written::default("200".to_owned()));
+        return reader.parse(name, &written, |text| match text.parse::<u16>() {
+            Ok(status @ 100..600) => Ok(status.to_string()),
+            Ok(_) | Err(_) => Err(Fault::HttpStatus),
+        });
     }
+    let typed = reader.other_flag(&HOSTNAME);
+    if let (Some(typed), Some(compared)) = (&typed, &compared)
+        && typed.value != compared.value
+    {
+        let other = format!("{:?} ({})", compared.value, compared.origin);
+        let caution = WarningKind::NotTheTriggerValue { other };
+        reader.findings.warning(HOSTNAME.name, typed, caution);
+    }
+    let written = typed.or(compared).or_else(|| host_name(reader))?;
+    if written.value.contains('/') {
+        reader
+            .findings
+            .warning(name, &written, WarningKind::NoCandidate);
+    }
+    reader.parse(name, &written, trigger_value)
+}
 
-    /// Returns the host name as the trigger value. vip-manager compares the trigger key's value
-    /// with the full host name. Without vip-manager, only people read it, and the short name is
-    /// enough.
-    fn host_name(&mut self) -> Option<Sourced<String>> {
-        let full = self.layers.sources.host_name;
-        let name = match self.manage_vip && self.layers.follows.is_none() {
-            true => full.split('.').next().unwrap_or_default(),
-            false => full,
-        };
-        let written = Written::new(name.to_owned(), Origin::HostName);
-        if name.is_empty() {
-            self.findings
-                .problem_at(HOSTNAME.name, &written.origin, Fault::NoHostName);
-            return None;
-        }
-        Some(written)
+/// Returns the host name as the trigger value. vip-manager compares the trigger key's value with
+/// the full host name. Without vip-manager, only people read it, and the short name is enough.
+fn host_name(reader: &mut Reader<'_>) -> Option<Written> {
+    let (full, findings) = (reader.sources.host_name, &mut reader.findings);
+    let name = match reader.manage_vip && reader.follows.is_none() {
+        true => full.split('.').next().unwrap_or_default(),
+        false => full,
+    };
+    if name.is_empty() {
+        findings.problem_at(HOSTNAME.name, &Origin::HostName, Fault::NoHostName);
+        return None;
     }
+    Some(Written::new(name.to_owned(), Origin::HostName))
 }
 
 /// Checks a trigger key. Consul takes any character, but since 1.21.5 no `..` and no space at either end.

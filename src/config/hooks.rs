@@ -2,12 +2,10 @@
 
 use std::time::Duration;
 
-use super::describe::{Lines, display_command};
-use super::layers::ConfigLayers;
+use super::describe::display_command;
+use super::layers::Reader;
 use super::options::{HOOK_TIMEOUT, KEEP_PRIVILEGES, ON_ADDRESS, ON_FAULT, ON_LEADER, ON_STANDBY};
 use super::parse::boolean;
-use super::report::Findings;
-use super::resolver::{Reader, Resolver};
 
 /// The role of this host, which selects the hook to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,39 +75,29 @@ impl Hooks {
     }
 }
 
-pub(super) fn resolve(
-    layers: &ConfigLayers<'_>,
-    findings: &mut Findings,
-    lines: &mut Lines,
-) -> Hooks {
+pub(super) fn resolve(reader: &mut Reader<'_>) -> Hooks {
     let commands = [ON_LEADER, ON_STANDBY, ON_FAULT, ON_ADDRESS].map(|option| {
-        let command = Resolver { layers, findings }.text(&option);
-        lines.add(option.name, command.as_ref(), |text| display_command(text));
-        command.map(|command| command.value)
+        let command = reader.text(&option)?;
+        let shown = command.with_value(display_command(&command.value));
+        reader.lines.add(option.name, Some(&shown));
+        Some(command.value)
     });
-    let mut reader = Reader::new(layers, findings, lines).only_if(
-        commands.iter().any(Option::is_some),
-        "on-leader, on-standby, on-fault or on-address",
-    );
+    let has_none = commands.iter().all(Option::is_none);
+    let unmet = has_none.then_some("on-leader, on-standby, on-fault or on-address");
     let [on_leader, on_standby, on_fault, on_address] = commands;
     Hooks {
         on_leader,
         on_standby,
         on_fault,
         on_address,
-        timeout: reader.get(&HOOK_TIMEOUT),
+        timeout: reader.get_unless(unmet, &HOOK_TIMEOUT),
     }
 }
 
 /// The variable is for the drop-in `scripts.conf`, which fits every unit.
-pub(super) fn keeps_privileges(
-    layers: &ConfigLayers<'_>,
-    findings: &mut Findings,
-    lines: &mut Lines,
-) -> bool {
-    let written = layers.with_variable(&KEEP_PRIVILEGES, "VIP_ELECTOR_KEEP_PRIVILEGES", findings);
-    let keeps =
-        written.and_then(|it| findings.accept(KEEP_PRIVILEGES.name, &it, boolean(&it.value)));
-    lines.add(KEEP_PRIVILEGES.name, keeps.as_ref(), bool::to_string);
-    keeps.is_some_and(|it| it.value)
+pub(super) fn keeps_privileges(reader: &mut Reader<'_>) -> bool {
+    let written = reader.with_variable(&KEEP_PRIVILEGES, "VIP_ELECTOR_KEEP_PRIVILEGES");
+    let keeps = written.and_then(|written| reader.parse(KEEP_PRIVILEGES.name, &written, boolean));
+    reader.lines.add(KEEP_PRIVILEGES.name, keeps.as_ref());
+    keeps.is_some_and(|keeps| keeps.value)
 }

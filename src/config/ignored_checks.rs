@@ -1,115 +1,99 @@
 //! Pure: reports health checks that were configured but would not run. A host that lacks a check
 //! leads although its service is down.
 
-use super::layers::ConfigLayers;
+use super::layers::Reader;
 use super::options::{
     CHECK_ID, HEALTH_COMMAND, HEALTH_FALL, HEALTH_INTERFACE, HEALTH_INTERVAL, HEALTH_PORT,
     HEALTH_RISE, HEALTH_TIMEOUT, HEALTH_UNIT, HEALTH_URL, OwnOption, ROWS,
 };
-use super::report::{Fault, Findings, WarningKind};
+use super::report::{Fault, WarningKind};
 use super::text::{has_gap, separates_words};
 
-/// The options that take several values, separated by commas or spaces.
+/// The options that take one check.
+const SINGLE: [&OwnOption; 3] = [&CHECK_ID, &HEALTH_COMMAND, &HEALTH_URL];
+/// The options that take several checks, separated by commas or spaces.
 const LISTS: [&OwnOption; 3] = [&HEALTH_INTERFACE, &HEALTH_PORT, &HEALTH_UNIT];
 
 /// Checks the flags and variables. Problems within a file are reported when it is parsed.
-pub(super) fn report(layers: &ConfigLayers<'_>, findings: &mut Findings) {
+pub(super) fn report(reader: &mut Reader<'_>) {
     let is_check = |name: &str| name.starts_with("health-") || name == CHECK_ID.name;
     for option in ROWS.iter().filter(|option| is_check(option.name)) {
-        report_repetition(option, layers, findings);
+        report_repetition(option, reader);
     }
-    for option in [&CHECK_ID, &HEALTH_COMMAND, &HEALTH_URL] {
-        of_flag(option, false, layers, findings);
-        of_variables(option, layers, findings);
+    for option in SINGLE.into_iter().chain(LISTS) {
+        of_flag(option, reader);
+        of_variables(option, reader);
     }
-    for option in LISTS {
-        of_flag(option, true, layers, findings);
-        of_variables(option, layers, findings);
-    }
-    of_variables(&HEALTH_FALL, layers, findings);
-    of_variables(&HEALTH_INTERVAL, layers, findings);
-    of_variables(&HEALTH_RISE, layers, findings);
-    of_variables(&HEALTH_TIMEOUT, layers, findings);
+    of_variables(&HEALTH_FALL, reader);
+    of_variables(&HEALTH_INTERVAL, reader);
+    of_variables(&HEALTH_RISE, reader);
+    of_variables(&HEALTH_TIMEOUT, reader);
+}
+
+fn is_among(options: [&OwnOption; 3], option: &OwnOption) -> bool {
+    options.iter().any(|known| known.name == option.name)
+}
+
+/// Returns whether the value `later` lacks a check that the value `earlier` has.
+fn drops(option: &OwnOption, later: &str, earlier: &str) -> bool {
+    let is_separator = |letter| is_among(LISTS, option) && separates_words(letter);
+    let is_kept = |word: &str| later.split(is_separator).any(|kept| kept == word);
+    let mut words = earlier.split(is_separator);
+    words.any(|word| !word.trim().is_empty() && !is_kept(word))
 }
 
 /// Reports a repeated flag whose last value drops an earlier one.
-fn report_repetition(option: &OwnOption, layers: &ConfigLayers<'_>, findings: &mut Findings) {
-    let Some(last) = layers.flag(option) else {
+fn report_repetition(option: &OwnOption, reader: &mut Reader<'_>) {
+    let (name, Some(last)) = (option.name, reader.flag(option)) else {
         return;
     };
-    let is_list = LISTS.iter().any(|list| list.name == option.name);
-    let is_separator = |letter| is_list && separates_words(letter);
-    let is_kept =
-        |word: &str| word.trim().is_empty() || last.value.split(is_separator).any(|it| it == word);
-    let mut values = layers.flags.all(option.name);
-    if values.all(|value| value.split(is_separator).all(is_kept)) {
+    let (mut values, findings) = (reader.flags.all(name), &mut reader.findings);
+    if !values.any(|earlier| drops(option, &last.value, earlier)) {
         return;
     }
-    let advice = if is_list {
+    let advice = if is_among(LISTS, option) {
         "give it once, with commas between the values"
-    } else if [CHECK_ID.name, HEALTH_COMMAND.name, HEALTH_URL.name].contains(&option.name) {
+    } else if is_among(SINGLE, option) {
         "give it once; a health-command can join several checks with &&"
     } else {
         "give it once"
     };
     // The Go tool has `--check-id` too, and its units may rely on the last value winning.
-    if option.name == CHECK_ID.name {
-        findings.warning_at(
-            option.name,
-            &last.origin,
-            WarningKind::RepeatedCheck { advice },
-        );
-    } else {
-        findings.problem_at(option.name, &last.origin, Fault::RepeatedCheck { advice });
+    match name == CHECK_ID.name {
+        true => findings.warning_at(name, &last.origin, WarningKind::RepeatedCheck { advice }),
+        false => findings.problem_at(name, &last.origin, Fault::RepeatedCheck { advice }),
     }
 }
 
-fn of_flag(option: &OwnOption, is_list: bool, layers: &ConfigLayers<'_>, findings: &mut Findings) {
-    let Some(flag) = layers.flag(option) else {
+fn of_flag(option: &OwnOption, reader: &mut Reader<'_>) {
+    let (name, Some(flag)) = (option.name, reader.flag(option)) else {
         return;
     };
-    if has_gap(&flag.value, is_list) {
+    let findings = &mut reader.findings;
+    if has_gap(&flag.value, is_among(LISTS, option)) {
         let spelling = format!("{}=VALUE", option.flag);
-        findings.warning_at(
-            option.name,
-            &flag.origin,
-            WarningKind::EmptyCheck { spelling },
-        );
+        findings.warning_at(name, &flag.origin, WarningKind::EmptyCheck { spelling });
     }
-    if flag.value.is_empty() {
-        return;
-    }
-    let is_separator = |letter| is_list && separates_words(letter);
-    let is_kept =
-        |word: &str| word.is_empty() || flag.value.split(is_separator).any(|it| it == word);
-    for entry in layers.files.iter().filter_map(|file| file.own(option.name)) {
-        if !entry
-            .items
-            .iter()
-            .flat_map(|it| it.value.split(is_separator))
-            .all(is_kept)
-        {
+    for entry in reader.files.iter().filter_map(|file| file.own(name)) {
+        let mut items = entry.items.iter();
+        if !flag.value.is_empty() && items.any(|item| drops(option, &flag.value, &item.value)) {
             let other = flag.origin.clone();
-            findings.warning_at(option.name, &entry.origin, WarningKind::Replaced { other });
+            findings.warning_at(name, &entry.origin, WarningKind::Replaced { other });
         }
     }
 }
 
 /// vip-manager's settings have variables, so one may well expect them for ours.
-fn of_variables<T>(option: &OwnOption<T>, layers: &ConfigLayers<'_>, findings: &mut Findings) {
-    let name = option.name.replace('-', "_").to_uppercase();
+fn of_variables<T>(option: &OwnOption<T>, reader: &mut Reader<'_>) {
+    let (name, typed) = (option.name, reader.flags.get(option.name));
+    let suffix = name.replace('-', "_").to_uppercase();
     for prefix in ["VIP_", "VIP_ELECTOR_"] {
         // A unit may pass it on, as in `--check-id=$VIP_CHECK_ID`.
-        if let Some(variable) = layers.environment(&format!("{prefix}{name}"))
-            && layers
-                .flag(option)
-                .is_none_or(|flag| flag.value != variable.value)
+        if let Some(variable) = reader.environment(&format!("{prefix}{suffix}"))
+            && typed != Some(variable.value.as_str())
         {
-            findings.warning_at(
-                option.name,
-                &variable.origin,
-                WarningKind::NoVariable { name: option.name },
-            );
+            let caution = WarningKind::NoVariable { name };
+            reader.findings.warning_at(name, &variable.origin, caution);
         }
     }
 }

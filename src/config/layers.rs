@@ -1,28 +1,49 @@
-//! Pure: looks up a setting on each level: first the flags, then the environment, then the files.
+//! Pure: the state of one load, and the look-up of a setting on each level: first the flags, then
+//! the environment, then the files.
 
 use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::path::Path;
 
 use vip_core::follow::Source;
 use vip_store::access::StoreKind;
 
+use super::Sources;
+use super::describe::{Fixed, Lines};
 use super::file::{Entry, File, SETTINGS};
 use super::flags::Flags;
-use super::options::{DCS_TYPE, Flag, INTERFACE, IP, OwnOption, TRIGGER_KEY, follower_flags};
-use super::origin::{Origin, Written};
+use super::options::{
+    DCS_TYPE, Flag, GroupValue, INTERFACE, IP, OwnOption, TRIGGER_KEY, follower_flags,
+};
+use super::origin::{Origin, Sourced, Written};
 use super::report::{Fault, Findings, WarningKind};
-use super::{Sources, files};
+use super::texts::Texts;
 
-/// All settings as they were written, by level.
-pub(super) struct ConfigLayers<'a> {
+/// Reads a configuration. It has the inputs, the settings on which later ones depend, and all that
+/// is collected on the way.
+pub(super) struct Reader<'a> {
     pub(super) flags: &'a Flags,
-    pub(super) sources: &'a Sources<'a>,
+    pub(super) sources: Sources<'a>,
+    /// All files; while a group is read, only that group's.
     pub(super) files: &'a [File],
+    /// Whether the token or the password is needed. If not, its file need not exist.
+    pub(super) reads_secrets: bool,
+
     /// The store, which decides which options and variables count.
     pub(super) store: StoreKind,
     /// Where a follower learns who leads; `None` for an elector.
     pub(super) follows: Option<Source>,
-    /// Whether the token or the password is needed. If not, its file need not exist.
-    pub(super) reads_secrets: bool,
+    pub(super) manage_vip: bool,
+    /// A witness has the file of the other hosts, but neither their VIP nor their service.
+    pub(super) is_witness: bool,
+
+    pub(super) findings: Findings,
+    pub(super) lines: Lines,
+    pub(super) texts: Texts,
+    /// The active options that a reload cannot change.
+    pub(super) fixed: Vec<Fixed>,
+    /// The per-group options that were read for the current group, in order.
+    pub(super) group_options: Vec<(&'static str, Sourced<GroupValue>)>,
 }
 
 /// The settings that describe a single group. An environment variable cannot hold them for several
@@ -30,18 +51,77 @@ pub(super) struct ConfigLayers<'a> {
 pub(super) const OF_ONE_GROUP: [&str; 5] =
     ["ip", "netmask", "interface", "trigger-key", "trigger-value"];
 
-impl<'a> ConfigLayers<'a> {
-    /// Returns the levels as they apply to one group, without the files of other groups.
-    pub(super) fn of_group(&self, file: &'a File) -> Self {
+impl<'a> Reader<'a> {
+    pub(super) fn new(flags: &'a Flags, sources: Sources<'a>) -> Self {
         Self {
-            files: std::slice::from_ref(file),
-            ..*self
+            flags,
+            sources,
+            files: &[],
+            reads_secrets: true,
+            store: StoreKind::default(),
+            follows: flags.follow.then_some(Source::Key),
+            manage_vip: false,
+            is_witness: false,
+            findings: Findings::default(),
+            lines: Lines::default(),
+            texts: Texts::default(),
+            fixed: Vec::new(),
+            group_options: Vec::new(),
         }
     }
 
-    /// Returns whether this process has several groups, or may get them later.
-    pub(super) fn has_many_groups(&self) -> bool {
-        files::named(self.flags).nth(1).is_some() || files::directory(self.flags).is_some()
+    /// Returns the parsed value with its origin, or reports the problem and returns `None`.
+    pub(super) fn parse<T>(
+        &mut self,
+        setting: &str,
+        written: &Written,
+        parse: impl FnOnce(&str) -> Result<T, Fault>,
+    ) -> Option<Sourced<T>> {
+        let meaning = parse(&written.value);
+        self.findings.accept(setting, written, meaning)
+    }
+
+    /// Like [`Self::parse`], for the content of the file that a setting names.
+    pub(super) fn parse_file<T>(
+        &mut self,
+        setting: &str,
+        file: &Written,
+        parse: impl FnOnce(Vec<u8>) -> Result<T, Fault>,
+    ) -> Option<Sourced<T>> {
+        let bytes = (self.sources.read)(Path::new(&file.value)).map_err(Fault::Unreadable);
+        self.findings.accept(setting, file, bytes.and_then(parse))
+    }
+
+    /// Reads the configuration file at `path` and keeps its text, or reports a problem with the
+    /// setting that has `named` it.
+    pub(super) fn read_config(
+        &mut self,
+        setting: &str,
+        named: &Written,
+        path: &Path,
+    ) -> Option<Vec<u8>> {
+        let bytes = (self.sources.read)(path).map_err(Fault::Unreadable);
+        let bytes = self.findings.accept(setting, named, bytes)?.value;
+        self.texts.add(path, &bytes);
+        Some(bytes)
+    }
+
+    /// Returns whether a file names a machine's file.
+    pub(super) fn has_machine_file(&self) -> bool {
+        self.files.iter().any(|file| file.machine_file().is_some())
+    }
+
+    /// Returns the path of a secret that the service manager has passed (`LoadCredential=` of
+    /// systemd.exec(5)). It is only used if no other setting of ours applies.
+    pub(super) fn credential(&self, name: &'static str) -> Option<Written> {
+        let directory = self.environment("CREDENTIALS_DIRECTORY")?.value;
+        let path = Path::new(&directory).join(name);
+        let is_passed = match (self.sources.list)(Path::new(&directory)) {
+            Ok(passed) => passed.contains(&path),
+            // If the directory cannot be listed, reading the file later reports what is wrong.
+            Err(error) => error.kind() != ErrorKind::NotFound,
+        };
+        is_passed.then(|| Written::path(&path, Origin::Credential(name)))
     }
 
     /// Returns the flag of an option, if it was given.
@@ -89,19 +169,11 @@ impl<'a> ConfigLayers<'a> {
     }
 
     /// Returns a setting of vip-manager's that only a follower uses: from its variable, else from the file.
-    pub(super) fn for_follower(
-        &self,
-        setting: &'static str,
-        findings: &mut Findings,
-    ) -> Option<Written> {
+    pub(super) fn for_follower(&mut self, setting: &'static str) -> Option<Written> {
         self.follows?;
-        let in_file = || {
-            self.files
-                .iter()
-                .find_map(|it| it.unchecked(setting).or(it.setting(setting)))
-        };
-        self.vip_environment(setting, findings)
-            .or_else(|| in_file()?.single_value())
+        let in_file = |file: &'a File| file.unchecked(setting).or(file.setting(setting));
+        self.vip_environment(setting)
+            .or_else(|| self.files.iter().find_map(in_file)?.single_value())
     }
 
     /// Returns the value of the flag or of vip-manager's environment variable for one of its settings.
@@ -109,11 +181,7 @@ impl<'a> ConfigLayers<'a> {
     /// An older variable name only counts if neither the current variable nor a file sets the
     /// setting under its current name, because vip-manager has ignored the older variables since
     /// 5.0.
-    pub(super) fn vip_environment(
-        &self,
-        setting: &'static str,
-        findings: &mut Findings,
-    ) -> Option<Written> {
+    pub(super) fn vip_environment(&mut self, setting: &'static str) -> Option<Written> {
         if let Some(typed) = self.typed(setting) {
             return Some(typed);
         }
@@ -137,7 +205,7 @@ impl<'a> ConfigLayers<'a> {
                     new: present.clone(),
                 },
             };
-            findings.warning_at(&name, &written.origin, caution);
+            self.findings.warning_at(&name, &written.origin, caution);
             match &older {
                 Some(first) if first.value != written.value && counts.is_none() => {
                     let other = first.origin.clone();
@@ -145,7 +213,7 @@ impl<'a> ConfigLayers<'a> {
                         other,
                         keep: setting,
                     };
-                    findings.problem_at(setting, &written.origin, fault);
+                    self.findings.problem_at(setting, &written.origin, fault);
                 }
                 Some(_) => {}
                 None => older = Some(written),
@@ -157,53 +225,40 @@ impl<'a> ConfigLayers<'a> {
     /// Looks up a setting that the store's own tools read from a variable: first the flag, then that
     /// variable, then the `vip-elector:` mappings of the files.
     pub(super) fn with_variable<T>(
-        &self,
+        &mut self,
         option: &OwnOption<T>,
         variable: &str,
-        findings: &mut Findings,
     ) -> Option<Written> {
         self.filled_flag(option)
             .or_else(|| self.environment(variable))
-            .or_else(|| self.in_files(option, findings))
+            .or_else(|| self.in_files(option))
+    }
+
+    /// Returns the text of an option: that of its flag unless it is empty, else that of the files.
+    pub(super) fn written<T>(&mut self, option: &OwnOption<T>) -> Option<Written> {
+        self.filled_flag(option).or_else(|| self.in_files(option))
     }
 
     /// Looks up one of our own options in the `vip-elector:` mappings of the files.
-    pub(super) fn in_files<T>(
-        &self,
-        option: &OwnOption<T>,
-        findings: &mut Findings,
-    ) -> Option<Written> {
-        self.common_entry(option.name, |file| file.own(option.name), findings)?
-            .single_value()
+    pub(super) fn in_files<T>(&mut self, option: &OwnOption<T>) -> Option<Written> {
+        self.common_entry(option.name, File::own)?.single_value()
     }
 
-    /// Returns the value of a setting that can only have one value in a process. Files that set it
-    /// differently are reported.
-    pub(super) fn common_entry<'f>(
-        &'f self,
+    /// Returns the entry that `select` finds for a setting which has one value in a process. Files
+    /// that set it differently are reported.
+    pub(super) fn common_entry(
+        &mut self,
         setting: &str,
-        select: impl Fn(&'f File) -> Option<&'f Entry>,
-        findings: &mut Findings,
-    ) -> Option<&'f Entry> {
-        let mut said = self.files.iter().filter_map(select);
-        let first = said.next()?;
-        for other in said.filter(|other| other.values(setting) != first.values(setting)) {
-            let fault = Fault::FilesDiffer {
-                other: first.origin.clone(),
-            };
-            findings.problem_at(setting, &other.origin, fault);
+        select: impl Fn(&'a File, &str) -> Option<&'a Entry>,
+    ) -> Option<&'a Entry> {
+        let mut entries = self.files.iter().filter_map(|file| select(file, setting));
+        let first = entries.next()?;
+        for entry in entries.filter(|entry| entry.values(setting) != first.values(setting)) {
+            let other = first.origin.clone();
+            let fault = Fault::FilesDiffer { other };
+            self.findings.problem_at(setting, &entry.origin, fault);
         }
         Some(first)
-    }
-}
-
-impl Entry {
-    /// Returns the value of a key that holds a single one; `None` if it is empty.
-    pub(super) fn single_value(&self) -> Option<Written> {
-        self.items
-            .first()
-            .filter(|written| !written.value.is_empty())
-            .cloned()
     }
 }
 

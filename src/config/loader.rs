@@ -1,25 +1,19 @@
 //! Pure: loads a configuration. It reads the files, resolves each subject's options, and assembles
 //! the [`Config`]. The order of the steps is the order of the lines and problems of `check-config`.
 
+use std::mem;
 use std::path::Path;
 use std::sync::Arc;
 
-use vip_core::follow::Source;
-use vip_store::access::StoreKind;
 use vip_store::renewal::Renewal;
 
-use super::describe::Lines;
-use super::file::variables::Variables;
-use super::layers::ConfigLayers;
+use super::layers::Reader;
 use super::options::{ADDRESS_LIFETIME, CONFIG_DIR, ETCD_PASSWORD, MANAGE_VIP, PEER_LISTEN, TOKEN};
 use super::origin::Origin;
 use super::process::Process;
 use super::report::{Fault, Findings, Problem, Problems, Warning, WarningKind};
-use super::resolver::Reader;
-use super::scale::LongTimes;
-use super::texts::Texts;
 use super::{
-    Config, Flags, Group, Sources, access, address_options, files, folder, follow, group, hooks,
+    Config, Flags, Sources, access, address_options, files, folder, follow, group, hooks,
     ignored_checks, peers, private_etcd, probe, relations, store,
 };
 
@@ -38,107 +32,82 @@ pub(super) fn load_up_to(
     flags: &Flags,
     sources: &Sources<'_>,
 ) -> Result<Config, Problems> {
-    let mut findings = Findings::default();
-    let mut lines = Lines::default();
-    let mut texts = Texts::default();
-    let (files, variables) = match flags.follow {
-        true => files::read_for_follower(flags, sources, &mut findings, &mut texts),
-        false => (
-            files::read(flags, sources, &mut findings, &mut lines, &mut texts),
-            Variables::new(),
-        ),
+    let mut reader = Reader::new(flags, *sources);
+    reader.reads_secrets = mode != Mode::WithoutSecrets;
+    let (files, variables) = if flags.follow {
+        let (file, variables) = files::read_for_follower(&mut reader).unzip();
+        (Vec::from_iter(file), variables)
+    } else {
+        (files::read(&mut reader), None)
     };
     if files.len() > most {
-        let groups = files.len();
+        let (groups, findings) = (files.len(), &mut reader.findings);
         let fault = Fault::TooManyGroups { groups, most };
         findings.problem_at(CONFIG_DIR.name, &Origin::Default, fault);
     }
     let environment = |name: &str| {
         let own = (sources.environment)(name).filter(|value| !value.is_empty());
-        own.or_else(|| variables.get(name).cloned())
+        own.or_else(|| variables.as_ref()?.get(name).cloned())
     };
-    let mut layers = ConfigLayers {
-        flags,
-        sources: &Sources {
-            environment: &environment,
-            ..*sources
-        },
-        files: &files,
-        store: StoreKind::default(),
-        follows: flags.follow.then_some(Source::Key),
-        reads_secrets: mode != Mode::WithoutSecrets,
-    };
-    if flags.follow {
-        let (store, source) = store::of_follower(&layers, &mut findings, &mut lines);
-        (layers.store, layers.follows) = (store, Some(source));
-    } else {
-        layers.store = store::resolve(&layers, &mut findings, &mut lines);
+    reader.files = &files;
+    reader.sources.environment = &environment;
+    match flags.follow {
+        true => store::of_follower(&mut reader),
+        false => store::resolve(&mut reader),
     }
-    let config = assemble(&layers, texts, &mut findings, &mut lines);
-    conclude(config, mode, findings)
+    let config = assemble(&mut reader);
+    conclude(config, mode, reader.findings)
 }
 
 /// Resolves all options. Returns `None` only if a problem was reported, but may also return a
-/// configuration then. The warnings stay in `findings`.
-fn assemble(
-    layers: &ConfigLayers<'_>,
-    texts: Texts,
-    findings: &mut Findings,
-    lines: &mut Lines,
-) -> Option<Config> {
-    let follow = follow::Draft::resolve(layers, findings, lines);
-    let process = Process::resolve(layers, findings, lines);
-    let manage_vip = process.manages();
-    let address_options = address_options::resolve(layers, manage_vip, findings, lines);
-    let address_lifetime = Reader::new(layers, findings, lines)
-        .only_if(manage_vip, MANAGE_VIP.name)
-        .get(&ADDRESS_LIFETIME);
-    let peer_listen = follow
-        .as_ref()
-        .map_or(PEER_LISTEN.syntax.default, |follow| follow.listen);
-    let peers = peers::resolve(layers, peer_listen, findings, lines);
-    let probe = probe::resolve(layers, findings, lines);
-    let probe_value = probe.as_ref().map(|probe| &probe.value);
-    let health_tls = access::health::resolve(layers, probe_value, findings, lines);
-    ignored_checks::report(layers, findings);
-    let hooks = hooks::resolve(layers, findings, lines);
-    let keeps_privileges = hooks::keeps_privileges(layers, findings, lines);
-    let access = access::resolve(layers, findings, lines);
+/// configuration then. The warnings stay in the reader.
+fn assemble(reader: &mut Reader<'_>) -> Option<Config> {
+    let follow = follow::Draft::resolve(reader);
+    let process = Process::resolve(reader);
+    let manage_vip = reader.manage_vip;
+    let address_options = address_options::resolve(reader);
+    reader.is_witness = manage_vip && address_options.is_witness;
+    let unmanaged = (!manage_vip).then_some(MANAGE_VIP.name);
+    let address_lifetime = reader.get_unless(unmanaged, &ADDRESS_LIFETIME);
+    let peer_listen = follow.as_ref().map(|follow| follow.listen);
+    let peers = peers::resolve(reader, peer_listen.unwrap_or(PEER_LISTEN.syntax.default));
+    let probe = probe::resolve(reader);
+    let health_tls = access::health::resolve(reader, probe.as_ref().map(|probe| &probe.value));
+    ignored_checks::report(reader);
+    let hooks = hooks::resolve(reader);
+    let keeps_privileges = hooks::keeps_privileges(reader);
+    let access = access::resolve(reader);
 
-    // A witness has the file of the other hosts, but neither their VIP nor their service.
-    let is_witness = manage_vip && address_options.is_witness;
-    let drafts = group::resolve(layers, manage_vip, manage_vip && !is_witness, findings);
-    let strays = match layers.files {
-        [file] if manage_vip && !layers.has_many_groups() => {
-            folder::compare(file, layers.sources, findings)
-        }
+    let drafts = group::resolve(reader);
+    let strays = match reader.files {
+        [file] if manage_vip && !reader.flags.has_many_groups() => folder::compare(file, reader),
         _ => Vec::new(),
     };
-    let long_times = relations::check(&process, &drafts, probe.as_ref(), findings);
-    let long_times = long_times.filter(|_| manage_vip);
-    let follow = follow
-        .and_then(|follow| follow.finish(layers, drafts.first(), access.as_ref(), findings, lines));
-    let is_routed = follow
-        .as_ref()
-        .is_some_and(|follow| !follow.terms.is_managed);
-    let groups = finish_groups(drafts, &process, long_times, is_witness, is_routed, lines)?;
+    let long_times = relations::check(reader, &process, &drafts, probe.as_ref());
+    let follow = follow.and_then(|follow| follow.finish(reader, drafts.first(), access.as_ref()));
+    let is_routed = matches!(&follow, Some(follow) if !follow.terms.is_managed);
+    // Collecting in place would keep the capacity of the drafts, which are much larger.
+    let mut groups = Vec::with_capacity(drafts.len());
+    for draft in drafts {
+        let mut group = draft.finish(&process, long_times, reader)?;
+        group.session.check_id.take_if(|_| reader.is_witness);
+        groups.push(Arc::new(if is_routed { group.routed() } else { group }));
+    }
+    let mut lines = mem::take(&mut reader.lines);
     if let Some(follow) = &follow {
-        follow.describe(lines);
+        follow.describe(&mut lines);
     }
 
-    let access = access?;
+    let (access, password) = (access?, lines.origin(ETCD_PASSWORD.name));
     Some(Config {
-        etcd_wording: private_etcd::wording(lines, layers.sources),
-        has_copied_password: matches!(
-            lines.origin(ETCD_PASSWORD.name),
-            Some(Origin::Credential(_))
-        ),
+        etcd_wording: private_etcd::wording(&lines, &reader.sources),
+        has_copied_password: matches!(password, Some(Origin::Credential(_))),
         borrows_token: access.token_file.is_none()
             && follow.is_none()
             && matches!(lines.origin(TOKEN.name), Some(Origin::Key { .. })),
         groups,
-        directory: files::directory(layers.flags).map(Path::to_path_buf),
-        store: layers.store,
+        directory: reader.flags.directory().map(Path::to_path_buf),
+        store: reader.store,
         access,
         renewal: Renewal::default(),
         health_tls,
@@ -148,13 +117,12 @@ fn assemble(
         kernel_lease: process.kernel_lease?.value,
         address_options,
         address_lifetime,
-        probe: probe.filter(|_| !is_witness).map(|probe| probe.value),
+        probe: probe
+            .filter(|_| !reader.is_witness)
+            .map(|probe| probe.value),
         hooks,
         keeps_privileges,
-        has_machine_file: layers
-            .files
-            .iter()
-            .any(|file| file.machine_file().is_some()),
+        has_machine_file: reader.has_machine_file(),
         peers,
         spread: process.spread,
         reclaim_after: process.reclaim_after,
@@ -163,29 +131,10 @@ fn assemble(
         log: process.log,
         warnings: Vec::new(),
         strays,
-        texts: Arc::new(texts),
-        fixed: std::mem::take(&mut lines.fixed),
-        lines: std::mem::take(lines),
+        texts: Arc::new(mem::take(&mut reader.texts)),
+        fixed: mem::take(&mut reader.fixed),
+        lines,
     })
-}
-
-/// Turns the drafts into groups. Returns `None` only if a problem was reported.
-fn finish_groups(
-    drafts: Vec<group::Draft>,
-    process: &Process,
-    long_times: Option<LongTimes>,
-    is_witness: bool,
-    is_routed: bool,
-    lines: &mut Lines,
-) -> Option<Vec<Arc<Group>>> {
-    // Collecting in place would keep the capacity of the drafts, which are much larger.
-    let mut groups = Vec::with_capacity(drafts.len());
-    for draft in drafts {
-        let mut group = draft.finish(process.manages(), long_times, process, lines)?;
-        group.session.check_id.take_if(|_| is_witness);
-        groups.push(Arc::new(if is_routed { group.routed() } else { group }));
-    }
-    Some(groups)
 }
 
 /// Returns the configuration with its warnings, or else all problems.
@@ -222,12 +171,12 @@ fn with_unknown_keys(mut problems: Vec<Problem>, warnings: Vec<Warning>) -> Vec<
         } else {
             return None;
         };
-        Some(Problem {
-            setting: warning.setting,
-            value: warning.value,
-            origin: warning.origin,
+        Some(Problem::new(
+            &warning.setting,
+            warning.value,
+            &warning.origin,
             kind,
-        })
+        ))
     });
     problems.extend(unknown);
     problems

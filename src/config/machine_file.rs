@@ -7,13 +7,12 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use super::Sources;
 use super::file::{Entry, File};
+use super::layers::Reader;
 use super::options::{self, MACHINE_FILE, PEER_LISTEN, WITNESS};
 use super::origin::{Origin, Written};
-use super::report::{Fault, Findings};
+use super::report::Fault;
 use super::text::{is_about_health, is_command, parse_bool};
-use super::texts::Texts;
 
 /// Returns where the local file of an address's file would be.
 pub(crate) fn local_file(shared: &Path) -> PathBuf {
@@ -22,22 +21,16 @@ pub(crate) fn local_file(shared: &Path) -> PathBuf {
 }
 
 /// Returns a file with the settings of its machine's file and its local file, if it names the first.
-pub(super) fn complete(
-    mut file: File,
-    sources: &Sources<'_>,
-    findings: &mut Findings,
-    texts: &mut Texts,
-) -> Option<File> {
+pub(super) fn complete(mut file: File, reader: &mut Reader<'_>) -> Option<File> {
     let Some(named) = file.machine_file() else {
         return Some(file);
     };
     let path = file.path.with_file_name(&named.value);
-    let machine = (sources.read)(&path)
-        .map_err(|error| findings.problem(MACHINE_FILE.name, &named, Fault::Unreadable(error)))
-        .ok()?;
-    texts.add(&path, &machine);
-    let mut machine = File::parse_or_report(MACHINE_FILE.name, &path, &machine, false, findings)?;
-    let mut local = read_local(&file, sources, findings, texts)?;
+    let bytes = reader.read_config(MACHINE_FILE.name, &named, &path)?;
+    let findings = &mut reader.findings;
+    let mut machine = File::parse_or_report(MACHINE_FILE.name, &path, &bytes, false, findings)?;
+    let mut local = read_local(&file, reader)?;
+    let findings = &mut reader.findings;
 
     // The address's file has the port, and the machine's the IP address.
     if let Some(own) = heartbeats(&machine) {
@@ -61,7 +54,7 @@ pub(super) fn complete(
     }
     let is_witness = [&local, &machine, &file]
         .into_iter()
-        .find_map(|file| parse_bool(&file.own(WITNESS.name)?.single_value()?.value));
+        .find_map(|file| parse_bool(&file.own_value(WITNESS.name)?.value));
     if is_witness == Some(true) {
         file.retain_own(|name| !is_for_the_service(name));
     }
@@ -78,14 +71,9 @@ pub(super) fn complete(
 }
 
 /// A missing file is kept as an empty one, so that commands notice when it comes.
-fn read_local(
-    shared: &File,
-    sources: &Sources<'_>,
-    findings: &mut Findings,
-    texts: &mut Texts,
-) -> Option<File> {
-    let path = local_file(&shared.path);
-    let bytes = match (sources.read)(&path) {
+fn read_local(shared: &File, reader: &mut Reader<'_>) -> Option<File> {
+    let (path, findings) = (local_file(&shared.path), &mut reader.findings);
+    let bytes = match (reader.sources.read)(&path) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         Err(error) => {
@@ -93,7 +81,7 @@ fn read_local(
             return None;
         }
     };
-    texts.add(&path, &bytes);
+    reader.texts.add(&path, &bytes);
     let text = String::from_utf8_lossy(&bytes);
     let mut lines = text
         .lines()
@@ -111,15 +99,11 @@ fn is_for_the_service(option: &str) -> bool {
 }
 
 pub(super) fn heartbeats(file: &File) -> Option<SocketAddr> {
-    file.own(PEER_LISTEN.name)?
-        .single_value()?
-        .value
-        .parse()
-        .ok()
+    file.own_value(PEER_LISTEN.name)?.value.parse().ok()
 }
 
 fn port_alone(file: &File) -> Option<(Written, u16)> {
-    let written = file.own(PEER_LISTEN.name)?.single_value()?;
+    let written = file.own_value(PEER_LISTEN.name)?;
     let port = written.value.parse().ok()?;
     Some((written, port))
 }

@@ -4,6 +4,7 @@
 //!
 //! - `in Section("VALUE")` gives the option a flag, and the doc comment is that flag's help.
 //! - `reload` says what it takes to apply a new value, and `scope` which roles and stores have it.
+//!   `scope.per_group` makes it an option of each group, and says where `Group` keeps its value.
 //! - `syntax` has the default and the limits. `Reader::get` returns such an option's value, adds its
 //!   line to `check-config`, and makes a reload refuse a change if the row says `NeedsRestart`.
 //!   Without `Type` and `syntax`, the option is text, such as a path or a command.
@@ -23,8 +24,8 @@ use self::row::Reload::{Applies, NeedsRestart, RestartsGroup};
 pub(crate) use self::row::Section;
 pub(super) use self::row::{OwnOption, Reload};
 use self::row::{flag_table, option_table};
-pub(super) use self::scope::Role;
 use self::scope::{BOTH, ELECTOR, FOLLOWER};
+pub(super) use self::scope::{GroupValue, Role};
 use self::syntax::{OPTIONAL_SWITCH, Syntax, TEXT, choice, custom, duration, number, switch};
 use super::duration::Go;
 use super::report::Fault;
@@ -77,7 +78,8 @@ option_table! {
     CARRIER_DELAY: Duration = "carrier-delay" in Vip("DURATION"), NeedsRestart(ADDRESS), BOTH,
         duration!(millis(300), ZERO..=secs(60));
     /// Consul check that must pass for this host to lead
-    CHECK_ID = "check-id" in Health("ID"), RestartsGroup(SESSION), ELECTOR.on_consul(PROBE);
+    CHECK_ID = "check-id" in Health("ID"), RestartsGroup(SESSION),
+        ELECTOR.on_consul(PROBE).per_group(|group| shown(group.session.check_id.as_deref().unwrap_or("none")));
     /// session: a failing Consul check ends the session; watch: the daemon watches the check, and
     /// hands over without the lock-delay
     CHECK_MODE: CheckMode = "check-mode" in Health("MODE"), NeedsRestart(SESSION), ELECTOR.on_consul(PROBE),
@@ -150,12 +152,14 @@ option_table! {
         |listen| Some(listen.map_or("off".to_owned(), |address| address.to_string())),
     );
     /// Time until the store detects a killed or frozen daemon; 0s: only after --ttl
-    LIVENESS_TTL: Duration = "liveness-ttl" in Detection("DURATION"), RestartsGroup(SESSION), ELECTOR,
+    LIVENESS_TTL: Duration = "liveness-ttl" in Detection("DURATION"), RestartsGroup(SESSION),
+        ELECTOR.per_group(|group| shown(Go(group.liveness_ttl.unwrap_or_default()))),
         duration!(secs(3), ZERO..=Duration::MAX);
     /// How long a leader may be silent before another host takes over, up to 60s [default: 850ms
     /// with --manage-vip, or 3s while no other host vouches for the leader; without --manage-vip,
     /// vip-manager's interval plus 1s]
-    LOCK_DELAY: Duration = "lock-delay" in Election("DURATION"), RestartsGroup(SESSION), BOTH,
+    LOCK_DELAY: Duration = "lock-delay" in Election("DURATION"), RestartsGroup(SESSION),
+        BOTH.per_group(|group| shown(Go(group.session.shown_lock_delay()))),
         duration!(secs(3), ZERO..=Duration::MAX);
     /// text, json, go (like the Go vip-elector) or journald; auto: journald if standard output is
     /// connected to the journal, else text
@@ -212,12 +216,14 @@ option_table! {
     PEER_WATCH: bool = "peer-watch" in Detection("MODE"), NeedsRestart(OTHERS), BOTH,
         choice!(true; "on" => true, "off" => false);
     /// Hand over to a standby of higher priority, even while this host is healthy
-    PREEMPT: bool = "preempt" in Election("BOOL"), RestartsGroup(ELECTION), ELECTOR, switch(false);
+    PREEMPT: bool = "preempt" in Election("BOOL"), RestartsGroup(ELECTION),
+        ELECTOR.per_group(|group| shown(group.preempt_after.is_some())), switch(false);
     /// How long a host must have been a standby before --preempt hands over to it
-    PREEMPT_DELAY: Duration = "preempt-delay" in Election("DURATION"), RestartsGroup(ELECTION), ELECTOR,
-        duration!(secs(60), ZERO..=DAY);
+    PREEMPT_DELAY: Duration = "preempt-delay" in Election("DURATION"), RestartsGroup(ELECTION),
+        ELECTOR.per_group(|group| shown(Go(group.preempt_after?))), duration!(secs(60), ZERO..=DAY);
     /// The standby with the highest priority leads next; -1000 to 1000
-    PRIORITY: i32 = "priority" in Election("NUMBER"), RestartsGroup(OTHERS), ELECTOR, number!(0, -1000..=1000);
+    PRIORITY: i32 = "priority" in Election("NUMBER"), RestartsGroup(OTHERS),
+        ELECTOR.per_group(|group| shown(group.priority)), number!(0, -1000..=1000);
     /// Probe the network before adding the VIP. auto: wait while another host of the group has it;
     /// up to 2s: probe that long for any machine that has it; 0s: do not probe
     PROBE_BEFORE_TAKEOVER: Option<Duration> = "probe-before-takeover" in Vip("DURATION"), NeedsRestart(ADDRESS), BOTH, custom(
@@ -237,7 +243,9 @@ option_table! {
     ROUTES = "routes", RestartsGroup(ADDRESS), BOTH;
     /// TCP port of the service behind the VIP, to which the other hosts connect to check it; 0: they
     /// only probe the VIP
-    SERVICE_PORT: u16 = "service-port" in Vip("PORT"), Applies, ELECTOR, number!(0, 0..=u16::MAX);
+    SERVICE_PORT: u16 = "service-port" in Vip("PORT"), Applies,
+        ELECTOR.per_group(|group| shown(group.service_port.unwrap_or(0)).filter(|_| !group.vips.is_empty())),
+        number!(0, 0..=u16::MAX);
     /// After 10 minutes, hand groups over to hosts of equal priority that lead fewer
     SPREAD: bool = "spread" in Election("BOOL"), Applies, ELECTOR, switch(false);
     /// Whether to verify the store's certificate; false is only for tests [default: true]
@@ -247,8 +255,8 @@ option_table! {
     /// File with the ACL token
     TOKEN_FILE = "token-file" in Consul("FILE"), Applies, BOTH.on_consul(USER);
     /// TTL of the session, 10s to 24h
-    TTL: Duration = "ttl" in Election("DURATION"), RestartsGroup(SESSION), ELECTOR,
-        duration!(secs(10), ZERO..=Duration::MAX);
+    TTL: Duration = "ttl" in Election("DURATION"), RestartsGroup(SESSION),
+        ELECTOR.per_group(|group| shown(Go(group.session.ttl))), duration!(secs(10), ZERO..=Duration::MAX);
     /// Whether this host may use an IPv6 VIP for its own connections: avoid or allow
     VIP_SOURCE: bool = "vip-source" in Vip("MODE"), NeedsRestart(ADDRESS), BOTH,
         choice!(false; "avoid" => false, "allow" => true);
@@ -320,6 +328,10 @@ pub(super) fn canonical(name: &str, text: &str) -> String {
     let found = CANONICAL.iter().find(|(known, _)| *known == name);
     let found = found.and_then(|(_, canonical)| canonical(text));
     found.unwrap_or_else(|| text.to_owned())
+}
+
+fn shown(value: impl ToString) -> Option<String> {
+    Some(value.to_string())
 }
 
 const fn secs(seconds: u64) -> Duration {

@@ -1,7 +1,7 @@
 //! Pure: where a value of the configuration was written.
 
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Where a value comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,20 +35,11 @@ pub enum Origin {
 impl Origin {
     /// Returns the same key of the same file, but with the line of one of its items.
     pub(super) fn at_line(&self, line: u64) -> Self {
-        match self {
-            Self::Key { file, key, .. } => Self::Key {
-                file: file.clone(),
-                line,
-                key: key.clone(),
-            },
-            Self::Flag(_)
-            | Self::Environment(_)
-            | Self::File(_)
-            | Self::Credential(_)
-            | Self::HostName
-            | Self::Default
-            | Self::Scale => self.clone(),
+        let mut origin = self.clone();
+        if let Self::Key { line: own, .. } = &mut origin {
+            *own = line;
         }
+        origin
     }
 }
 
@@ -78,6 +69,12 @@ pub(super) struct Sourced<T> {
 
 /// A value as it was written.
 pub(super) type Written = Sourced<String>;
+
+impl Written {
+    pub(super) fn path(path: &Path, origin: Origin) -> Self {
+        Self::new(path.display().to_string(), origin)
+    }
+}
 
 impl<T> Sourced<T> {
     pub(super) fn new(value: T, origin: Origin) -> Self {

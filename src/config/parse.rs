@@ -16,6 +16,12 @@ pub(super) fn boolean(text: &str) -> Result<bool, Fault> {
     })
 }
 
+/// Parses vip-manager's `interval`, a number of milliseconds.
+pub(super) fn interval(text: &str) -> Result<Go, Fault> {
+    let milliseconds = text.parse().map_err(|_| Fault::Interval)?;
+    Ok(Go(Duration::from_millis(milliseconds)))
+}
+
 pub(super) fn duration_within(
     range: RangeInclusive<Duration>,
     text: &str,

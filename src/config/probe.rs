@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use url::Url;
 
-use super::describe::{Lines, display_command, mask_url};
-use super::layers::ConfigLayers;
+use super::describe::{display_command, mask_url};
+use super::layers::Reader;
 use super::options::{
     HEALTH_COMMAND, HEALTH_FALL, HEALTH_INTERFACE, HEALTH_INTERVAL, HEALTH_MODE, HEALTH_PORT,
     HEALTH_RISE, HEALTH_TIMEOUT, HEALTH_UNIT, HEALTH_URL,
@@ -15,7 +15,6 @@ use super::options::{
 use super::origin::{Sourced, Written};
 use super::parse::{localhost_port, socket_address};
 use super::report::{Fault, Findings, WarningKind};
-use super::resolver::{Reader, Resolver};
 use super::text::is_template;
 
 /// What the probe checks, how often, and how many equal results in a row change this host's health.
@@ -54,41 +53,29 @@ pub enum ProbeTarget {
     LocalPort(u16),
 }
 
-/// Returns `None` if no probe is set, or if a problem was reported.
-pub(super) fn resolve(
-    layers: &ConfigLayers<'_>,
-    findings: &mut Findings,
-    lines: &mut Lines,
-) -> Option<Sourced<Probe>> {
-    let targets = targets(&mut Resolver { layers, findings });
+/// Returns `None` if no probe is set, or if a problem with one of its targets was reported.
+pub(super) fn resolve(reader: &mut Reader<'_>) -> Option<Sourced<Probe>> {
+    let targets = targets(reader);
     for target in targets.iter().flatten() {
-        lines.add(target.value.option(), Some(target), ProbeTarget::text);
+        let name = target.value.option();
+        reader.lines.add_with(name, Some(target), ProbeTarget::text);
     }
-    let mut reader = Reader::new(layers, findings, lines).only_if(
-        !targets.is_empty(),
-        "health-unit, health-port, health-interface, health-url or health-command",
-    );
-    let interval = reader.sourced(&HEALTH_INTERVAL);
-    let timeout = reader.sourced(&HEALTH_TIMEOUT);
-    let fall = reader.sourced(&HEALTH_FALL);
-    let rise = reader.sourced(&HEALTH_RISE);
-    let only_prefers = reader.sourced(&HEALTH_MODE)?.value;
-    if !only_prefers {
-        lines.remove(HEALTH_MODE.name);
+    let checks = "health-unit, health-port, health-interface, health-url or health-command";
+    let unmet = targets.is_empty().then_some(checks);
+    let parts = Vec::from_iter(targets.iter().flatten().map(|target| target.value.clone()));
+    let probe = Probe {
+        what: <[_; 1]>::try_from(parts).map_or_else(ProbeTarget::All, |[one]| one),
+        interval: reader.get_unless(unmet, &HEALTH_INTERVAL),
+        timeout: reader.get_unless(unmet, &HEALTH_TIMEOUT),
+        fall: reader.get_unless(unmet, &HEALTH_FALL),
+        rise: reader.get_unless(unmet, &HEALTH_RISE),
+        only_prefers: reader.get_unless(unmet, &HEALTH_MODE),
+    };
+    if !probe.only_prefers {
+        reader.lines.remove(HEALTH_MODE.name);
     }
     let targets: Vec<_> = targets.into_iter().collect::<Option<_>>()?;
-    let what = match targets.as_slice() {
-        [one] => one.value.clone(),
-        all => ProbeTarget::All(all.iter().map(|one| one.value.clone()).collect()),
-    };
-    Some(targets.first()?.with_value(Probe {
-        what,
-        interval: interval?.value,
-        timeout: timeout?.value,
-        fall: fall?.value,
-        rise: rise?.value,
-        only_prefers,
-    }))
+    Some(targets.first()?.with_value(probe))
 }
 
 impl ProbeTarget {
@@ -168,32 +155,24 @@ impl fmt::Display for ProbeTarget {
 }
 
 /// Returns everything that is to be tried; `None` in place of what was reported as a problem.
-fn targets(resolver: &mut Resolver<'_>) -> Vec<Option<Sourced<ProbeTarget>>> {
-    let mut targets = Vec::new();
-    if let Some(url) = resolver.text(&HEALTH_URL) {
-        targets.push(url_target(&url, resolver.findings));
-    }
+fn targets(reader: &mut Reader<'_>) -> Vec<Option<Sourced<ProbeTarget>>> {
+    let url = reader.text(&HEALTH_URL);
+    let mut targets = Vec::from_iter(url.map(|url| url_target(&url, &mut reader.findings)));
     let lists: [(_, fn(&str) -> _); 3] = [
         (&HEALTH_INTERFACE, interface),
         (&HEALTH_UNIT, unit),
         (&HEALTH_PORT, port),
     ];
     for (option, parse) in lists {
-        let words = resolver.words(option);
-        for word in without_weights(option.name, &words, resolver.findings) {
-            targets.push(
-                resolver
-                    .findings
-                    .accept(option.name, word, parse(&word.value)),
-            );
+        let words = reader.words(option);
+        for word in without_weights(option.name, &words, &mut reader.findings) {
+            targets.push(reader.parse(option.name, word, parse));
         }
     }
     // A shell that is given only blanks exits with 0, which would look like a check that passes.
-    let command = resolver.text(&HEALTH_COMMAND);
-    if let Some(command) = command.filter(|it| !it.value.trim().is_empty()) {
-        targets.push(Some(
-            command.with_value(ProbeTarget::Command(command.value.clone())),
-        ));
+    let command = reader.text(&HEALTH_COMMAND);
+    if let Some(Sourced { value, origin }) = command.filter(|text| !text.value.trim().is_empty()) {
+        targets.push(Some(Sourced::new(ProbeTarget::Command(value), origin)));
     }
     targets
 }

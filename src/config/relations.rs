@@ -1,9 +1,8 @@
 //! Pure: checks values against each other: the times of each group against the limits of the store and
 //! of the lease, and the groups against one another.
 
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use url::Host;
@@ -11,15 +10,16 @@ use vip_core::election::lease::{self, MAX_LOCK_DELAY};
 use vip_store::access::StoreKind;
 
 use super::duration::Go;
+use super::file::File;
 use super::group::Draft;
+use super::layers::Reader;
 use super::options::{CHECK_ID, CHECK_MODE, KERNEL_LEASE, LIVENESS_TTL, LOCK_DELAY, TTL};
 use super::origin::{Origin, Sourced, Written};
 use super::process::Process;
 use super::report::{Fault, Findings, WarningKind};
-use super::resolver::Time;
 use super::scale::{LongTimes, MANY_GROUPS, MANY_IPV6_ADDRESSES};
-use super::session::{LEAST_WITHOUT_VOTERS, MAX_TTL, MIN_TTL, SessionOptions};
-use super::{KernelLease, Probe, ProbeTarget};
+use super::session::{LEAST_WITHOUT_VOTERS, MAX_TTL, MIN_TTL};
+use super::{CheckMode, KernelLease, Probe, ProbeTarget};
 
 /// With a shorter TTL, a busy agent or host would be mistaken for a dead daemon.
 const MIN_LIVENESS_TTL: Duration = Duration::from_secs(1);
@@ -33,34 +33,40 @@ const MANY_FOLDERS: usize = 8;
 
 /// Checks all relations between values. Returns the longer times that so many groups need, if they do.
 pub(super) fn check(
+    reader: &mut Reader<'_>,
     process: &Process,
-    groups: &[Draft],
+    groups: &[Draft<'_>],
     probe: Option<&Sourced<Probe>>,
-    findings: &mut Findings,
 ) -> Option<LongTimes> {
-    if let Some(lease) = process.kernel_lease.as_ref().filter(|_| process.manages())
-        && lease.value == KernelLease::Off
-    {
-        let written = lease.with_value(lease.value.name().to_owned());
+    let (store, manage_vip, findings) = (reader.store, reader.manage_vip, &mut reader.findings);
+    let lease = process.kernel_lease.as_ref().filter(|_| manage_vip);
+    if let Some(lease) = lease.filter(|lease| lease.value == KernelLease::Off) {
+        let written = lease.with_value(lease.value.name());
         findings.warning(KERNEL_LEASE.name, &written, WarningKind::NoKernelLease);
     }
+    let least_lock_delay = match lease.map(|lease| lease.value) {
+        _ if !manage_vip => Duration::ZERO,
+        Some(KernelLease::Off) => LEAST_WITHOUT_VOTERS,
+        Some(KernelLease::Auto) | None => MIN_LOCK_DELAY_MANAGED,
+    };
+    let by_kernel = lease.is_some_and(|lease| lease.value == KernelLease::Auto);
     let mut earlier = Earlier::default();
     for group in groups {
-        check_terms(process, &group.terms, findings);
+        check_session(store, least_lock_delay, group, findings);
+        check_liveness(by_kernel, group, findings);
         check_check(process, group, &mut earlier, findings);
-        check_key(group, &mut earlier, findings);
-        check_addresses(group, &mut earlier, findings);
+        check_unique(group, &mut earlier, findings);
     }
-    if let Some(probe) = probe.filter(|_| process.manages()) {
+    if let Some(probe) = probe.filter(|_| manage_vip) {
         check_probe(probe, &earlier, findings);
     }
-    if process.store == StoreKind::Etcd {
+    if store == StoreKind::Etcd {
         check_lock_keys(groups, &earlier, findings);
     }
     check_folders(groups, findings);
     let ipv6 = earlier.addresses.keys().filter(|address| address.is_ipv6());
-    let ipv6 = if process.manages() { ipv6.count() } else { 0 };
-    check_counts(process.store, groups.len(), ipv6, findings)
+    let ipv6 = if manage_vip { ipv6.count() } else { 0 };
+    check_counts(store, groups.len(), ipv6, findings).filter(|_| manage_vip)
 }
 
 /// Warns of so many groups or IPv6 addresses that a dead leader is replaced much later, and returns their times.
@@ -96,74 +102,51 @@ fn check_counts(
 #[derive(Default)]
 struct Earlier<'a> {
     /// The files of their keys and addresses.
-    keys: BTreeMap<&'a str, &'a Origin>,
-    addresses: BTreeMap<IpAddr, &'a Origin>,
+    keys: BTreeMap<&'a str, &'a File>,
+    addresses: BTreeMap<IpAddr, &'a File>,
     /// The first check ID, and the first one that is another.
-    check_ids: [Option<&'a Sourced<String>>; 2],
+    check_ids: [Option<&'a Written>; 2],
 }
 
-fn check_terms(process: &Process, terms: &SessionOptions, findings: &mut Findings) {
-    if let Some(ttl) = &terms.ttl
+/// Checks the TTL and the lock-delay. `least` is the shortest lock-delay that the lease allows.
+fn check_session(store: StoreKind, least: Duration, group: &Draft<'_>, findings: &mut Findings) {
+    let out_of_range = |of_consul, range| match store {
+        StoreKind::Consul => of_consul,
+        StoreKind::Etcd => Fault::OutOfRange { range },
+    };
+    if let Some(ttl) = &group.terms.ttl
         && !(MIN_TTL..=MAX_TTL).contains(&ttl.value.duration)
     {
-        let fault = match process.store {
-            StoreKind::Consul => Fault::Ttl,
-            StoreKind::Etcd => Fault::OutOfRange {
-                range: "10s to 24h",
-            },
-        };
-        findings.problem(TTL.name, &shown(ttl), fault);
+        findings.problem(TTL.name, ttl, out_of_range(Fault::Ttl, "10s to 24h"));
     }
-    if let Some(lock_delay) = &terms.lock_delay {
-        check_lock_delay(lock_delay, process, findings);
-    }
-    check_liveness(process, terms, findings);
-}
-
-fn check_lock_delay(lock_delay: &Sourced<Time>, process: &Process, findings: &mut Findings) {
-    let (value, manage_vip) = (lock_delay.value.duration, process.manages());
-    let least = match process.kernel_lease.as_ref().map(|lease| lease.value) {
-        Some(KernelLease::Off) => LEAST_WITHOUT_VOTERS,
-        Some(KernelLease::Auto) | None => MIN_LOCK_DELAY_MANAGED,
-    };
-    if value > MAX_LOCK_DELAY {
-        let fault = match process.store {
-            StoreKind::Consul => Fault::LockDelay,
-            StoreKind::Etcd => Fault::OutOfRange {
-                range: "60s or less",
-            },
-        };
-        findings.problem(LOCK_DELAY.name, &shown(lock_delay), fault);
-    } else if manage_vip && value < least {
-        findings.problem(
-            LOCK_DELAY.name,
-            &shown(lock_delay),
-            Fault::LockDelayBelowLease,
-        );
+    if let Some(lock_delay) = &group.terms.lock_delay {
+        if lock_delay.value.duration > MAX_LOCK_DELAY {
+            let fault = out_of_range(Fault::LockDelay, "60s or less");
+            findings.problem(LOCK_DELAY.name, lock_delay, fault);
+        } else if lock_delay.value.duration < least {
+            findings.problem(LOCK_DELAY.name, lock_delay, Fault::LockDelayBelowLease);
+        }
     }
 }
 
-fn check_liveness(process: &Process, terms: &SessionOptions, findings: &mut Findings) {
-    let (Some(liveness), Some(session)) = (&terms.liveness_ttl, terms.session()) else {
+/// `by_kernel` says whether the kernel removes the VIP of a dead daemon.
+fn check_liveness(by_kernel: bool, draft: &Draft<'_>, findings: &mut Findings) {
+    let (Some(liveness), Some(group)) = (&draft.terms.liveness_ttl, &draft.group) else {
         return;
     };
-    let value = liveness.value.duration;
-    let (ttl, lock_delay) = (session.ttl, session.lock_delay);
-    let lease = process.kernel_lease.as_ref().map(|lease| lease.value);
-    let by_kernel = process.manages() && lease == Some(KernelLease::Auto);
+    let Some(value) = group.liveness_ttl else {
+        return;
+    };
+    let (ttl, lock_delay) = (group.session.ttl, group.session.lock_delay);
     let least = lease::LeaseTerms::managed(lock_delay, ttl).least_liveness_ttl();
-    let half = Go(ttl / 2);
-    if value.is_zero() {
-        return;
-    }
     if value < MIN_LIVENESS_TTL {
-        findings.problem(LIVENESS_TTL.name, &shown(liveness), Fault::LivenessTtl);
+        findings.problem(LIVENESS_TTL.name, liveness, Fault::LivenessTtl);
     } else if by_kernel && value < least {
         let fault = Fault::LivenessBelowKernel { least: Go(least) };
-        findings.problem(LIVENESS_TTL.name, &shown(liveness), fault);
-    } else if value >= half.0 {
-        let caution = WarningKind::LivenessTooLong { half };
-        findings.warning(LIVENESS_TTL.name, &shown(liveness), caution);
+        findings.problem(LIVENESS_TTL.name, liveness, fault);
+    } else if value >= ttl / 2 {
+        let caution = WarningKind::LivenessTooLong { half: Go(ttl / 2) };
+        findings.warning(LIVENESS_TTL.name, liveness, caution);
     }
 }
 
@@ -174,31 +157,25 @@ fn check_liveness(process: &Process, terms: &SessionOptions, findings: &mut Find
 /// the services that own them.
 fn check_check<'a>(
     process: &Process,
-    group: &'a Draft,
+    group: &'a Draft<'_>,
     earlier: &mut Earlier<'a>,
     findings: &mut Findings,
 ) {
-    let watched = process.watched();
+    let mode = process.check_mode.as_ref();
+    let watched = mode.filter(|mode| mode.value == CheckMode::Watch);
     let Some(check_id) = &group.terms.check_id else {
         if let Some(mode) = watched {
-            let written = mode.with_value(mode.value.name().to_owned());
+            let written = mode.with_value(mode.value.name());
             findings.problem(CHECK_MODE.name, &written, Fault::NothingToWatch);
         }
         return;
     };
     let mut known = earlier.check_ids.iter().flatten();
-    let other = known.find(|other| other.value != check_id.value);
-    if let Some(other) = other {
-        let other = other.origin.clone();
+    if let Some(other) = known.find(|other| other.value != check_id.value) {
+        let (name, other) = (CHECK_ID.name, other.origin.clone());
         match watched {
-            Some(_) => {
-                findings.problem(CHECK_ID.name, check_id, Fault::ChecksToWatch { other });
-            }
-            None => findings.warning(
-                CHECK_ID.name,
-                check_id,
-                WarningKind::SeveralChecks { other },
-            ),
+            Some(_) => findings.problem(name, check_id, Fault::ChecksToWatch { other }),
+            None => findings.warning(name, check_id, WarningKind::SeveralChecks { other }),
         }
     }
     match &mut earlier.check_ids {
@@ -208,40 +185,30 @@ fn check_check<'a>(
     }
 }
 
-fn check_key<'a>(group: &'a Draft, earlier: &mut Earlier<'a>, findings: &mut Findings) {
-    let Some(key) = &group.key else { return };
-    let first = *earlier.keys.entry(&key.value).or_insert(&group.file);
-    if !std::ptr::eq(first, &group.file) {
-        let other = first.clone();
-        findings.problem("trigger-key", key, Fault::SameKey { other });
+/// Checks that a group's key and addresses were not used before.
+fn check_unique<'a>(group: &'a Draft<'_>, earlier: &mut Earlier<'a>, findings: &mut Findings) {
+    if let Some(key) = &group.key {
+        if let Some(other) = earlier.keys.get(&*key.value).map(|file| file.origin()) {
+            findings.problem("trigger-key", key, Fault::SameKey { other });
+        }
+        earlier.keys.entry(&key.value).or_insert(group.file);
+    }
+    for ip in group.addresses.iter().flat_map(|draft| &draft.address) {
+        if let Some(other) = earlier.addresses.get(&ip.value).map(|file| file.origin()) {
+            findings.problem("ip", ip, Fault::SameAddress { other });
+        }
+        earlier.addresses.entry(ip.value).or_insert(group.file);
     }
 }
 
 /// On etcd, a lock has two more keys below its trigger key. Neither can be the trigger key of another group.
-fn check_lock_keys(groups: &[Draft], all: &Earlier<'_>, findings: &mut Findings) {
+fn check_lock_keys(groups: &[Draft<'_>], all: &Earlier<'_>, findings: &mut Findings) {
     for key in groups.iter().filter_map(|group| group.key.as_ref()) {
         if let Some((above, "lock" | "holder")) = key.value.rsplit_once('/')
             && let Some(other) = all.keys.get(above)
         {
-            let other = (*other).clone();
+            let other = other.origin();
             findings.problem("trigger-key", key, Fault::KeyOfALock { other });
-        }
-    }
-}
-
-fn check_addresses<'a>(group: &'a Draft, earlier: &mut Earlier<'a>, findings: &mut Findings) {
-    for address in group.addresses.iter().flat_map(|draft| &draft.address) {
-        match earlier.addresses.entry(address.value) {
-            Entry::Vacant(free) => {
-                free.insert(&group.file);
-            }
-            Entry::Occupied(first) => {
-                let (other, written) = (
-                    (*first.get()).clone(),
-                    address.with_value(address.value.to_string()),
-                );
-                findings.problem("ip", &written, Fault::SameAddress { other });
-            }
         }
     }
 }
@@ -249,7 +216,7 @@ fn check_addresses<'a>(group: &'a Draft, earlier: &mut Earlier<'a>, findings: &m
 fn check_probe(probe: &Sourced<Probe>, groups: &Earlier<'_>, findings: &mut Findings) {
     for part in probe.value.what.parts() {
         // The warning is logged and published, so it quotes only the IP and port of a URL.
-        let address = match part {
+        let address: SocketAddr = match part {
             ProbeTarget::Url(url) => match (url.host(), url.port_or_known_default()) {
                 (Some(Host::Ipv4(host)), Some(port)) => (host, port).into(),
                 (Some(Host::Ipv6(host)), Some(port)) => (host, port).into(),
@@ -263,16 +230,13 @@ fn check_probe(probe: &Sourced<Probe>, groups: &Earlier<'_>, findings: &mut Find
             | ProbeTarget::All(_) => continue,
         };
         if groups.addresses.contains_key(&address.ip()) {
-            findings.warning(
-                part.option(),
-                &probe.with_value(address.to_string()),
-                WarningKind::ProbesVirtualIp,
-            );
+            let written = probe.with_value(address);
+            findings.warning(part.option(), &written, WarningKind::ProbesVirtualIp);
         }
     }
 }
 
-fn check_folders(groups: &[Draft], findings: &mut Findings) {
+fn check_folders(groups: &[Draft<'_>], findings: &mut Findings) {
     let keys = groups.iter().filter_map(|group| group.key.as_ref());
     let folders = keys.map(|key| key.value.rsplit_once('/').map_or("", |(folder, _)| folder));
     let folders = folders.collect::<BTreeSet<_>>().len();
@@ -280,8 +244,4 @@ fn check_folders(groups: &[Draft], findings: &mut Findings) {
         let caution = WarningKind::ManyFolders { folders };
         findings.warning_at("trigger-key", &Origin::Default, caution);
     }
-}
-
-fn shown(time: &Sourced<Time>) -> Written {
-    time.with_value(time.value.text.clone())
 }

@@ -54,6 +54,23 @@ pub(super) struct Findings {
     pub(super) warnings: Vec<Warning>,
 }
 
+impl<K: fmt::Display> Report<K> {
+    pub(super) fn new(setting: &str, value: Option<String>, origin: &Origin, kind: K) -> Self {
+        Self {
+            setting: setting.to_owned(),
+            value,
+            origin: origin.clone(),
+            kind,
+        }
+    }
+
+    /// Returns the message without its file and line, for a file that does not exist yet.
+    pub(crate) fn without_origin(mut self) -> String {
+        self.origin = Origin::Default;
+        self.to_string()
+    }
+}
+
 impl Findings {
     /// Removes duplicates. They occur because several groups share the environment and the host's
     /// name.
@@ -63,49 +80,33 @@ impl Findings {
         self
     }
 
-    pub(super) fn problem(&mut self, setting: &str, at: &Written, kind: Fault) {
-        let kind = match is_template(&at.value) {
+    pub(super) fn problem(&mut self, setting: &str, at: &Sourced<impl ToString>, kind: Fault) {
+        let value = at.value.to_string();
+        let kind = match is_template(&value) {
             true => Fault::Template,
-            false => kind.about(&at.value),
+            false => kind.about(&value),
         };
-        let (value, origin) = (Some(at.value.clone()), at.origin.clone());
-        self.problems.push(Report {
-            setting: setting.to_owned(),
-            value,
-            origin,
-            kind,
-        });
+        let problem = Report::new(setting, Some(value), &at.origin, kind);
+        self.problems.push(problem);
     }
 
     /// Reports a problem without quoting the value, because it is secret or missing.
     pub(super) fn problem_at(&mut self, setting: &str, origin: &Origin, kind: Fault) {
-        let origin = origin.clone();
-        self.problems.push(Report {
-            setting: setting.to_owned(),
-            value: None,
-            origin,
-            kind,
-        });
+        self.problems.push(Report::new(setting, None, origin, kind));
     }
 
-    pub(super) fn warning(&mut self, setting: &str, at: &Written, kind: WarningKind) {
-        let (value, origin) = (Some(at.value.clone()), at.origin.clone());
-        self.warnings.push(Report {
-            setting: setting.to_owned(),
-            value,
-            origin,
-            kind,
-        });
+    pub(super) fn warning(
+        &mut self,
+        setting: &str,
+        at: &Sourced<impl ToString>,
+        kind: WarningKind,
+    ) {
+        let warning = Report::new(setting, Some(at.value.to_string()), &at.origin, kind);
+        self.warnings.push(warning);
     }
 
     pub(super) fn warning_at(&mut self, setting: &str, origin: &Origin, kind: WarningKind) {
-        let origin = origin.clone();
-        self.warnings.push(Report {
-            setting: setting.to_owned(),
-            value: None,
-            origin,
-            kind,
-        });
+        self.warnings.push(Report::new(setting, None, origin, kind));
     }
 
     /// Returns the parsed value with its origin, or reports the problem and returns `None`.
@@ -115,13 +116,8 @@ impl Findings {
         written: &Written,
         meaning: Result<T, Fault>,
     ) -> Option<Sourced<T>> {
-        match meaning {
-            Ok(value) => Some(written.with_value(value)),
-            Err(fault) => {
-                self.problem(setting, written, fault);
-                None
-            }
-        }
+        let value = meaning.map_err(|fault| self.problem(setting, written, fault));
+        Some(written.with_value(value.ok()?))
     }
 }
 
@@ -193,29 +189,29 @@ impl Problems {
 
     /// Returns whether no file, directory or group is named.
     pub(crate) fn lack_a_file(&self) -> bool {
-        self.0
-            .iter()
-            .any(|problem| matches!(problem.kind, Fault::NoFile))
+        self.any(|problem| matches!(problem.kind, Fault::NoFile))
     }
 
     /// Returns whether a setting was refused that only a follower has.
     pub(crate) fn suggest_a_follower(&self) -> bool {
-        self.0.iter().any(|it| {
+        self.any(|problem| {
+            let is_patroni = problem.value.as_deref().map(keyword).as_deref() == Some("patroni");
             matches!(
-                (&it.kind, it.value.as_deref().map(keyword).as_deref()),
-                (Fault::OfFollower, _) | (Fault::DcsType, Some("patroni"))
+                (&problem.kind, is_patroni),
+                (Fault::OfFollower, _) | (Fault::DcsType, true)
             )
         })
     }
 
     /// Returns whether some problem exists only because this user may not read a file.
     pub fn lack_permission(&self) -> bool {
-        let is_refused = |problem: &Problem| {
-            let cause = problem.source()?.downcast_ref::<io::Error>()?;
-            Some(cause.kind() == io::ErrorKind::PermissionDenied)
-        };
-        self.0
-            .iter()
-            .any(|problem| is_refused(problem) == Some(true))
+        self.any(|problem| {
+            let cause = problem.source().and_then(|cause| cause.downcast_ref());
+            cause.map(io::Error::kind) == Some(io::ErrorKind::PermissionDenied)
+        })
+    }
+
+    fn any(&self, is_match: impl Fn(&Problem) -> bool) -> bool {
+        self.0.iter().any(is_match)
     }
 }

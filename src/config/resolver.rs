@@ -1,81 +1,60 @@
-//! Pure: looks up one of our own options and parses it, or returns its default.
+//! Pure: reads an option as its row in `options.rs` describes it: parses it or takes its default,
+//! and records it for `check-config` and for the comparison at a reload.
 
+use std::fmt;
 use std::time::Duration;
 
-use super::describe::Lines;
+use super::describe::Fixed;
 use super::duration::Go;
-use super::layers::ConfigLayers;
-use super::options::OwnOption;
+use super::file::File;
+use super::layers::Reader;
+use super::options::{OwnOption, Reload};
 use super::origin::{Origin, Sourced, Written};
-use super::report::{Fault, Findings, WarningKind};
+use super::report::{Fault, WarningKind};
 use super::text::separates_words;
 
-/// Reads options of the whole process, and does all that their rows in `options.rs` ask for.
-pub(super) struct Reader<'a> {
-    pub(super) resolver: Resolver<'a>,
-    lines: &'a mut Lines,
-    /// The setting that is missing for the options to have an effect, if any.
-    missing: Option<&'static str>,
-}
+/// The setting that an option needs in order to have an effect, if that setting is missing.
+pub(super) type Unmet = Option<&'static str>;
 
-/// Looks up options and reports what is wrong with them.
-pub(super) struct Resolver<'a> {
-    pub(super) layers: &'a ConfigLayers<'a>,
-    pub(super) findings: &'a mut Findings,
-}
-
-/// A duration, and the text that it was written as.
+/// A duration, which messages show as it was written.
 pub(super) struct Time {
     pub(super) duration: Duration,
-    pub(super) text: String,
+    text: String,
 }
 
-impl<'a> Reader<'a> {
-    pub(super) fn new(
-        layers: &'a ConfigLayers<'a>,
-        findings: &'a mut Findings,
-        lines: &'a mut Lines,
-    ) -> Self {
-        Self {
-            resolver: Resolver { layers, findings },
-            lines,
-            missing: None,
-        }
-    }
-
-    /// Unless `is_met`, the options that are read next have no effect. They are then not described,
-    /// and setting one causes a warning that names `requirement`.
-    pub(super) fn only_if(self, is_met: bool, requirement: &'static str) -> Self {
-        let missing = (!is_met).then_some(requirement);
-        Self { missing, ..self }
-    }
-
+impl Reader<'_> {
     /// Returns the value of an option. If it is invalid, reports that and returns the default.
     pub(super) fn get<T: Copy>(&mut self, option: &OwnOption<T>) -> T {
-        let found = self.sourced(option);
+        self.get_unless(None, option)
+    }
+
+    /// Like [`Self::get`]. With an `unmet` requirement, the option is not described, and setting
+    /// it causes a warning.
+    pub(super) fn get_unless<T: Copy>(&mut self, unmet: Unmet, option: &OwnOption<T>) -> T {
+        let found = self.option(option);
+        self.record(unmet, option, found.as_ref());
         found.map_or(option.syntax.default, |found| found.value)
     }
 
-    /// Like [`Self::get`], but also returns the origin, and `None` if the value is invalid.
-    pub(super) fn sourced<T: Copy>(&mut self, option: &OwnOption<T>) -> Option<Sourced<T>> {
-        let found = self.resolver.option(option);
-        self.record(option, found.as_ref());
-        found
-    }
-
-    /// Describes a value for `check-config`, and keeps it for the comparison at a reload.
-    pub(super) fn record<T>(&mut self, option: &OwnOption<T>, found: Option<&Sourced<T>>) {
-        if let Some(missing) = self.missing {
-            return self
-                .resolver
-                .warn_without_effect(option.name, found, missing);
+    /// Describes a value of the process for `check-config`, and keeps it for the comparison at a
+    /// reload. A group's values are taken from the finished group instead.
+    pub(super) fn record<T>(
+        &mut self,
+        unmet: Unmet,
+        option: &OwnOption<T>,
+        found: Option<&Sourced<T>>,
+    ) {
+        if let Some(without) = unmet {
+            self.warn_without_effect(option.name, found, without);
+        } else if let (Some(found), None) = (found, option.scope.group_value) {
+            self.lines.add_option(option, Some(found));
+            if let Reload::NeedsRestart(why) = option.reload {
+                let value = option.show(&found.value);
+                self.fixed.push(Fixed::new(option.name, why, value));
+            }
         }
-        self.lines.add_option(option, found);
-        self.lines.fix(option, found);
     }
-}
 
-impl Resolver<'_> {
     /// Returns the parsed value of an option: that of its flag, else that of the files, else its
     /// default. Returns `None` only if a problem was reported.
     pub(super) fn option<T: Copy>(&mut self, option: &OwnOption<T>) -> Option<Sourced<T>> {
@@ -98,43 +77,43 @@ impl Resolver<'_> {
         parse: impl FnOnce(&str) -> Result<T, Fault>,
     ) -> Option<Sourced<T>> {
         // For an option that is not set by default, an empty flag counts as not given.
-        let typed = match option.show(&option.syntax.default) {
-            Some(_) => self.layers.flag(option),
-            None => self.layers.filled_flag(option),
+        let written = match option.show(&option.syntax.default) {
+            Some(_) => self.flag(option).or_else(|| self.in_files(option)),
+            None => self.written(option),
         };
-        match typed.or_else(|| self.layers.in_files(option, self.findings)) {
-            Some(written) => self
-                .findings
-                .accept(option.name, &written, parse(&written.value)),
-            None => Some(Sourced::default(default)),
-        }
+        let found = match written {
+            Some(written) => self.parse(option.name, &written, parse)?,
+            None => Sourced::default(default),
+        };
+        Some(self.note_for_group(option, found))
     }
 
-    /// Returns the text of an option that has no default. An empty flag counts as not given.
+    /// Returns the text of an option that has no default.
     pub(super) fn text(&mut self, option: &OwnOption) -> Option<Written> {
-        let typed = self.layers.filled_flag(option);
-        typed.or_else(|| self.layers.in_files(option, self.findings))
+        let written = self.written(option)?;
+        Some(self.note_for_group(option, written))
     }
 
-    /// Returns the words of an option that takes several: with commas, spaces or line breaks between them, or as a list.
+    /// Keeps the origin of a per-group option for the group's description, and returns `found`.
+    fn note_for_group<T, W>(&mut self, option: &OwnOption<W>, found: Sourced<T>) -> Sourced<T> {
+        if let Some(value) = option.scope.group_value {
+            let noted = (option.name, found.with_value(value));
+            self.group_options.push(noted);
+        }
+        found
+    }
+
+    /// Returns the words of an option that takes several: with commas, spaces or line breaks
+    /// between them, or as a list.
     pub(super) fn words(&mut self, option: &OwnOption) -> Vec<Written> {
-        let layers = self.layers;
-        let texts = match layers.filled_flag(option) {
-            Some(typed) => vec![typed],
-            None => {
-                let entry =
-                    layers.common_entry(option.name, |it| it.own(option.name), self.findings);
-                entry.map(|it| it.items.clone()).unwrap_or_default()
-            }
-        };
-        let words = texts.iter().flat_map(|text| {
-            let words = text
-                .value
-                .split(separates_words)
-                .filter(|word| !word.is_empty());
+        let typed = self.filled_flag(option).map(|typed| vec![typed]);
+        let texts =
+            typed.or_else(|| Some(self.common_entry(option.name, File::own)?.items.clone()));
+        let words = texts.iter().flatten().flat_map(|text| {
+            let words = text.value.split(separates_words);
             words.map(|word| text.with_value(word.to_owned()))
         });
-        words.collect()
+        words.filter(|word| !word.value.is_empty()).collect()
     }
 
     /// Warns if an option was set that has no effect without other options.
@@ -144,20 +123,22 @@ impl Resolver<'_> {
         value: Option<&Sourced<T>>,
         without: &'static str,
     ) {
-        if let Some(Sourced { origin, .. }) = value
-            && *origin != Origin::Default
-        {
-            self.findings
-                .warning_at(name, origin, WarningKind::Idle { without });
+        if let Some(value) = value.filter(|value| value.origin != Origin::Default) {
+            let caution = WarningKind::Idle { without };
+            self.findings.warning_at(name, &value.origin, caution);
         }
     }
 }
 
 impl Time {
     pub(super) fn default(duration: Duration) -> Self {
-        Self {
-            duration,
-            text: Go(duration).to_string(),
-        }
+        let text = Go(duration).to_string();
+        Self { duration, text }
+    }
+}
+
+impl fmt::Display for Time {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
     }
 }

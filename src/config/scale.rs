@@ -11,7 +11,7 @@ use std::time::Duration;
 use vip_core::election::pacing::Pacing;
 use vip_core::sharing::OPERATIONS;
 
-use super::{Config, Group, Session};
+use super::{Config, Group};
 
 /// How many groups of a process hear and answer every heartbeat of another host. For more, that would
 /// cost too much.
@@ -97,21 +97,17 @@ impl LongTimes {
     }
 
     /// Returns the group with these times, as far as nobody has chosen others.
-    pub(crate) fn apply(self, group: &Arc<Group>) -> Arc<Group> {
-        let mut group = Group::clone(group);
-        self.lengthen(&mut group.session, &mut group.liveness_ttl);
+    pub(crate) fn apply(self, group: &Group) -> Arc<Group> {
+        let mut group = group.clone();
+        let session = &mut group.session;
+        if !session.chose_lock_delay {
+            if !session.chose_ttl {
+                session.ttl = session.ttl.max(self.lock_delay);
+            }
+            session.lock_delay = session.ttl.min(self.lock_delay);
+            group.liveness_ttl = group.liveness_ttl.map(|ttl| ttl.max(self.liveness_ttl));
+        }
         Arc::new(group)
-    }
-
-    pub(super) fn lengthen(self, session: &mut Session, liveness_ttl: &mut Option<Duration>) {
-        if session.chose_lock_delay {
-            return;
-        }
-        if !session.chose_ttl {
-            session.ttl = session.ttl.max(self.lock_delay);
-        }
-        session.lock_delay = session.ttl.min(self.lock_delay);
-        *liveness_ttl = liveness_ttl.map(|ttl| ttl.max(self.liveness_ttl));
     }
 
     const fn seconds(lock_delay: u64, liveness_ttl: u64) -> Self {

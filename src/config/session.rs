@@ -1,38 +1,32 @@
 //! Pure: the options that each group has for itself: those of its session, and those that decide
 //! which candidate is preferred.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use vip_core::election::lease::{DIRECT_LOCK_DELAY, MAX_LOCK_DELAY};
 use vip_core::follow;
 use vip_store::access::StoreKind;
 
-use super::describe::Lines;
 use super::duration::Go;
-use super::layers::ConfigLayers;
+use super::layers::Reader;
 use super::options::{
-    CHECK_ID, CHECK_MODE, LIVENESS_TTL, LOCK_DELAY, MANAGE_VIP, PREEMPT, PREEMPT_DELAY, PRIORITY,
-    SERVICE_PORT, TTL,
+    CHECK_ID, LIVENESS_TTL, LOCK_DELAY, MANAGE_VIP, PREEMPT, PREEMPT_DELAY, PRIORITY, SERVICE_PORT,
+    TTL,
 };
-use super::origin::{Origin, Sourced};
-use super::report::{Findings, WarningKind};
-use super::resolver::{Resolver, Time};
-use super::{CheckMode, Config, KernelLease, LongTimes, Session};
+use super::origin::{Origin, Sourced, Written};
+use super::report::WarningKind;
+use super::resolver::Time;
+use super::{Config, Group, KernelLease, Session};
 
-/// The options as they were read. A field is `None` only if a problem was reported, except for
-/// `check_id`, which is optional.
+/// The options that `relations.rs` checks against other settings, as they were written. A time is
+/// `None` only if a problem was reported.
 pub(super) struct SessionOptions {
-    pub(super) removal_time: Option<Duration>,
-    pub(super) check_id: Option<Sourced<String>>,
+    pub(super) check_id: Option<Written>,
     pub(super) ttl: Option<Sourced<Time>>,
     pub(super) lock_delay: Option<Sourced<Time>>,
     /// Zero means no liveness check.
     pub(super) liveness_ttl: Option<Sourced<Time>>,
-    pub(super) priority: Option<Sourced<i32>>,
-    preempt: Option<Sourced<bool>>,
-    preempt_delay: Option<Sourced<Duration>>,
-    /// Zero means that nobody connects to the service.
-    service_port: Option<Sourced<u16>>,
 }
 
 // Consul's limits: <https://developer.hashicorp.com/consul/api-docs/session>. They hold on etcd, too, so that a
@@ -80,76 +74,92 @@ impl Config {
     }
 }
 
+/// Reads the options from the flags, which apply to all groups, and from the file of this group.
+/// `interval` is that of vip-manager, if vip-manager manages the address.
+///
+/// The group still lacks its file, its names and its addresses. It is `None` only if a problem was
+/// reported.
+pub(super) fn resolve(
+    reader: &mut Reader<'_>,
+    interval: Option<Duration>,
+) -> (Option<Group>, SessionOptions) {
+    let removal_time =
+        interval.map(|interval| (interval + LOCK_DELAY_BEYOND_INTERVAL).min(MAX_LOCK_DELAY));
+    let lock_delay = removal_time.unwrap_or(match reader.follows {
+        Some(_) => follow::LOCK_DELAY,
+        None => LOCK_DELAY_MANAGED,
+    });
+    let mut terms = SessionOptions {
+        check_id: reader.text(&CHECK_ID),
+        ttl: reader.time(&TTL),
+        lock_delay: reader.time(&LOCK_DELAY.with_default(lock_delay)),
+        liveness_ttl: reader.time(&LIVENESS_TTL),
+    };
+    let priority = reader.get(&PRIORITY);
+    let preempts = reader.get(&PREEMPT);
+    let preempt_delay = reader.option(&PREEMPT_DELAY);
+    let service_port = reader.option(&SERVICE_PORT);
+
+    terms.raise_ttl_on_etcd(reader);
+    if let Some(interval) = interval {
+        reader.warn_without_effect(SERVICE_PORT.name, service_port.as_ref(), MANAGE_VIP.name);
+        terms.check_against_interval(interval, reader);
+    }
+    if !preempts {
+        reader.warn_without_effect(PREEMPT_DELAY.name, preempt_delay.as_ref(), PREEMPT.name);
+    }
+    let liveness_ttl = terms.liveness_ttl.as_ref().map(|ttl| ttl.value.duration);
+    let group = terms.session(interval.is_none()).map(|session| Group {
+        file: PathBuf::new(),
+        trigger_key: String::new(),
+        trigger_value: String::new(),
+        vips: Vec::new(),
+        routes: Vec::new(),
+        unmanaged: Vec::new(),
+        is_routed: false,
+        removal_time,
+        session,
+        liveness_ttl: liveness_ttl.filter(|ttl| !ttl.is_zero()),
+        priority,
+        preempt_after: preempt_delay.map(|delay| delay.value).filter(|_| preempts),
+        service_port: service_port
+            .map(|port| port.value)
+            .filter(|port| *port != 0),
+    });
+    (group, terms)
+}
+
 impl SessionOptions {
-    /// Reads the options from the flags, which apply to all groups, and from the file of this
-    /// group. `interval` is that of vip-manager, if vip-manager manages the address.
-    pub(super) fn resolve(
-        layers: &ConfigLayers<'_>,
-        interval: Option<Duration>,
-        findings: &mut Findings,
-    ) -> Self {
-        let mut resolver = Resolver { layers, findings };
-        let removal_time =
-            interval.map(|interval| (interval + LOCK_DELAY_BEYOND_INTERVAL).min(MAX_LOCK_DELAY));
-        let lock_delay = removal_time.unwrap_or(match layers.follows {
-            Some(_) => follow::LOCK_DELAY,
-            None => LOCK_DELAY_MANAGED,
-        });
-        let mut terms = Self {
-            removal_time,
-            check_id: resolver.text(&CHECK_ID),
-            ttl: resolver.time(&TTL),
-            lock_delay: resolver.time(&LOCK_DELAY.with_default(lock_delay)),
-            liveness_ttl: resolver.time(&LIVENESS_TTL),
-            priority: resolver.option(&PRIORITY),
-            preempt: resolver.option(&PREEMPT),
-            preempt_delay: resolver.option(&PREEMPT_DELAY),
-            service_port: resolver.option(&SERVICE_PORT),
-        };
-        // The Go tool passes such a TTL on to etcd, so a unit that was written for it must start.
-        if let Some(ttl) = &mut terms.ttl
-            && layers.store == StoreKind::Etcd
+    /// The Go tool passes a short TTL on to etcd, so a unit that was written for it must start.
+    fn raise_ttl_on_etcd(&mut self, reader: &mut Reader<'_>) {
+        if let Some(ttl) = &mut self.ttl
+            && reader.store == StoreKind::Etcd
             && (Duration::from_secs(1)..MIN_TTL).contains(&ttl.value.duration)
         {
-            let written = ttl.with_value(ttl.value.text.clone());
             let caution = WarningKind::TtlRaised { least: Go(MIN_TTL) };
-            resolver.findings.warning(TTL.name, &written, caution);
+            reader.findings.warning(TTL.name, ttl, caution);
             ttl.value = Time::default(MIN_TTL);
         }
-        if interval.is_some() {
-            let port = terms.service_port.as_ref();
-            resolver.warn_without_effect(SERVICE_PORT.name, port, MANAGE_VIP.name);
-        }
-        if let (Some(interval), Some(lock_delay)) = (interval, &terms.lock_delay)
-            && lock_delay.value.duration <= interval
+    }
+
+    fn check_against_interval(&self, interval: Duration, reader: &mut Reader<'_>) {
+        if let Some(delay) = &self.lock_delay
+            && delay.value.duration <= interval
         {
-            let written = lock_delay.with_value(lock_delay.value.text.clone());
             let caution = WarningKind::LockDelayBelowInterval {
                 interval: Go(interval),
                 least: Go(interval + LOCK_DELAY_BEYOND_INTERVAL),
             };
-            resolver
-                .findings
-                .warning(LOCK_DELAY.name, &written, caution);
+            reader.findings.warning(LOCK_DELAY.name, delay, caution);
         }
-        if !terms.preempts() {
-            resolver.warn_without_effect(
-                PREEMPT_DELAY.name,
-                terms.preempt_delay.as_ref(),
-                PREEMPT.name,
-            );
-        }
-        terms
     }
 
-    /// Returns the options of the Consul session, or `None` if a problem was reported.
-    pub(super) fn session(&self) -> Option<Session> {
-        let check_id = self.check_id.as_ref();
-        let written = self.lock_delay.as_ref()?;
+    /// Returns the options of the session, or `None` if a problem was reported.
+    fn session(&self, is_managed: bool) -> Option<Session> {
+        let (ttl, written) = (self.ttl.as_ref()?, self.lock_delay.as_ref()?);
         let (lock_delay, is_chosen) = (written.value.duration, written.origin != Origin::Default);
-        let is_managed = self.removal_time.is_none();
         Some(Session {
-            ttl: self.ttl.as_ref()?.value.duration,
+            ttl: ttl.value.duration,
             lock_delay: match is_managed && lock_delay < LEAST_WITHOUT_VOTERS {
                 true => LOCK_DELAY_MANAGED,
                 false => lock_delay,
@@ -159,86 +169,8 @@ impl SessionOptions {
                 false => DIRECT_LOCK_DELAY,
             },
             chose_lock_delay: is_chosen,
-            chose_ttl: self.ttl.as_ref()?.origin != Origin::Default,
-            check_id: check_id.map(|check_id| check_id.value.clone()),
+            chose_ttl: ttl.origin != Origin::Default,
+            check_id: self.check_id.clone().map(|check_id| check_id.value),
         })
-    }
-
-    /// Returns `None` if no liveness check is wanted, or if a problem was reported.
-    pub(super) fn liveness_ttl(&self) -> Option<Duration> {
-        let ttl = self.liveness_ttl.as_ref()?.value.duration;
-        (!ttl.is_zero()).then_some(ttl)
-    }
-
-    /// Returns `None` if preemption is turned off, or if a problem was reported.
-    pub(super) fn preempt_after(&self) -> Option<Duration> {
-        let delay = self.preempt_delay.as_ref()?.value;
-        self.preempts().then_some(delay)
-    }
-
-    /// Returns `None` if nobody should connect to the service, or if a problem was reported.
-    pub(super) fn service_port(&self) -> Option<u16> {
-        let port = self.service_port.as_ref()?.value;
-        (port != 0).then_some(port)
-    }
-
-    /// Describes the options that only matter for an address that vip-elector manages.
-    pub(super) fn describe_managed(&self, lines: &mut Lines) {
-        lines.add_to_group(
-            SERVICE_PORT.name,
-            self.service_port.as_ref(),
-            u16::to_string,
-        );
-    }
-
-    /// Describes the options below the group's line. `mode` is the check mode of the process.
-    pub(super) fn describe(
-        &self,
-        mode: Option<&Sourced<CheckMode>>,
-        long_times: Option<LongTimes>,
-        lines: &mut Lines,
-    ) {
-        lines.add_to_group(CHECK_ID.name, self.check_id.as_ref(), Clone::clone);
-        if self.check_id.is_some() {
-            lines.add_to_group(CHECK_MODE.name, mode, |mode| mode.name().to_owned());
-        }
-        if let Some(mut session) = self.session() {
-            let mut liveness_ttl = self.liveness_ttl();
-            if let Some(times) = long_times {
-                times.lengthen(&mut session, &mut liveness_ttl);
-            }
-            for (name, written, time) in [
-                (TTL.name, &self.ttl, session.ttl),
-                (
-                    LOCK_DELAY.name,
-                    &self.lock_delay,
-                    session.shown_lock_delay(),
-                ),
-                (
-                    LIVENESS_TTL.name,
-                    &self.liveness_ttl,
-                    liveness_ttl.unwrap_or_default(),
-                ),
-            ] {
-                let shown = written
-                    .as_ref()
-                    .map(|written| match written.value.duration < time {
-                        true => Sourced::new(time, Origin::Scale),
-                        false => Sourced::new(time, written.origin.clone()),
-                    });
-                lines.add_to_group(name, shown.as_ref(), |time| Go(*time).to_string());
-            }
-        }
-        lines.add_to_group(PRIORITY.name, self.priority.as_ref(), i32::to_string);
-        lines.add_to_group(PREEMPT.name, self.preempt.as_ref(), bool::to_string);
-        if self.preempts() {
-            lines.add_to_group(PREEMPT_DELAY.name, self.preempt_delay.as_ref(), |delay| {
-                Go(*delay).to_string()
-            });
-        }
-    }
-
-    fn preempts(&self) -> bool {
-        self.preempt.as_ref().is_some_and(|preempt| preempt.value)
     }
 }

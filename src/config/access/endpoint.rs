@@ -7,12 +7,12 @@ use rustls::pki_types::DnsName;
 use url::{Host, ParseError, Url};
 use vip_store::access::Endpoint;
 
-use super::super::file::Entry;
-use super::super::layers::ConfigLayers;
-use super::super::options::{ADDR, ETCD_ENDPOINTS};
-use super::super::origin::{Origin, Sourced, Written};
-use super::super::report::{Fault, Findings, WarningKind};
-use super::switch;
+use crate::config::file::{Entry, File};
+use crate::config::layers::Reader;
+use crate::config::options::{ADDR, ETCD_ENDPOINTS, OwnOption};
+use crate::config::origin::{Sourced, Written};
+use crate::config::parse::boolean;
+use crate::config::report::{Fault, Findings, WarningKind};
 
 /// The default of Consul's own tools.
 const LOCAL_AGENT: &str = "http://127.0.0.1:8500";
@@ -21,42 +21,26 @@ const LOCAL_AGENT: &str = "http://127.0.0.1:8500";
 const LOCAL_ETCD: &str = "http://127.0.0.1:2379";
 const ETCD_PORT: u16 = 2379;
 
-/// The other program that reads the same setting, and so defines the format of its addresses.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Reader {
-    /// vip-manager, which does not support a path in front of `/v1`.
-    VipManager,
-    ConsulsClient,
-}
-
 /// Returns all usable endpoints of Consul in the order in which they were written. The result is empty only
 /// if a problem was reported.
-pub(super) fn resolve(
-    layers: &ConfigLayers<'_>,
-    findings: &mut Findings,
-) -> Vec<Sourced<Endpoint>> {
-    let (entry, reader) = written(layers, findings);
+pub(super) fn of_consul(reader: &mut Reader<'_>) -> Vec<Sourced<Endpoint>> {
+    let (entry, is_vip_managers) = written(reader, &ADDR, "CONSUL_HTTP_ADDR", LOCAL_AGENT);
     // As in Consul's client, this turns TLS on even if the address says http://.
-    let force_tls = switch(layers, "CONSUL_HTTP_SSL", "ssl", findings);
+    let force_tls = reader.environment("CONSUL_HTTP_SSL");
+    let force_tls = force_tls.and_then(|written| reader.parse("ssl", &written, boolean));
     let force_tls = force_tls.is_some_and(|force_tls| force_tls.value);
-    let texts: Vec<_> = entry.items.iter().flat_map(split).collect();
+    let (texts, findings) = (split(&entry), &mut reader.findings);
     if texts.is_empty() {
         findings.problem_at(ADDR.name, &entry.origin, Fault::NoEndpoint);
     }
-    texts
-        .iter()
-        .filter_map(|text| accept(text, reader, force_tls, findings))
-        .collect()
+    let accept = |text| accept(text, is_vip_managers, force_tls, findings);
+    texts.iter().filter_map(accept).collect()
 }
 
 /// Does the same for etcd.
-pub(super) fn of_etcd(
-    layers: &ConfigLayers<'_>,
-    findings: &mut Findings,
-) -> Vec<Sourced<Endpoint>> {
-    let name = ETCD_ENDPOINTS.name;
-    let entry = written_for_etcd(layers, findings);
-    let texts: Vec<_> = entry.items.iter().flat_map(split).collect();
+pub(super) fn of_etcd(reader: &mut Reader<'_>) -> Vec<Sourced<Endpoint>> {
+    let (entry, _) = written(reader, &ETCD_ENDPOINTS, "ETCDCTL_ENDPOINTS", LOCAL_ETCD);
+    let (name, texts, findings) = (ETCD_ENDPOINTS.name, split(&entry), &mut reader.findings);
     if texts.is_empty() {
         let what = "names no endpoint";
         findings.problem_at(name, &entry.origin, Fault::EtcdEndpoint { what });
@@ -75,21 +59,6 @@ pub(super) fn of_etcd(
         None
     };
     texts.iter().filter_map(accept).collect()
-}
-
-fn written_for_etcd(layers: &ConfigLayers<'_>, findings: &mut Findings) -> Entry {
-    let name = ETCD_ENDPOINTS.name;
-    let typed = layers.filled_flag(&ETCD_ENDPOINTS);
-    if let Some(written) = typed.or_else(|| layers.vip_environment("dcs-endpoints", findings)) {
-        return Entry::from_value(written);
-    }
-    let in_files = layers
-        .common_entry(name, |file| file.own(name), findings)
-        .or_else(|| layers.common_entry(name, |file| file.setting("dcs-endpoints"), findings));
-    in_files.cloned().unwrap_or_else(|| {
-        let variable = layers.environment("ETCDCTL_ENDPOINTS");
-        Entry::from_value(variable.unwrap_or_else(|| Written::default(LOCAL_ETCD.to_owned())))
-    })
 }
 
 /// Parses an address of etcd's. The error is what is wrong with it.
@@ -135,48 +104,58 @@ pub(super) fn of_patroni(
     url.map(|url| written.with_value(url))
 }
 
-/// Formats an endpoint for the operator.
-pub(super) fn show(endpoint: &Endpoint) -> String {
-    match endpoint {
+/// Adds a line for each endpoint, and returns the endpoints without their origins.
+pub(super) fn described(
+    reader: &mut Reader<'_>,
+    name: &'static str,
+    endpoints: impl IntoIterator<Item = Sourced<Endpoint>>,
+) -> Vec<Endpoint> {
+    let show = |endpoint: &Endpoint| match endpoint {
         Endpoint::Http(url) => url.as_str().trim_end_matches('/').to_owned(),
         Endpoint::Unix(path) => format!("unix://{}", path.display()),
+    };
+    Vec::from_iter(endpoints.into_iter().map(|endpoint| {
+        reader.lines.add_with(name, Some(&endpoint), show);
+        endpoint.value
+    }))
+}
+
+/// Finds the endpoints, and returns whether they come from vip-manager's `dcs-endpoints`, which
+/// needs a scheme and takes no path. `variable` is that of the store's own tools.
+fn written(
+    reader: &mut Reader<'_>,
+    option: &OwnOption,
+    variable: &str,
+    default: &str,
+) -> (Entry, bool) {
+    let (name, key) = (option.name, "dcs-endpoints");
+    if let Some(flag) = reader.filled_flag(option) {
+        (Entry::from_value(flag), false)
+    } else if let Some(variable) = reader.vip_environment(key) {
+        (Entry::from_value(variable), true)
+    } else if let Some(entry) = reader.common_entry(name, File::own) {
+        (entry.clone(), false)
+    } else if let Some(entry) = reader.common_entry(name, |file, _| file.setting(key)) {
+        (entry.clone(), true)
+    } else {
+        let default = || Written::default(default.to_owned());
+        let address = reader.environment(variable).unwrap_or_else(default);
+        (Entry::from_value(address), false)
     }
 }
 
-fn written(layers: &ConfigLayers<'_>, findings: &mut Findings) -> (Entry, Reader) {
-    if let Some(flag) = layers.filled_flag(&ADDR) {
-        return (Entry::from_value(flag), Reader::ConsulsClient);
-    }
-    if let Some(variable) = layers.vip_environment("dcs-endpoints", findings) {
-        return (Entry::from_value(variable), Reader::VipManager);
-    }
-    if let Some(entry) = layers.common_entry(ADDR.name, |file| file.own(ADDR.name), findings) {
-        return (entry.clone(), Reader::ConsulsClient);
-    }
-    if let Some(entry) =
-        layers.common_entry(ADDR.name, |file| file.setting("dcs-endpoints"), findings)
-    {
-        return (entry.clone(), Reader::VipManager);
-    }
-    let variable = layers.environment("CONSUL_HTTP_ADDR");
-    let address = variable.unwrap_or_else(|| Written::new(LOCAL_AGENT.to_owned(), Origin::Default));
-    (Entry::from_value(address), Reader::ConsulsClient)
-}
-
-pub(super) fn split(written: &Written) -> Vec<Written> {
-    let parts = written
-        .value
-        .split(',')
-        .map(str::trim)
-        .filter(|part| !part.is_empty());
-    parts
-        .map(|part| written.with_value(part.to_owned()))
-        .collect()
+/// Returns the single endpoints of an entry, whose items may each have several with commas.
+pub(super) fn split(entry: &Entry) -> Vec<Written> {
+    let parts = entry.items.iter().flat_map(|item| {
+        let parts = item.value.split(',');
+        parts.map(|part| item.with_value(part.trim().to_owned()))
+    });
+    parts.filter(|part| !part.value.is_empty()).collect()
 }
 
 fn accept(
     written: &Written,
-    reader: Reader,
+    is_vip_managers: bool,
     force_tls: bool,
     findings: &mut Findings,
 ) -> Option<Sourced<Endpoint>> {
@@ -188,10 +167,10 @@ fn accept(
         }
         meaning => findings.accept(ADDR.name, written, meaning),
     }?;
-    if reader == Reader::VipManager && !written.value.contains("://") {
+    if is_vip_managers && !written.value.contains("://") {
         findings.warning(ADDR.name, written, WarningKind::SchemeMissing);
     }
-    if reader == Reader::VipManager
+    if is_vip_managers
         && let Endpoint::Http(url) = &mut endpoint.value
         && url.path() != "/"
     {

@@ -3,13 +3,10 @@
 use vip_store::access::{Access, Tls};
 use vip_store::renewal::Reread;
 
-use super::super::describe::Lines;
-use super::super::layers::ConfigLayers;
-use super::super::options::{HEALTH_CA_FILE, HEALTH_SSL_VERIFY};
-use super::super::probe::{Probe, ProbeTarget};
-use super::super::report::Findings;
-use super::super::resolver::{Reader, Resolver};
 use super::{tls, warn_without_tls};
+use crate::config::layers::Reader;
+use crate::config::options::{HEALTH_CA_FILE, HEALTH_SSL_VERIFY};
+use crate::config::probe::{Probe, ProbeTarget};
 
 #[derive(Clone, Debug)]
 pub struct HealthTls {
@@ -24,24 +21,16 @@ impl Default for HealthTls {
     }
 }
 
-pub(in crate::config) fn resolve(
-    layers: &ConfigLayers<'_>,
-    probe: Option<&Probe>,
-    findings: &mut Findings,
-    lines: &mut Lines,
-) -> HealthTls {
+pub(in crate::config) fn resolve(reader: &mut Reader<'_>, probe: Option<&Probe>) -> HealthTls {
     let mut health = HealthTls::default();
-    let mut resolver = Resolver { layers, findings };
-    let ca = resolver.text(&HEALTH_CA_FILE);
-    if let Some(file) = ca {
-        health.tls.roots = tls::file_roots(layers, HEALTH_CA_FILE.name, &file, findings, lines);
+    if let Some(file) = reader.text(&HEALTH_CA_FILE) {
+        health.tls.roots = tls::roots(reader, &(HEALTH_CA_FILE.name, file));
     }
-    let verify = Reader::new(layers, findings, lines).get(&HEALTH_SSL_VERIFY);
-    health.tls.verify = verify.unwrap_or(true);
+    health.tls.verify = reader.get(&HEALTH_SSL_VERIFY).unwrap_or(true);
     let mut parts = probe.iter().flat_map(|it| it.what.parts());
     if !parts.any(|it| matches!(it, ProbeTarget::Url(url) if url.scheme() == "https")) {
         let settings = [HEALTH_CA_FILE.name, HEALTH_SSL_VERIFY.name];
-        warn_without_tls(&settings, "a health-url with https://", findings, lines);
+        warn_without_tls(reader, &settings, "a health-url with https://");
     }
     health
 }

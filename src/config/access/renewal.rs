@@ -5,21 +5,19 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use secrecy::{ExposeSecret, SecretString};
-use vip_store::access::{StoreKind, Tls};
+use vip_store::access::Tls;
 use vip_store::renewal::{Renewal, Reread};
 use vip_store::secret;
 
-use super::super::describe::Lines;
-use super::super::layers::ConfigLayers;
-use super::super::options::{
+use super::{etcd, secret_file, tls};
+use crate::config::describe::Lines;
+use crate::config::layers::Reader;
+use crate::config::options::{
     CA_FILE, CA_PATH, CLIENT_CERT, CLIENT_KEY, ETCD_CA_FILE, ETCD_CERT_FILE, ETCD_KEY_FILE,
     ETCD_PASSWORD_FILE, HEALTH_CA_FILE, HTTP_AUTH_FILE, OwnOption, PATRONI_CA_FILE,
     PATRONI_CERT_FILE, PATRONI_KEY_FILE,
 };
-use super::super::report::Findings;
-use super::super::{Config, Sources};
-use super::{etcd, secret_file, tls};
-use crate::config::Flags;
+use crate::config::{Config, Flags, Sources};
 
 /// How a running daemon reads files.
 #[derive(Clone, Copy)]
@@ -60,18 +58,13 @@ impl Disk {
     fn tls(self, first: &Tls, lines: &Lines, options: [&[OwnOption]; 3]) -> Reread<Tls> {
         let [ca, certificate, key] = options.map(|it| lines.file(it));
         let (verify, pair) = (first.verify, certificate.zip(key).map(<[_; 2]>::from));
-        self.reread(move |layers, findings| {
-            let lines = &mut Lines::default();
-            let roots = match &ca {
-                Some((name, folder)) if *name == CA_PATH.name => {
-                    tls::directory_roots(layers, folder, findings)
-                }
-                Some((name, file)) => tls::file_roots(layers, name, file, findings, lines),
-                None => Vec::new(),
-            };
+        self.reread(move |reader| {
+            let roots = ca
+                .as_ref()
+                .map_or_else(Vec::new, |ca| tls::roots(reader, ca));
             let identity = pair.clone().and_then(|pair| {
-                let files = pair.map(|(name, file)| (name, name, Some(file)));
-                tls::pair(layers, files, findings, lines)
+                let files = pair.map(|(name, file)| (name, Some(file)));
+                tls::pair(reader, files, Default::default())
             });
             Some(Tls {
                 verify,
@@ -85,42 +78,26 @@ impl Disk {
     fn login(self, first: &SecretString, lines: &Lines) -> Option<Reread<SecretString>> {
         let (name, file) = lines.file(&[HTTP_AUTH_FILE, ETCD_PASSWORD_FILE])?;
         let user = first.expose_secret().split(':').next()?.to_owned();
-        Some(self.reread(move |layers, findings| {
+        Some(self.reread(move |reader| {
             if name == HTTP_AUTH_FILE.name {
-                return Some(
-                    secret_file(layers, &file, name, secret::parse_http_auth, findings)?.value,
-                );
+                return Some(secret_file(reader, name, &file, secret::parse_http_auth)?.value);
             }
-            let password = secret_file(layers, &file, name, etcd::parse, findings)?.value;
+            let password = secret_file(reader, name, &file, etcd::parse)?.value;
             Some(format!("{user}:{}", password.expose_secret()).into())
         }))
     }
 
     fn reread<T>(
         self,
-        read: impl Fn(&ConfigLayers<'_>, &mut Findings) -> Option<T> + Send + Sync + 'static,
+        read: impl Fn(&mut Reader<'_>) -> Option<T> + Send + Sync + 'static,
     ) -> Reread<T> {
         Reread(Arc::new(move || {
-            let layers = ConfigLayers {
-                flags: &Flags::default(),
-                sources: &Sources {
-                    environment: &|_| None,
-                    read: &self.read,
-                    list: &self.list,
-                    interface_exists: &|_| false,
-                    networks: &[],
-                    host_name: "",
-                },
-                files: &[],
-                store: StoreKind::default(),
-                follows: None,
-                reads_secrets: true,
-            };
-            let mut findings = Findings::default();
-            let value = read(&layers, &mut findings).filter(|_| findings.problems.is_empty());
-            value.ok_or_else(|| {
-                Vec::from_iter(findings.problems.iter().map(ToString::to_string)).join("; ")
-            })
+            let (flags, mut sources) = (Flags::default(), Sources::of_files(&self.read));
+            sources.list = &self.list;
+            let mut reader = Reader::new(&flags, sources);
+            let (value, problems) = (read(&mut reader), reader.findings.problems);
+            let why = || Vec::from_iter(problems.iter().map(ToString::to_string)).join("; ");
+            value.filter(|_| problems.is_empty()).ok_or_else(why)
         }))
     }
 }

@@ -1,4 +1,10 @@
-//! Pure: the roles and the stores that an option applies to.
+//! Pure: the roles, stores and groups that an option applies to.
+
+use crate::config::Group;
+
+/// Returns a group's value of an option as a file would have it; `None` if the option has no effect
+/// in that group. `check-config` prints this value, and a reload compares it.
+pub(in crate::config) type GroupValue = fn(&Group) -> Option<String>;
 
 /// What a process does about the leader.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -16,6 +22,8 @@ pub(in crate::config) struct Scope {
     pub(in crate::config) instead_on_etcd: Option<&'static str>,
     /// The flag to use on Consul, if only etcd has the option.
     pub(in crate::config) instead_on_consul: Option<&'static str>,
+    /// `None` for an option of the whole process.
+    pub(in crate::config) group_value: Option<GroupValue>,
 }
 
 pub(super) const BOTH: Scope = Scope::of(None);
@@ -28,7 +36,14 @@ impl Scope {
             role,
             instead_on_etcd: None,
             instead_on_consul: None,
+            group_value: None,
         }
+    }
+
+    /// Gives each group its own value of the option.
+    pub(super) const fn per_group(mut self, value: GroupValue) -> Self {
+        self.group_value = Some(value);
+        self
     }
 
     /// Limits the option to Consul.

@@ -50,7 +50,7 @@ fn with(name: &str, value: &str) -> Option<Config> {
     load(&flags, &sources).ok()
 }
 
-/// `change.rs` compares a group's fields and some others one by one, and could leave one out.
+/// A row could name the wrong field, and `change.rs` compares some options one by one.
 #[test]
 fn a_reload_does_with_each_option_what_its_row_says() {
     for row in ROWS {

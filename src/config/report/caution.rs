@@ -44,15 +44,17 @@ pub enum WarningKind {
     )]
     ListensBeyond,
     #[error(
-        "leaves Consul's certificate unverified, so anybody in between can pose as Consul; name its CA \
-         with --ca-file instead"
+        "leaves {store}'s certificate unverified, so anybody in between can pose as {store}; name its CA with {flag} instead"
     )]
-    Unverified,
+    Unverified {
+        store: &'static str,
+        flag: &'static str,
+    },
     #[error(
         "is on the command line, where every user of this host can read it; write it into a file, and \
-         name that with --token-file"
+         name that with {flag}"
     )]
-    InProcessList,
+    InProcessList { flag: &'static str },
     #[error(
         "differs from the token in CONSUL_HTTP_TOKEN_FILE: vip-elector uses CONSUL_HTTP_TOKEN, and Consul's own client \
          uses the file; set only one of them"
@@ -118,16 +120,6 @@ pub enum WarningKind {
     LivenessTooLong { half: Go },
     #[error("is missing, which means etcd, as it does to vip-manager; write `dcs-type: etcd`")]
     EtcdAssumed,
-    #[error(
-        "leaves etcd's certificate unverified, so anybody in between can pose as etcd; name its CA with \
-         --etcd-ca-file instead"
-    )]
-    EtcdUnverified,
-    #[error(
-        "is on the command line, where every user of this host can read it; write it into a file, and \
-         name that with --etcd-password-file"
-    )]
-    PasswordInProcessList,
     #[error(
         "is vip-manager's, which only reads, and is not used; if etcd asks for it, give vip-elector {instead}"
     )]

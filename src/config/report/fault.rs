@@ -224,8 +224,6 @@ pub enum Fault {
          `mtu`, `advmss` or `onlink` if needed"
     )]
     Route { why: String },
-    #[error("is given beside {other}; keep one of them")]
-    TwoProbes { other: Origin },
     #[error("is no URL; write one like http://127.0.0.1:80/health")]
     HealthUrl(#[source] url::ParseError),
     #[error("has a scheme that is not spoken here; write http:// or https://")]
@@ -323,7 +321,7 @@ pub enum Fault {
     #[error("belongs to another key than that of {key}; name the two that belong together")]
     NotAPair { key: String },
     #[error("is given without {missing}; set both or neither")]
-    Partner { missing: &'static str },
+    Partner { missing: String },
     #[error("holds no certificate; put the CA's there, in PEM")]
     NoCertificates,
     #[error(
@@ -398,14 +396,9 @@ impl Fault {
         if let Some(instead) = instead_of(key) {
             return Self::Keepalived { instead };
         }
-        match similar(key, known.iter().copied()) {
-            Some(meant) => Self::Misspelt {
-                meant: meant.to_owned(),
-            },
-            None => Self::UnknownOption {
-                known: known.join(", "),
-            },
-        }
+        let meant = Self::misspelt(key, known.iter().copied());
+        let known = known.join(", ");
+        meant.unwrap_or(Self::UnknownOption { known })
     }
 
     /// Returns the fault with the word that was probably meant, if `value` is much like a known one.
@@ -413,12 +406,12 @@ impl Fault {
         let Self::NotOneOf { known } = self else {
             return self;
         };
-        match similar(value, words(known)) {
-            Some(meant) => Self::Misspelt {
-                meant: meant.to_owned(),
-            },
-            None => self,
-        }
+        Self::misspelt(value, words(known)).unwrap_or(self)
+    }
+
+    fn misspelt(typed: &str, known: impl Iterator<Item = &'static str>) -> Option<Self> {
+        let meant = similar(typed, known)?.to_owned();
+        Some(Self::Misspelt { meant })
     }
 }
 
