@@ -10,8 +10,7 @@ use super::change::Change;
 use super::group::{self, Group};
 use super::shared;
 use super::site::{JoinFile, Site};
-use crate::cli;
-use crate::config::{self, Config, Sources};
+use crate::config::{self, Config, Flags, Problem, Sources};
 pub(super) use crate::private_etcd::{CA, CERTIFICATE, DATA, ETCD, KEY, SETTINGS};
 
 pub(super) const FOLDER: &str = "/etc/vip-elector/etcd";
@@ -248,28 +247,9 @@ pub(super) fn load(join: &JoinFile, group: &Group) -> Result<Config, Vec<String>
             .ok_or_else(|| io::ErrorKind::NotFound.into())
     };
     let sources = Sources {
-        environment: &|_| None,
-        read: &read,
-        list: &|_| Ok(Vec::new()),
-        interface_exists: &|_| true,
-        networks: &[],
         host_name: &join.machine.name,
+        ..Sources::of_files(&read)
     };
-    let typed =
-        cli::parse(["vip-elector", "--config", &configuration(&group.name)].map(Into::into));
-    config::load(
-        &typed.map_err(|error| vec![error.to_string()])?.flags,
-        &sources,
-    )
-    .map_err(|problems| {
-        // Without the line of a file that does not exist yet.
-        let words = |problem| {
-            config::Problem {
-                origin: config::Origin::Default,
-                ..problem
-            }
-            .to_string()
-        };
-        problems.0.into_iter().map(words).collect()
-    })
+    let loaded = config::load(&Flags::for_file(configuration(&group.name)), &sources);
+    loaded.map_err(|problems| Vec::from_iter(problems.0.into_iter().map(Problem::without_origin)))
 }

@@ -12,7 +12,7 @@ use super::certificates::KeyPair;
 use super::site::{ADDRESSES, FORMAT, JoinFile, Machine, Site};
 use super::{files, init_changes, init_groups, init_steps, refuse, say, system};
 use crate::cli::setup::Init;
-use crate::config::{Origin, Warning, WarningKind};
+use crate::config::WarningKind;
 
 const CA_KEY: &str = "ca-key.pem";
 const SITE: &str = "site.json";
@@ -225,15 +225,7 @@ fn configuration_problems(
             Ok(config) => {
                 let all = config.warnings.iter();
                 for found in all.filter(|it| it.kind == WarningKind::ProbesVirtualIp) {
-                    // Without the line of a file that does not exist yet.
-                    let origin = Origin::Default;
-                    let warning = format!(
-                        "warning: {}",
-                        Warning {
-                            origin,
-                            ..found.clone()
-                        }
-                    );
+                    let warning = format!("warning: {}", found.clone().without_origin());
                     if !warnings.contains(&warning) {
                         warnings.push(warning);
                     }

@@ -23,8 +23,7 @@ pub(super) use self::notes::{Difference, apart};
 use self::parser::{Files, Host, MOST_BYTES};
 use self::scripts::Inspect;
 use super::group::{Group, heartbeat_port};
-use crate::cli::{self, Cli};
-use crate::config::{self, Origin, Sources};
+use crate::config::{self, Flags, Problem, Sources};
 use crate::health::script;
 
 /// How many names the patterns of all includes may be compared with.
@@ -168,8 +167,7 @@ impl Import {
 }
 
 fn translate(path: &Path, root: &Directive, inspect: Inspect<'_>) -> anyhow::Result<Import> {
-    let cli = cli::parse(["vip-elector", "--config=/vip.yml"].map(Into::into))?;
-    let groups = translation::groups(root, &|group| objections(&cli, group), inspect);
+    let groups = translation::groups(root, &objections, inspect);
     let (notes, mut problems) = root.report();
     if problems.is_empty() && groups.is_empty() {
         problems.push("the file has no `vrrp_instance`, so there is no address to move".to_owned());
@@ -183,30 +181,12 @@ fn translate(path: &Path, root: &Directive, inspect: Inspect<'_>) -> anyhow::Res
 }
 
 /// Returns what `check-config` would refuse on a host that has the interfaces.
-fn objections(cli: &Cli, group: &Group) -> Vec<String> {
+fn objections(group: &Group) -> Vec<String> {
     let file = group.file(&[("dcs-type", "consul".into())], &[]);
-    let sources = Sources {
-        environment: &|_| None,
-        read: &|_| Ok(file.clone().into()),
-        list: &|_| Ok(Vec::new()),
-        interface_exists: &|_| true,
-        networks: &[],
-        host_name: "host",
-    };
-    let problems = config::load(&cli.flags, &sources)
-        .err()
-        .into_iter()
-        .flat_map(|problems| problems.0);
-    // The lines of a file that nobody has seen would only confuse.
-    problems
-        .map(|problem| {
-            config::Problem {
-                origin: Origin::Default,
-                ..problem
-            }
-            .to_string()
-        })
-        .collect()
+    let read = |_: &Path| Ok(file.clone().into());
+    let loaded = config::load(&Flags::for_file("/vip.yml"), &Sources::of_files(&read));
+    let problems = loaded.err().into_iter().flat_map(|problems| problems.0);
+    problems.map(Problem::without_origin).collect()
 }
 
 struct Disk {

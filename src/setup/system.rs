@@ -17,11 +17,11 @@ use super::certificates::Holder;
 use super::files::{self, ETCD, File};
 use super::say;
 use super::site::JoinFile;
-use crate::config::{self, Config, Sources, Stray, list_directory};
+use crate::config::{self, Config, Flags, Sources, Stray, list_directory};
+use crate::operate;
 use crate::private_etcd::has_log;
 use crate::system::PATH;
 use crate::vip::fence::leftovers;
-use crate::{cli, operate};
 
 const LOCK: &str = "/run/vip-elector-setup.lock";
 
@@ -190,8 +190,6 @@ pub(super) fn load_for(
 /// Loads a group as if these files had been written. This command's environment is not the daemon's. Unless it `is_strict`,
 /// neither the other groups' files count, nor whether a named interface exists.
 fn load_with(name: &str, written: &[File], is_strict: bool) -> anyhow::Result<Config> {
-    let own = files::configuration(name);
-    let typed = cli::parse(["vip-elector", "--config", &own].map(Into::into))?;
     let host_name = nix::unistd::gethostname()?;
     let sources = Sources {
         environment: &|_| None,
@@ -207,7 +205,7 @@ fn load_with(name: &str, written: &[File], is_strict: bool) -> anyhow::Result<Co
         networks: &config::networks(),
         host_name: &host_name.to_string_lossy(),
     };
-    let config = config::load(&typed.flags, &sources)?;
+    let config = config::load(&Flags::for_file(files::configuration(name)), &sources)?;
     // `join` may be about to enable the services of both.
     if let Some(Stray::Copy(what)) = config.strays.first() {
         anyhow::bail!("{what}");
