@@ -349,7 +349,7 @@ fn takeover() -> Vec<(&'static str, Host)> {
                 .argument("--lock-delay=1s")
                 .argument("--liveness-ttl=1.999s"),
         ),
-        ("peer_watch_maybe", with("--peer-watch=true")),
+        ("peer_watch_maybe", with("--peer-watch=maybe")),
         ("peer_listen_port_0", with("--peer-listen=0.0.0.0:0")),
         ("peer_listen_no_port", with("--peer-listen=[::]")),
         ("peer_listen_group", with("--peer-listen=224.0.0.18:8547")),
