@@ -7,7 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use tokio::sync::Notify;
-use vip_core::election::call::{Call, Change, FailureKind};
+use vip_base::lock::lock;
+use vip_core::election::call::{Call, FailureKind};
 use vip_core::election::time::Timestamp;
 use vip_core::vip::reconcile::Step;
 
@@ -32,20 +33,13 @@ pub struct Counters {
 
 impl Counters {
     pub(super) fn add(&mut self, other: &Self) {
-        let Self {
-            transitions,
-            errors,
-            overwrites,
-            confirms,
-            renewals,
-        } = other;
-        for (transition, count) in transitions {
+        for (transition, count) in &other.transitions {
             *self.transitions.entry(*transition).or_default() += count;
         }
-        self.errors.add(errors);
-        self.overwrites += overwrites;
-        self.confirms.add(confirms);
-        self.renewals.add(renewals);
+        self.errors.add(&other.errors);
+        self.overwrites += other.overwrites;
+        self.confirms.add(&other.confirms);
+        self.renewals.add(&other.renewals);
     }
 }
 
@@ -102,28 +96,13 @@ impl AddressCounters {
     }
 
     const fn growing(&self) -> [&AtomicU64; 6] {
-        let Self {
-            announcements,
-            failures,
-            conflicts,
-            last_conflict: _,
-            clients_listed: _,
-            clients_reset,
-            clients_left,
-            connections_ended,
-            step: _,
-            added: _,
-            routes: _,
-            refused_routes: _,
-            copies: _,
-        } = self;
         [
-            announcements,
-            failures,
-            conflicts,
-            clients_reset,
-            clients_left,
-            connections_ended,
+            &self.announcements,
+            &self.failures,
+            &self.conflicts,
+            &self.clients_reset,
+            &self.clients_left,
+            &self.connections_ended,
         ]
     }
 }
@@ -131,8 +110,8 @@ impl AddressCounters {
 /// Counts how the hooks ended; the task that runs the hooks updates it.
 #[derive(Debug, Default)]
 pub struct HookRuns {
-    /// For each [`HookKind`], and for `on-address`: how many failed, and how many succeeded.
-    counts: [[AtomicU64; 2]; 4],
+    /// The number of runs, by the hook's option and by whether they succeeded.
+    counts: Mutex<BTreeMap<(&'static str, bool), u64>>,
     /// The hooks whose last run has not succeeded, by their option.
     pub(crate) unfinished: Mutex<BTreeMap<&'static str, Unfinished>>,
 }
@@ -146,44 +125,28 @@ pub(crate) enum Unfinished {
 impl HookRuns {
     /// Records that a hook has ended, and whether it succeeded.
     pub fn count(&self, hook: HookKind, done: bool) {
-        self.of(hook, done).fetch_add(1, Ordering::Relaxed);
+        *lock(&self.counts).entry((hook.hook(), done)).or_default() += 1;
     }
 
     /// Returns how often a hook has ended with this result.
     pub fn counted(&self, hook: HookKind, done: bool) -> u64 {
-        self.of(hook, done).load(Ordering::Relaxed)
+        self.get(hook.hook(), done)
     }
 
     pub(crate) fn count_address(&self, done: bool) {
-        self.counts[3][usize::from(done)].fetch_add(1, Ordering::Relaxed);
+        *lock(&self.counts)
+            .entry((Hooks::ON_ADDRESS, done))
+            .or_default() += 1;
     }
 
-    /// Returns for each hook its option, how often it has failed, and how often it has succeeded.
-    pub(super) fn all(&self) -> impl Iterator<Item = (&'static str, [u64; 2])> {
-        let names = HookKind::ALL
-            .map(HookKind::hook)
-            .into_iter()
-            .chain([Hooks::ON_ADDRESS]);
-        let load =
-            |counts: &[AtomicU64; 2]| counts.each_ref().map(|count| count.load(Ordering::Relaxed));
-        names.zip(self.counts.iter().map(load))
+    pub(super) fn get(&self, option: &'static str, done: bool) -> u64 {
+        *lock(&self.counts).get(&(option, done)).unwrap_or(&0)
     }
 
     pub(super) fn add(&self, other: &Self) {
-        let counts = self.counts.iter().flatten();
-        for (sum, count) in counts.zip(other.counts.iter().flatten()) {
-            sum.fetch_add(count.load(Ordering::Relaxed), Ordering::Relaxed);
+        for (key, count) in &*lock(&other.counts) {
+            *lock(&self.counts).entry(*key).or_default() += count;
         }
-    }
-
-    const fn of(&self, hook: HookKind, done: bool) -> &AtomicU64 {
-        let [leader, standby, fault, _] = &self.counts;
-        let [failed, well] = match hook {
-            HookKind::Leader => leader,
-            HookKind::Standby => standby,
-            HookKind::Fault => fault,
-        };
-        if done { well } else { failed }
     }
 }
 
@@ -244,34 +207,9 @@ pub enum Timed {
 
 impl Timed {
     /// Returns which kind of timed request this is; `None` for most requests, which are not timed.
-    pub(crate) const fn of(call: &Call) -> Option<Self> {
-        match call {
-            Call::Read => Some(Self::Proof),
-            Call::RenewSession(_) => Some(Self::Renewal),
-            Call::CreateSession { .. }
-            | Call::FindSession { .. }
-            | Call::DestroySession(_)
-            | Call::SessionLockDelay(_)
-            | Call::Watch { .. }
-            | Call::WatchThroughLeader { .. }
-            | Call::Change(Change::MarkAbandoned { .. })
-            | Call::Change(Change::SetVoters { .. })
-            | Call::Change(Change::Free { .. })
-            | Call::Change(Change::Acquire { .. } | Change::TakeOver { .. })
-            | Call::Change(Change::Restore(_) | Change::Vacate(_))
-            | Call::Change(Change::Release { .. })
-            | Call::Change(Change::HandOver { .. })
-            | Call::RegisterLivenessCheck { .. }
-            | Call::PassLivenessCheck
-            | Call::DeregisterLivenessCheck
-            | Call::WatchGroup { .. }
-            | Call::Change(Change::RegisterCandidate(_) | Change::RegisterDemoted(_))
-            | Call::Change(Change::UnregisterCandidate(_))
-            | Call::Change(Change::RegisterMember | Change::UnregisterMember { .. })
-            | Call::Change(Change::DropSwitchover { .. })
-            | Call::Depose(_)
-            | Call::Change(Change::DetachSession { .. }) => None,
-        }
+    pub(crate) fn of(call: &Call) -> Option<Self> {
+        let proof = matches!(call, Call::Read).then_some(Self::Proof);
+        proof.or(matches!(call, Call::RenewSession(_)).then_some(Self::Renewal))
     }
 }
 

@@ -52,12 +52,11 @@ impl Format {
 pub(super) fn write(seen: &View, now: Timestamp, format: Format) -> String {
     let mut page = Page::new(format);
     process(&mut page, seen.started_at);
-    let name = "vip_elector_config_last_reload_successful";
     page.gauge(
-        name,
+        "vip_elector_config_last_reload_successful",
         "0 if the last reload was refused, so that an earlier configuration is in force.",
     );
-    page.sample(name, [], u8::from(seen.refused_reload.is_none()));
+    page.sample([], u8::from(seen.refused_reload.is_none()));
     verdicts(&mut page, seen, now);
     match seen.metrics {
         MetricsDetail::Groups => groups::write(&mut page, &seen.groups, now),
@@ -67,23 +66,22 @@ pub(super) fn write(seen: &View, now: Timestamp, format: Format) -> String {
 }
 
 fn verdicts(page: &mut Page, seen: &View, now: Timestamp) {
-    let name = "vip_elector_verdict";
-    page.gauge(name, "Whether a failover would work: 0 ready, 1 at risk, 2 down, 3 unknown. Without a group, the worst of all.");
+    page.gauge(
+        "vip_elector_verdict",
+        "Whether a failover would work: 0 ready, 1 at risk, 2 down, 3 unknown. Without a group, the worst of all.",
+    );
     let states = seen
         .groups
         .iter()
         .map(|it| (it.state(now), it.about.group.as_str()));
     match seen.metrics {
         MetricsDetail::Groups => {
-            states.for_each(|(state, group)| page.sample(name, [("group", group)], state.number()))
+            states.for_each(|(state, group)| page.sample([("group", group)], state.number()))
         }
-        MetricsDetail::Summary => {
-            page.sample(name, [], states.max().unwrap_or_default().0.number())
-        }
+        MetricsDetail::Summary => page.sample([], states.max().unwrap_or_default().0.number()),
     }
-    let name = "vip_elector_certificate_expiry_timestamp_seconds";
     page.gauge(
-        name,
+        "vip_elector_certificate_expiry_timestamp_seconds",
         "When a certificate of the connection to the store expires, in seconds since 1970.",
     );
     for it in seen
@@ -97,18 +95,20 @@ fn verdicts(page: &mut Page, seen: &View, now: Timestamp) {
             .until
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default();
-        page.sample(name, [("certificate", &*it.name)], until.as_secs());
+        page.sample([("certificate", &*it.name)], until.as_secs());
     }
 }
 
 fn process(page: &mut Page, started_at: SystemTime) {
     page.gauge("vip_elector_build_info", "The version that runs; always 1.");
     let version = env!("CARGO_PKG_VERSION");
-    page.sample("vip_elector_build_info", [("version", version)], 1);
-    let name = "process_start_time_seconds";
-    page.gauge(name, "When the process was started, in seconds since 1970.");
+    page.sample([("version", version)], 1);
+    page.gauge(
+        "process_start_time_seconds",
+        "When the process was started, in seconds since 1970.",
+    );
     let started = started_at.duration_since(UNIX_EPOCH).unwrap_or_default();
-    page.sample(name, [], started.as_secs_f64());
+    page.sample([], started.as_secs_f64());
 }
 
 const BLOCKERS: [&str; 6] = [

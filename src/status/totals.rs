@@ -11,6 +11,8 @@ use crate::status::snapshot::Snapshot;
 /// What was counted in one group, or in several together.
 #[derive(Clone, Copy, Debug)]
 pub struct Counted<'a> {
+    /// The label `group` in the metrics; `None` for a sum.
+    pub group: Option<(&'static str, &'a str)>,
     /// The counters of the election.
     pub counters: &'a Counters,
     /// The counters of the virtual IPs.
@@ -42,6 +44,7 @@ impl Totals {
     /// Returns the sums, for another sum or for a report.
     pub(crate) const fn counted(&self) -> Counted<'_> {
         Counted {
+            group: None,
             counters: &self.counters,
             addresses: &self.addresses,
             hooks: &self.hooks,
@@ -53,6 +56,7 @@ impl Snapshot {
     /// Returns what was counted in this group.
     pub fn counted(&self) -> Counted<'_> {
         Counted {
+            group: Some(("group", &self.about.group)),
             counters: &self.counters,
             addresses: &self.about.address_counters,
             hooks: &self.about.hooks,

@@ -4,36 +4,11 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::page::Page;
+use crate::config::{HookKind, Hooks};
 use crate::status::Role;
 use crate::status::change::Cause;
-use crate::status::counters::{AddressCounters, Histogram};
-use crate::status::snapshot::Snapshot;
-use crate::status::totals::{Counted, Totals};
-
-/// What was counted, and the group that it belongs to; `None` for the sum over all groups.
-#[derive(Clone, Copy)]
-pub(super) struct Row<'a> {
-    group: Option<(&'static str, &'a str)>,
-    counted: Counted<'a>,
-}
-
-impl<'a> From<&'a Snapshot> for Row<'a> {
-    fn from(group: &'a Snapshot) -> Self {
-        Self {
-            group: Some(("group", &group.about.group)),
-            counted: group.counted(),
-        }
-    }
-}
-
-impl<'a> From<&'a Totals> for Row<'a> {
-    fn from(totals: &'a Totals) -> Self {
-        Self {
-            group: None,
-            counted: totals.counted(),
-        }
-    }
-}
+use crate::status::counters::AddressCounters;
+use crate::status::totals::Counted;
 
 /// A counter of the virtual IPs: its name, its help, and its number.
 type AddressCounter = (
@@ -78,96 +53,83 @@ pub(super) const CLIENTS: [AddressCounter; 3] = [
     ),
 ];
 
-pub(super) fn addresses(page: &mut Page, rows: &[Row<'_>], counters: &[AddressCounter]) {
+pub(super) fn addresses(page: &mut Page, rows: &[Counted<'_>], counters: &[AddressCounter]) {
     for (name, help, count) in counters {
         page.counter(name, help);
         for row in rows {
-            let count = count(row.counted.addresses).load(Ordering::Relaxed);
-            page.sample(format_args!("{name}_total"), row.group, count);
+            let count = count(row.addresses).load(Ordering::Relaxed);
+            page.sample(row.group, count);
         }
     }
 }
 
-pub(super) fn transitions(page: &mut Page, rows: &[Row<'_>]) {
-    let name = "vip_elector_transitions";
+pub(super) fn transitions(page: &mut Page, rows: &[Counted<'_>]) {
     page.counter(
-        name,
+        "vip_elector_transitions",
         "Changes of the role since the start, by what came of them and why.",
     );
     for row in rows {
-        let transitions = &row.counted.counters.transitions;
-        let never = [((Role::Leader, Cause::Acquired), 0)];
-        let never = never
-            .iter()
-            .filter(|(key, _)| !transitions.contains_key(key));
-        for ((to, cause), count) in never.map(|(key, count)| (key, count)).chain(transitions) {
+        let acquired = (Role::Leader, Cause::Acquired);
+        let mut transitions = Vec::from_iter(&row.counters.transitions);
+        if !row.counters.transitions.contains_key(&acquired) {
+            transitions.insert(0, (&acquired, &0));
+        }
+        for ((to, cause), count) in transitions {
             let why = [("to", to.name()), ("reason", cause.name())];
             let labels = row.group.into_iter().chain(why);
-            page.sample(format_args!("{name}_total"), labels, count);
+            page.sample(labels, count);
         }
     }
 }
 
-pub(super) fn consul(page: &mut Page, rows: &[Row<'_>]) {
-    let name = "vip_elector_consul_errors";
+pub(super) fn consul(page: &mut Page, rows: &[Counted<'_>]) {
     page.counter(
-        name,
+        "vip_elector_consul_errors",
         "Requests to the store that failed, by what follows from it.",
     );
     for row in rows {
-        for (kind, count) in row.counted.counters.errors.named() {
+        for (kind, count) in row.counters.errors.named() {
             let labels = row.group.into_iter().chain([("kind", kind)]);
-            page.sample(format_args!("{name}_total"), labels, count);
+            page.sample(labels, count);
         }
     }
-    let name = "vip_elector_overwrites";
     page.counter(
-        name,
+        "vip_elector_overwrites",
         "How often somebody wrote over the trigger key of this leader.",
     );
     for row in rows {
-        let count = row.counted.counters.overwrites;
-        page.sample(format_args!("{name}_total"), row.group, count);
+        let count = row.counters.overwrites;
+        page.sample(row.group, count);
     }
-    histogram(
-        page,
-        rows,
+    page.declare(
         "vip_elector_confirm_duration_seconds",
+        "histogram",
         "How long the store took to prove a leader's lock.",
-        |row| &row.counted.counters.confirms,
     );
-    histogram(
-        page,
-        rows,
+    for row in rows {
+        page.histogram(row.group, &row.counters.confirms);
+    }
+    page.declare(
         "vip_elector_renew_duration_seconds",
+        "histogram",
         "How long the store took to renew the session.",
-        |row| &row.counted.counters.renewals,
     );
+    for row in rows {
+        page.histogram(row.group, &row.counters.renewals);
+    }
 }
 
-pub(super) fn hooks(page: &mut Page, rows: &[Row<'_>]) {
-    let name = "vip_elector_hooks";
-    page.counter(name, "Hooks that have ended, and how.");
+pub(super) fn hooks(page: &mut Page, rows: &[Counted<'_>]) {
+    page.counter("vip_elector_hooks", "Hooks that have ended, and how.");
+    let hooks = HookKind::ALL.map(HookKind::hook);
     for row in rows {
-        for (hook, [failed, done]) in row.counted.hooks.all() {
-            for (count, result) in [(done, "done"), (failed, "failed")] {
+        for hook in hooks.into_iter().chain([Hooks::ON_ADDRESS]) {
+            for (done, result) in [(true, "done"), (false, "failed")] {
+                let count = row.hooks.get(hook, done);
                 let labels = [("hook", hook), ("result", result)];
                 let labels = row.group.into_iter().chain(labels);
-                page.sample(format_args!("{name}_total"), labels, count);
+                page.sample(labels, count);
             }
         }
-    }
-}
-
-fn histogram(
-    page: &mut Page,
-    rows: &[Row<'_>],
-    name: &str,
-    help: &str,
-    of: impl for<'a> Fn(&Row<'a>) -> &'a Histogram,
-) {
-    page.declare(name, "histogram", help);
-    for row in rows {
-        page.histogram(name, row.group, of(row));
     }
 }

@@ -5,10 +5,15 @@ use std::fmt::{self, Write as _};
 use super::Format;
 use crate::status::counters::{BUCKETS, Histogram};
 
-/// The text as far as it is written.
+/// The name and the value of a label.
+pub(super) type Label<'a> = (&'a str, &'a str);
+
+/// The text as far as it is written. A sample belongs to the metric that was declared last.
 pub(super) struct Page {
     text: String,
     format: Format,
+    /// The name of the next sample.
+    name: String,
 }
 
 impl Page {
@@ -16,6 +21,7 @@ impl Page {
         Self {
             text: String::new(),
             format,
+            name: String::new(),
         }
     }
 
@@ -33,23 +39,34 @@ impl Page {
 
     /// Declares a counter. `name` lacks the suffix `_total`, which each sample has.
     pub(super) fn counter(&mut self, name: &str, help: &str) {
+        let total = format!("{name}_total");
         match self.format {
             Format::OpenMetrics => self.declare(name, "counter", help),
-            Format::Text => self.declare(&format!("{name}_total"), "counter", help),
+            Format::Text => self.declare(&total, "counter", help),
         }
+        self.name = total;
     }
 
     pub(super) fn declare(&mut self, name: &str, kind: &str, help: &str) {
         let _ = write!(self.text, "# HELP {name} {help}\n# TYPE {name} {kind}\n");
+        name.clone_into(&mut self.name);
     }
 
     pub(super) fn sample<'a>(
         &mut self,
-        name: impl fmt::Display,
-        labels: impl IntoIterator<Item = (&'a str, &'a str)>,
+        labels: impl IntoIterator<Item = Label<'a>>,
         value: impl fmt::Display,
     ) {
-        let _ = write!(self.text, "{name}");
+        self.line("", labels, value);
+    }
+
+    fn line<'a>(
+        &mut self,
+        suffix: &str,
+        labels: impl IntoIterator<Item = Label<'a>>,
+        value: impl fmt::Display,
+    ) {
+        let _ = write!(self.text, "{}{suffix}", self.name);
         let mut open = '{';
         for (label, text) in labels {
             let _ = write!(self.text, "{open}{label}=\"{}\"", escaped(text));
@@ -60,23 +77,18 @@ impl Page {
     }
 
     /// Writes the samples of a histogram, each with the label `of`, if there is one.
-    pub(super) fn histogram(
-        &mut self,
-        name: &str,
-        of: Option<(&str, &str)>,
-        histogram: &Histogram,
-    ) {
+    pub(super) fn histogram(&mut self, of: Option<Label<'_>>, histogram: &Histogram) {
         let bounds = BUCKETS.map(|bound| bound.to_string());
         let bounds = bounds.iter().map(String::as_str).chain(["+Inf"]);
         let mut total = 0;
         for (bound, count) in bounds.zip(histogram.cumulative()) {
             let labels = of.into_iter().chain([("le", bound)]);
-            self.sample(format_args!("{name}_bucket"), labels, count);
+            self.line("_bucket", labels, count);
             total = count;
         }
         let sum = histogram.sum().as_secs_f64();
-        self.sample(format_args!("{name}_sum"), of, sum);
-        self.sample(format_args!("{name}_count"), of, total);
+        self.line("_sum", of, sum);
+        self.line("_count", of, total);
     }
 }
 

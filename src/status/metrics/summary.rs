@@ -3,7 +3,7 @@
 use vip_core::election::health::Health;
 use vip_core::election::time::Timestamp;
 
-use super::counters::{self, Row};
+use super::counters;
 use super::page::Page;
 use super::{BLOCKERS, blocker_name};
 use crate::status::Role;
@@ -73,7 +73,7 @@ pub(super) fn write(page: &mut Page, seen: &View, now: Timestamp) {
     election(page, groups, now);
     let counted = groups.iter().map(Snapshot::counted);
     let totals = Totals::of(counted.chain([seen.gone.counted()]));
-    let row = [Row::from(&totals)];
+    let row = [totals.counted()];
     counters::transitions(page, &row);
     if groups.iter().any(|group| !group.about.vips.is_empty()) {
         addresses(page, groups, now);
@@ -85,42 +85,41 @@ pub(super) fn write(page: &mut Page, seen: &View, now: Timestamp) {
 }
 
 fn election(page: &mut Page, groups: &[Snapshot], now: Timestamp) {
-    let name = "vip_elector_groups";
-    page.gauge(name, "In how many groups this host has each role.");
+    page.gauge(
+        "vip_elector_groups",
+        "In how many groups this host has each role.",
+    );
     for role in Role::ALL {
         let count = groups.iter().filter(|group| group.role == role).count();
-        page.sample(name, [("role", role.name())], count);
+        page.sample([("role", role.name())], count);
     }
     for (name, help, is) in QUESTIONS {
         page.gauge(name, help);
         let count = groups.iter().filter(|group| is(group, now)).count();
-        page.sample(name, [], count);
+        page.sample([], count);
     }
-    let name = "vip_elector_shortest_lease_left_seconds";
     page.gauge(
-        name,
+        "vip_elector_shortest_lease_left_seconds",
         "How much longer this host may lead each of its groups without another word from the store.",
     );
     let leases = groups.iter().filter_map(Snapshot::lease);
     // A host that leads no group has no lease, and no sample that an alert could take for a short one.
     if let Some(left) = leases.map(|lease| lease.left(now)).min() {
-        page.sample(name, [], left.as_secs_f64());
+        page.sample([], left.as_secs_f64());
     }
 }
 
 fn addresses(page: &mut Page, groups: &[Snapshot], now: Timestamp) {
-    let name = "vip_elector_groups_without_address";
     page.gauge(
-        name,
+        "vip_elector_groups_without_address",
         "In how many groups this host leads, and the kernel has not said that the virtual IP is up.",
     );
     let without = groups
         .iter()
         .filter(|group| group.leads(now) && !group.held);
-    page.sample(name, [], without.count());
-    let name = "vip_elector_groups_blocked";
+    page.sample([], without.count());
     page.gauge(
-        name,
+        "vip_elector_groups_blocked",
         "In how many groups the virtual IP cannot be held here, and why; foreign is another program's.",
     );
     for reason in BLOCKERS {
@@ -130,15 +129,14 @@ fn addresses(page: &mut Page, groups: &[Snapshot], now: Timestamp) {
         let count = blockers
             .filter(|blocker| blocker_name(blocker) == reason)
             .count();
-        page.sample(name, [("reason", reason)], count);
+        page.sample([("reason", reason)], count);
     }
-    let name = "vip_elector_clients_listed";
     page.gauge(
-        name,
+        "vip_elector_clients_listed",
         "Connections to the virtual IPs that this host has last told the others of.",
     );
     let listed: u64 = groups.iter().map(Snapshot::clients_listed).sum();
-    page.sample(name, [], listed);
+    page.sample([], listed);
 }
 
 /// Returns whether there is another candidate, or whether that is not known yet.
