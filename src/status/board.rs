@@ -12,7 +12,8 @@ use vip_store::servers::Servers;
 
 use crate::config::MetricsDetail;
 use crate::status::checks::Checks;
-use crate::status::overview::{LastSummary, Overview};
+use crate::status::overview::{Details, LastSummary, Overview};
+use crate::status::page_context::PageContext;
 use crate::status::snapshot::Snapshot;
 use crate::status::totals::Totals;
 use crate::status::words::HostReasons;
@@ -115,19 +116,24 @@ impl Board {
         open: Option<&str>,
     ) -> Overview {
         let groups = &self.groups.borrow().present;
-        let words = self.words.ask();
-        let times = (self.started_at, at, clock::now());
-        let mut last = lock(&self.last_summary);
+        let context = PageContext {
+            words: self.words.ask(),
+            checks: Arc::clone(&self.checks.borrow()),
+            at,
+            clock: clock::now(),
+        };
+        let (name, summary) = lock(&self.last_summary).renew(groups, &context);
+        let mut all = groups.iter().map(watch::Receiver::borrow);
+        let group =
+            all.find(|group| open.map_or(groups.len() == 1, |open| group.about.group == open));
         Overview {
+            version: env!("CARGO_PKG_VERSION"),
+            started_at: rfc3339(self.started_at),
+            now: rfc3339(at),
             refused_reload: self.refused_reload(),
-            ..Overview::of(
-                groups,
-                (words.as_ref(), &self.checks.borrow()),
-                times,
-                &mut last,
-                list,
-                open,
-            )
+            summary: (list != Some(&name)).then_some(summary),
+            list: name,
+            group: group.map(|group| Details::of(&group, &context)),
         }
     }
 

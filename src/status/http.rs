@@ -56,8 +56,8 @@ pub enum Status {
 /// The content type of plain text.
 pub const TEXT: &str = "text/plain; charset=utf-8";
 
-/// The content type of JSON.
-pub(crate) const JSON: &str = "application/json";
+/// Keeps browsers from guessing the content type.
+pub(super) const NO_SNIFF: &str = "x-content-type-options: nosniff\r\n";
 
 /// Parses the head of a request. Returns `None` if the head is not complete yet.
 pub fn parse(bytes: &[u8]) -> Option<Result<Request, Response>> {
@@ -128,6 +128,18 @@ impl Response {
             content_type: TEXT,
             headers: "",
             body: body.into(),
+        }
+    }
+
+    /// Creates a response in JSON. Its header keeps browsers from taking the data for a page.
+    pub(crate) fn json(data: &impl serde::Serialize) -> Self {
+        match serde_json::to_string(data) {
+            Ok(json) => Self {
+                content_type: "application/json",
+                headers: NO_SNIFF,
+                ..Self::text(Status::Ok, json + "\n")
+            },
+            Err(error) => Self::text(Status::Unavailable, format!("{error}\n")),
         }
     }
 

@@ -3,21 +3,18 @@
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use serde::{Serialize, Serializer};
 use tokio::sync::watch;
 use vip_base::calendar::rfc3339;
-use vip_core::election::time::Timestamp;
 use vip_store::history::Move;
 
-use crate::status::checks::Checks;
+use crate::status::RefusedReload;
 use crate::status::hosts::Part;
-use crate::status::problems::{Now, Problem, all_hosts, verdict, why_out};
+use crate::status::page_context::{PageContext, part_of};
 use crate::status::snapshot::Snapshot;
-use crate::status::verdict::{State, Verdict};
-use crate::status::words::ReasonsByHost;
-use crate::status::{Address, RefusedReload};
+use crate::status::verdict::{Reason, State, Verdict};
 
 /// What the page shows. Times are in RFC 3339.
 #[derive(Clone, Debug, Serialize)]
@@ -64,6 +61,23 @@ pub(crate) struct GroupLine {
     pub problem: Option<Problem>,
 }
 
+/// Something that is wrong.
+#[derive(Clone, Debug, Hash, Serialize)]
+pub(crate) struct Problem {
+    /// The state that it puts the group in.
+    pub level: State,
+    pub what: String,
+}
+
+impl From<&Reason> for Problem {
+    fn from(reason: &Reason) -> Self {
+        Self {
+            level: reason.state,
+            what: reason.what.clone(),
+        }
+    }
+}
+
 /// Who leads a group.
 #[derive(Clone, Debug, Hash, Serialize)]
 pub(crate) struct Lead {
@@ -104,8 +118,6 @@ pub(crate) struct Details {
     pub lead: Lead,
     /// The name of the host that answers.
     pub here: String,
-    /// The virtual IPs with their interfaces on this host.
-    pub interfaces: Vec<Address>,
     /// Whether a failover would work.
     pub verdict: Verdict,
     /// Its reasons in short, the worst first.
@@ -153,9 +165,8 @@ pub(crate) struct ChangeLine {
 #[derive(Debug, Default)]
 pub(super) struct LastSummary {
     groups: Vec<watch::Receiver<Snapshot>>,
-    words: Option<Arc<ReasonsByHost>>,
-    checks: Arc<Checks>,
-    made_at: Option<SystemTime>,
+    /// What the summary was made from; `None` before the first one.
+    context: Option<PageContext>,
     summary: Arc<Summary>,
     name: String,
 }
@@ -164,106 +175,58 @@ pub(super) struct LastSummary {
 const LASTS: Duration = Duration::from_secs(60);
 
 impl LastSummary {
-    fn renew(
+    /// Returns the current summary and its name.
+    pub(super) fn renew(
         &mut self,
         groups: &[watch::Receiver<Snapshot>],
-        (words, checks): (Option<&Arc<ReasonsByHost>>, &Arc<Checks>),
-        (at, clock): (SystemTime, Timestamp),
-    ) {
-        let age = self
-            .made_at
-            .and_then(|made_at| at.duration_since(made_at).ok());
+        context: &PageContext,
+    ) -> (String, Arc<Summary>) {
+        let is_current = self.context.as_ref().is_some_and(|last| {
+            context
+                .at
+                .duration_since(last.at)
+                .is_ok_and(|age| age < LASTS)
+                && last.words == context.words
+                && Arc::ptr_eq(&last.checks, &context.checks)
+        });
         let is_as_before = |(last, group): (&watch::Receiver<Snapshot>, _)| {
             last.same_channel(group) && !last.has_changed().unwrap_or(false)
         };
-        if age.is_some_and(|age| age < LASTS)
-            && self.words.as_ref() == words
-            && Arc::ptr_eq(&self.checks, checks)
-            && self.groups.len() == groups.len()
-            && self.groups.iter().zip(groups).all(is_as_before)
+        if !is_current
+            || self.groups.len() != groups.len()
+            || !self.groups.iter().zip(groups).all(is_as_before)
         {
-            return;
+            (self.groups, self.context) = (groups.to_vec(), Some(context.clone()));
+            for group in &mut self.groups {
+                group.mark_unchanged();
+            }
+            self.summary = Arc::new(Summary::of(groups, context));
+            let mut hasher = DefaultHasher::new();
+            self.summary.hash(&mut hasher);
+            self.name = format!("{:016x}", hasher.finish());
         }
-        self.groups = groups.to_vec();
-        for group in &mut self.groups {
-            group.mark_unchanged();
-        }
-        (self.words, self.checks) = (words.cloned(), Arc::clone(checks));
-        self.made_at = Some(at);
-        let words = words.map(Arc::as_ref);
-        self.summary = Arc::new(Summary::of(
-            groups,
-            Now {
-                words,
-                checks,
-                at,
-                clock,
-            },
-        ));
-        let mut hasher = DefaultHasher::new();
-        self.summary.hash(&mut hasher);
-        self.name = format!("{:016x}", hasher.finish());
-    }
-}
-
-impl Overview {
-    /// Describes the groups. `times` are when the daemon was started, and now, on both clocks.
-    pub(super) fn of(
-        groups: &[watch::Receiver<Snapshot>],
-        (words, checks): (Option<&Arc<ReasonsByHost>>, &Arc<Checks>),
-        times: (SystemTime, SystemTime, Timestamp),
-        last: &mut LastSummary,
-        list: Option<&str>,
-        open: Option<&str>,
-    ) -> Self {
-        let (started_at, at, clock) = times;
-        last.renew(groups, (words, checks), (at, clock));
-        let (name, summary) = (last.name.clone(), Arc::clone(&last.summary));
-        let words = words.map(Arc::as_ref);
-        let now = Now {
-            words,
-            checks,
-            at,
-            clock,
-        };
-        let is_open = |group: &Snapshot| match open {
-            Some(open) => group.about.group == open,
-            None => groups.len() == 1,
-        };
-        let mut all = groups.iter().map(watch::Receiver::borrow);
-        let group = all.find(|group| is_open(group));
-        Self {
-            version: env!("CARGO_PKG_VERSION"),
-            started_at: rfc3339(started_at),
-            now: rfc3339(at),
-            refused_reload: None,
-            summary: (list != Some(name.as_str())).then_some(summary),
-            list: name,
-            group: group.map(|group| Details::of(&group, now)),
-        }
+        (self.name.clone(), Arc::clone(&self.summary))
     }
 }
 
 impl Summary {
-    fn of(groups: &[watch::Receiver<Snapshot>], now: Now<'_>) -> Self {
-        let mut hosts = BTreeMap::new();
-        if groups.len() > 1 {
-            for group in groups {
-                count(&mut hosts, &group.borrow(), now);
+    fn of(groups: &[watch::Receiver<Snapshot>], context: &PageContext) -> Self {
+        let (mut lines, mut hosts) = (Vec::new(), BTreeMap::new());
+        for group in groups.iter().map(watch::Receiver::borrow) {
+            if groups.len() > 1 {
+                count(&mut hosts, &group, context);
             }
-        }
-        let line = |group: &Snapshot| {
-            let verdict = verdict(group, now);
-            GroupLine {
+            let verdict = context.verdict(&group);
+            lines.push(GroupLine {
                 group: group.about.group.clone(),
-                lead: Lead::of(group),
+                lead: Lead::of(&group),
                 state: verdict.state,
                 problem: verdict.reasons.first().map(Problem::from),
-            }
-        };
+            });
+        }
         Self {
-            groups: groups.iter().map(|group| line(&group.borrow())).collect(),
-            hosts: hosts.values().cloned().collect(),
+            groups: lines,
+            hosts: hosts.into_values().collect(),
         }
     }
 }
@@ -273,27 +236,19 @@ fn shared<S: Serializer>(summary: &Option<Arc<Summary>>, to: S) -> Result<S::Ok,
 }
 
 /// Adds what each host does in a group.
-fn count(hosts: &mut BTreeMap<String, HostLine>, group: &Snapshot, now: Now<'_>) {
-    for one in all_hosts(group, now) {
-        if !hosts.contains_key(one.host) {
-            let line = HostLine {
-                host: one.host.to_owned(),
-                ..HostLine::default()
-            };
-            hosts.insert(one.host.to_owned(), line);
-        }
-        let Some(line) = hosts.get_mut(one.host) else {
-            continue;
-        };
-        match one.part {
+fn count(hosts: &mut BTreeMap<String, HostLine>, group: &Snapshot, context: &PageContext) {
+    for (host, seen) in context.hosts(group) {
+        let line = hosts.entry(host.to_owned()).or_default();
+        host.clone_into(&mut line.host);
+        match part_of(seen) {
             Part::Leads => line.leads += 1,
             Part::Ready => line.ready += 1,
             Part::Vouches => line.vouches += 1,
             Part::Drained => line.drained += 1,
             Part::Out => line.out += 1,
         }
-        if one.part == Part::Out && line.why.is_none() {
-            line.why = why_out(group, one.host, now);
+        if part_of(seen) == Part::Out && line.why.is_none() {
+            line.why = context.why_out(group, host);
         }
     }
 }
@@ -317,24 +272,23 @@ impl Lead {
 }
 
 impl Details {
-    fn of(group: &Snapshot, now: Now<'_>) -> Self {
-        let (lead, verdict) = (Lead::of(group), verdict(group, now));
-        let hosts = all_hosts(group, now).into_iter().map(|one| {
-            let leads = one.part == Part::Leads;
-            let since = one.seen.map(|seen| (rfc3339(seen.since), seen.already));
-            let since = match &lead.since {
-                Some(since) if leads => Some((since.clone(), lead.longer)),
-                Some(_) | None => since,
+    pub(super) fn of(group: &Snapshot, context: &PageContext) -> Self {
+        let (lead, verdict) = (Lead::of(group), context.verdict(group));
+        let hosts = context.hosts(group).into_iter().map(|(host, seen)| {
+            let part = part_of(seen);
+            let (since, longer) = match seen {
+                _ if part == Part::Leads && lead.since.is_some() => {
+                    (lead.since.clone(), lead.longer)
+                }
+                Some(seen) => (Some(rfc3339(seen.since)), seen.already),
+                None => (None, false),
             };
             HostDetails {
-                host: one.host.to_owned(),
-                part: one.part,
-                longer: since.as_ref().is_some_and(|(_, longer)| *longer),
-                since: since.map(|(since, _)| since),
-                why: match one.part {
-                    Part::Out => why_out(group, one.host, now),
-                    Part::Leads | Part::Ready | Part::Vouches | Part::Drained => None,
-                },
+                host: host.to_owned(),
+                part,
+                since,
+                longer,
+                why: context.why_out(group, host).filter(|_| part == Part::Out),
             }
         });
         let changes = group.sight.hosts().changes().map(|change| ChangeLine {
@@ -347,7 +301,6 @@ impl Details {
         Self {
             group: group.about.group.clone(),
             here: group.about.value.clone(),
-            interfaces: group.addresses().collect(),
             problems: verdict.reasons.iter().map(Problem::from).collect(),
             verdict,
             hosts: hosts.collect(),

@@ -9,8 +9,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ring::digest::{SHA256, digest};
 
-use crate::status::http::{JSON, Response, Status};
-use crate::status::overview::Overview;
+use crate::status::http::{NO_SNIFF, Response, Status};
 
 /// The path of the data.
 pub(super) const DATA: &str = "/overview";
@@ -22,14 +21,11 @@ static HEADERS: LazyLock<String> = LazyLock::new(|| {
     format!(
         "content-security-policy: default-src 'none'; script-src {}; style-src {}; img-src data:; connect-src 'self'; \
          base-uri 'none'; form-action 'none'; frame-ancestors 'none'\r\n\
-         x-frame-options: DENY\r\nreferrer-policy: no-referrer\r\nvary: accept\r\n{PLAIN}",
+         x-frame-options: DENY\r\nreferrer-policy: no-referrer\r\nvary: accept\r\n{NO_SNIFF}",
         source("script"),
         source("style"),
     )
 });
-
-/// Keeps browsers from taking data for a page.
-const PLAIN: &str = "x-content-type-options: nosniff\r\n";
 
 /// Returns the page.
 pub(super) fn page() -> Response {
@@ -38,19 +34,6 @@ pub(super) fn page() -> Response {
         content_type: "text/html; charset=utf-8",
         headers: &HEADERS,
         body: PAGE.to_owned(),
-    }
-}
-
-/// Returns the data.
-pub(super) fn data(overview: &Overview) -> Response {
-    match serde_json::to_string(overview) {
-        Ok(json) => Response {
-            status: Status::Ok,
-            content_type: JSON,
-            headers: PLAIN,
-            body: json + "\n",
-        },
-        Err(error) => Response::text(Status::Unavailable, format!("{error}\n")),
     }
 }
 

@@ -6,7 +6,7 @@ use vip_core::election::time::Timestamp;
 
 use crate::status::Role;
 use crate::status::board::View;
-use crate::status::http::{JSON, Request, Response, Status};
+use crate::status::http::{Request, Response, Status};
 use crate::status::metrics::{self, Format};
 use crate::status::readiness::readiness;
 use crate::status::snapshot::Snapshot;
@@ -56,15 +56,7 @@ pub fn answer(mut seen: View, now: Timestamp, request: &Request) -> Response {
 }
 
 fn status(seen: &View, now: Timestamp) -> Response {
-    match serde_json::to_string(&seen.report(now)) {
-        Ok(json) => Response {
-            status: Status::Ok,
-            content_type: JSON,
-            headers: "",
-            body: json + "\n",
-        },
-        Err(error) => Response::text(Status::Unavailable, format!("{error}\n")),
-    }
+    Response::json(&seen.report(now))
 }
 
 fn measured(seen: &View, now: Timestamp, format: Format) -> Response {

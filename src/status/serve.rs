@@ -158,7 +158,7 @@ pub fn respond(board: &Board, request: &Request) -> Response {
     }
     if request.path == page::DATA {
         let (list, group) = (request.list.as_deref(), request.group.as_deref());
-        return page::data(&board.overview(SystemTime::now(), list, group));
+        return Response::json(&board.overview(SystemTime::now(), list, group));
     }
     let seen = board.look(routes::group_of(request));
     routes::answer(seen, clock::now(), request)

@@ -1,0 +1,81 @@
+//! Pure: the hosts of a group and its verdict, with what the other hosts say about themselves.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use vip_core::election::time::Timestamp;
+
+use crate::status::checks::Checks;
+use crate::status::hosts::{Host, Part};
+use crate::status::reported::Statement;
+use crate::status::snapshot::Snapshot;
+use crate::status::verdict::Verdict;
+use crate::status::words::ReasonsByHost;
+use crate::wording;
+
+/// What the page needs besides the groups.
+#[derive(Clone, Debug)]
+pub(super) struct PageContext {
+    /// What the hosts say about themselves, if that is known.
+    pub(super) words: Option<Arc<ReasonsByHost>>,
+    pub(super) checks: Arc<Checks>,
+    pub(super) at: SystemTime,
+    /// The same instant on the clock of leases.
+    pub(super) clock: Timestamp,
+}
+
+impl PageContext {
+    /// Returns this host, the hosts that say that they take part, and those that this daemon has
+    /// seen. Only the last have a [`Host`].
+    pub(super) fn hosts<'a>(&'a self, group: &'a Snapshot) -> BTreeMap<&'a str, Option<&'a Host>> {
+        let said = self
+            .words
+            .iter()
+            .flat_map(|words| words.of_group(&group.about.group));
+        let names = said
+            .map(|reason| &reason.host)
+            .chain(&*group.roster.missing);
+        let unseen = names
+            .chain([&group.about.value])
+            .map(|name| (&**name, None));
+        let seen = group.sight.hosts().all().iter();
+        let seen = seen.filter(|host| !host.is_gone(self.at));
+        let mut hosts = BTreeMap::from_iter(unseen);
+        hosts.extend(seen.map(|host| (&*host.name, Some(host))));
+        hosts
+    }
+
+    /// Returns why a host could not lead, as it says itself.
+    pub(super) fn why_out(&self, group: &Snapshot, host: &str) -> Option<String> {
+        if host == group.about.value {
+            return group.obstacle();
+        }
+        let why = match self.words.as_ref()?.of_host(&group.about.group, host) {
+            Some(said) if said.is_alive => said.why.as_deref().unwrap_or("its log says why"),
+            Some(_) => "its daemon does not answer",
+            None => &format!(
+                "its daemon was stopped, or is not known to {}",
+                wording::store().title
+            ),
+        };
+        Some(why.to_owned())
+    }
+
+    pub(super) fn verdict(&self, group: &Snapshot) -> Verdict {
+        let hosts = self.hosts(group).into_iter();
+        let unfit = hosts.filter(|(_, seen)| part_of(*seen) == Part::Out);
+        let unfit = unfit.filter_map(|(host, _)| {
+            let said = self.words.as_ref()?.of_host(&group.about.group, host)?;
+            let why = said.why.as_ref().filter(|_| said.is_alive)?;
+            Some((host.to_owned(), Statement::read(why, &said.codes)))
+        });
+        let report = group.judged(self.clock, &self.checks, unfit.collect());
+        report.verdict.unwrap_or_default()
+    }
+}
+
+/// Returns the role of a host from [`PageContext::hosts`].
+pub(super) fn part_of(seen: Option<&Host>) -> Part {
+    seen.map_or(Part::Out, |host| host.part)
+}
