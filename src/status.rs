@@ -88,11 +88,9 @@ pub struct GroupReport {
     pub why_codes: Vec<String>,
     /// Since when the current obstacle has kept this host from leading, even if its description has
     /// changed since. `None` where nothing is wrong and another host simply leads.
-    #[serde(default)]
     pub why_since: Option<String>,
     /// How long this host will still wait for the lock-delay of a lost leader before it asks for
     /// the lock, in milliseconds.
-    #[serde(default)]
     pub lock_delay_left_ms: Option<u64>,
     /// What is left of the long wait of a host that is no voter of a lost leader, in milliseconds.
     /// `vip-elector failover --force` ends it.
@@ -115,24 +113,19 @@ pub struct GroupReport {
     pub mismatch: Option<String>,
     /// The hosts that vouch for this leader, so that it keeps leading while Consul is silent. `None`
     /// if this host does not lead, or if none does.
-    #[serde(default)]
     pub voters: Option<Vec<String>>,
     /// Why no host vouches for this leader.
-    #[serde(default)]
     pub no_voters: Option<String>,
     /// The candidates that do not answer this leader's heartbeats, or the leader that this standby does not hear.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub silent_hosts: Vec<String>,
     /// Since when this leader stands on the word of its voters, because Consul is silent.
-    #[serde(default)]
     pub on_voters_since: Option<String>,
     /// How long the other hosts wait before one of them takes over from this leader, in milliseconds. `None` on a
     /// standby, and without `--manage-vip`.
-    #[serde(default)]
     pub lock_delay_ms: Option<u64>,
     /// Why that wait begins only when they have noticed its death. On a standby: why the kernel would make it so, if
     /// it led.
-    #[serde(default)]
     pub not_quick: Option<String>,
     /// Whether this host leads and Consul's raft leader runs on it, too. If the host is lost, a takeover
     /// waits until Consul has another one.

@@ -84,9 +84,7 @@ pub(super) async fn try_checks(
 }
 
 fn has_standby(seen: &Snapshot) -> bool {
-    seen.role == Role::Leader
-        && seen.status.trouble.is_none()
-        && seen.ready.iter().any(|(host, _)| *host != seen.about.value)
+    seen.role == Role::Leader && seen.status.trouble.is_none() && seen.has_standby()
 }
 
 /// Returns whether this host leads, or could do so while no other does.

@@ -202,10 +202,10 @@ impl GroupSupervisor {
         let mut snapshot = snapshot_tx.subscribe();
         let mut still_leads = snapshot_tx.subscribe();
         let standbys = async {
-            let has_standby = has_standby(&snapshot.borrow());
+            let has_standby = snapshot.borrow().has_standby();
             sleep(STANDBYS_FIRST).await;
             if has_standby {
-                let _ = timeout(STANDBYS_LATE, snapshot.wait_for(self::has_standby)).await;
+                let _ = timeout(STANDBYS_LATE, snapshot.wait_for(Snapshot::has_standby)).await;
             }
         };
         tokio::select! {
@@ -296,12 +296,6 @@ impl GroupSupervisor {
             "this group takes no part any more, and is tried again: {why}"
         );
     }
-}
-
-/// Returns whether another host would take the lock.
-fn has_standby(seen: &Snapshot) -> bool {
-    let mut ready = seen.ready.iter();
-    ready.any(|(host, _)| *host != seen.about.value)
 }
 
 /// Returns what is known of a group before it runs.

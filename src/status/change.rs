@@ -1,27 +1,8 @@
-//! Pure: a change of the role, and its cause.
+//! Pure: why the role of this host has changed.
 
-use std::time::SystemTime;
-
-use vip_base::calendar::rfc3339;
 use vip_core::election::status::{Ending, Outcome, Phase, Status};
 
-use crate::status::{Role, Transition};
 use crate::wording;
-
-/// A change of the role.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Change {
-    /// When the role changed.
-    pub at: SystemTime,
-    /// The role before.
-    pub from: Role,
-    /// The role after.
-    pub to: Role,
-    /// The cause as a value, for metrics.
-    pub cause: Cause,
-    /// The reason as a sentence, for people.
-    pub reason: String,
-}
 
 /// Why a role changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,18 +28,6 @@ pub enum Cause {
     Stopping,
     GivenUp,
     NotALock,
-}
-
-impl Change {
-    /// Returns the change as it appears in the report.
-    pub(super) fn report(&self) -> Transition {
-        Transition {
-            at: rfc3339(self.at),
-            from: self.from,
-            to: self.to,
-            reason: self.reason.clone(),
-        }
-    }
 }
 
 impl Cause {

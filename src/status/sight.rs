@@ -48,14 +48,8 @@ impl ObservedHosts {
         members: &BTreeMap<String, Part>,
     ) {
         let hosts = Arc::make_mut(&mut self.hosts);
-        hosts.record(
-            at,
-            members
-                .iter()
-                .map(|(name, part)| (&**name, *part))
-                .collect(),
-            |_| None,
-        );
+        let members = members.iter().map(|(name, part)| (&**name, *part));
+        hosts.record(at, members.collect(), |_| None);
         hosts.lead(at, leader, true, |_| None);
     }
 
@@ -73,13 +67,13 @@ impl ObservedHosts {
         };
     }
 
-    /// Returns a copy of the entries below the trigger key if they say something new about the hosts.
-    pub(super) fn news(&mut self, read: &GroupRead) -> Option<Box<GroupRead>> {
+    /// Records the voter list. Returns whether the entries say something new about the hosts.
+    pub(super) fn see_entries(&mut self, read: &GroupRead) -> bool {
         let list = read.voters.as_ref();
         let list = list.and_then(|list| Some((list.voters.number, list.since.clone()?)));
         let is_new_list = self.list != list;
         self.list = list;
-        (is_new_list || self.hosts.is_news(read)).then(|| Box::new(read.clone()))
+        is_new_list || self.hosts.is_news(read)
     }
 
     /// Returns whether another host leads than before, or none, as far as the election knows.

@@ -4,49 +4,43 @@
 //! The driver is the only writer. A reader must borrow a snapshot only for as long as it takes to
 //! copy what it needs, because the driver waits meanwhile.
 
+mod addresses;
 mod follow;
 mod hooks;
 mod report;
 mod store_notice;
+mod update;
 mod verdict;
 mod why;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
-use vip_base::lock::lock;
-use vip_core::election::call::{Answer, Failure, FailureKind};
+use vip_core::election::call::FailureKind;
 use vip_core::election::candidate::GroupRead;
 use vip_core::election::lease::{Lease, LeaseTerms};
 use vip_core::election::lock::LockState;
-use vip_core::election::machine::Event;
-use vip_core::election::machine::new_addresses::{has_records, was_held};
-use vip_core::election::machine::removed::is_removed;
 use vip_core::election::pacing::Pacing;
 use vip_core::election::session::SessionId;
-use vip_core::election::status::{Ending, Occupant, Phase, Status, VoterSupport};
-use vip_core::election::target::{Blocker, VipReport};
+use vip_core::election::status::{Phase, Status, VoterSupport};
 use vip_core::election::time::Timestamp;
 use vip_core::follow::Seen;
 use vip_core::vip::others::OtherMachines;
 
 pub(crate) use self::follow::Following;
 pub(crate) use self::store_notice::NOTICE_INTERVAL;
+pub use self::update::EventSummary;
 use super::pauses::Pauses;
 use crate::config::Vip;
 use crate::history::MoveObserver;
-use crate::status::change::{self, Cause, Change};
 use crate::status::checks::Checks;
-use crate::status::counters::{AddressCounters, Counters, HookRuns, Timed};
+use crate::status::counters::{AddressCounters, Counters, HookRuns};
 use crate::status::roster::Roster;
 use crate::status::sight::ObservedHosts;
 use crate::status::takeover::{self, Obstacles, Takeover};
-use crate::status::verdict::HostReport;
 use crate::status::verdict::network::NetworkReport;
-use crate::status::why::NotLeading;
-use crate::status::{Address, Role, TRANSITIONS};
+use crate::status::{Role, Transition};
 
 /// What is known about a group before it runs.
 #[derive(Clone, Debug)]
@@ -104,7 +98,7 @@ pub struct Snapshot {
     /// Whether another host has got the lock since this host last led.
     pub replaced: bool,
     /// The latest changes of the role, newest last.
-    pub transitions: VecDeque<Change>,
+    pub transitions: VecDeque<Transition>,
     /// Counters of the group.
     pub counters: Counters,
     /// When the driver's loop last ran.
@@ -149,19 +143,6 @@ pub struct Snapshot {
 
 /// The longest time that the driver's loop waits, unless hundreds of groups share the process.
 pub const MAX_LOOP_INTERVAL: Duration = Pacing::SINGLE.loop_interval;
-
-/// What an event means for the report, kept while the election handles the event.
-#[derive(Debug, Default)]
-#[must_use]
-pub struct EventSummary {
-    /// The session that held the key, and the key's index, if the event was an answer that shows
-    /// them.
-    holder: Option<(SessionId, u64)>,
-    /// Whether the address was added or removed, or something else has changed that the status does not show.
-    is_news: bool,
-    /// The entries below the trigger key, if the event was an answer that shows others than before.
-    entries: Option<Box<GroupRead>>,
-}
 
 impl Snapshot {
     /// Creates the snapshot of a group that has done nothing yet.
@@ -247,194 +228,6 @@ impl Snapshot {
         self.why_since = at;
     }
 
-    /// Records that the driver's loop has run, and notes what an event means before the election
-    /// handles it.
-    pub fn record_loop_run(&mut self, now: Timestamp, event: Option<&Event>) -> EventSummary {
-        self.loop_ran_at = now;
-        match event {
-            Some(Event::Completed { result, .. }) => return self.hear_answer(result),
-            Some(Event::Heard { said, .. }) => self.record_store_notice(now, said),
-            Some(Event::Vip(VipReport { held, blocker, .. })) => {
-                let seen = (*held, *blocker == Some(Blocker::Foreign));
-                let is_news = (self.held, self.has_foreign_address) != seen;
-                (self.held, self.has_foreign_address) = seen;
-                return EventSummary {
-                    is_news,
-                    ..EventSummary::default()
-                };
-            }
-            Some(
-                Event::DeadlineReached
-                | Event::Remembered { .. }
-                | Event::Vouched(_)
-                | Event::Neighbours(_)
-                | Event::Probed(_)
-                | Event::HolderAnswer { .. }
-                | Event::Looked { .. }
-                | Event::Withdraw
-                | Event::NewAddressesProbed(_)
-                | Event::Reachability { .. }
-                | Event::Moved(_)
-                | Event::Health(_)
-                | Event::Stop
-                | Event::Turn,
-            )
-            | None => {}
-        }
-        EventSummary::default()
-    }
-
-    fn hear_answer(&mut self, result: &Result<Answer, Failure>) -> EventSummary {
-        let mut said = EventSummary::default();
-        match result {
-            Ok(Answer::Lock(read)) => {
-                self.sight.see_lock(&read.state);
-                self.moves.see_lock(&read.state);
-                if self.lock.as_ref() != Some(&read.state) {
-                    (self.lock, said.is_news) = (Some(read.state.clone()), true);
-                }
-                if let LockState::Held { by, index, .. } = &read.state {
-                    said.holder = Some((by.clone(), *index));
-                }
-            }
-            Ok(Answer::Group(group)) => {
-                self.candidates = Some(group.candidates.len());
-                let ready = group
-                    .candidates
-                    .iter()
-                    .filter(|one| !group.drained.contains(&one.value));
-                self.ready = ready.map(|one| (one.value.clone(), one.priority)).collect();
-                self.moves.request = group.request.as_ref().map(|request| request.index);
-                self.roster = Roster::of(group, &self.about.value);
-                said.entries = self.sight.news(group);
-                said.is_news = self.entries.as_ref().is_some_and(|before| {
-                    before.reports != group.reports || before.known != group.known
-                });
-                if self
-                    .entries
-                    .as_ref()
-                    .is_none_or(|before| before.reports != group.reports)
-                {
-                    self.network_reports = Arc::new(self.parse_network_reports(group));
-                }
-                self.entries = Some(Arc::new(GroupRead::clone(group)));
-            }
-            Ok(Answer::Created(_)) => self.was_refused = false,
-            Ok(Answer::Found(_) | Answer::LockDelay(_) | Answer::Done) => {}
-            Err(failure) => {
-                self.counters.errors.count(failure.kind);
-                self.was_refused |=
-                    matches!(failure.kind, FailureKind::Denied | FailureKind::Refused);
-            }
-        }
-        said
-    }
-
-    /// Records how long a request took.
-    pub fn record_duration(&mut self, timed: Timed, took: Duration) {
-        match (timed, &self.status.phase) {
-            (Timed::Renewal, _) => self.counters.renewals.observe(took),
-            (Timed::Proof, Phase::Leading(_)) => self.counters.confirms.observe(took),
-            (Timed::Proof, _) => {}
-        }
-    }
-
-    /// Updates the snapshot with the status after the election has handled an event. Returns
-    /// whether anything has changed except that a lease was prolonged.
-    pub fn update_status(
-        &mut self,
-        at: SystemTime,
-        mut said: EventSummary,
-        status: Status,
-    ) -> bool {
-        let before = std::mem::replace(&mut self.status, status);
-        let role = role(&self.status.phase);
-        let (own, is_up) = (
-            (&*self.about.group, &*self.about.value),
-            self.held || self.about.vips.is_empty(),
-        );
-        self.moves.see_step(own, at, &before, &self.status, is_up);
-        let overwrites = self.status.overwritten.saturating_sub(before.overwritten);
-        self.counters.overwrites += overwrites;
-        let mut news = said.is_news || differ(&before, &self.status);
-        if role != self.role {
-            let has_expired =
-                self.role == Role::Leader && self.status.ending == Some(Ending::LeaseExpired);
-            self.expired_leases = self.expired_leases.wrapping_add(has_expired.into());
-            self.change(at, role, change::why(&before, &self.status));
-        }
-        if self.stands_on_voters() && !stands_on_voters(&before) {
-            self.on_voters_since = at;
-        }
-        if !self.stands_on_voters() {
-            self.confirmed_at = self.loop_ran_at;
-        }
-        if !is_unanswered(&before) {
-            self.unanswered_since = at;
-        }
-        // The key may still hold the value that this host's previous process wrote, so compare
-        // values and not sessions.
-        let holder = self.status.holder.as_ref();
-        let another = holder.is_some_and(|holder| holder.value != self.about.value)
-            || self.status.handed_to.is_some();
-        self.replaced = (self.replaced || another) && role != Role::Leader;
-        let was = NotLeading::of(&before);
-        let goes_on = match (was, self.reason()) {
-            (Some(was), Some(is)) => is.is_still(&was),
-            (None, None) => true,
-            (Some(_), None) | (None, Some(_)) => false,
-        };
-        if !goes_on {
-            self.why_since = at;
-        }
-        if role != Role::Leader {
-            self.term = None;
-        } else if let Some((session, index)) = said.holder
-            && self.term.is_none()
-            && self.status.session == Some(session)
-            && index > self.highest_term
-        {
-            self.term = Some(index);
-            self.highest_term = index;
-            news = true;
-        }
-        self.look_round(at, said.entries.take()) || news
-    }
-
-    /// Records what has become of the hosts of the group. Returns whether there is anything new.
-    fn look_round(&mut self, at: SystemTime, entries: Option<Box<GroupRead>>) -> bool {
-        let own = &self.about.value;
-        if entries.is_none() && !self.sight.is_new_leader(self.leader(), own) {
-            return false;
-        }
-        let ended = self.transitions.back();
-        let ended = ended.filter(|change| change.from == Role::Leader && change.at == at);
-        let why = match ended {
-            Some(change) => Some(change.reason.clone()),
-            None => self.obstacle(),
-        };
-        let leader = self.leader().map(str::to_owned);
-        self.sight
-            .look(at, entries.as_deref(), leader.as_deref(), (own, why));
-        true
-    }
-
-    fn change(&mut self, at: SystemTime, to: Role, (cause, reason): (Cause, String)) {
-        let from = std::mem::replace(&mut self.role, to);
-        self.since = at;
-        *self.counters.transitions.entry((to, cause)).or_default() += 1;
-        if self.transitions.len() == TRANSITIONS {
-            self.transitions.pop_front();
-        }
-        self.transitions.push_back(Change {
-            at,
-            from,
-            to,
-            cause,
-            reason,
-        });
-    }
-
     /// Returns whether this host leads on the word of others, because Consul is silent.
     pub(crate) fn stands_on_voters(&self) -> bool {
         stands_on_voters(&self.status)
@@ -458,16 +251,10 @@ impl Snapshot {
 
     /// Returns the lease while this host leads.
     pub(crate) const fn lease(&self) -> Option<&Lease> {
-        match &self.status.phase {
-            Phase::Leading(lease) => Some(lease),
-            Phase::Adopting
-            | Phase::Clearing
-            | Phase::Preflight
-            | Phase::Joining
-            | Phase::Standby
-            | Phase::Resigning
-            | Phase::Stopped(_) => None,
-        }
+        let Phase::Leading(lease) = &self.status.phase else {
+            return None;
+        };
+        Some(lease)
     }
 
     /// Returns how long the lease is after each proof. A quick leader's is shorter than the configured one.
@@ -515,77 +302,9 @@ impl Snapshot {
             && trouble.is_some_and(|trouble| trouble.kind == FailureKind::Unavailable)
     }
 
-    /// Returns the virtual IPs, and whether this host has them.
-    pub(super) fn addresses(&self) -> impl Iterator<Item = Address> {
-        self.about.vips.iter().map(|vip| Address {
-            address: vip.address,
-            prefix: vip.prefix,
-            interface: vip.interface.clone(),
-            held: self.holds(vip.address),
-        })
-    }
-
-    pub(super) fn holds(&self, address: IpAddr) -> bool {
-        self.held && !lock(&self.others).leaves_out(address)
-    }
-
-    /// Returns the addresses that the group holds, and that the store shows neither as held nor as removed. A leader answers for
-    /// itself. Its standbys answer for one that waits for no address, because it may keep no record.
-    pub(crate) fn unrecorded_addresses(&self) -> Vec<IpAddr> {
-        let Some(read) = self.entries.as_deref() else {
-            return Vec::new();
-        };
-        let mut held = Vec::new();
-        if self.role == Role::Leader {
-            held.extend(self.addresses().filter(|it| it.held).map(|it| it.address));
-        } else if let Some((leader, holder)) = self.leader().zip(self.status.holder.as_ref())
-            && let Some(report) = HostReport::stored(read, leader)
-            && report.session == holder.session.as_str()
-            && !report.waits_for_new_addresses
-        {
-            held.extend(read.vips.of(&holder.session).iter());
-            // The leader may have left out an address that another machine has.
-            let disputed = report.network.unwrap_or_default().duplicates;
-            held.retain(|it| !disputed.iter().any(|(address, _)| address == it));
-        }
-        held.retain(|it| was_held(read, *it) != Some(true) && !is_removed(read, *it));
-        held
-    }
-
-    /// Returns the VIPs for which this host has yet to write an empty record.
-    pub(crate) fn unserved_addresses(&self) -> Vec<IpAddr> {
-        let others = lock(&self.others);
-        let new = others.new_addresses();
-        [&new.unserved[..], &new.contested].concat()
-    }
-
-    /// Returns whether this host has a new VIP, or the group has any record of a VIP.
-    pub(crate) fn has_changed_addresses(&self) -> bool {
-        !lock(&self.others).new_addresses().all.is_empty()
-            || self.entries.as_deref().is_some_and(has_records)
-    }
-
-    /// Returns the VIPs that the leader serves; none if there is no leader, or if another host
-    /// leads and its entry does not name them.
-    pub(crate) fn served_addresses(&self) -> Vec<IpAddr> {
-        if self.role == Role::Leader {
-            let held = self.addresses().filter(|vip| vip.held);
-            return held.map(|vip| vip.address).collect();
-        }
-        let Some((read, holder)) = self.entries.as_deref().zip(self.status.holder.as_ref()) else {
-            return Vec::new();
-        };
-        let mut named = read.vips.of(&holder.session).to_vec();
-        // A leader names the new VIPs that it is still waiting for, too.
-        if named.len() > 1 {
-            named.retain(|address| was_held(read, *address) != Some(false));
-        }
-        named
-    }
-
-    /// Returns the machine because of which this leader does not add an address.
-    pub(super) fn withholds(&self, address: IpAddr) -> Option<Occupant> {
-        lock(&self.others).rival_for(address)
+    /// Returns whether another host would take the lock.
+    pub(crate) fn has_standby(&self) -> bool {
+        self.ready.iter().any(|(host, _)| *host != self.about.value)
     }
 }
 
@@ -596,30 +315,7 @@ const fn stands_on_voters(status: &Status) -> bool {
     )
 }
 
-const fn role(phase: &Phase) -> Role {
-    match phase {
-        Phase::Adopting | Phase::Clearing | Phase::Preflight | Phase::Joining => Role::Joining,
-        Phase::Standby => Role::Standby,
-        Phase::Leading(_) => Role::Leader,
-        Phase::Resigning => Role::Resigning,
-        Phase::Stopped(_) => Role::Stopped,
-    }
-}
-
 /// Returns whether the leader's address does not answer some host.
 fn is_unanswered(status: &Status) -> bool {
     status.unanswered.is_some() || status.address_answers == Some(false)
-}
-
-/// Returns whether the two differ in more than the length of the lease.
-fn differ(before: &Status, after: &Status) -> bool {
-    if let (Phase::Leading(_), Phase::Leading(_)) = (&before.phase, &after.phase) {
-        let phase = before.phase.clone();
-        return *before
-            != Status {
-                phase,
-                ..after.clone()
-            };
-    }
-    before != after
 }

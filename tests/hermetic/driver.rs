@@ -400,23 +400,13 @@ async fn what_a_driver_says_of_itself_follows_what_it_does() {
     assert!(new.term > leader.term);
     tokio::time::sleep(Duration::from_secs(1)).await;
     let old = first.told.borrow().clone();
-    let changes: Vec<_> = old
-        .transitions
-        .iter()
-        .map(|change| (change.to, change.cause))
-        .collect();
-    assert_eq!(
-        changes[..2],
-        [
-            (Role::Standby, Cause::Joined),
-            (Role::Leader, Cause::Acquired)
-        ]
-    );
-    assert!(
-        changes[2..]
-            .iter()
-            .any(|(_, cause)| *cause == Cause::KeyDeleted || *cause == Cause::SessionGone)
-    );
+    let roles = Vec::from_iter(old.transitions.iter().map(|change| change.to));
+    assert_eq!(roles[..2], [Role::Standby, Role::Leader]);
+    let changes = &old.counters.transitions;
+    assert!(changes.contains_key(&(Role::Standby, Cause::Joined)));
+    assert!(changes.contains_key(&(Role::Leader, Cause::Acquired)));
+    let is_loss = |(_, cause): &(_, _)| [Cause::KeyDeleted, Cause::SessionGone].contains(cause);
+    assert!(changes.keys().any(is_loss));
     assert_eq!(old.term, None);
 }
 

@@ -8,7 +8,8 @@ use vip_core::election::status::Status;
 use vip_core::election::time::Timestamp;
 use vip_core::follow::Seen;
 
-use super::{Snapshot, differ, is_unanswered, role, stands_on_voters};
+use super::Snapshot;
+use super::update::differ;
 use crate::status::Role;
 use crate::status::change::Cause;
 use crate::status::hosts::Part;
@@ -32,8 +33,7 @@ pub(crate) struct Following {
 impl Snapshot {
     /// Records a run of the follower's loop. Returns whether anything has changed except that a lease was prolonged.
     pub(crate) fn follow(&mut self, at: SystemTime, now: Timestamp, state: Following) -> bool {
-        let before = std::mem::replace(&mut self.status, state.status);
-        let role = role(&self.status.phase);
+        let (before, role) = self.replace_status(at, state.status);
         let why_not = (role != Role::Leader).then(|| state.why.1.clone());
         let is_news =
             differ(&before, &self.status) || state.held != self.held || why_not != self.why_not;
@@ -44,14 +44,8 @@ impl Snapshot {
         }
         self.why_not = why_not;
         if role != self.role {
+            self.change_role(at, role, state.why);
             self.term = (role == Role::Leader).then_some(state.term);
-            self.change(at, role, state.why);
-        }
-        if self.stands_on_voters() && !stands_on_voters(&before) {
-            self.on_voters_since = at;
-        }
-        if !is_unanswered(&before) {
-            self.unanswered_since = at;
         }
         (self.held, self.replaced, self.loop_ran_at) = (state.held, state.replaced, now);
         (self.about.value, self.chosen) = (state.name, state.chosen);

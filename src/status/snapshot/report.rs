@@ -12,7 +12,6 @@ use vip_core::election::status::{Feature, VoterSupport};
 use vip_core::election::time::Timestamp;
 
 use super::{About, Snapshot};
-use crate::status::change::Change;
 use crate::status::why::NotLeading;
 use crate::status::{AddressConflict, GroupReport, UnansweredAddress, mistakes};
 use crate::wording;
@@ -103,7 +102,7 @@ impl Snapshot {
             unanswered: self.unanswered(),
             unrouted: self.unrouted(),
             moves: self.moves.followed.clone(),
-            transitions: self.transitions.iter().map(Change::report).collect(),
+            transitions: self.transitions.iter().cloned().collect(),
             trouble: self
                 .status
                 .trouble

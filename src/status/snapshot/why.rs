@@ -41,29 +41,12 @@ impl Snapshot {
     /// Returns how long this host will still wait for the last leader's lock-delay before it asks
     /// for the lock; `None` where it is not waiting for that.
     pub(crate) fn lock_delay_left(&self, now: Timestamp) -> Option<Duration> {
-        match self.reason()? {
-            NotLeading::LockDelay(LockDelay::Until(until) | LockDelay::Unlisted(until)) => {
-                Some(until.since(now))
-            }
-            NotLeading::LockDelay(LockDelay::Refused)
-            | NotLeading::Adopting
-            | NotLeading::Clearing
-            | NotLeading::Joining
-            | NotLeading::Resigning(_)
-            | NotLeading::Stopped(_)
-            | NotLeading::NotALock(_)
-            | NotLeading::Drained
-            | NotLeading::Unhealthy(_)
-            | NotLeading::Blocked(_)
-            | NotLeading::WasBlocked(_)
-            | NotLeading::Prepared
-            | NotLeading::Follows(_)
-            | NotLeading::Occupied(_)
-            | NotLeading::StillHeld(_)
-            | NotLeading::HealthUnknown
-            | NotLeading::Trouble(_)
-            | NotLeading::Free(_) => None,
-        }
+        let NotLeading::LockDelay(LockDelay::Until(until) | LockDelay::Unlisted(until)) =
+            self.reason()?
+        else {
+            return None;
+        };
+        Some(until.since(now))
     }
 
     /// Returns what is left of the long wait of a host that is no voter of a lost leader.

@@ -1,0 +1,211 @@
+//! Pure: updates a snapshot with each event that the driver handles, and with the resulting status.
+
+use std::mem::replace;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use vip_base::calendar::rfc3339;
+use vip_core::election::call::{Answer, Failure, FailureKind};
+use vip_core::election::candidate::GroupRead;
+use vip_core::election::lock::LockState;
+use vip_core::election::machine::Event;
+use vip_core::election::session::SessionId;
+use vip_core::election::status::{Ending, Phase, Status};
+use vip_core::election::target::Blocker;
+use vip_core::election::time::Timestamp;
+
+use super::{Snapshot, is_unanswered, stands_on_voters};
+use crate::status::change::{self, Cause};
+use crate::status::counters::Timed;
+use crate::status::roster::Roster;
+use crate::status::why::NotLeading;
+use crate::status::{Role, TRANSITIONS, Transition};
+
+/// What an event means for the report, kept while the election handles the event.
+#[derive(Debug, Default)]
+#[must_use]
+pub struct EventSummary {
+    /// The session that held the key, and the key's index, if the event was a response that shows
+    /// them.
+    holder: Option<(SessionId, u64)>,
+    /// Whether something has changed that the status does not show, such as the VIP or a report.
+    is_news: bool,
+    /// Whether the event was a read of the group in which a host has another role than before.
+    has_host_changed: bool,
+}
+
+impl Snapshot {
+    /// Records that the driver's loop has run, and what an event shows, before the election handles
+    /// the event.
+    pub fn record_loop_run(&mut self, now: Timestamp, event: Option<&Event>) -> EventSummary {
+        self.loop_ran_at = now;
+        let mut summary = EventSummary::default();
+        if let Some(Event::Completed { result, .. }) = event {
+            self.record_response(result, &mut summary);
+        } else if let Some(Event::Heard { said, .. }) = event {
+            self.record_store_notice(now, said);
+        } else if let Some(Event::Vip(report)) = event {
+            let seen = (report.held, report.blocker == Some(Blocker::Foreign));
+            summary.is_news = (self.held, self.has_foreign_address) != seen;
+            (self.held, self.has_foreign_address) = seen;
+        }
+        summary
+    }
+
+    fn record_response(&mut self, result: &Result<Answer, Failure>, summary: &mut EventSummary) {
+        match result {
+            Ok(Answer::Lock(read)) => {
+                self.sight.see_lock(&read.state);
+                self.moves.see_lock(&read.state);
+                if self.lock.as_ref() != Some(&read.state) {
+                    (self.lock, summary.is_news) = (Some(read.state.clone()), true);
+                }
+                if let LockState::Held { by, index, .. } = &read.state {
+                    summary.holder = Some((by.clone(), *index));
+                }
+            }
+            Ok(Answer::Group(group)) => {
+                summary.has_host_changed = self.sight.see_entries(group);
+                summary.is_news = self.record_entries(group);
+            }
+            Ok(Answer::Created(_)) => self.was_refused = false,
+            Ok(Answer::Found(_) | Answer::LockDelay(_) | Answer::Done) => {}
+            Err(failure) => {
+                self.counters.errors.count(failure.kind);
+                self.was_refused |=
+                    matches!(failure.kind, FailureKind::Denied | FailureKind::Refused);
+            }
+        }
+    }
+
+    /// Records the keys below the trigger key. Returns whether the reports or the known hosts
+    /// differ from an earlier read.
+    fn record_entries(&mut self, group: &GroupRead) -> bool {
+        self.candidates = Some(group.candidates.len());
+        let ready = group.candidates.iter();
+        let ready = ready.filter(|host| !group.drained.contains(&host.value));
+        self.ready = Arc::from_iter(ready.map(|host| (host.value.clone(), host.priority)));
+        self.moves.request = group.request.as_ref().map(|request| request.index);
+        self.roster = Roster::of(group, &self.about.value);
+        let before = self.entries.replace(Arc::new(group.clone()));
+        if before.as_ref().map(|before| &before.reports) != Some(&group.reports) {
+            self.network_reports = Arc::new(self.parse_network_reports(group));
+        }
+        before.is_some_and(|before| before.reports != group.reports || before.known != group.known)
+    }
+
+    /// Records how long a request took.
+    pub fn record_duration(&mut self, timed: Timed, took: Duration) {
+        match (timed, &self.status.phase) {
+            (Timed::Renewal, _) => self.counters.renewals.observe(took),
+            (Timed::Proof, Phase::Leading(_)) => self.counters.confirms.observe(took),
+            (Timed::Proof, _) => {}
+        }
+    }
+
+    /// Updates the snapshot with the status after the election has handled an event. Returns
+    /// whether anything has changed except that a lease was extended.
+    pub fn update_status(&mut self, at: SystemTime, event: EventSummary, status: Status) -> bool {
+        let (before, role) = self.replace_status(at, status);
+        let own = (&*self.about.group, &*self.about.value);
+        let is_up = self.held || self.about.vips.is_empty();
+        self.moves.see_step(own, at, &before, &self.status, is_up);
+        self.counters.overwrites += self.status.overwritten.saturating_sub(before.overwritten);
+        let mut step_down_reason = None;
+        if role != self.role {
+            let (cause, reason) = change::why(&before, &self.status);
+            if self.role == Role::Leader {
+                let has_expired = self.status.ending == Some(Ending::LeaseExpired);
+                self.expired_leases = self.expired_leases.wrapping_add(has_expired.into());
+                step_down_reason = Some(reason.clone());
+            }
+            self.change_role(at, role, (cause, reason));
+        }
+        if !self.stands_on_voters() {
+            self.confirmed_at = self.loop_ran_at;
+        }
+        // The key may still hold the value that this host's previous process wrote, so compare
+        // values and not sessions.
+        let holder = self.status.holder.as_ref();
+        let another = holder.is_some_and(|holder| holder.value != self.about.value)
+            || self.status.handed_to.is_some();
+        self.replaced = (self.replaced || another) && role != Role::Leader;
+        let reasons = NotLeading::of(&before).zip(self.reason());
+        if !reasons.is_some_and(|(was, is)| is.is_still(&was)) {
+            self.why_since = at;
+        }
+        let has_new_term = self.update_term(event.holder);
+        let has_host_changed = self.update_hosts(at, event.has_host_changed, step_down_reason);
+        event.is_news || has_new_term || has_host_changed || differ(&before, &self.status)
+    }
+
+    /// Returns the previous status, and the role that follows from the new one.
+    pub(super) fn replace_status(&mut self, at: SystemTime, status: Status) -> (Status, Role) {
+        let before = replace(&mut self.status, status);
+        if !stands_on_voters(&before) {
+            self.on_voters_since = at;
+        }
+        if !is_unanswered(&before) {
+            self.unanswered_since = at;
+        }
+        let role = match self.status.phase {
+            Phase::Adopting | Phase::Clearing | Phase::Preflight | Phase::Joining => Role::Joining,
+            Phase::Standby => Role::Standby,
+            Phase::Leading(_) => Role::Leader,
+            Phase::Resigning => Role::Resigning,
+            Phase::Stopped(_) => Role::Stopped,
+        };
+        (before, role)
+    }
+
+    pub(super) fn change_role(&mut self, at: SystemTime, to: Role, why: (Cause, String)) {
+        let (from, (cause, reason)) = (replace(&mut self.role, to), why);
+        (self.since, self.term) = (at, None);
+        *self.counters.transitions.entry((to, cause)).or_default() += 1;
+        if self.transitions.len() == TRANSITIONS {
+            self.transitions.pop_front();
+        }
+        self.transitions.push_back(Transition {
+            at: rfc3339(at),
+            from,
+            to,
+            reason,
+        });
+    }
+
+    /// Sets the term at the first read that shows this leader's lock. Returns whether it did.
+    fn update_term(&mut self, holder: Option<(SessionId, u64)>) -> bool {
+        let Some((session, index)) = holder else {
+            return false;
+        };
+        let is_ours = self.role == Role::Leader && self.status.session == Some(session);
+        let is_new = is_ours && self.term.is_none() && index > self.highest_term;
+        if is_new {
+            (self.term, self.highest_term) = (Some(index), index);
+        }
+        is_new
+    }
+
+    /// Records the roles of the group's hosts. Returns whether any has changed.
+    fn update_hosts(&mut self, at: SystemTime, has_read: bool, ended: Option<String>) -> bool {
+        let own = &self.about.value;
+        if !has_read && !self.sight.is_new_leader(self.leader(), own) {
+            return false;
+        }
+        let why = ended.or_else(|| self.obstacle());
+        let leader = self.leader().map(str::to_owned);
+        let entries = self.entries.as_deref().filter(|_| has_read);
+        self.sight.look(at, entries, leader.as_deref(), (own, why));
+        true
+    }
+}
+
+/// Returns whether the two differ in more than the length of the lease.
+pub(super) fn differ(before: &Status, after: &Status) -> bool {
+    if let (Phase::Leading(_), Phase::Leading(_)) = (&before.phase, &after.phase) {
+        let mut after = after.clone();
+        after.phase = before.phase.clone();
+        return *before != after;
+    }
+    before != after
+}
