@@ -4,7 +4,6 @@
 //! hooks, whether groups are spread, the address that serves the status, what the metrics say, and the
 //! format and level of the log. A group that has not changed keeps its session, lock and address.
 
-use std::error::Error;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -129,7 +128,7 @@ impl<A: Send + 'static> Reloading<A> {
             let is_forced = request.as_ref().is_some_and(|request| request.is_forced);
             let outcome = match reading.await {
                 Ok(Ok((config, access))) => self.put_into_force(config, access, is_forced).await,
-                Ok(Err(refused)) => Err(refused.lines()),
+                Ok(Err(lines)) => Err(lines),
                 Err(error) => Err(vec![format!("reading the configuration failed: {error}")]),
             };
             match &outcome {
@@ -200,30 +199,15 @@ impl<A: Send + 'static> Reloading<A> {
     }
 }
 
-/// Why a configuration cannot be used at all.
-enum Refused {
-    Problems(Box<dyn Error + Send + Sync>),
-    Access(AccessError),
-}
-
-impl Refused {
-    /// Returns one line for each problem.
-    fn lines(&self) -> Vec<String> {
-        match self {
-            Self::Problems(problems) => {
-                let problems = Chain(problems.as_ref()).to_string();
-                problems.lines().map(str::to_owned).collect()
-            }
-            Self::Access(error) => vec![Chain(error).to_string()],
-        }
-    }
-}
-
+/// Reads the configuration and prepares its access to the store. Fails with one line for each problem.
 fn read<A>(
     reread: &Reread,
     prepare: fn(&Config) -> Result<A, AccessError>,
-) -> Result<(Config, A), Refused> {
-    let config = reread().map_err(Refused::Problems)?;
-    let access = prepare(&config).map_err(Refused::Access)?;
+) -> Result<(Config, A), Vec<String>> {
+    let config = reread().map_err(|problems| {
+        let problems = Chain(problems.as_ref()).to_string();
+        Vec::from_iter(problems.lines().map(str::to_owned))
+    })?;
+    let access = prepare(&config).map_err(|error| vec![Chain(&error).to_string()])?;
     Ok((config, access))
 }
