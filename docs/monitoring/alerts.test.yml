@@ -52,7 +52,7 @@ tests:
             exp_annotations:
               summary: "2 hosts lead vip"
               description: >-
-                Never seen in any test. If hosts of different Consul clusters, or of different groups by the same name,
+                Never seen in any test. If hosts of different stores, or of different groups by the same name,
                 are scraped together, tell them apart; else please report it with the logs of both.
 
   # Nobody leads.
@@ -69,7 +69,7 @@ tests:
             exp_annotations:
               summary: "nobody leads vip"
               description: >-
-                Nobody holds the virtual IP. `vip-elector status` says on each host why it does not lead: Consul without
+                Nobody holds the virtual IP. `vip-elector status` says on each host why it does not lead: a store without
                 a raft leader, a check that is critical, a right that is missing.
 
   # A leader without its address.
@@ -150,9 +150,9 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, group: vip, instance: web1 }
             exp_annotations:
-              summary: "web1 hardly reaches Consul any more, and loses vip in 1.25 s"
+              summary: "web1 hardly reaches the store any more, and loses vip in 1.25 s"
               description: >-
-                A leader proves its lock several times in each lease. Look at Consul's raft leader, and at
+                A leader proves its lock several times in each lease. `sudo vip-elector doctor` on that host says whether the store is slow or down. See also
                 vip_elector_confirm_duration_seconds.
 
   # A daemon that does not answer, and another job's target.
@@ -182,14 +182,14 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: web1, group: vip, kind: denied }
             exp_annotations:
-              summary: "Consul refuses what vip-elector on web1 asks for vip"
-              description: "Most likely its token is gone or lacks a right: `vip-elector acl-policy` prints what it needs."
+              summary: "the store refuses what vip-elector on web1 asks for vip"
+              description: "The log of that host quotes the refusal. Most likely its token or user is gone, or lacks a right: `vip-elector acl-policy` prints what it needs."
       - eval_time: 8m
         alertname: VipElectorConsulUnavailable
         exp_alerts:
           - exp_labels: { severity: warning, instance: web2, group: vip }
             exp_annotations:
-              summary: "vip-elector on web2 often gets no answer from Consul"
+              summary: "vip-elector on web2 often gets no answer from the store"
               description: "The store is down or overloaded, or has no raft leader: `sudo vip-elector doctor` on that host says which."
 
   # A leader that moves and moves, and one that moved once.
@@ -205,7 +205,7 @@ tests:
           - exp_labels: { severity: warning, group: vip }
             exp_annotations:
               summary: "vip moved 15 times in 15 minutes"
-              description: "vip_elector_transitions_total says by its reasons why the leaders lost it."
+              description: "`vip-elector history` gives the cause of each move."
 
   # An address that is another program's, on a host that is ill, under a key that is not ours alone.
   - interval: 1m
@@ -325,6 +325,7 @@ tests:
   - interval: 1m
     input_series:
       - { series: 'vip_elector_on_voters{instance="web1",group="vip"}', values: '0x2 1x5' }
+      - { series: 'vip_elector_store_info{instance="web1",store="etcd"}', values: '1x80' }
     alert_rule_test:
       - { eval_time: 3m, alertname: VipElectorOnVoters }
       - eval_time: 5m
@@ -332,8 +333,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, instance: web1, group: vip }
             exp_annotations:
-              summary: "web1 leads vip on the word of other hosts, because consul does not confirm the lock"
-              description: "Bring consul back within 10 minutes, or the address goes. Do not stop or restart vip-elector on that host until then."
+              summary: "web1 leads vip on the word of other hosts, because the store does not confirm the lock"
+              description: "Bring etcd back within 10 minutes, or the address goes. Do not stop or restart vip-elector on that host until then."
 
   # Of hosts that only tell sums, one has trouble with 7 groups, and the other has none.
   - interval: 1m
@@ -345,6 +346,7 @@ tests:
       - { series: 'vip_elector_groups_unanswered{instance="web1"}', values: '0x2 7x7' }
       - { series: 'vip_elector_groups_unanswered{instance="web2"}', values: '0x9' }
       - { series: 'vip_elector_groups_on_voters{instance="web1"}', values: '0x2 7x7' }
+      - { series: 'vip_elector_store_info{instance="web1",store="etcd"}', values: '1x80' }
       - { series: 'vip_elector_groups_on_voters{instance="web2"}', values: '0x9' }
       - { series: 'vip_elector_groups_lease_runs_out{instance="web1"}', values: '0x2 7x7' }
       - { series: 'vip_elector_groups_lease_runs_out{instance="web2"}', values: '0x9' }
@@ -386,15 +388,15 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, instance: web1 }
             exp_annotations:
-              summary: "web1 leads 7 groups on the word of other hosts, because consul does not confirm the locks"
-              description: "Bring consul back within 10 minutes, or the addresses go. Do not stop or restart vip-elector on that host until then."
+              summary: "web1 leads 7 groups on the word of other hosts, because the store does not confirm the locks"
+              description: "Bring etcd back within 10 minutes, or the addresses go. Do not stop or restart vip-elector on that host until then."
       - eval_time: 9m
         alertname: VipElectorGroupsLeaseRunsOut
         exp_alerts:
           - exp_labels: { severity: warning, instance: web1 }
             exp_annotations:
-              summary: "web1 hardly reaches Consul any more, and loses 7 groups soon"
-              description: "Look at Consul's raft leader, and at vip_elector_confirm_duration_seconds."
+              summary: "web1 hardly reaches etcd any more, and loses 7 groups soon"
+              description: "`sudo vip-elector doctor` on that host says whether the store is slow or down. See also vip_elector_confirm_duration_seconds."
       - eval_time: 9m
         alertname: VipElectorGroupsWithoutSuccessor
         exp_alerts:
@@ -424,5 +426,5 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: web1, kind: denied }
             exp_annotations:
-              summary: "Consul refuses what vip-elector on web1 asks for a group"
-              description: "Most likely its token is gone or lacks a right: `vip-elector acl-policy` prints what it needs."
+              summary: "the store refuses what vip-elector on web1 asks for a group"
+              description: "The log of that host quotes the refusal. Most likely its token or user is gone, or lacks a right: `vip-elector acl-policy` prints what it needs."

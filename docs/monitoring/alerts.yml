@@ -9,6 +9,8 @@
 # Load both parts. Where a daemon runs with --metrics=summary, the second part stands for most of the first one, which is
 # silent there.
 #
+# The texts take the name of the store from vip_elector_store_info, which version 0.8 lacks.
+#
 # Tried with promtool by `cargo test --test netns -- promtool`; alerts.test.yml has the cases.
 groups:
   - name: vip-elector
@@ -40,7 +42,7 @@ groups:
         annotations:
           summary: "{{ $value }} hosts lead {{ $labels.group }}"
           description: >-
-            Never seen in any test. If hosts of different Consul clusters, or of different groups by the same name,
+            Never seen in any test. If hosts of different stores, or of different groups by the same name,
             are scraped together, tell them apart; else please report it with the logs of both.
 
       - alert: VipElectorNoLeader
@@ -51,7 +53,7 @@ groups:
         annotations:
           summary: "nobody leads {{ $labels.group }}"
           description: >-
-            Nobody holds the virtual IP. `vip-elector status` says on each host why it does not lead: Consul without
+            Nobody holds the virtual IP. `vip-elector status` says on each host why it does not lead: a store without
             a raft leader, a check that is critical, a right that is missing.
 
       - alert: VipElectorAddressMissing
@@ -103,9 +105,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} hardly reaches Consul any more, and loses {{ $labels.group }} in {{ $value }} s"
+          summary: "{{ $labels.instance }} hardly reaches {{ with printf `vip_elector_store_info{instance=%q}` $labels.instance | query }}{{ first . | label `store` }}{{ else }}the store{{ end }} any more, and loses {{ $labels.group }} in {{ $value }} s"
           description: >-
-            A leader proves its lock several times in each lease. Look at Consul's raft leader, and at
+            A leader proves its lock several times in each lease. `sudo vip-elector doctor` on that host says whether the store is slow or down. See also
             vip_elector_confirm_duration_seconds.
 
       - alert: VipElectorGone
@@ -132,8 +134,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Consul refuses what vip-elector on {{ $labels.instance }} asks for {{ or $labels.group `a group` }}"
-          description: "Most likely its token is gone or lacks a right: `vip-elector acl-policy` prints what it needs."
+          summary: "{{ with printf `vip_elector_store_info{instance=%q}` $labels.instance | query }}{{ first . | label `store` }}{{ else }}the store{{ end }} refuses what vip-elector on {{ $labels.instance }} asks for {{ or $labels.group `a group` }}"
+          description: "The log of that host quotes the refusal. Most likely its token or user is gone, or lacks a right: `vip-elector acl-policy` prints what it needs."
 
       - alert: VipElectorConsulUnavailable
         expr: sum by (instance, group) (rate(vip_elector_consul_errors_total{kind="unavailable",group!=""}[5m])) > 0.1
@@ -141,7 +143,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "vip-elector on {{ $labels.instance }} often gets no answer from Consul"
+          summary: "vip-elector on {{ $labels.instance }} often gets no answer from {{ with printf `vip_elector_store_info{instance=%q}` $labels.instance | query }}{{ first . | label `store` }}{{ else }}the store{{ end }}"
           description: "The store is down or overloaded, or has no raft leader: `sudo vip-elector doctor` on that host says which."
 
       - alert: VipElectorFlapping
@@ -150,7 +152,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.group }} moved {{ $value | humanize }} times in 15 minutes"
-          description: "vip_elector_transitions_total says by its reasons why the leaders lost it."
+          description: "`vip-elector history` gives the cause of each move."
 
       - alert: VipElectorAddressBlocked
         expr: vip_elector_address_blocked == 1
@@ -167,8 +169,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} leads {{ $labels.group }} on the word of other hosts, because consul does not confirm the lock"
-          description: "Bring consul back within 10 minutes, or the address goes. Do not stop or restart vip-elector on that host until then."
+          summary: "{{ $labels.instance }} leads {{ $labels.group }} on the word of other hosts, because the store does not confirm the lock"
+          description: "Bring {{ with printf `vip_elector_store_info{instance=%q}` $labels.instance | query }}{{ first . | label `store` }}{{ else }}the store{{ end }} back within 10 minutes, or the address goes. Do not stop or restart vip-elector on that host until then."
 
       - alert: VipElectorUnhealthy
         expr: vip_elector_healthy == 0
@@ -247,16 +249,16 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} leads {{ $value }} groups on the word of other hosts, because consul does not confirm the locks"
-          description: "Bring consul back within 10 minutes, or the addresses go. Do not stop or restart vip-elector on that host until then."
+          summary: "{{ $labels.instance }} leads {{ $value }} groups on the word of other hosts, because the store does not confirm the locks"
+          description: "Bring {{ with printf `vip_elector_store_info{instance=%q}` $labels.instance | query }}{{ first . | label `store` }}{{ else }}the store{{ end }} back within 10 minutes, or the addresses go. Do not stop or restart vip-elector on that host until then."
 
       - alert: VipElectorGroupsLeaseRunsOut
         expr: vip_elector_groups_lease_runs_out > 0
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} hardly reaches Consul any more, and loses {{ $value }} groups soon"
-          description: "Look at Consul's raft leader, and at vip_elector_confirm_duration_seconds."
+          summary: "{{ $labels.instance }} hardly reaches {{ with printf `vip_elector_store_info{instance=%q}` $labels.instance | query }}{{ first . | label `store` }}{{ else }}the store{{ end }} any more, and loses {{ $value }} groups soon"
+          description: "`sudo vip-elector doctor` on that host says whether the store is slow or down. See also vip_elector_confirm_duration_seconds."
 
       - alert: VipElectorGroupsWithoutSuccessor
         expr: vip_elector_groups_without_successor > 0

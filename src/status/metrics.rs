@@ -17,6 +17,7 @@ use vip_core::election::time::Timestamp;
 use self::page::Page;
 use crate::config::MetricsDetail;
 use crate::status::board::View;
+use crate::wording;
 
 /// The format of the metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,6 +104,8 @@ fn process(page: &mut Page, started_at: SystemTime) {
     page.gauge("vip_elector_build_info", "The version that runs; always 1.");
     let version = env!("CARGO_PKG_VERSION");
     page.sample([("version", version)], 1);
+    page.gauge("vip_elector_store_info", "The store in use; always 1.");
+    page.sample([("store", wording::store().name)], 1);
     page.gauge(
         "process_start_time_seconds",
         "When the process was started, in seconds since 1970.",

@@ -4,23 +4,46 @@ use vip_core::election::health::Health;
 use vip_core::election::status::Feature;
 
 use crate::status::Role;
+use crate::status::mistakes::CUT_OFF;
 use crate::status::snapshot::Snapshot;
 
-/// Returns what makes this host ready in a group, or else why it is not ready.
-pub(super) fn readiness(group: &Snapshot) -> Result<&'static str, String> {
+pub(super) fn is_ready(group: &Snapshot) -> bool {
+    ready_as(group).is_some()
+}
+
+/// Returns the line of `/readyz`: the role that makes this host ready, or why it is not ready.
+///
+/// The alerts about health and readiness send operators there, so the line also names what does
+/// not decide the status code, such as a failing check under `health-mode: prefer`.
+pub(super) fn readiness(group: &Snapshot) -> Result<String, String> {
+    let (status, role) = (&group.status, ready_as(group));
+    let mut line = role.map(str::to_owned).or(group.why()).unwrap_or_default();
+    let health = (status.health != Health::Good).then(|| group.health());
+    let trouble = status.trouble.as_ref().filter(|_| role.is_none());
+    for (what, detail) in [
+        (
+            "health",
+            health.as_deref().filter(|_| group.failed().is_none()),
+        ),
+        ("network", status.cut_off.then_some(CUT_OFF)),
+        ("store", trouble.map(|trouble| &*trouble.message)),
+    ] {
+        if let Some(detail) = detail.filter(|detail| !line.contains(detail)) {
+            line += &format!("; {what}: {detail}");
+        }
+    }
+    if role.is_some() { Ok(line) } else { Err(line) }
+}
+
+fn ready_as(group: &Snapshot) -> Option<&'static str> {
     // Where the token may not write candidates, a standby can still lead when there is no
     // candidate.
     let without = group.status.lost.contains_key(&Feature::Candidates);
+    let may_lead = matches!(group.status.health, Health::Good | Health::Failing { .. });
     match group.role {
-        Role::Leader => Ok("leader"),
-        Role::Standby if group.status.candidate => Ok("candidate"),
-        Role::Standby
-            if without && matches!(group.status.health, Health::Good | Health::Failing { .. }) =>
-        {
-            Ok("standby")
-        }
-        Role::Joining | Role::Standby | Role::Resigning | Role::Stopped => {
-            Err(group.why().unwrap_or_default())
-        }
+        Role::Leader => Some("leader"),
+        Role::Standby if group.status.candidate => Some("candidate"),
+        Role::Standby if without && may_lead => Some("standby"),
+        Role::Joining | Role::Standby | Role::Resigning | Role::Stopped => None,
     }
 }

@@ -83,7 +83,7 @@ fn ready(seen: &View, _: Timestamp) -> Response {
     if seen.groups.is_empty() {
         return Response::text(Status::Unavailable, "this daemon has no group yet\n");
     }
-    of_each(seen, |group| readiness(group).map(str::to_owned))
+    of_each(seen, readiness)
 }
 
 /// Answers with a status and no body. Clients of this path look only at the status, and vip-manager

@@ -8,7 +8,7 @@ use super::page::Page;
 use super::{BLOCKERS, blocker_name};
 use crate::status::Role;
 use crate::status::board::View;
-use crate::status::readiness::readiness;
+use crate::status::readiness::is_ready;
 use crate::status::snapshot::Snapshot;
 use crate::status::totals::Totals;
 
@@ -19,12 +19,12 @@ const QUESTIONS: [Question; 10] = [
     (
         "vip_elector_groups_ready",
         "In how many groups this host leads, or could lead next.",
-        |group, _| readiness(group).is_ok(),
+        |group, _| is_ready(group),
     ),
     (
         "vip_elector_groups_not_ready",
         "In how many groups it does not, and could not.",
-        |group, _| readiness(group).is_err(),
+        |group, _| !is_ready(group),
     ),
     (
         "vip_elector_groups_unhealthy",

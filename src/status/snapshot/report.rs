@@ -89,13 +89,7 @@ impl Snapshot {
             candidate: self.status.candidate,
             priority: *priority,
             healthy,
-            health: match &self.status.health {
-                Health::Unknown => "not known yet".to_owned(),
-                Health::Good => "healthy".to_owned(),
-                Health::Bad(reason) | Health::Failing { reason, .. } => reason.text.clone(),
-                Health::Stale => "not known any more".to_owned(),
-                Health::Drained => "drained".to_owned(),
-            },
+            health: self.health(),
             drained: self.status.drained,
             addresses: self.addresses().collect(),
             conflict: self.conflict(now),
@@ -115,6 +109,17 @@ impl Snapshot {
             host_report: None,
             version: None,
             refused_reload: None,
+        }
+    }
+
+    /// Returns this host's health as a sentence.
+    pub(in crate::status) fn health(&self) -> String {
+        match &self.status.health {
+            Health::Unknown => "not known yet".to_owned(),
+            Health::Good => "healthy".to_owned(),
+            Health::Bad(reason) | Health::Failing { reason, .. } => reason.text.clone(),
+            Health::Stale => "not known any more".to_owned(),
+            Health::Drained => "drained".to_owned(),
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use vip_core::election::health::Health;
 use vip_core::election::status::{Ending, Feature, Phase};
 use vip_core::election::time::Timestamp;
 use vip_elector::status::Role;
@@ -72,6 +73,30 @@ fn who_can_lead_next_is_ready_and_who_goes_round_is_alive() {
         (stuck.status.code(), stuck.body.as_str()),
         ("503", "a: stuck for 60 s\nb: stuck for 60 s\n")
     );
+}
+
+#[test]
+fn readyz_names_problems_that_do_not_decide_its_status() {
+    let mut preferring = leader("a");
+    then(&mut preferring, |status| {
+        status.health = Health::Failing {
+            reason: "health-port 81 is closed".into(),
+            interval: None,
+        }
+    });
+    let ready = ask(&view(vec![preferring]), NOW, "/readyz");
+    assert_eq!(
+        (ready.status, &*ready.body),
+        (Status::Ok, "a: leader; health: health-port 81 is closed\n")
+    );
+
+    let mut unfit = standby("a");
+    then(&mut unfit, |status| {
+        (status.health, status.cut_off) = (Health::Stale, true)
+    });
+    let body = ask(&view(vec![unfit]), NOW, "/readyz").body;
+    let reasons = "; health: not known any more; network: nobody answers this host";
+    assert!(body.contains(reasons), "{body}");
 }
 
 fn code(view: &View, now: Timestamp, question: &str) -> &'static str {
