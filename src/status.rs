@@ -16,6 +16,7 @@ pub(crate) mod overview;
 mod page;
 mod page_context;
 mod pauses;
+mod problems;
 mod readiness;
 pub(crate) mod reported;
 mod roster;

@@ -11,10 +11,11 @@ use vip_base::calendar::rfc3339;
 use vip_store::history::Move;
 
 use crate::status::RefusedReload;
-use crate::status::hosts::Part;
+use crate::status::hosts::{HostChange, Part};
 use crate::status::page_context::{PageContext, part_of};
+use crate::status::problems::{Problem, Shown, take_problems};
 use crate::status::snapshot::Snapshot;
-use crate::status::verdict::{Reason, State, Verdict};
+use crate::status::verdict::{State, Verdict};
 
 /// What the page shows. Times are in RFC 3339.
 #[derive(Clone, Debug, Serialize)]
@@ -61,23 +62,6 @@ pub(crate) struct GroupLine {
     pub problem: Option<Problem>,
 }
 
-/// Something that is wrong.
-#[derive(Clone, Debug, Hash, Serialize)]
-pub(crate) struct Problem {
-    /// The state that it puts the group in.
-    pub level: State,
-    pub what: String,
-}
-
-impl From<&Reason> for Problem {
-    fn from(reason: &Reason) -> Self {
-        Self {
-            level: reason.state,
-            what: reason.what.clone(),
-        }
-    }
-}
-
 /// Who leads a group.
 #[derive(Clone, Debug, Hash, Serialize)]
 pub(crate) struct Lead {
@@ -120,7 +104,7 @@ pub(crate) struct Details {
     pub here: String,
     /// Whether a failover would work.
     pub verdict: Verdict,
-    /// Its reasons in short, the worst first.
+    /// Its reasons by fault, the worst first. The verdict keeps only the unrelated notes.
     pub problems: Vec<Problem>,
     /// The hosts by name.
     pub hosts: Vec<HostDetails>,
@@ -141,7 +125,7 @@ pub(crate) struct HostDetails {
     pub since: Option<String>,
     /// Whether that may have been so for longer.
     pub longer: bool,
-    /// Why it could not lead.
+    /// Why it could not lead, unless a problem or a note says so.
     pub why: Option<String>,
 }
 
@@ -273,7 +257,11 @@ impl Lead {
 
 impl Details {
     pub(super) fn of(group: &Snapshot, context: &PageContext) -> Self {
-        let (lead, verdict) = (Lead::of(group), context.verdict(group));
+        let (lead, mut verdict) = (Lead::of(group), context.verdict(group));
+        let problems = take_problems(&mut verdict);
+        let notes = verdict.notes.iter().map(|note| &note.what);
+        let texts = problems.iter().flat_map(Problem::texts).chain(notes);
+        let mut shown = Shown(texts.cloned().collect());
         let hosts = context.hosts(group).into_iter().map(|(host, seen)| {
             let part = part_of(seen);
             let (since, longer) = match seen {
@@ -283,30 +271,50 @@ impl Details {
                 Some(seen) => (Some(rfc3339(seen.since)), seen.already),
                 None => (None, false),
             };
+            let why = context.why_out(group, host).filter(|_| part == Part::Out);
             HostDetails {
                 host: host.to_owned(),
                 part,
                 since,
                 longer,
-                why: context.why_out(group, host).filter(|_| part == Part::Out),
+                why: why.filter(|why| !shown.has(why)),
             }
         });
-        let changes = group.sight.hosts().changes().map(|change| ChangeLine {
+        let hosts = Vec::from_iter(hosts);
+        shown
+            .0
+            .extend(hosts.iter().filter_map(|host| host.why.clone()));
+        let mut changes = Vec::from_iter(group.sight.hosts().changes().map(ChangeLine::from));
+        // Only the reasons of this host include the output of a check.
+        let newest_first = changes.iter_mut().rev();
+        for change in newest_first.filter(|change| change.host == group.about.value) {
+            change.why = change.why.take().and_then(|why| shown.add_if_new(&why));
+        }
+        let mut moves = group.moves.all(&group.about.group);
+        for moved in moves.iter_mut().flatten().rev() {
+            moved.cause = moved.cause.take().map(|cause| shown.add(&cause));
+        }
+        Self {
+            group: group.about.group.clone(),
+            here: group.about.value.clone(),
+            lead,
+            verdict,
+            problems,
+            hosts,
+            changes,
+            moves,
+        }
+    }
+}
+
+impl From<&HostChange> for ChangeLine {
+    fn from(change: &HostChange) -> Self {
+        Self {
             at: rfc3339(change.at),
             host: change.name.to_string(),
             part: change.part,
             already: change.already,
             why: change.why.as_deref().map(str::to_owned),
-        });
-        Self {
-            group: group.about.group.clone(),
-            here: group.about.value.clone(),
-            problems: verdict.reasons.iter().map(Problem::from).collect(),
-            verdict,
-            hosts: hosts.collect(),
-            changes: changes.collect(),
-            moves: group.moves.all(&group.about.group),
-            lead,
         }
     }
 }

@@ -7,6 +7,7 @@ use tokio::sync::watch;
 use vip_base::clock;
 use vip_core::election::call::Answer;
 use vip_core::election::candidate::{Candidate, GroupRead};
+use vip_core::election::health::Health;
 use vip_core::election::lock::{LockRead, LockState};
 use vip_core::election::status::{StoreOperation, StoreProblem, Unanswered};
 use vip_core::election::voters::{ListNumber, Voters, VotersRead};
@@ -15,6 +16,7 @@ use vip_elector::status::board::{Board, GroupSnapshots};
 use vip_elector::status::counters::Conflict;
 use vip_elector::status::http::{Response, parse};
 use vip_elector::status::serve::respond;
+use vip_store::history::Move;
 use vip_store::reason::HostReason;
 use vip_store::servers::{Server, Servers};
 
@@ -241,6 +243,60 @@ fn what_is_wrong_is_said() {
     assert_eq!(problem["level"], "down");
     let why = "web1 cannot lead: http://127.0.0.1/ answers 500; mend that on web1";
     assert_eq!(free["group"]["verdict"]["reasons"][0]["remedy"], why);
+}
+
+#[test]
+fn lost_machine_is_one_problem() {
+    let mut group = led("a", &["web1", "web2"], &[]);
+    hears(&mut group, Answer::Group(entries(&["web1"], &[])));
+    let board = board([group]);
+    let voters = ["web1", "web2", "s3"].map(|name| Server {
+        name: name.to_owned(),
+        addresses: Vec::new(),
+        is_up: Some(name != "web2"),
+    });
+    board.hear_of_servers(Ok(Servers {
+        voters: voters.into(),
+        alarms: Ok(Vec::new()),
+    }));
+    let group = &overview(&board, "")["group"];
+    assert_eq!(words(&group["verdict"]["reasons"]).len(), 2);
+    assert_eq!(words(&group["problems"]).len(), 1, "{group:#}");
+    let shown = group["problems"][0].to_string();
+    for reason in group["verdict"]["reasons"].as_array().unwrap() {
+        assert!(shown.contains(&reason["what"].to_string()), "{shown}");
+        assert!(shown.contains(&reason["remedy"].to_string()), "{shown}");
+    }
+}
+
+#[test]
+fn unrelated_faults_are_separate_problems() {
+    let mut group = led("a", &["web1"], &[]);
+    then(&mut group, |status| status.cut_off = true);
+    let group = &overview(&board([group]), "")["group"];
+    assert_eq!(words(&group["problems"]).len(), 2, "{group:#}");
+}
+
+#[test]
+fn check_output_is_shown_once() {
+    let reason = "health-command exited with status 1, and said \"<html>\"";
+    let mut group = led("a", &["web1", "web2"], &[]);
+    then(&mut group, |status| {
+        (status.phase, status.candidate) = (Phase::Standby, false);
+        status.health = Health::Bad(reason.into());
+        status.ending = Some(vip_core::election::status::Ending::Unhealthy(reason.into()));
+    });
+    hears(&mut group, Answer::Group(entries(&["web2"], &[])));
+    group.show_moves(vec![Move {
+        at: String::new(),
+        from: Some("web1".to_owned()),
+        to: "web2".to_owned(),
+        cause: Some(format!("web1 was not healthy: {reason}")),
+    }]);
+    let group = &overview(&board([group]), "")["group"];
+    let shown = ["problems", "hosts", "changes", "moves"].map(|part| group[part].to_string());
+    assert_eq!(shown.concat().matches("<html>").count(), 1, "{group:#}");
+    assert_eq!(group["moves"][0]["cause"], "web1 was not healthy");
 }
 
 fn lock(state: LockState) -> LockRead {
