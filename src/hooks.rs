@@ -179,7 +179,8 @@ async fn run_and_log(
         lock(&about.runs.unfinished).remove(hook);
         return true;
     };
-    lock(&about.runs.unfinished).insert(hook, Unfinished::Failed);
+    let at = std::time::SystemTime::now();
+    lock(&about.runs.unfinished).insert(hook, Unfinished::Failed { command, at });
     *failures += 1;
     warn!(
         group,

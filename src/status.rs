@@ -27,6 +27,8 @@ pub(crate) mod since;
 pub mod snapshot;
 pub mod socket;
 pub mod takeover;
+#[cfg(test)]
+mod tests;
 pub mod totals;
 pub mod verdict;
 pub(crate) mod why;

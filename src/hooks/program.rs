@@ -1,6 +1,7 @@
 //! Applier: looks for the verdict whether the hooks of a takeover could start. It never runs them.
 
-use std::time::Duration;
+use std::os::unix::fs::MetadataExt;
+use std::time::{Duration, UNIX_EPOCH};
 
 use nix::unistd::{AccessFlags, access};
 use tokio::sync::watch;
@@ -9,6 +10,7 @@ use vip_base::clock::tick;
 
 use crate::config::{HookKind, Hooks};
 use crate::status::board::Board;
+use crate::status::checks::HookProgram;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(4);
 
@@ -26,12 +28,28 @@ pub(crate) async fn check(board: Board, hooks: watch::Receiver<Hooks>) {
             (Hooks::ON_ADDRESS, on_address),
         ] {
             if let Some(command) = command {
-                let obstacle = spawn_blocking(move || obstacle(&command)).await;
-                found.push((hook, obstacle.ok().flatten()));
+                let program = spawn_blocking(move || inspect(command)).await;
+                found.push((hook, program.unwrap_or_default()));
             }
         }
         board.update_checks(|checks| checks.hooks = found);
         tick(CHECK_INTERVAL).await;
+    }
+}
+
+fn inspect(command: String) -> HookProgram {
+    let program = command.split_whitespace().next();
+    let file = program.filter(|program| program.starts_with('/'));
+    // A copy may keep its modification time, and `chmod` does not change that.
+    let changed_at = file.and_then(|file| {
+        let file = std::fs::metadata(file).ok()?;
+        let (seconds, nanos) = (file.ctime().try_into(), file.ctime_nsec().try_into());
+        UNIX_EPOCH.checked_add(Duration::new(seconds.ok()?, nanos.ok()?))
+    });
+    HookProgram {
+        obstacle: obstacle(&command),
+        changed_at,
+        command,
     }
 }
 
@@ -54,6 +72,15 @@ fn obstacle(command: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn change_time_is_read_only_for_absolute_path() {
+        let script = tempfile::NamedTempFile::new().unwrap();
+        let program = inspect(format!("{} start", script.path().display()));
+        let age = program.changed_at.unwrap().elapsed().unwrap_or_default();
+        assert!(age < Duration::from_secs(600), "{age:?}");
+        assert_eq!(inspect("src start".to_owned()).changed_at, None);
+    }
 
     #[test]
     fn only_a_program_that_is_sure_to_fail_is_named() {

@@ -64,10 +64,20 @@ pub(crate) struct Checks {
     pub(crate) unread_files: Vec<Reason>,
     /// What this host sees on the network of each group; `None` if it holds no address by an election.
     pub(crate) network: Option<Arc<BTreeMap<String, NetworkReport>>>,
-    /// The hooks of a takeover, each with the reason why it could not run, if there is one.
-    pub(crate) hooks: Vec<(&'static str, Option<String>)>,
+    /// The hooks of a takeover, by their option.
+    pub(crate) hooks: Vec<(&'static str, HookProgram)>,
     /// For a follower: whether each member could get the address.
     pub(crate) patroni: Option<Patroni>,
+}
+
+/// What is known of a hook without running it.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct HookProgram {
+    pub(crate) command: String,
+    /// Why its program could not start.
+    pub(crate) obstacle: Option<String>,
+    /// When its program's file was last changed, if the command begins with an absolute path.
+    pub(crate) changed_at: Option<SystemTime>,
 }
 
 #[derive(Clone, Debug, PartialEq)]

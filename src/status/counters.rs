@@ -116,10 +116,10 @@ pub struct HookRuns {
     pub(crate) unfinished: Mutex<BTreeMap<&'static str, Unfinished>>,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum Unfinished {
     Running,
-    Failed,
+    Failed { command: String, at: SystemTime },
 }
 
 impl HookRuns {

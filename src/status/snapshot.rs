@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
+use vip_base::lock::lock;
 use vip_core::election::call::FailureKind;
 use vip_core::election::candidate::GroupRead;
 use vip_core::election::lease::{Lease, LeaseTerms};
@@ -208,6 +209,8 @@ impl Snapshot {
     /// keep their values.
     pub fn begin_again(&mut self, about: About, at: SystemTime, now: Timestamp) {
         self.leave(Role::Joining, at);
+        // A VIP task that has crashed has not withdrawn them, and the next one may have other VIPs.
+        lock(&about.address_counters.refused_routes).clear();
         self.about = about;
         self.loop_ran_at = now;
         self.failed = None;
@@ -221,7 +224,7 @@ impl Snapshot {
         self.roster = Roster::default();
         (self.lock, self.entries) = (None, None);
         self.network_reports = Arc::default();
-        self.held = false;
+        self.set_held(false);
         if std::mem::replace(&mut self.role, role) != role {
             self.since = at;
         }

@@ -12,6 +12,16 @@ use crate::status::verdict::HostReport;
 use crate::status::{Address, Role};
 
 impl Snapshot {
+    /// Records whether this host has a VIP of the group.
+    ///
+    /// Nothing monitors a VIP that is gone, so nothing would end its conflict. If the other machine
+    /// still has the VIP when it returns here, the first probe finds that again.
+    pub(super) fn set_held(&mut self, held: bool) {
+        if std::mem::replace(&mut self.held, held) && !held {
+            *lock(&self.about.address_counters.last_conflict) = None;
+        }
+    }
+
     /// Returns the virtual IPs, and whether this host has them.
     pub(in crate::status) fn addresses(&self) -> impl Iterator<Item = Address> {
         self.about.vips.iter().map(|vip| Address {

@@ -47,7 +47,8 @@ impl Snapshot {
             self.change_role(at, role, state.why);
             self.term = (role == Role::Leader).then_some(state.term);
         }
-        (self.held, self.replaced, self.loop_ran_at) = (state.held, state.replaced, now);
+        self.set_held(state.held);
+        (self.replaced, self.loop_ran_at) = (state.replaced, now);
         (self.about.value, self.chosen) = (state.name, state.chosen);
         let ready = state.members.values().filter(|part| **part == Part::Ready);
         self.candidates = (!state.members.is_empty()).then(|| ready.count());

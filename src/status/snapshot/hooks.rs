@@ -23,12 +23,20 @@ impl Snapshot {
         if !leads && !self.status.candidate {
             return;
         }
-        for (hook, obstacle) in &checks.hooks {
-            let last_run = lock(&self.about.hooks.unfinished).get(hook).copied();
-            let (state, what, remedy) = match (leads, last_run, obstacle) {
+        for (hook, program) in &checks.hooks {
+            let mut last_run = lock(&self.about.hooks.unfinished).get(hook).cloned();
+            // A failure says nothing about a hook that has been corrected since. On a leader it
+            // still applies, because the hook's work has not been done.
+            if let Some(Failed { command, at }) = &last_run
+                && !leads
+                && (*command != program.command || program.changed_at > Some(*at))
+            {
+                last_run = None;
+            }
+            let (state, what, remedy) = match (leads, last_run, &program.obstacle) {
                 (true, None, _) => continue,
                 (true, Some(Running), _) => (Unknown, "is still running".to_owned(), "wait for it"),
-                (true, Some(Failed), _) => (
+                (true, Some(Failed { .. }), _) => (
                     Unknown,
                     "has failed, so the service may not work".to_owned(),
                     MEND,
@@ -38,7 +46,7 @@ impl Snapshot {
                     format!("cannot run its program: {why}"),
                     "correct that on that host",
                 ),
-                (false, Some(Failed), None) => {
+                (false, Some(Failed { .. }), None) => {
                     (AtRisk, "failed when this host last led".to_owned(), MEND)
                 }
                 (false, Some(Running) | None, None) => {

@@ -47,7 +47,8 @@ impl Snapshot {
         } else if let Some(Event::Vip(report)) = event {
             let seen = (report.held, report.blocker == Some(Blocker::Foreign));
             summary.is_news = (self.held, self.has_foreign_address) != seen;
-            (self.held, self.has_foreign_address) = seen;
+            self.has_foreign_address = seen.1;
+            self.set_held(report.held);
         }
         summary
     }

@@ -23,7 +23,7 @@ macro_rules! kinds {
         }
 
         impl Kind {
-            const ALL: &[Self] = &[$(Self::$kind,)*];
+            pub(crate) const ALL: &[Self] = &[$(Self::$kind,)*];
 
             pub(super) fn rules(self) -> Rules {
                 use Kind::{$($kind,)*};

@@ -1,0 +1,283 @@
+//! Tests that each reason of the verdict ends with its cause, on all hosts and without a restart.
+//!
+//! The tests cover what snapshots and stored reports remember. Their inputs are the election's
+//! status, the store's keys and the results of the daemon's periodic checks, so a new check must
+//! itself overwrite its field of `Checks` on every run.
+
+mod site;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use serde_json::json;
+use vip_base::lock::lock;
+use vip_core::election::call::FailureKind;
+use vip_core::election::health::Health;
+use vip_core::election::machine::new_addresses::NewAddresses;
+use vip_core::election::status::{StoreOperation, StoreProblem};
+
+use self::site::{NOW, Site, VIP};
+use super::checks::HookProgram;
+use super::counters::{Conflict, Unfinished};
+use super::verdict::network::NetworkReport;
+use super::verdict::{Kind, Patroni, Reason, State};
+
+/// Starts a fault of a site if the flag is true, and otherwise ends it.
+type Fault = fn(&mut Site, bool);
+
+/// Only a command finds these, from what it has just read, so nothing can remember them.
+const ONLY_IN_COMMANDS: [Kind; 1] = [Kind::KeyOverwritten];
+
+const FAULTS: &[(Kind, Fault)] = &[
+    (Kind::BrokenFile, |site, on| {
+        site.b.checks.of_files = found(Kind::BrokenFile, on).pop()
+    }),
+    (Kind::ByHand, |site, on| {
+        let copies = &site.a.snapshot.about.address_counters.copies;
+        *lock(copies) = on.then_some((VIP, 32)).into_iter().collect();
+    }),
+    (Kind::Certificate, |site, on| {
+        site.b.checks.reasons = found(Kind::Certificate, on)
+    }),
+    (Kind::CheckFails, |site, on| {
+        let (reason, interval) = ("it fails".into(), None);
+        let failing = on.then_some(Health::Failing { reason, interval });
+        site.a.status.health = failing.unwrap_or(Health::Good);
+    }),
+    (Kind::CheckWarns, |site, on| {
+        site.b.checks.warnings = of_group(on, "it warns".to_owned())
+    }),
+    (Kind::ChecksAddress, |site, on| {
+        site.b.checks.of_settings = found(Kind::ChecksAddress, on)
+    }),
+    (Kind::ClosedPort, |site, on| {
+        site.a.status.silent_hosts = list(on, "b".to_owned())
+    }),
+    (Kind::CutOff, |site, on| site.b.status.cut_off = on),
+    (Kind::DiskFull, |site, on| {
+        site.b.checks.reasons = found(Kind::DiskFull, on)
+    }),
+    (Kind::EditedFile, |site, on| {
+        site.b.checks.of_files = found(Kind::EditedFile, on).pop()
+    }),
+    (Kind::Firewall, |site, on| {
+        let report = NetworkReport {
+            service_port: Some(80),
+            is_closed: on,
+            ..NetworkReport::default()
+        };
+        site.b.checks.network = Some(Arc::new(of_group(true, report)));
+    }),
+    (Kind::Hook, |site, on| {
+        hook_has_failed(&mut site.b);
+        let changed_at = UNIX_EPOCH + Duration::from_secs(if on { 5 } else { 15 });
+        site.b.checks.hooks[0].1.changed_at = Some(changed_at);
+    }),
+    (Kind::Hook, |site, on| {
+        hook_has_failed(&mut site.b);
+        site.b.checks.hooks[0].1.command += if on { "" } else { " --fixed" };
+    }),
+    (Kind::LacksCheck, |site, on| {
+        site.a.checks.settings = settings(json!({"checks": ["health-port"]}));
+        site.b.checks.settings = settings(json!({"checks": list(!on, "health-port")}));
+    }),
+    (Kind::NewAddress, |site, on| {
+        lock(&site.b.snapshot.others).note_new(&NewAddresses {
+            awaited: list(on, VIP),
+            ..NewAddresses::default()
+        });
+    }),
+    (Kind::NoAddress, |site, on| site.a.has_vip = !on),
+    (Kind::NoAddress, |site, on| {
+        site.b.status.address_answers = Some(!on)
+    }),
+    (Kind::NoFollower, |site, on| {
+        patroni(site);
+        site.b.status.silent_hosts = list(on, "c".to_owned());
+    }),
+    (Kind::NoLeader, |site, on| site.has_leader = !on),
+    (Kind::NoStandby, |site, on| {
+        site.missing_keys = [list(on, "candidates/b"), list(on, "candidates/c")].concat();
+    }),
+    (Kind::NoVipManager, |site, on| {
+        site.b.checks.of_groups = of_group(on, found(Kind::NoVipManager, on))
+    }),
+    (Kind::NoWitness, |site, on| {
+        site.missing_keys = list(on, "candidates/c")
+    }),
+    (Kind::NotChecked, |site, on| {
+        site.b.checks.network = on.then(Arc::default)
+    }),
+    (Kind::OneEndpoint, |site, on| {
+        site.b.checks.reasons = found(Kind::OneEndpoint, on)
+    }),
+    (Kind::OtherAddress, |site, on| {
+        site.entry("b")["addresses"] = json!(format!("{:016}", u8::from(on)));
+    }),
+    (Kind::OtherLockDelay, |site, on| {
+        let delay = |ms| settings(json!({"lock-delay-ms": ms, "sets-lock-delay": true}));
+        site.a.checks.settings = delay(2000);
+        site.b.checks.settings = delay(if on { 3000 } else { 2000 });
+    }),
+    (Kind::PatroniPaused, |site, on| patroni(site).is_paused = on),
+    (Kind::PatroniPort, |site, on| {
+        let answer = if on {
+            Err("refused".to_owned())
+        } else {
+            Ok(true)
+        };
+        patroni(site).members.insert("c".to_owned(), answer);
+    }),
+    (Kind::Removed, |site, on| {
+        lock(&site.b.snapshot.others).note_removed(Some(&list(on, VIP)));
+    }),
+    (Kind::Route, |site, on| {
+        site.b.checks.of_groups = of_group(on, found(Kind::Route, on))
+    }),
+    (Kind::Route, |site, on| {
+        let about = site.a.snapshot.about.clone();
+        if on {
+            lock(&about.address_counters.refused_routes).insert(VIP, "refused".to_owned());
+        } else {
+            site.a.snapshot.begin_again(about, UNIX_EPOCH, NOW);
+        }
+    }),
+    (Kind::SameName, |site, on| {
+        site.b.status.twin = on.then(|| ([192, 0, 2, 9], 8547).into())
+    }),
+    (Kind::StoreFull, |site, on| {
+        site.servers.alarms = Ok(list(on, "NOSPACE".to_owned()))
+    }),
+    (Kind::StoreQuorum, |site, on| {
+        site.servers.voters[2].is_up = Some(!on)
+    }),
+    (Kind::StoreSilent, |site, on| {
+        site.a.status.trouble = trouble(FailureKind::Unavailable, on)
+    }),
+    (Kind::StoreTrouble, |site, on| {
+        site.b.status.trouble = trouble(FailureKind::Denied, on)
+    }),
+    (Kind::StoreTrouble, |site, on| {
+        site.b.checks.refusal = on.then(|| "denied".to_owned())
+    }),
+    (Kind::TwoHolders, conflict_ends_while_vip_is_away),
+    (Kind::TwoHolders, |site, on| {
+        site.a.checks.patroni = Some(patroni(site).clone());
+        conflict_ends_while_vip_is_away(site, on);
+    }),
+    (Kind::TwoHolders, |site, on| {
+        site.b.checks.stray_vips = of_group(on, VIP)
+    }),
+    (Kind::UnreadFile, |site, on| {
+        site.b.checks.unread_files = found(Kind::UnreadFile, on)
+    }),
+    (Kind::UnsupportedVersion, |site, on| {
+        site.entry("b")["version"] = json!(if on { "0.7.0" } else { "0.8.0" });
+    }),
+];
+
+#[test]
+fn every_code_has_a_fault() {
+    let covered = FAULTS.iter().map(|(kind, _)| kind).chain(&ONLY_IN_COMMANDS);
+    assert_eq!(
+        BTreeSet::from_iter(covered.map(|kind| kind.code())),
+        BTreeSet::from_iter(Kind::ALL.iter().map(|kind| kind.code())),
+        "add a row to FAULTS for each new code"
+    );
+}
+
+#[test]
+fn every_reason_ends_with_its_cause() {
+    let mut problems = BTreeSet::new();
+    for (row, (kind, fault)) in FAULTS.iter().enumerate() {
+        let (mut site, code) = (Site::new(), kind.code());
+        for on in [false, true, false, true, false] {
+            fault(&mut site, on);
+            let codes = site.codes();
+            if on && !codes.contains(code) {
+                problems.insert(format!("row {row}: no {code} in {codes:?}"));
+            } else if !on && !codes.is_empty() {
+                problems.insert(format!("row {row}: {codes:?} without a cause"));
+            }
+        }
+    }
+    assert!(problems.is_empty(), "{problems:#?}");
+}
+
+#[test]
+fn failed_hook_of_leader_is_reported_after_its_correction() {
+    let mut site = Site::new();
+    hook_has_failed(&mut site.a);
+    site.a.checks.hooks[0].1.command += " --fixed";
+    assert!(site.codes().contains(Kind::Hook.code()));
+}
+
+fn conflict_ends_while_vip_is_away(site: &mut Site, on: bool) {
+    if on {
+        *lock(&site.a.snapshot.about.address_counters.last_conflict) = Some(Conflict {
+            address: VIP,
+            mac: "02:00:00:00:00:07".to_owned(),
+            at: UNIX_EPOCH,
+            heard: NOW,
+        });
+    } else {
+        site.a.has_vip = false;
+        site.codes();
+        site.a.has_vip = true;
+    }
+}
+
+/// Records that `on-leader` failed 10 s after the epoch.
+fn hook_has_failed(daemon: &mut site::Daemon) {
+    let (command, at) = (
+        "/opt/start".to_owned(),
+        UNIX_EPOCH + Duration::from_secs(10),
+    );
+    let program = HookProgram {
+        command: command.clone(),
+        ..HookProgram::default()
+    };
+    daemon.checks.hooks = vec![("on-leader", program)];
+    let runs = &daemon.snapshot.about.hooks;
+    lock(&runs.unfinished).insert("on-leader", Unfinished::Failed { command, at });
+}
+
+/// Makes `b` a follower, and returns what it knows of Patroni.
+fn patroni(site: &mut Site) -> &mut Patroni {
+    site.b.checks.patroni.get_or_insert_with(|| Patroni {
+        members: ["a", "b", "c"]
+            .map(|name| (name.to_owned(), Ok(true)))
+            .into(),
+        ..Patroni::default()
+    })
+}
+
+fn trouble(kind: FailureKind, on: bool) -> Option<StoreProblem> {
+    on.then(|| StoreProblem {
+        doing: StoreOperation::Renewing,
+        kind,
+        message: "the request failed".to_owned(),
+        causes: Vec::new(),
+    })
+}
+
+/// Returns the result of a periodic check that words its reasons itself.
+fn found(kind: Kind, on: bool) -> Vec<Reason> {
+    list(
+        on,
+        State::AtRisk.because(kind, "a check fails", "repair it"),
+    )
+}
+
+fn settings<T: serde::de::DeserializeOwned>(json: serde_json::Value) -> BTreeMap<String, T> {
+    of_group(true, serde_json::from_value(json).unwrap())
+}
+
+fn of_group<T>(on: bool, value: T) -> BTreeMap<String, T> {
+    BTreeMap::from_iter(list(on, ("k".to_owned(), value)))
+}
+
+fn list<T>(on: bool, item: T) -> Vec<T> {
+    Vec::from_iter(on.then_some(item))
+}
