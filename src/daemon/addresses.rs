@@ -56,22 +56,14 @@ impl GroupAddresses {
         left_out: LeftOut,
         snapshot_tx: &watch::Sender<Snapshot>,
     ) -> (RunningAddresses, Option<Link>) {
-        let Self {
-            group,
-            id,
-            kernel,
-            is_watched,
-            lifetime,
-            directory,
-            reservation,
-        } = self;
+        let group = self.group;
         let name = group.name().to_owned();
         let mut tasks = JoinSet::new();
-        let link = kernel.map(|shared| {
+        let link = self.kernel.map(|shared| {
             let (mut orders, orders_seen) = watch::channel(first);
             let (reports, reports_seen) = watch::channel(None);
             let counters = Arc::clone(&snapshot_tx.borrow().about.address_counters);
-            if is_watched {
+            if self.is_watched {
                 let watched = Watched {
                     addresses: group.addresses(),
                     fence: shared.fence.clone(),
@@ -83,7 +75,7 @@ impl GroupAddresses {
             }
             if let Some(clients) = &shared.clients {
                 let of_group = clients::Group {
-                    id,
+                    id: self.id,
                     listeners,
                     snapshot: snapshot_tx.subscribe(),
                 };
@@ -95,9 +87,9 @@ impl GroupAddresses {
             };
             let kernels = group.vips.iter().cloned().map(|vip| {
                 let (address, announcing) = (vip.address, vip.announcing);
-                let file = AddressFile::of(&directory, &name, address);
+                let file = AddressFile::of(&self.directory, &name, address);
                 let kernel = LinkKernel::new(vip, Arc::clone(&shared), file, monitored.clone())
-                    .with_lifetime(lifetime);
+                    .with_lifetime(self.lifetime);
                 let routes = group.routes.iter().filter(|(owner, _)| *owner == address);
                 (
                     address,
@@ -129,7 +121,7 @@ impl GroupAddresses {
         let running = RunningAddresses {
             name,
             tasks,
-            reservation,
+            reservation: self.reservation,
         };
         (running, link)
     }

@@ -64,45 +64,29 @@ pub(super) struct GroupRuntime {
 impl GroupRuntime {
     /// Runs until the group has been asked to stop and has released everything, or until an error.
     pub(super) fn run(
-        self,
+        mut self,
         stopping: oneshot::Receiver<()>,
     ) -> impl Future<Output = Result<(), Error>> + Send + use<> {
-        let Self {
-            plan,
-            addresses,
-            first_contact,
-            peers,
-            mut health,
-            store,
-            memory,
-            previous_session: before,
-            process,
-            prober,
-            new_address_check,
-            clock,
-            snapshot_tx,
-            turns,
-            lock,
-        } = self;
+        let (plan, peers, snapshot_tx) = (self.plan, self.peers, self.snapshot_tx);
         let group = plan.configured;
         let name = group.name().to_owned();
         let seed = random();
         let options = Options {
-            first_contact,
-            health: health.borrow_and_update().clone(),
-            has_long_lifetime: addresses.lifetime.is_some(),
+            first_contact: self.first_contact,
+            health: self.health.borrow_and_update().clone(),
+            has_long_lifetime: self.addresses.lifetime.is_some(),
             ..plan.options
         };
         let params = Params {
             terms: plan.terms,
-            session_name: session_name(&name, &group.trigger_value, process, seed),
+            session_name: session_name(&name, &group.trigger_value, self.process, seed),
             group: group_id(&name),
             value: group.trigger_value.clone(),
             options,
             pacing: plan.pacing,
             words: &wording::store().core,
-            previous_session: before,
-            proven: lock.proof.get().cloned(),
+            previous_session: self.previous_session,
+            proven: self.lock.proof.get().cloned(),
         };
         let listeners = peers.as_ref().map(GroupPeers::audience);
         let asks = params.options.asks_before_adding;
@@ -113,11 +97,11 @@ impl GroupRuntime {
             false
         });
         let probes = Box::new(GroupProbes {
-            prober,
+            prober: self.prober,
             group,
             others,
             marks_changed: Arc::default(),
-            new_address_check,
+            new_address_check: self.new_address_check,
             host_macs: Arc::default(),
             answers: peers.as_ref().and_then(GroupPeers::leader_watch),
         });
@@ -126,18 +110,18 @@ impl GroupRuntime {
             marks_changed: Arc::clone(&probes.marks_changed),
             duplicates: probes.duplicate_watch(params.terms.lock_delay()),
         };
-        let (addresses, link) =
-            addresses.start(params.first_order(), listeners, left_out, &snapshot_tx);
+        let (addresses, order) = (self.addresses, params.first_order());
+        let (addresses, link) = addresses.start(order, listeners, left_out, &snapshot_tx);
         let world = Environment {
-            store: Arc::new(store),
-            clock,
-            memory,
+            store: Arc::new(self.store),
+            clock: self.clock,
+            memory: self.memory,
             link,
             peers,
-            health,
+            health: self.health,
             stop: stopping,
             snapshot_tx,
-            turns,
+            turns: self.turns,
         };
         let driver = driver::run(&name, params, seed, world, Some(probes));
         addresses.serve(driver).map(move |outcome| match outcome? {

@@ -27,13 +27,10 @@ pub(super) async fn run(
     loop {
         clock::tick(LOOK_INTERVAL).await;
         let (now, after, spreads) = (clock::now(), *reclaim_after.borrow(), *spreads.borrow());
-        let present = (after.is_some() || spreads).then(|| board.groups().borrow().present.clone());
-        let groups = Vec::from_iter(
-            present
-                .iter()
-                .flat_map(|all| all.iter())
-                .map(|group| standing(&group.borrow())),
-        );
+        let groups = match after.is_some() || spreads {
+            true => board.collect(|group| [standing(group)]),
+            false => Vec::new(),
+        };
         for Standing { group, own, .. } in reclaim.due(now, after, &groups) {
             let by = format!("reclaim-after on {own}");
             match store

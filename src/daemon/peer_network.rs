@@ -85,7 +85,7 @@ impl PeerNetwork {
         store: StoreConnection,
         kernel: Option<&Arc<SharedKernel>>,
     ) -> Self {
-        let socket = config.peers.map(|peers| PeerSocket::unbound(peers.listen));
+        let mut socket = config.peers.map(|peers| PeerSocket::unbound(peers.listen));
         if let Some(socket) = &socket
             && let Err(error) = socket.try_to_bind()
         {
@@ -96,40 +96,20 @@ impl PeerNetwork {
                 wording::store().name
             );
         }
-        let socket = socket.map(
-            |socket| match kernel.map(|kernel| Arc::clone(&kernel.netlink)) {
-                Some(netlink) => socket.with_carriers(move |address| {
-                    let lacks = netlink.glance(|tables| tables.lacks_carrier(address));
-                    lacks != Some(true)
-                }),
-                None => socket,
-            },
-        );
-        let clients = kernel.and_then(|kernel| kernel.clients.clone());
-        let socket = socket.map(|socket| match clients {
-            Some(clients) => socket.with_lists(move |part| clients.heard(part)),
-            None => socket,
-        });
+        let (mut managed, mut answers) = (None, None);
+        if let Some(kernel) = kernel {
+            let (netlink, announcements) = (&kernel.netlink, &kernel.announcements);
+            let reach = Arc::new(Reach::new(Arc::clone(netlink), Arc::clone(announcements)));
+            managed = Some((Arc::clone(netlink), Arc::clone(&reach)));
+            socket = socket.map(|socket| with_kernel(socket, kernel));
+            answers = socket.is_some().then(|| {
+                let monitor =
+                    AnswerMonitor::start(Arc::clone(netlink), Arc::clone(announcements), reach);
+                Arc::new(monitor)
+            });
+        }
         let endpoints = config.access.endpoints.iter();
         let interval = config.peers.map(|peers| peers.interval);
-        let managed = kernel.map(|kernel| {
-            let reach = Reach::new(
-                Arc::clone(&kernel.netlink),
-                Arc::clone(&kernel.announcements),
-            );
-            (Arc::clone(&kernel.netlink), Arc::new(reach))
-        });
-        let answers = kernel
-            .zip(managed.as_ref())
-            .filter(|_| socket.is_some())
-            .map(|(kernel, (netlink, reach))| {
-                let announcements = Arc::clone(&kernel.announcements);
-                Arc::new(AnswerMonitor::start(
-                    Arc::clone(netlink),
-                    announcements,
-                    Arc::clone(reach),
-                ))
-            });
         Self {
             own: Arc::new(OwnContact {
                 socket: socket.clone(),
@@ -353,6 +333,18 @@ impl OwnContact {
                 moved
             });
         }
+    }
+}
+
+/// Lets a socket check the carriers of its interfaces, and pass on the lists of clients.
+fn with_kernel(socket: PeerSocket, kernel: &SharedKernel) -> PeerSocket {
+    let netlink = Arc::clone(&kernel.netlink);
+    let socket = socket.with_carriers(move |address| {
+        netlink.glance(|tables| tables.lacks_carrier(address)) != Some(true)
+    });
+    match kernel.clients.clone() {
+        Some(clients) => socket.with_lists(move |part| clients.heard(part)),
+        None => socket,
     }
 }
 

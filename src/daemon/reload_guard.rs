@@ -46,21 +46,19 @@ pub(super) async fn try_checks(
         .iter()
         .map(|it| (it.interval + it.timeout).saturating_mul(it.fall))
         .fold(TO_LEAVE, Duration::saturating_add);
-    let may_hand_over = board.groups().borrow().present.iter().any(|it| {
-        let seen = it.borrow();
-        fails(&seen) && needs_this_host(&seen) && has_standby(&seen)
-    });
+    let is_needed = |seen: &Snapshot| fails(seen) && needs_this_host(seen);
+    let may_hand_over = board
+        .collect(|seen| [is_needed(seen) && has_standby(seen)])
+        .contains(&true);
     let waits =
         may_hand_over && !is_forced && began.elapsed().saturating_add(to_fall) < LONGEST_RELOAD;
     if waits {
         sleep(to_fall).await;
     }
     // Only now, because this host may have begun to lead during the try.
-    let needed = Vec::from_iter(board.groups().borrow().present.iter().filter_map(|seen| {
-        let seen = seen.borrow();
-        (fails(&seen) && needs_this_host(&seen) && !(waits && has_standby(&seen)))
-            .then(|| seen.about.group.clone())
-    }));
+    let needed = board.collect(|seen| {
+        (is_needed(seen) && !(waits && has_standby(seen))).then(|| seen.about.group.clone())
+    });
     let failures = probe.into_iter().chain(checks);
     let Some((first, others)) = needed.split_first().filter(|_| !is_forced) else {
         let warning = |why| {

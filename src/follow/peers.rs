@@ -138,15 +138,11 @@ impl Peers {
         {
             clients.heard(part);
         }
-        let Some(Datagram {
-            kind,
-            number,
-            lock_delay,
-        }) = self.codec.read(bytes)
-        else {
+        let Some(datagram) = self.codec.read(bytes) else {
             return News::Nothing;
         };
-        News::Event(match kind {
+        let (number, lock_delay) = (datagram.number, datagram.lock_delay);
+        News::Event(match datagram.kind {
             Kind::Question => Event::Asked(Asker {
                 address: from,
                 question: number,

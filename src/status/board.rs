@@ -156,6 +156,12 @@ impl Board {
         self.groups.clone()
     }
 
+    /// Collects what `read` returns for each group. A group's driver waits while it is read.
+    pub(crate) fn collect<I: IntoIterator>(&self, read: impl Fn(&Snapshot) -> I) -> Vec<I::Item> {
+        let groups = &self.groups.borrow().present;
+        Vec::from_iter(groups.iter().flat_map(|group| read(&group.borrow())))
+    }
+
     /// Copies the current status of all groups, or of `only` one of them.
     pub(crate) fn look(&self, only: Option<&str>) -> View {
         let groups = self.groups.borrow();

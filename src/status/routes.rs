@@ -36,7 +36,7 @@ pub(crate) fn group_of(request: &Request) -> Option<&str> {
 pub fn answer(mut seen: View, now: Timestamp, request: &Request) -> Response {
     let answer = match request.path.as_str() {
         "/" => return Response::text(Status::Ok, ROUTES),
-        "/status" => status,
+        "/status" => |seen: &View, now| Response::json(&seen.report(now)),
         "/metrics" => return measured(&seen, now, request.format),
         "/livez" => live,
         "/readyz" => ready,
@@ -53,10 +53,6 @@ pub fn answer(mut seen: View, now: Timestamp, request: &Request) -> Response {
         }
     }
     answer(&seen, now)
-}
-
-fn status(seen: &View, now: Timestamp) -> Response {
-    Response::json(&seen.report(now))
 }
 
 fn measured(seen: &View, now: Timestamp, format: Format) -> Response {
