@@ -130,8 +130,6 @@ pub struct Snapshot {
     /// What the other hosts report there about the clients' network. Each change of the status needs it, so it is parsed once.
     network_reports: Arc<BTreeMap<String, NetworkReport>>,
     pub(crate) waits_for_new_addresses: bool,
-    /// Whether the store has refused a request since the session was created.
-    was_refused: bool,
     /// When the store had last confirmed the lock.
     confirmed_at: Timestamp,
     /// The session of the last leader that reported an unreachable store, and when it did.
@@ -181,7 +179,6 @@ impl Snapshot {
             entries: None,
             network_reports: Arc::default(),
             waits_for_new_addresses: false,
-            was_refused: false,
             confirmed_at: now,
             last_store_notice: None,
             chosen: None,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use vip_base::calendar::rfc3339;
-use vip_core::election::call::{Answer, Failure, FailureKind};
+use vip_core::election::call::{Answer, Failure};
 use vip_core::election::candidate::GroupRead;
 use vip_core::election::lock::LockState;
 use vip_core::election::machine::Event;
@@ -69,13 +69,8 @@ impl Snapshot {
                 summary.has_host_changed = self.sight.see_entries(group);
                 summary.is_news = self.record_entries(group);
             }
-            Ok(Answer::Created(_)) => self.was_refused = false,
-            Ok(Answer::Found(_) | Answer::LockDelay(_) | Answer::Done) => {}
-            Err(failure) => {
-                self.counters.errors.count(failure.kind);
-                self.was_refused |=
-                    matches!(failure.kind, FailureKind::Denied | FailureKind::Refused);
-            }
+            Ok(Answer::Created(_) | Answer::Found(_) | Answer::LockDelay(_) | Answer::Done) => {}
+            Err(failure) => self.counters.errors.count(failure.kind),
         }
     }
 

@@ -108,12 +108,9 @@ impl Snapshot {
         report
     }
 
-    /// Returns why this session does without the keys below the trigger key. The status also remembers earlier sessions.
+    /// Returns why this session does without the keys below the trigger key.
     fn without_entries(&self) -> Option<&String> {
-        self.status
-            .lost
-            .get(&Feature::Candidates)
-            .filter(|_| self.was_refused)
+        self.status.lost.get(&Feature::Candidates)
     }
 
     fn patroni(&self, checked: &Patroni) -> Patroni {
