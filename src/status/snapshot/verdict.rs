@@ -240,27 +240,7 @@ impl Snapshot {
         let namesake = machine.as_deref().and_then(|own| self.namesake(own));
         report.twin = report.twin.or_else(|| Some(namesake?.contact?.address));
         let (host, leads) = (&report.value, self.role == Role::Leader);
-        let of_group = checks.of_groups.get(&report.group).into_iter().flatten();
-        let of_group = of_group.filter(|reason| leads || !reason.is(Kind::NoAddress));
-        let mut reasons = Vec::from_iter(
-            (self.stray_vip(checks).map(stray_vip::reason).into_iter())
-                .chain(self.of_store(now, checks))
-                .chain(of_group.chain(&checks.reasons).cloned()),
-        );
-        reasons.extend(self.about.vips.iter().filter(|_| leads).filter_map(|vip| {
-            let what = withheld(vip.address, self.withholds(vip.address)?);
-            Some(Down.because(Kind::NoAddress, what, IF_WITHHELD))
-        }));
-        reasons.extend(self.about.vips.iter().filter(|_| leads).filter_map(|vip| {
-            let (address, interface) = (vip.address, shell_word(&vip.interface));
-            let prefix = *lock(&self.about.address_counters.copies).get(&address)?;
-            Some(AtRisk.because(
-                Kind::ByHand,
-                format!("somebody else has added {address} on this leader, too, so no other host can take over"),
-                format!("run there: sudo ip address del {address}/{prefix} dev {interface}"),
-            ))
-        }));
-        reasons.extend(self.of_new_addresses(now));
+        let mut reasons = self.of_host(now, checks);
         let unlisted = checks.unlisted.iter().map(|server| {
             format!("etcd on {server}, whose address {host} lacks in dcs-endpoints: run `sudo vip-elector join` on {host} with its newest file")
         });
@@ -268,13 +248,9 @@ impl Snapshot {
         self.judge_hooks(checks, &mut reasons, &mut unchecked);
         if leads && !reasons.iter().any(|reason| reason.is(Kind::Route)) {
             let refused = lock(&self.about.address_counters.refused_routes);
-            reasons.extend(refused.values().map(|refusal| {
-                AtRisk.because(
-                    Kind::Route,
-                    refusal,
-                    "correct `routes`, or the network of that host",
-                )
-            }));
+            let remedy = "correct `routes`, or the network of that host";
+            let reason = |what| AtRisk.because(Kind::Route, what, remedy);
+            reasons.extend(refused.values().map(reason));
         }
         if namesake.is_some() && report.twin.is_none() {
             let what = "another machine uses this name, too";
@@ -334,6 +310,36 @@ impl Snapshot {
             waits_for_new_addresses: self.waits_for_new_addresses,
         });
         report
+    }
+
+    /// Returns this host's problems with the store and with its VIPs.
+    fn of_host(&self, now: Timestamp, checks: &Checks) -> Vec<Reason> {
+        let leads = self.role == Role::Leader;
+        let mut reasons = Vec::from_iter(self.stray_vip(checks).map(stray_vip::reason));
+        reasons.extend(self.of_store(now, checks));
+        let of_group = checks
+            .of_groups
+            .get(&self.about.group)
+            .into_iter()
+            .flatten();
+        let of_group = of_group.filter(|reason| leads || !reason.is(Kind::NoAddress));
+        reasons.extend(of_group.chain(&checks.reasons).cloned());
+        for vip in self.about.vips.iter().filter(|_| leads) {
+            let (address, interface) = (vip.address, shell_word(&vip.interface));
+            if let Some(occupant) = self.withholds(address) {
+                let what = withheld(address, occupant);
+                reasons.push(Down.because(Kind::NoAddress, what, IF_WITHHELD));
+            }
+            if let Some(prefix) = lock(&self.about.address_counters.copies).get(&address) {
+                reasons.push(AtRisk.because(
+                    Kind::ByHand,
+                    format!("somebody else has added {address} on this leader, too, so no other host can take over"),
+                    format!("run there: sudo ip address del {address}/{prefix} dev {interface}"),
+                ));
+            }
+        }
+        reasons.extend(self.of_new_addresses(now));
+        reasons
     }
 
     /// Returns the entry with this host's name, if another machine holds it. The election tells twins apart by their ports for
