@@ -10,8 +10,7 @@ pub mod agent;
 mod arrange;
 mod configuration;
 pub mod consul;
-mod deregistration;
-pub(crate) mod election;
+mod election;
 mod etcd;
 mod examine;
 mod fence;
@@ -32,7 +31,6 @@ mod service;
 mod speed;
 mod subject;
 pub(crate) mod verdict;
-mod witness;
 
 use std::{io, thread};
 
@@ -99,11 +97,18 @@ pub(crate) fn run(
         open_at: runtime.block_on(gather::open_store::look(config)),
         fence: runtime.block_on(gather::fence::look(config)),
     };
-    match Source::of(config, client.clone()) {
+    let findings = match Source::of(config, client.clone()) {
         Some(source) => examine::follower::run(&examination, runtime, &source),
         None => examine::elector::run(&examination, runtime, &client, host_name),
-    }
-    .map_err(Error::Runtime)
+    };
+    let groups = config.groups.iter();
+    let managed = groups.filter(|_| !config.address_options.is_witness);
+    Ok(Report {
+        version: env!("CARGO_PKG_VERSION"),
+        groups: config.groups.len(),
+        addresses: managed.map(|group| group.vips.len()).sum(),
+        findings: findings.map_err(Error::Runtime)?.done(),
+    })
 }
 
 /// Judges the services that could not start. No other check may show why: root can read files that a service cannot.
@@ -140,31 +145,11 @@ pub(crate) fn judge_stopped(services: &[crate::status::verdict::Reason]) -> Vec<
 /// Checks that a thread can be started to look up host names, if any endpoint or URL needs it.
 /// Tokio panics where it cannot start one.
 fn see_that_names_can_be_looked_up(config: &Config) -> Result<(), Error> {
-    let store = config
-        .access
-        .endpoints
-        .iter()
-        .map(|endpoint| match endpoint {
-            Endpoint::Http(url) => Some(url),
-            Endpoint::Unix(_) => None,
-        });
-    let probed = config
-        .probe
-        .iter()
-        .flat_map(|probe| probe.what.parts())
-        .map(|part| match part {
-            ProbeTarget::Url(url) => Some(url),
-            ProbeTarget::Command(_)
-            | ProbeTarget::Unit(_)
-            | ProbeTarget::Port(_)
-            | ProbeTarget::LocalPort(_)
-            | ProbeTarget::Interface(_)
-            | ProbeTarget::All(_) => None,
-        });
-    if store
-        .chain(probed)
-        .flatten()
-        .any(|url| url.domain().is_some())
+    let has_name = |url: &url::Url| url.domain().is_some();
+    let mut endpoints = config.access.endpoints.iter();
+    let mut probed = config.probe.iter().flat_map(|probe| probe.what.parts());
+    if endpoints.any(|endpoint| matches!(endpoint, Endpoint::Http(url) if has_name(url)))
+        || probed.any(|part| matches!(part, ProbeTarget::Url(url) if has_name(url)))
     {
         let thread = thread::Builder::new().spawn(|| {}).map_err(Error::Thread)?;
         let _ = thread.join();

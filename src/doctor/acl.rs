@@ -30,18 +30,14 @@ pub fn policy(config: &Config) -> String {
         return format!("{note}{}", etcd::role(config));
     }
     let mut text = String::from(HEADER);
-    for Need { rule, about } in needs(config) {
+    for need in needs(config) {
         text.push('\n');
-        for line in [about.purpose, about.without].concat().lines() {
+        for line in [need.purpose, need.without].concat().lines() {
             text.push_str(&format!("# {line}\n"));
         }
-        text.push_str(&format!("{rule}\n"));
+        text.push_str(&format!("{}\n", need.rule));
     }
-    if config
-        .groups
-        .iter()
-        .any(|group| group.liveness_ttl.is_some())
-    {
+    if has_liveness_check(config) {
         text.push_str(AGENT_TOKEN);
     }
     text
@@ -68,171 +64,139 @@ const AGENT_TOKEN: &str = "
 # daemon that has stopped stays in the catalog.
 ";
 
-/// Returns the rule that the agent's own token needs on this node.
-pub(super) fn agent_rule(node: &str) -> Rule {
-    Rule::write("node", node)
-}
-
 /// A rule that the token needs.
-pub(crate) struct Need {
-    pub(crate) rule: Rule,
-    about: About,
-}
-
-/// What is lost without a rule.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Loss {
-    /// No host can lead.
-    Election,
-    /// Hosts still lead, but something else does not work.
-    Feature,
-}
-
-/// Why a rule is needed. The policy has both texts as one comment, with the line breaks that they contain.
-struct About {
+///
+/// The policy prints `purpose` and `without` as one comment, with their line breaks.
+pub(super) struct Need {
+    pub(super) rule: Rule,
     purpose: &'static str,
-    without: &'static str,
-    loss: Loss,
+    /// What happens without the rule, as a sentence.
+    pub(super) without: &'static str,
+    /// Whether no host can lead without the rule.
+    pub(super) is_vital: bool,
 }
 
 impl Need {
-    /// Returns what is lost without the rule.
-    pub(crate) const fn loss(&self) -> Loss {
-        self.about.loss
+    const fn feature(rule: Rule, purpose: &'static str, without: &'static str) -> Self {
+        Self {
+            rule,
+            purpose,
+            without,
+            is_vital: false,
+        }
     }
 
-    /// Returns what happens without the rule, as a sentence.
-    pub(crate) fn without(&self) -> String {
-        self.about.without.replace('\n', " ")
+    const fn vital(rule: Rule, purpose: &'static str, without: &'static str) -> Self {
+        Self {
+            rule,
+            purpose,
+            without,
+            is_vital: true,
+        }
     }
 }
 
 /// Returns every rule that a configuration needs.
-pub(crate) fn needs(config: &Config) -> Vec<Need> {
+pub(super) fn needs(config: &Config) -> Vec<Need> {
     let mut needs = Vec::new();
-    for group in &config.groups {
-        let key = &group.trigger_key;
-        needs.push(Need {
-            rule: Rule::write("key", key),
-            about: About {
-                purpose: "The lock. ",
-                without: "Without this rule nobody leads.",
-                loss: Loss::Election,
-            },
-        });
-        needs.push(Need {
-            rule: Rule::write("key_prefix", format!("{key}/")),
-            about: About {
-                purpose: "Below it, hosts, drains and switchover requests. ",
-                without: "Without this rule there are none of these, no\n\
-                    handover, no priorities and no heartbeats: a leader that stops only releases the lock, and a lost\n\
-                    host is replaced when Consul has noticed.",
-                loss: Loss::Feature,
-            },
-        });
+    for key in config.groups.iter().map(|group| &group.trigger_key) {
+        let lock = Rule::write("key", key);
+        needs.push(Need::vital(lock, "The lock. ", NO_LEADER));
+        needs.push(Need::feature(
+            Rule::write("key_prefix", format!("{key}/")),
+            "Below it, hosts, drains and switchover requests. ",
+            "Without this rule there are none of these, no\n\
+             handover, no priorities and no heartbeats: a leader that stops only releases the lock, and a lost\n\
+             host is replaced when Consul has noticed.",
+        ));
     }
-    needs.push(Need {
-        rule: Rule::write("key_prefix", HOST_DRAINS),
-        about: About {
-            purpose: "Drains of a host for all of its groups at once. ",
-            without: "Without this rule a drain of a whole host is not noticed.",
-            loss: Loss::Feature,
-        },
-    });
-    needs.push(Need {
-        rule: Rule::write("session_prefix", ""),
-        about: about_sessions(config),
-    });
-    let liveness = config
-        .groups
-        .iter()
-        .any(|group| group.liveness_ttl.is_some());
-    if liveness {
-        needs.push(Need {
-            rule: Rule::write("service", LIVENESS_SERVICE),
-            about: About {
-                purpose: "--liveness-ttl. ",
-                without: "Without this rule a daemon that is killed or frozen is replaced when the other\n\
-                    hosts miss it, else after up to twice the session's TTL.",
-                loss: Loss::Feature,
-            },
-        });
+    needs.push(Need::feature(
+        Rule::write("key_prefix", HOST_DRAINS),
+        "Drains of a host for all of its groups at once. ",
+        "Without this rule a drain of a whole host is not noticed.",
+    ));
+    needs.push(sessions(config));
+    if has_liveness_check(config) {
+        needs.push(Need::feature(
+            Rule::write("service", LIVENESS_SERVICE),
+            "--liveness-ttl. ",
+            "Without this rule a daemon that is killed or frozen is replaced when the other\n\
+             hosts miss it, else after up to twice the session's TTL.",
+        ));
     }
-    if names_a_check(config) {
-        needs.push(Need {
-            rule: Rule::read("service_prefix", ""),
-            about: about_check(config.check_mode),
-        });
-    }
-    needs.push(Need {
-        rule: Rule::read("node_prefix", ""),
-        about: about_node(config),
-    });
-    if !names_a_check(config) && !liveness {
-        needs.push(Need {
-            rule: Rule::read("agent_prefix", ""),
-            about: About {
-                purpose: "The name of this host's node, which with --check-id or --liveness-ttl a check would tell.\n",
-                without: "Without this rule the node's maintenance is not noticed.",
-                loss: Loss::Feature,
-            },
-        });
+    let mut groups = config.groups.iter();
+    let has_check = groups.any(|group| group.session.check_id.is_some());
+    let check = has_check.then_some(config.check_mode);
+    needs.extend(check.map(services));
+    needs.push(nodes(check));
+    if !has_check && !has_liveness_check(config) {
+        needs.push(Need::feature(
+            Rule::read("agent_prefix", ""),
+            "The name of this host's node, which with --check-id or --liveness-ttl a check would tell.\n",
+            "Without this rule the node's maintenance is not noticed.",
+        ));
     }
     needs
 }
 
-fn names_a_check(config: &Config) -> bool {
+const NO_LEADER: &str = "Without this rule nobody leads.";
+
+fn has_liveness_check(config: &Config) -> bool {
     let mut groups = config.groups.iter();
-    groups.any(|group| group.session.check_id.is_some())
+    groups.any(|group| group.liveness_ttl.is_some())
 }
 
-fn about_sessions(config: &Config) -> About {
+fn sessions(config: &Config) -> Need {
+    let rule = Rule::write("session_prefix", "");
     match config.peers {
-        Some(_) => About {
-            purpose: "The session that holds the lock, and --peer-watch, which ends that of a silent leader. ",
-            without: "Without\n\
-                this rule nobody leads. With session \"NODE\" instead, each host with the name of its own Consul\n\
-                node, a lost host is replaced when Consul has noticed.",
-            loss: Loss::Election,
-        },
-        None => About {
-            purpose: "The session that holds the lock. ",
-            without: "Without this rule nobody leads. session \"NODE\", each host with\n\
-                the name of its own Consul node, is enough where all hosts have the same --lock-delay.",
-            loss: Loss::Election,
-        },
+        Some(_) => Need::vital(
+            rule,
+            "The session that holds the lock, and --peer-watch, which ends that of a silent leader. ",
+            "Without\n\
+             this rule nobody leads. With session \"NODE\" instead, each host with the name of its own Consul\n\
+             node, a lost host is replaced when Consul has noticed.",
+        ),
+        None => Need::vital(
+            rule,
+            "The session that holds the lock. ",
+            "Without this rule nobody leads. session \"NODE\", each host with\n\
+             the name of its own Consul node, is enough where all hosts have the same --lock-delay.",
+        ),
     }
 }
 
-fn about_check(mode: CheckMode) -> About {
+fn services(mode: CheckMode) -> Need {
+    let rule = Rule::read("service_prefix", "");
     match mode {
-        CheckMode::Session => About {
-            purpose: "The maintenance of the service that owns the check of --check-id (consul maint -service). ",
-            without: "Without\n\
-                this rule the maintenance of the check's service is not noticed. service \"NAME\", with the name of that service, is enough.",
-            loss: Loss::Feature,
-        },
-        CheckMode::Watch => About {
-            purpose: "The check of --check-id, which --check-mode=watch reads. ",
-            without: "Without this rule nobody leads. service\n\
-                \"NAME\", with the name of the service that owns the check, is enough.",
-            loss: Loss::Election,
-        },
+        CheckMode::Session => Need::feature(
+            rule,
+            "The maintenance of the service that owns the check of --check-id (consul maint -service). ",
+            "Without\n\
+             this rule the maintenance of the check's service is not noticed. service \"NAME\", with the name of that service, is enough.",
+        ),
+        CheckMode::Watch => Need::vital(
+            rule,
+            "The check of --check-id, which --check-mode=watch reads. ",
+            "Without this rule nobody leads. service\n\
+             \"NAME\", with the name of the service that owns the check, is enough.",
+        ),
     }
 }
 
-fn about_node(config: &Config) -> About {
-    match (names_a_check(config), config.check_mode) {
-        (true, CheckMode::Watch) => About {
-            purpose: "The checks of this host's node, which --check-mode=watch reads, and maintenance (consul maint).\n",
-            without: "Without this rule nobody leads.",
-            loss: Loss::Election,
-        },
-        (true, CheckMode::Session) | (false, _) => About {
-            purpose: "The checks of this host's node, and among them its maintenance (consul maint). ",
-            without: "Without this rule\n\
-                maintenance is not noticed.",
-            loss: Loss::Feature,
-        },
+/// `check` is the mode of the check that `--check-id` names, if it names one.
+fn nodes(check: Option<CheckMode>) -> Need {
+    let rule = Rule::read("node_prefix", "");
+    match check {
+        Some(CheckMode::Watch) => Need::vital(
+            rule,
+            "The checks of this host's node, which --check-mode=watch reads, and maintenance (consul maint).\n",
+            NO_LEADER,
+        ),
+        Some(CheckMode::Session) | None => Need::feature(
+            rule,
+            "The checks of this host's node, and among them its maintenance (consul maint). ",
+            "Without this rule\n\
+             maintenance is not noticed.",
+        ),
     }
 }

@@ -30,12 +30,7 @@ pub(crate) struct Facts {
     /// The vip-elector on this host that uses the virtual IP, whatever its trigger key, for example
     /// `process 7`.
     pub claimed_by: Option<String>,
-    /// The trigger value of the leader, if there is one, and whether the leader is this host.
-    pub leader: Option<(String, bool)>,
-    /// The last leader, if its session has ended and nobody has said that its address is off.
-    pub lost_leader: Option<String>,
-    /// Whether it is known who leads, or that nobody does.
-    pub knows_leader: bool,
+    pub leadership: Leadership,
     /// Whether a machine on the network has the virtual IP; `None` where that is not known.
     pub answers: Option<bool>,
     /// The higher value of `arp_ignore` of the interface and of `all`; `None` where it cannot be
@@ -48,6 +43,19 @@ pub(crate) struct Facts {
     pub unread: Vec<String>,
     /// The program that has configured the interface.
     pub configured_by: Option<&'static str>,
+}
+
+/// Who should have the VIP.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Leadership {
+    /// The trigger value of the leader, if there is one.
+    pub leader: Option<String>,
+    /// Whether the leader is this host.
+    pub is_here: bool,
+    /// The last leader, if its session has ended and it has not said that its VIP is off.
+    pub lost_leader: Option<String>,
+    /// Whether a missing `leader` means that there is none.
+    pub is_known: bool,
 }
 
 /// An address of this host.
@@ -104,37 +112,24 @@ fn judge_link(facts: &Facts, findings: &mut Findings) {
                 shell_word(interface)
             ),
         ),
-        Some(
-            Blocker::Foreign | Blocker::Refused(_) | Blocker::Ipv6Disabled | Blocker::SlowConsul,
-        )
-        | None
-            if !facts.ethernet =>
-        {
-            findings.warning(
-                Subject::Interface,
-                format!(
-                    "{interface} is no Ethernet interface: nobody can be told where the address is"
-                ),
-                "name the one that the clients are on",
-            );
-        }
+        Some(_) | None if !facts.ethernet => findings.warning(
+            Subject::Interface,
+            format!(
+                "{interface} is no Ethernet interface: nobody can be told where the address is"
+            ),
+            "name the one that the clients are on",
+        ),
         Some(_) | None => findings.ok(Subject::Interface, format!("{interface} is up")),
     }
 }
 
 fn judge_network(facts: &Facts, findings: &mut Findings) {
-    let Vip {
-        address,
-        prefix,
-        interface,
-        label: _,
-        announcing: _,
-    } = &facts.vip;
+    let (address, prefix, interface) = (facts.vip.address, facts.vip.prefix, &facts.vip.interface);
     let is_here = |own: &&OwnAddress| own.interface == *interface;
     let here = facts.networks.iter().find(is_here);
     let elsewhere = facts.networks.iter().find(|own| !is_here(own));
     match (here, elsewhere.filter(|_| facts.ethernet)) {
-        (Some(own), _) if is_edge(*address, own.prefix) => findings.problem(
+        (Some(own), _) if is_edge(address, own.prefix) => findings.problem(
             Subject::Network,
             format!("{address} is the network's own or broadcast address in {}/{}", own.address, own.prefix),
             "choose another virtual IP",
@@ -175,9 +170,7 @@ fn judge_network(facts: &Facts, findings: &mut Findings) {
 }
 
 fn judge_carried(facts: &Facts, findings: &mut Findings) {
-    let Vip {
-        address, interface, ..
-    } = &facts.vip;
+    let (address, interface) = (facts.vip.address, &facts.vip.interface);
     let is_copy =
         |carried: &&VipCopy| carried.interface != *interface && carried.ours == Some(false);
     for copy in facts.vip_copies.iter().filter(is_copy) {
@@ -193,10 +186,8 @@ fn judge_carried(facts: &Facts, findings: &mut Findings) {
     let Some(carried) = facts.vip_copies.iter().find(|carried| !is_copy(carried)) else {
         return judge_absent(facts, findings);
     };
-    let may_lead = match &facts.leader {
-        Some((_, here)) => *here,
-        None => !facts.knows_leader,
-    };
+    let leadership = &facts.leadership;
+    let may_lead = leadership.is_here || leadership.leader.is_none() && !leadership.is_known;
     let place = &carried.interface;
     match (carried.ours, &facts.daemon) {
         (Some(false), _) => judge_foreign(facts, carried, findings),
@@ -235,9 +226,9 @@ fn judge_foreign(facts: &Facts, carried: &VipCopy, findings: &mut Findings) {
     let VipCopy {
         interface, prefix, ..
     } = carried;
-    let result = match facts.leader {
-        Some((_, true)) => "it stays there when another host leads",
-        Some((_, false)) | None => "this host cannot lead",
+    let result = match facts.leadership.is_here {
+        true => "it stays there when another host leads",
+        false => "this host cannot lead",
     };
     match own_address_reason(facts, carried) {
         Some(why) => findings.problem(
@@ -297,18 +288,16 @@ fn own_address_reason(facts: &Facts, carried: &VipCopy) -> Option<String> {
 }
 
 fn judge_absent(facts: &Facts, findings: &mut Findings) {
-    let Vip {
-        address, interface, ..
-    } = &facts.vip;
-    match (&facts.leader, facts.answers) {
+    let (address, interface) = (facts.vip.address, &facts.vip.interface);
+    match (&facts.leadership.leader, facts.answers) {
         (None, Some(true)) => judge_answer(facts, findings),
         (None, Some(false)) => findings.ok(Subject::Address, format!("nobody has {address}")),
-        (Some((leader, true)), _) => findings.problem(
+        (Some(leader), _) if facts.leadership.is_here => findings.problem(
             Subject::Address,
             format!("this host leads as {leader}, and does not have the address {address}"),
             "`vip-elector status` says if another machine has it; else reload the daemon, or look at its log",
         ),
-        (Some((leader, false)), _) => findings.ok(
+        (Some(leader), _) => findings.ok(
             Subject::Address,
             format!("{address} is {leader}'s, and not on {interface}"),
         ),
@@ -319,7 +308,7 @@ fn judge_absent(facts: &Facts, findings: &mut Findings) {
 /// Judges an address that a machine on the network has although nobody holds the lock.
 fn judge_answer(facts: &Facts, findings: &mut Findings) {
     let address = facts.vip.address;
-    match &facts.lost_leader {
+    match &facts.leadership.lost_leader {
         Some(lost) => findings.warning(
             Subject::Address,
             format!("{address} answers: {lost}, whose session has ended, may still lead"),
@@ -339,9 +328,7 @@ fn judge_answer(facts: &Facts, findings: &mut Findings) {
 }
 
 fn judge_rivals(facts: &Facts, findings: &mut Findings) {
-    let Vip {
-        address, interface, ..
-    } = &facts.vip;
+    let (address, interface) = (facts.vip.address, &facts.vip.interface);
     // When the address is this host's own, another finding says so already, and that is enough.
     let foreign = |carried: &&VipCopy| carried.ours == Some(false);
     let mut carried = facts.vip_copies.iter().filter(foreign);
@@ -382,9 +369,7 @@ fn judge_rivals(facts: &Facts, findings: &mut Findings) {
 }
 
 fn judge_settings(facts: &Facts, findings: &mut Findings) {
-    let Vip {
-        address, interface, ..
-    } = &facts.vip;
+    let (address, interface) = (facts.vip.address, &facts.vip.interface);
     match facts.arp_ignore.filter(|_| address.is_ipv4()) {
         Some(8..) => findings.problem(
             Subject::Kernel,

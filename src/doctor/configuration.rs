@@ -9,11 +9,17 @@ use crate::config::{Config, Problems};
 use crate::daemon::OpenFiles;
 use crate::status::GroupReport;
 
-pub(super) fn judge(config: &Config, mistakes: Option<&Problems>, findings: &mut Findings) {
+/// Judges the configuration, and the `mistakes` of the files that it leaves out.
+pub(super) fn judge(
+    config: &Config,
+    mistakes: Option<&Problems>,
+    daemon: Option<&GroupReport>,
+    findings: &mut Findings,
+) {
     for mistake in mistakes
         .map(Problems::to_string)
-        .iter()
-        .flat_map(|all| all.lines())
+        .unwrap_or_default()
+        .lines()
     {
         findings.problem(
             Subject::Configuration,
@@ -32,14 +38,6 @@ pub(super) fn judge(config: &Config, mistakes: Option<&Problems>, findings: &mut
             "vip-elector check-config --config=FILE shows where each value comes from",
         );
     }
-}
-
-/// Judges whether the running daemon has taken the configuration, or else whether one could start with it.
-pub(super) fn judge_loading(
-    config: &Config,
-    daemon: Option<&GroupReport>,
-    findings: &mut Findings,
-) {
     if let Some(refused) = daemon.and_then(|daemon| daemon.refused_reload.as_ref()) {
         findings.problem(
             Subject::Configuration,
@@ -55,18 +53,16 @@ pub(super) fn judge_loading(
             "under systemd, the limit of the unit counts: systemctl show --property=LimitNOFILE UNIT",
         );
     }
+    judge_endpoints(config, findings);
 }
 
 /// Warns of an endpoint of the store that is a virtual IP: while nobody has that, nobody could be elected through it.
-pub(super) fn judge_endpoints(config: &Config, findings: &mut Findings) {
-    let groups = config.groups.iter();
-    let managed = groups
-        .clone()
-        .flat_map(|group| &group.vips)
-        .map(|vip| &vip.address);
-    let elected: BTreeSet<_> = managed
-        .chain(groups.flat_map(|group| &group.unmanaged))
-        .collect();
+fn judge_endpoints(config: &Config, findings: &mut Findings) {
+    let mut elected = BTreeSet::new();
+    for group in &config.groups {
+        elected.extend(group.vips.iter().map(|vip| vip.address));
+        elected.extend(&group.unmanaged);
+    }
     let endpoints = config.access.endpoints.iter().filter_map(Endpoint::ip);
     for address in endpoints.filter(|address| elected.contains(address)) {
         let store = config.store.name();

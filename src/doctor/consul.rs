@@ -8,8 +8,10 @@ use vip_core::election::cause::Cause;
 use vip_core::election::health::Health;
 use vip_store::admin::{Check, CheckState};
 use vip_store::consul::probe::{AgentSettings, CheckSettings, Token, Verdict};
+use vip_store::consul::rule::Rule;
 use vip_store::consul::{GOES_WITHOUT_TOKEN, refused_check};
 
+use super::agent;
 use super::report::{Findings, Subject};
 use crate::config::duration::{self, Go};
 use crate::health::Warning;
@@ -39,6 +41,12 @@ pub(crate) struct Facts {
     /// Whether maintenance mode, of this host's node or of the check's service, keeps it from
     /// leading.
     pub maintenance: Result<Health, Failure>,
+    /// The IDs of the checks that are scripts. Only read while a check warns.
+    pub scripts: BTreeSet<String>,
+    /// How the agent was started; `None` if none is found on this host.
+    pub agent_startup: Option<agent::Facts>,
+    /// Whether requests are sent without vip-manager's token, because only that works.
+    pub goes_without_token: bool,
 }
 
 impl Facts {
@@ -83,6 +91,12 @@ pub(crate) struct Endpoint {
     pub took: Duration,
 }
 
+/// Returns whether an endpoint knows a raft leader.
+pub(super) fn has_leader(endpoints: &[Endpoint]) -> bool {
+    let mut answers = endpoints.iter().map(|endpoint| &endpoint.answer);
+    answers.any(|answer| matches!(answer, Ok(Some(_))))
+}
+
 /// An ACL rule that the token needs.
 #[derive(Clone, Debug)]
 pub(crate) struct Right {
@@ -100,9 +114,11 @@ pub(crate) struct Right {
 #[derive(Clone, Debug)]
 pub(crate) struct Wanted {
     /// The TTLs of the sessions.
-    pub ttls: Vec<Duration>,
+    pub ttls: BTreeSet<Duration>,
     /// How long an answer may take before a leader loses its lease.
     pub longest_answer: Duration,
+    /// Whether the daemon registers a service with a liveness check.
+    pub has_liveness_check: bool,
 }
 
 /// The doctor warns if a check can take longer than this to notice a failure. Such a check is
@@ -113,15 +129,14 @@ const SLOW_CHECK: Duration = Duration::from_secs(15);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The remedy where only the daemon has a token.
-pub(super) const GIVE_TOKEN: &str = crate::wording::CONSUL.give_credentials;
+const GIVE_TOKEN: &str = crate::wording::CONSUL.give_credentials;
 
-/// Adds the findings that follow from the facts. `scripts` has the IDs of the script checks.
-pub(super) fn judge(
-    facts: &Facts,
-    scripts: &BTreeSet<String>,
-    wanted: &Wanted,
-    findings: &mut Findings,
-) {
+/// Adds the findings that follow from the facts.
+pub(super) fn judge(facts: &Facts, wanted: &Wanted, findings: &mut Findings) {
+    if facts.goes_without_token {
+        let (what, remedy) = GOES_WITHOUT_TOKEN;
+        findings.warning(Subject::Token, what, remedy);
+    }
     let reached = facts.endpoints.iter().any(|one| one.answer.is_ok());
     for endpoint in &facts.endpoints {
         judge_endpoint(endpoint, reached, wanted, findings);
@@ -132,35 +147,43 @@ pub(super) fn judge(
     if let Some(count @ 3..) = facts.peers {
         findings.ok(Subject::Servers, format!("consul has {count} servers"));
     }
-    if judge_token(facts, findings) {
-        for right in &facts.rights {
-            judge_right(right, findings);
-        }
-    }
+    judge_token(facts, findings);
     for ttl in &wanted.ttls {
         judge_ttl(facts.ttl_bounds.as_ref(), *ttl, findings);
     }
     judge_agent(&facts.agent, findings);
     for (id, check) in &facts.checks {
-        judge_check(id, check, scripts.contains(id), facts, findings);
+        judge_check(id, check, facts, findings);
     }
     judge_maintenance(&facts.maintenance, findings);
+    if wanted.has_liveness_check {
+        judge_deregistration(facts, findings);
+    }
 }
 
-/// Warns that Consul was asked without vip-manager's token, because only that works.
-pub(super) fn warn_of_unused_token(findings: &mut Findings) {
-    let (what, remedy) = GOES_WITHOUT_TOKEN;
-    findings.warning(Subject::Token, what, remedy);
+/// Says what the agent's own token needs to remove the service of the liveness check, if Consul
+/// has ACLs and may be new enough. No request shows the rights of that token.
+fn judge_deregistration(facts: &Facts, findings: &mut Findings) {
+    let agent = facts.agent.as_ref().ok();
+    let is_older = agent.is_some_and(|agent| is_before_1_15(&agent.version));
+    if matches!(facts.token, Ok(Some(_))) && !is_older {
+        let rule = Rule::write("node", agent.map_or("NODE", |agent| &agent.node));
+        findings.unknown(
+            Subject::Agent,
+            "from consul 1.15 on, the agent deregisters the service vip-elector with its own token, whose rights cannot be seen here",
+            format!("see that acl.tokens.agent has {rule}, or a daemon that has stopped stays in the catalog"),
+        );
+    }
+}
+
+fn is_before_1_15(version: &str) -> bool {
+    let mut numbers = version.split('.').map(str::parse::<u32>);
+    numbers.next() == Some(Ok(1)) && matches!(numbers.next(), Some(Ok(..15)))
 }
 
 fn judge_endpoint(one: &Endpoint, reached: bool, wanted: &Wanted, findings: &mut Findings) {
-    let Endpoint {
-        label,
-        local,
-        answer,
-        took,
-    } = one;
-    match answer {
+    let (label, took) = (&one.label, one.took);
+    match &one.answer {
         Err(why) if why.has(&Cause::OtherCluster) => findings.problem(
             Subject::Consul,
             why,
@@ -183,7 +206,7 @@ fn judge_endpoint(one: &Endpoint, reached: bool, wanted: &Wanted, findings: &mut
             "no host can take over until the servers have elected one, so do not stop or restart any vip-elector: \
              consul operator raft list-peers",
         ),
-        Ok(Some(leader)) if *took > wanted.longest_answer / 2 => findings.warning(
+        Ok(Some(leader)) if took > wanted.longest_answer / 2 => findings.warning(
             Subject::Consul,
             format!(
                 "{label} answers after {} ms, and a leader loses its address after {} ms; the raft leader is {leader}",
@@ -200,7 +223,7 @@ fn judge_endpoint(one: &Endpoint, reached: bool, wanted: &Wanted, findings: &mut
             ),
         ),
     }
-    if *local == Some(false) && answer.is_ok() {
+    if one.local == Some(false) && one.answer.is_ok() {
         findings.warning(
             Subject::Consul,
             format!("{label} is not on this host"),
@@ -210,70 +233,43 @@ fn judge_endpoint(one: &Endpoint, reached: bool, wanted: &Wanted, findings: &mut
     }
 }
 
-/// Judges the token, and returns whether its rights should be judged as well.
-fn judge_token(facts: &Facts, findings: &mut Findings) -> bool {
-    match &facts.token {
+/// Judges the token and, if Consul knows it, its rights.
+fn judge_token(facts: &Facts, findings: &mut Findings) {
+    let token = match &facts.token {
+        Ok(None) => {
+            let what = "consul has no ACL, everybody may do everything";
+            return findings.ok(Subject::Token, what);
+        }
         Err(_) | Ok(Some(_)) if facts.lacks_daemons_token => {
-            findings.unknown(
-                Subject::Token,
-                "consul wants a token, and the doctor was given none: the rights of the daemon's token are not known",
-                GIVE_TOKEN,
-            );
-            false
+            let what = "consul wants a token, and the doctor was given none: the rights of the daemon's token are not known";
+            return findings.unknown(Subject::Token, what, GIVE_TOKEN);
         }
         Err(failure) => {
-            findings.problem(
-                Subject::Token,
-                failure,
-                "give it a token that this cluster knows, with --token-file",
-            );
-            false
+            let remedy = "give it a token that this cluster knows, with --token-file";
+            return findings.problem(Subject::Token, failure, remedy);
         }
-        Ok(None) => {
-            findings.ok(
-                Subject::Token,
-                "consul has no ACL, everybody may do everything",
-            );
-            false
-        }
-        Ok(Some(Token {
-            expiration_time: Some(end),
-        })) if !facts.token_from_file => {
-            findings.warning(
-                Subject::Token,
-                format!("consul knows the token, until {end}"),
-                "keep it in a file, and name that with --token-file: it is read again when it changes",
-            );
-            true
-        }
-        Ok(Some(Token {
-            expiration_time: Some(end),
-        })) => {
-            findings.ok(
-                Subject::Token,
-                format!(
-                    "consul knows the token, until {end}; its file is read again when it changes"
-                ),
-            );
-            true
-        }
-        Ok(Some(Token {
-            expiration_time: None,
-        })) => {
-            findings.ok(Subject::Token, "consul knows the token");
-            true
-        }
+        Ok(Some(token)) => token,
+    };
+    match &token.expiration_time {
+        None => findings.ok(Subject::Token, "consul knows the token"),
+        Some(end) if facts.token_from_file => findings.ok(
+            Subject::Token,
+            format!("consul knows the token, until {end}; its file is read again when it changes"),
+        ),
+        Some(end) => findings.warning(
+            Subject::Token,
+            format!("consul knows the token, until {end}"),
+            "keep it in a file, and name that with --token-file: it is read again when it changes",
+        ),
+    }
+    for right in &facts.rights {
+        judge_right(right, findings);
     }
 }
 
 fn judge_right(right: &Right, findings: &mut Findings) {
-    let Right {
-        rule,
-        without,
-        verdict,
-        vital,
-    } = right;
-    match verdict {
+    let (rule, without) = (&right.rule, &right.without);
+    match &right.verdict {
         Verdict::Allowed => findings.ok(Subject::Acl, rule),
         Verdict::Unknown(why) => findings.unknown(
             Subject::Acl,
@@ -283,7 +279,7 @@ fn judge_right(right: &Right, findings: &mut Findings) {
         Verdict::Denied(_) => {
             let what = format!("the token lacks {rule}. {without}");
             let remedy = "add the rule to its policy; vip-elector acl-policy prints all of them";
-            if *vital {
+            if right.vital {
                 findings.problem(Subject::Acl, what, remedy);
             } else {
                 findings.warning(Subject::Acl, what, remedy);
@@ -356,7 +352,6 @@ fn judge_agent(agent: &Result<AgentSettings, Failure>, findings: &mut Findings) 
 fn judge_check(
     id: &str,
     check: &Result<Option<Check>, Failure>,
-    is_script: bool,
     facts: &Facts,
     findings: &mut Findings,
 ) {
@@ -392,20 +387,18 @@ fn judge_check(
     };
     match check.state {
         CheckState::Passing => findings.ok(Subject::Check, format!("check '{id}' passes")),
-        CheckState::Warning => match Warning::of(check, is_script) {
-            Warning {
-                what,
-                is_failure: true,
-                ..
-            } => findings.problem(
-                Subject::Check,
-                format!("{what}: this host leads only while no other passes"),
-                "mend what the script tests; if that is no failure, let the script exit with 0",
-            ),
-            Warning { what, .. } => {
-                findings.ok(Subject::Check, format!("{what}; that moves no address"))
+        CheckState::Warning => {
+            let warning = Warning::of(check, facts.scripts.contains(id));
+            let what = &warning.what;
+            match warning.is_failure {
+                true => findings.problem(
+                    Subject::Check,
+                    format!("{what}: this host leads only while no other passes"),
+                    "mend what the script tests; if that is no failure, let the script exit with 0",
+                ),
+                false => findings.ok(Subject::Check, format!("{what}; that moves no address")),
             }
-        },
+        }
         CheckState::Critical => findings.problem(
             Subject::Check,
             match check.output.trim() {

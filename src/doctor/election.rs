@@ -1,346 +1,280 @@
-//! Pure: judges the election of one group: its lock and its candidates.
+//! Pure: judges the election of one group: its lock, its candidates and this host's name.
 
-use vip_core::election::call::{Failure, FailureKind};
+use std::sync::Arc;
+
+use vip_core::election::call::FailureKind;
+use vip_core::election::candidate::GroupRead;
 use vip_core::election::lock::LockState;
-use vip_store::admin::{READ_SESSIONS, RegularKey, TriggerKey};
+use vip_core::election::session::SessionId;
+use vip_store::admin::{READ_SESSIONS, Session};
 
+use super::address::Leadership;
 use super::report::{Findings, Subject};
-use crate::operate::GroupView;
+use crate::operate::Examined;
 use crate::status::leader::{Asker, who_leads};
 use crate::status::reported::Reported;
 use crate::status::verdict::leader::lost_leader;
 use crate::status::{GroupReport, Role};
 use crate::wording::Wording;
 
-/// What the store contains about the group.
-#[derive(Clone, Debug)]
-pub(crate) struct Facts {
-    /// How messages name the store.
-    pub store: &'static Wording,
+/// What is known about this host in all of its groups.
+pub(super) struct Facts {
+    pub(super) store: &'static Wording,
     /// The endpoints for [`Wording::aim`].
-    pub endpoints: String,
-    /// The trigger key.
-    pub key: String,
-    /// The trigger value: what this host writes into the trigger key.
-    pub value: String,
+    pub(super) endpoints: String,
     /// This host's name according to the kernel.
-    pub host_name: String,
-    /// The store's name for this host; `None` where it is not known.
-    pub node: Option<String>,
-    /// Whether the store has such names at all. If not, only the daemons notice that two hosts have the same trigger value.
-    pub has_nodes: bool,
-    /// Whether the doctor has no token while a daemon, which may have one, is running on this host.
-    pub lacks_daemons_token: bool,
-    /// What the trigger key holds, with the node of the session that holds it.
-    pub lock: Result<(TriggerKey, Option<String>), Failure>,
-    /// All candidates, each with the node of its session.
-    pub candidates: Result<Vec<Candidate>, Failure>,
-    /// The hosts whose daemon runs, but that are no candidates. They vouch, too.
-    pub members: Vec<Candidate>,
-    /// Whether this host takes part in vouching.
-    pub vouching: Vouching,
-    /// The report of this host's daemon, if one runs.
-    pub daemon: Option<GroupReport>,
-    /// The group as `status` shows it, if it could be read.
-    pub view: Option<GroupView>,
+    pub(super) host_name: String,
+    /// This host's Consul node; `None` if it could not be read, and on etcd.
+    pub(super) node: Option<String>,
+    /// The sessions that the store shows.
+    pub(super) sessions: Arc<Vec<Session>>,
+    /// Whether `doctor` has no credentials while a daemon, which may have some, runs on this host.
+    pub(super) lacks_daemons_token: bool,
+    pub(super) vouching: Vouching,
 }
 
-/// A host that has an entry below the trigger key.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Candidate {
-    /// Its trigger value.
-    pub value: String,
-    /// The node of its session, where the token may read that.
-    pub node: Option<String>,
-    /// Whether it can vouch for a leader that the store does not answer.
-    pub vouches: bool,
-}
-
-/// Whether this host relies on others while the store is silent, and vouches for them.
+/// Whether this host vouches for a leader, and relies on voters when it leads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Vouching {
-    /// It does.
+pub(super) enum Vouching {
     On,
     /// `--vouch=off` or `--peer-watch=off`.
     Off,
-    /// The host has no machine id.
     NoMachineId,
-    /// It does not hold the address itself.
+    /// vip-manager moves the VIP.
     NotNeeded,
 }
 
-impl Facts {
-    /// Returns who leads. Without a view, the lock and the daemon are the only sources.
-    pub(super) fn leader(&self) -> Option<String> {
-        if let Some(view) = &self.view {
-            return view.leader.clone();
+/// Returns who should have the VIPs of the group `key`, in which this host is called `name`.
+pub(super) fn leadership(key: &str, name: &str, read: &Examined) -> Leadership {
+    let (lock, daemon) = (lock(read), read.daemon.as_ref());
+    let leader = match &read.view {
+        Some(view) => view.leader.clone(),
+        None => {
+            let (unread, _) = vip_store::entries::read(key, 0, []);
+            who_leads(Asker::Command(&unread, &[]), lock, daemon).map(str::to_owned)
         }
-        let (unread, _) = vip_store::entries::read(&self.key, 0, []);
-        let asker = Asker::Command(&unread, &[]);
-        who_leads(asker, self.lock_state(), self.daemon.as_ref()).map(str::to_owned)
-    }
-
-    /// Returns the value of the key, if a session holds it.
-    pub(crate) fn holder(&self) -> Option<String> {
-        let (key, _) = self.lock.as_ref().ok()?;
-        key.lock.holder().map(|_| key.value.clone())
-    }
-
-    /// Returns the last leader, if its session has ended and nobody has said that its address is off.
-    pub(crate) fn lost_leader(&self) -> Option<String> {
-        lost_leader(self.lock_state()?).map(str::to_owned)
-    }
-
-    /// Returns the leader if no other host vouches for it, although all of them can: they do not reach
-    /// one another. The leader's own daemon says so. Elsewhere, the lock shows it: no list of voters
-    /// guards it.
-    pub(crate) fn unheard_leader(&self) -> Option<String> {
-        let candidates = self.candidates.as_ref().ok()?;
-        let leader = self.holder()?;
-        let is_ready = candidates.iter().any(|candidate| candidate.value == leader);
-        let mut hosts = candidates.iter().chain(&self.members);
-        let can_vouch =
-            hosts.clone().any(|host| host.value != leader) && hosts.all(|host| host.vouches);
-        if self.vouching != Vouching::On || !is_ready || !can_vouch {
-            return None;
-        }
-        let daemon = self.daemon.as_ref();
-        let is_unheard = match daemon.filter(|daemon| daemon.role == Role::Leader) {
-            Some(daemon) => daemon.statement().has(Reported::Unheard),
-            None => self.lock_state()?.list().is_none(),
-        };
-        is_unheard.then_some(leader)
-    }
-
-    /// Returns whether nothing shows that a host has ever taken part.
-    pub(super) fn is_new(&self) -> bool {
-        self.daemon.is_none()
-            && self.members.is_empty()
-            && self.lock_state() == Some(&LockState::Missing)
-    }
-
-    /// Returns the state of the lock, if it could be read.
-    pub(super) fn lock_state(&self) -> Option<&LockState> {
-        self.lock.as_ref().ok().map(|(key, _)| &key.lock)
+    };
+    // The holder of the lock may have the VIP even if its daemon does not answer.
+    let leader = leader.or_else(|| holder(read).map(str::to_owned));
+    let is_twin = daemon.is_some_and(GroupReport::is_idle_twin);
+    Leadership {
+        is_here: leader.as_deref() == Some(name) && !is_twin,
+        leader,
+        lost_leader: lock.and_then(lost_leader).map(str::to_owned),
+        is_known: lock.is_some(),
     }
 }
 
-/// Adds the findings that follow from the facts.
-pub(crate) fn judge(facts: &Facts, findings: &mut Findings) {
-    judge_lock(facts, findings);
-    if facts.daemon.as_ref().is_some_and(|daemon| daemon.drained) {
+/// Returns whether the leader has no voters although all hosts are set up to vouch.
+///
+/// The leader's daemon reports that. On other hosts, a lock without a voter list shows it.
+pub(super) fn is_leader_unheard(read: &Examined) -> bool {
+    let (Ok(entries), Some(leader)) = (&read.entries, holder(read)) else {
+        return false;
+    };
+    let mut candidates = entries.read.candidates.iter();
+    let is_unheard = match &read.daemon {
+        Some(daemon) if daemon.role == Role::Leader => daemon.statement().has(Reported::Unheard),
+        Some(_) | None => lock(read).and_then(LockState::list).is_none(),
+    };
+    is_unheard
+        && candidates.any(|candidate| candidate.value == leader)
+        && possible_voters(&entries.read).any(|(host, _)| host != leader)
+        && possible_voters(&entries.read).all(|(_, can_vouch)| can_vouch)
+}
+
+/// Returns whether no host has ever taken part in the group.
+pub(super) fn is_new(read: &Examined) -> bool {
+    let mut entries = read.entries.iter();
+    read.daemon.is_none()
+        && entries.all(|entries| entries.read.members.is_empty())
+        && lock(read) == Some(&LockState::Missing)
+}
+
+fn lock(read: &Examined) -> Option<&LockState> {
+    read.key.as_ref().ok().map(|key| &key.lock)
+}
+
+/// Returns the value of the trigger key, if a session holds the key.
+fn holder(read: &Examined) -> Option<&str> {
+    let key = read.key.as_ref().ok()?;
+    key.lock.holder().map(|_| key.value.as_str())
+}
+
+/// Returns each host whose daemon runs, and whether it can vouch.
+fn possible_voters(entries: &GroupRead) -> impl Iterator<Item = (&str, bool)> {
+    let candidates = entries.candidates.iter().map(|host| {
+        let can_vouch = host.machine.is_some() && host.contact.is_some();
+        (host.value.as_str(), can_vouch)
+    });
+    let members = entries.members.iter();
+    candidates.chain(members.map(|host| (host.value.as_str(), host.machine.is_some())))
+}
+
+/// Adds the findings about a group with the trigger key `key`, in which this host is called `name`.
+pub(super) fn judge(key: &str, name: &str, read: &Examined, own: &Facts, findings: &mut Findings) {
+    judge_lock(key, read, own, findings);
+    if read.daemon.as_ref().is_some_and(|daemon| daemon.drained) {
         findings.warning(
             Subject::Drain,
             "this host is drained, and does not lead",
             "to end that: vip-elector resume, with the same flags",
         );
     }
-    match &facts.candidates {
-        Ok(candidates) => {
-            judge_candidates(facts, candidates, findings);
-            judge_vouching(facts, candidates, findings);
+    let is_unique = judge_namesakes(name, read, own, findings);
+    let entries = match &read.entries {
+        Ok(entries) => &entries.read,
+        Err(failure) => {
+            let remedy = format!("see what is said of the {} above", own.store.account);
+            return findings.unknown(Subject::Candidates, failure, remedy);
         }
-        Err(failure) => findings.unknown(
-            Subject::Candidates,
-            failure,
-            format!("see what is said of the {} above", facts.store.account),
-        ),
+    };
+    let hosts = Vec::from_iter(entries.candidates.iter().map(|host| host.value.as_str()));
+    let what = match hosts.is_empty() {
+        true => "no host can lead yet".to_owned(),
+        false => format!("can lead: {}", hosts.join(", ")),
+    };
+    findings.ok(Subject::Candidates, what);
+    if is_unique {
+        judge_name(name, &own.host_name, &hosts, findings);
     }
+    let has_voters = lock(read).and_then(LockState::list).is_some();
+    judge_vouching(name, entries, has_voters, own, findings);
 }
 
-fn judge_lock(facts: &Facts, findings: &mut Findings) {
-    let (key, store) = (&facts.key, facts.store);
-    let (found, node) = match &facts.lock {
-        Err(failure) if facts.lacks_daemons_token && failure.kind == FailureKind::Denied => {
+fn judge_lock(key: &str, read: &Examined, own: &Facts, findings: &mut Findings) {
+    let store = own.store;
+    let found = match &read.key {
+        Ok(found) => found,
+        Err(failure) if own.lacks_daemons_token && failure.kind == FailureKind::Denied => {
             return findings.unknown(Subject::Lock, failure, store.give_credentials);
         }
         Err(failure) => {
-            return findings.problem(
-                Subject::Lock,
-                failure,
-                format!(
-                    "see what is said of {} and of the {} above",
-                    store.name, store.account
-                ),
-            );
+            let (name, account) = (store.name, store.account);
+            let remedy = format!("see what is said of {name} and of the {account} above");
+            return findings.problem(Subject::Lock, failure, remedy);
         }
-        Ok((
-            TriggerKey {
-                lock: LockState::Missing,
-                ..
-            },
-            _,
-        )) => {
-            return findings.ok(
-                Subject::Lock,
-                format!("{key} is not there yet, the daemon makes it"),
-            );
-        }
-        Ok((found, node)) => (found, node),
     };
-    if let Some(RegularKey {
-        mark,
-        lock_mark,
-        delete,
-    }) = &found.regular
-    {
-        return findings.problem(
-            Subject::Lock,
-            format!("{key} is a regular key ({mark}), and no lock ({lock_mark})"),
-            match found.lock.holder() {
-                Some(_) => {
-                    "another program elects by it, as Patroni does; write a trigger-key of its own"
-                        .to_owned()
-                }
+    let state = match (&found.regular, holder(read)) {
+        _ if found.lock == LockState::Missing => "not there yet, the daemon makes it".to_owned(),
+        (None, Some(leader)) => format!("held by {leader}"),
+        (None, None) => "a lock, and free".to_owned(),
+        (Some(regular), holder) => {
+            let (mark, lock_mark) = (&regular.mark, &regular.lock_mark);
+            let what = format!("{key} is a regular key ({mark}), and no lock ({lock_mark})");
+            let remedy = match holder {
+                Some(_) => "another program elects by it, as Patroni does; write a trigger-key \
+                            of its own"
+                    .to_owned(),
                 None => format!(
                     "{}, unless another program has it, and never make it with {}",
-                    store.aim(delete, &facts.endpoints),
+                    store.aim(&regular.delete, &own.endpoints),
                     store.put.0
                 ),
-            },
-        );
-    }
-    let Some(leader) = facts.holder() else {
-        return findings.ok(Subject::Lock, format!("{key} is a lock, and free"));
+            };
+            return findings.problem(Subject::Lock, what, remedy);
+        }
     };
-    findings.ok(Subject::Lock, format!("{key} is held by {leader}"));
-    if leader == facts.value && is_elsewhere(facts, node.as_ref()) {
-        report_duplicate_name(facts, node.as_ref(), findings);
-    }
+    findings.ok(Subject::Lock, format!("{key} is {state}"));
 }
 
-fn judge_candidates(facts: &Facts, candidates: &[Candidate], findings: &mut Findings) {
-    let twins = candidates.iter().filter(|candidate| {
-        candidate.value == facts.value && is_elsewhere(facts, candidate.node.as_ref())
-    });
-    let mut alone = facts
-        .daemon
-        .as_ref()
-        .is_none_or(|daemon| daemon.twin.is_none());
-    for candidate in twins {
-        alone = false;
-        report_duplicate_name(facts, candidate.node.as_ref(), findings);
-    }
-    let values: Vec<_> = candidates
-        .iter()
-        .map(|candidate| candidate.value.as_str())
-        .collect();
-    match values.as_slice() {
-        [] => findings.ok(Subject::Candidates, "no host can lead yet"),
-        values => findings.ok(
-            Subject::Candidates,
-            format!("can lead: {}", values.join(", ")),
-        ),
-    }
-    if alone && facts.has_nodes && is_unclear(facts, candidates) {
+/// Reports other nodes that take part under this host's name, and returns whether there are
+/// certainly none. etcd has no nodes, so only the daemons notice a twin there.
+fn judge_namesakes(name: &str, read: &Examined, own: &Facts, findings: &mut Findings) -> bool {
+    let entries = read.entries.iter();
+    let candidates = entries.flat_map(|entries| &entries.read.candidates);
+    let entry = candidates.filter(|host| host.value == name);
+    let lock = lock(read).filter(|_| holder(read) == Some(name));
+    let sessions = entry.map(|host| &host.session);
+    let node_of = |id: &SessionId| {
+        let session = own.sessions.iter().find(|session| session.id == *id)?;
+        Some((&session.node, *own.node.as_ref()? == session.node))
+    };
+    let nodes = sessions.chain(lock.and_then(LockState::holder));
+    let nodes = Vec::from_iter(nodes.map(node_of));
+    let has_twin = read.daemon.iter().any(|daemon| daemon.twin.is_some());
+    if let Some((node, _)) = nodes.iter().flatten().find(|(_, is_own)| !is_own) {
+        findings.problem(
+            Subject::Name,
+            format!("{node} takes part as {name}, too: nobody could tell the two hosts apart"),
+            "give each host a trigger-value, or --hostname, of its own",
+        );
+    } else if !has_twin && own.store.read_sessions.is_some() && nodes.contains(&None) {
         findings.unknown(
             Subject::Name,
-            format!(
-                "{} takes part, and whether that is this host is not known",
-                facts.value
-            ),
+            format!("{name} takes part, and whether that is this host is not known"),
             format!("see that no other host is called that, or give the token {READ_SESSIONS}"),
         );
-    } else if alone {
-        judge_name(facts, &values, findings);
+    } else {
+        return !has_twin;
     }
+    false
 }
 
-fn judge_vouching(facts: &Facts, candidates: &[Candidate], findings: &mut Findings) {
-    let store = facts.store.name;
-    let cost = &format!("the leader gives the address up when {store} falls silent");
-    match facts.vouching {
-        Vouching::NotNeeded => return,
-        Vouching::Off => return findings.ok(Subject::Vouching, format!("off: {cost}")),
-        Vouching::NoMachineId => {
-            return findings.warning(
-                Subject::Vouching,
-                format!("/etc/machine-id has no id: {cost}"),
-                "systemd-machine-id-setup, then restart the daemon",
-            );
-        }
-        Vouching::On => {}
-    }
-    let hosts = candidates.iter().chain(&facts.members);
-    let mut others = hosts.filter(|host| host.value != facts.value);
-    if let Some(other) = others.clone().find(|host| !host.vouches) {
-        // A host that only lacks its port does not stop the others from vouching.
-        let cost = match facts.lock_state().and_then(LockState::list) {
-            Some(_) => "the leader has one voter less",
-            None => cost,
-        };
-        findings.warning(
-            Subject::Vouching,
-            format!("{} cannot vouch for the leader: {cost}", other.value),
-            "upgrade it, and take --vouch=off and --peer-watch=off from it; if its log says that hosts cannot hear one another \
-             there, another program has the port: free it, or set --peer-listen to another one",
-        );
-    } else if others.next().is_some() {
-        let what =
-            format!("the hosts are set up to vouch for the leader when {store} falls silent");
-        findings.ok(Subject::Vouching, what);
-    }
-}
-
-fn report_duplicate_name(facts: &Facts, node: Option<&String>, findings: &mut Findings) {
-    let Facts { value, .. } = facts;
-    let node = node.map_or("another node", String::as_str);
-    findings.problem(
-        Subject::Name,
-        format!("{node} takes part as {value}, too: nobody could tell the two hosts apart"),
-        "give each host a trigger-value, or --hostname, of its own",
-    );
-}
-
-/// Returns whether a session certainly belongs to another host.
-fn is_elsewhere(facts: &Facts, node: Option<&String>) -> bool {
-    match (&facts.node, node) {
-        (Some(own), Some(node)) => own != node,
-        (_, _) => false,
-    }
-}
-
-/// Returns whether a host takes part under this host's name, on a node that may or may not be this
-/// one.
-fn is_unclear(facts: &Facts, candidates: &[Candidate]) -> bool {
-    let leader = facts.holder().filter(|leader| *leader == facts.value);
-    let lock = facts.lock.as_ref().ok();
-    let leads_on = leader.and(lock).map(|(_, node)| node);
-    let same = candidates.iter().filter(|one| one.value == facts.value);
-    let mut nodes = same.map(|one| &one.node).chain(leads_on);
-    nodes.any(|node| node.is_none() || facts.node.is_none())
-}
-
-/// Compares the form of this host's name with that of the other hosts. Where short names and full
-/// names are mixed, vip-manager compares one of them with the wrong name.
-fn judge_name(facts: &Facts, others: &[&str], findings: &mut Findings) {
-    let Facts {
-        value, host_name, ..
-    } = facts;
+/// Compares the form of this host's name with that of the other hosts. If short and full names are
+/// mixed, vip-manager compares one of them with the wrong name.
+fn judge_name(name: &str, kernel_name: &str, hosts: &[&str], findings: &mut Findings) {
     let is_full = |name: &str| name.contains('.') && name.parse::<std::net::IpAddr>().is_err();
     let short = |name: &str| name.split('.').next().unwrap_or_default().to_owned();
-    let mut others = others.iter().filter(|other| **other != value);
-    if let Some(other) = others.clone().find(|other| short(other) == short(value)) {
+    let mut others = hosts.iter().filter(|other| **other != name);
+    if let Some(other) = others.clone().find(|other| short(other) == short(name)) {
         findings.warning(
             Subject::Name,
             format!(
-                "{other} is a standby, and this host is {value}: are they one host with two names?"
+                "{other} is a standby, and this host is {name}: are they one host with two names?"
             ),
             "write the same trigger-value, or --hostname, wherever this host is named",
         );
-    } else if let Some(other) = others.find(|other| is_full(other) != is_full(value)) {
+    } else if let Some(other) = others.find(|other| is_full(other) != is_full(name)) {
         findings.warning(
             Subject::Name,
-            format!("this host is {value}, and another one {other}: one name is short and the other full"),
+            format!("this host is {name}, and another one {other}: one name is short and the other full"),
             "use one kind on all hosts; vip-manager compares with the full host name unless told otherwise",
         );
-    } else if value == host_name || *value == short(host_name) {
-        findings.ok(Subject::Name, format!("this host is {value}"));
+    } else if name == kernel_name || name == short(kernel_name) {
+        findings.ok(Subject::Name, format!("this host is {name}"));
     } else {
-        findings.ok(
-            Subject::Name,
-            format!("this host is {value}, and its kernel calls it {host_name}"),
-        );
+        let what = format!("this host is {name}, and its kernel calls it {kernel_name}");
+        findings.ok(Subject::Name, what);
+    }
+}
+
+fn judge_vouching(
+    name: &str,
+    entries: &GroupRead,
+    has_voters: bool,
+    own: &Facts,
+    findings: &mut Findings,
+) {
+    let store = own.store.name;
+    let cost = &format!("the leader gives the address up when {store} falls silent");
+    let others = || possible_voters(entries).filter(|(host, _)| *host != name);
+    match (own.vouching, others().find(|(_, can_vouch)| !can_vouch)) {
+        (Vouching::Off, _) => findings.ok(Subject::Vouching, format!("off: {cost}")),
+        (Vouching::NoMachineId, _) => findings.warning(
+            Subject::Vouching,
+            format!("/etc/machine-id has no id: {cost}"),
+            "systemd-machine-id-setup, then restart the daemon",
+        ),
+        (Vouching::On, Some((other, _))) => {
+            // A host that only lacks its port does not stop the others from vouching.
+            let cost = if has_voters {
+                "the leader has one voter less"
+            } else {
+                cost
+            };
+            findings.warning(
+                Subject::Vouching,
+                format!("{other} cannot vouch for the leader: {cost}"),
+                "upgrade it, and take --vouch=off and --peer-watch=off from it; if its log says that hosts cannot hear one another \
+                 there, another program has the port: free it, or set --peer-listen to another one",
+            );
+        }
+        (Vouching::On, None) if others().next().is_some() => findings.ok(
+            Subject::Vouching,
+            format!("the hosts are set up to vouch for the leader when {store} falls silent"),
+        ),
+        (Vouching::On | Vouching::NotNeeded, _) => {}
     }
 }
 

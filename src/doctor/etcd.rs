@@ -32,6 +32,15 @@ pub(super) struct Facts {
     pub(super) is_private: bool,
 }
 
+/// Returns whether a member knows a raft leader.
+pub(super) fn has_leader(endpoints: &[Asked]) -> bool {
+    statuses(endpoints).any(|status| status.has_leader)
+}
+
+fn statuses(endpoints: &[Asked]) -> impl Iterator<Item = &Status> {
+    endpoints.iter().flat_map(|endpoint| &endpoint.status)
+}
+
 /// Adds the findings that follow from the facts. A leader loses its address if an answer takes longer than `longest_answer`.
 /// `is_vouched` says that other hosts vouch for the leader of each group.
 pub(super) fn judge(
@@ -40,13 +49,7 @@ pub(super) fn judge(
     is_vouched: bool,
     findings: &mut Findings,
 ) {
-    let statuses = Vec::from_iter(
-        facts
-            .endpoints
-            .iter()
-            .filter_map(|endpoint| endpoint.status.as_ref().ok()),
-    );
-    let reached = statuses.iter().any(|status| status.has_leader);
+    let reached = has_leader(&facts.endpoints);
     for endpoint in &facts.endpoints {
         match private_failure(endpoint).filter(|_| facts.is_private) {
             Some((what, remedy)) if reached => findings.warning(Subject::Etcd, what, remedy),
@@ -56,7 +59,7 @@ pub(super) fn judge(
     }
     // A leader with voters outlasts the end of its session. On the private etcd, the verdict says when it lacks them.
     if !is_vouched && !facts.is_private {
-        judge_versions(&statuses, findings);
+        judge_versions(&facts.endpoints, findings);
     }
     judge_members(facts, findings);
     judge_rights(facts, findings);
@@ -148,8 +151,8 @@ fn judge_endpoint(
     }
 }
 
-fn judge_versions(statuses: &[&Status], findings: &mut Findings) {
-    let versions = BTreeSet::from_iter(statuses.iter().map(|status| &status.version));
+fn judge_versions(endpoints: &[Asked], findings: &mut Findings) {
+    let versions = BTreeSet::from_iter(statuses(endpoints).map(|status| &status.version));
     for version in versions {
         let Some(upgrade) = Version::read(version).and_then(cure_for_stalls) else {
             continue;
@@ -197,25 +200,16 @@ fn judge_rights(Facts { user, rights, .. }: &Facts, findings: &mut Findings) {
         Some(user) => format!("etcdctl user grant-role {} vip-elector", shell_word(user)),
         None => "set etcd-user, or give the role to the user that has the common name of the client certificate".to_owned(),
     };
-    let refused = rights
-        .iter()
-        .filter_map(|(need, tried)| Some((need, tried.as_ref().err()?)));
-    if !rights.is_empty() && refused.clone().next().is_none() {
-        findings.ok(
-            Subject::User,
-            "this host may read and write all keys that it needs",
-        );
+    if !rights.is_empty() && rights.iter().all(|(_, tried)| tried.is_ok()) {
+        let what = "this host may read and write all keys that it needs";
+        findings.ok(Subject::User, what);
     }
-    for (need, failure) in refused {
-        let keys = format!(
-            "{}'{}'",
-            if need.is_prefix {
-                "the keys below "
-            } else {
-                ""
-            },
-            need.key
-        );
+    for (need, tried) in rights {
+        let Err(failure) = tried else { continue };
+        let keys = match need.is_prefix {
+            true => format!("the keys below '{}'", need.key),
+            false => format!("'{}'", need.key),
+        };
         match (failure.kind == FailureKind::Denied, need.without) {
             (false, _) => {
                 return findings.unknown(Subject::User, failure, "see what is said of etcd above");

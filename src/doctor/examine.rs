@@ -1,9 +1,9 @@
-//! Applier: gathers the facts of a follower or an elector, and has them judged in the order of the report.
+//! Applier: gathers the facts of a follower or an elector, and judges them in the order of the report.
 
+mod common;
 pub(super) mod elector;
 pub(super) mod follower;
 mod group;
-mod host;
-mod subject;
+mod store;
 
-pub(super) use self::subject::Examination;
+pub(super) use self::common::Examination;

@@ -105,9 +105,21 @@ impl Findings {
         self.found
     }
 
-    pub(super) fn has_problem(&self, about: Subject) -> bool {
-        let mut found = self.found.iter();
-        found.any(|it| it.level == Level::Problem && it.about == about)
+    pub(super) fn has(&self, is_wanted: impl Fn(&Finding) -> bool) -> bool {
+        self.found.iter().any(is_wanted)
+    }
+
+    pub(super) fn retain(&mut self, is_kept: impl Fn(&Finding) -> bool) {
+        self.found.retain(is_kept);
+    }
+
+    /// Removes all findings about these subjects.
+    pub(super) fn remove(&mut self, subjects: &[Subject]) {
+        self.retain(|finding| !subjects.contains(&finding.about));
+    }
+
+    pub(super) fn append(&mut self, other: Self) {
+        self.found.extend(other.found);
     }
 
     /// Adds a finding that all is well.
@@ -117,15 +129,10 @@ impl Findings {
 
     /// Adds the finding that a failover would work.
     pub(super) fn ready(&mut self, summary: &str) {
-        self.found.push(Finding {
-            level: Level::Ok,
-            about: Subject::Verdict,
-            group: self.group.clone(),
-            what: format!("ready: {summary}"),
-            remedy: None,
-            is_ready: true,
-            causes: Vec::new(),
-        });
+        self.ok(Subject::Verdict, format!("ready: {summary}"));
+        if let Some(finding) = self.found.last_mut() {
+            finding.is_ready = true;
+        }
     }
 
     /// Adds a finding that a check was not possible, with what would make it possible.
@@ -181,7 +188,7 @@ mod tests {
         let mut findings = Findings::default();
         findings.ready("web2 takes over");
         findings.ok(Subject::Verdict, "none yet");
-        let ready = Vec::from_iter(findings.done().iter().map(|it| it.is_ready));
+        let ready = Vec::from_iter(findings.done().iter().map(|finding| finding.is_ready));
         assert_eq!(ready, [true, false]);
     }
 }

@@ -101,17 +101,13 @@ fn judge_leader(facts: &Facts, findings: &mut Findings) {
             facts.took.as_millis()
         ),
     );
-    let Follow {
-        terms,
-        is_for_replicas,
-        ..
-    } = &facts.follow;
+    let terms = &facts.follow.terms;
     if terms.source == Source::Key {
         // A follower has no session, whose TTL could be too short.
         let terms = LeaseTerms::managed(terms.lock_delay, MAX_LOCK_DELAY);
         speed::judge(facts.store, facts.took, terms, findings);
     }
-    if terms.source == Source::Patroni && terms.is_managed && !is_for_replicas {
+    if terms.source == Source::Patroni && terms.is_managed && !facts.follow.is_for_replicas {
         findings.warning(
             Subject::Leader,
             "only this host's Patroni is asked: if two Patronis say that they lead, both hosts have the address",

@@ -6,7 +6,7 @@ use vip_store::explanation::Explanation;
 use vip_store::text::shell_word;
 
 use super::AS_ROOT;
-use super::report::{Findings, Subject};
+use super::report::{Findings, Level, Subject};
 use crate::config::{Probe, ProbeTarget};
 use crate::health::{ProbeResult, UNIT_ADVICE, script};
 use crate::process::command::SCRIPTS_DROP_IN;
@@ -40,11 +40,12 @@ pub(crate) fn judge(facts: &Facts, findings: &mut Findings) {
         );
     }
     // The findings about Consul have said what is wrong with its check, and what follows.
-    let is_said = facts.is_about_check && findings.has_problem(Subject::Check);
+    let check_fails =
+        findings.has(|one| (one.level, one.about) == (Level::Problem, Subject::Check));
     if let Some((probe, tried)) = &facts.probe {
         judge_probe(probe, tried, facts, findings);
     } else if let Some((false, health)) = &facts.daemon
-        && !is_said
+        && !(check_fails && facts.is_about_check)
     {
         findings.problem(
             Subject::Health,
@@ -172,19 +173,13 @@ fn remedy(what: &ProbeTarget, why: &Explanation) -> String {
 
 /// Returns the advice for the case that the probe and the daemon keep disagreeing.
 fn differs(what: &ProbeTarget) -> &'static str {
-    match what.has_command() {
-        false
-            if what
-                .parts()
-                .iter()
-                .any(|part| matches!(part, ProbeTarget::Unit(_))) =>
-        {
-            "if that stays so, reload it in case it runs other settings, and see that vip-elector-is-active.socket is active"
-        }
-        false => "if that stays so, reload it in case it runs other settings",
-        true => {
-            "if that stays so, reload it in case it runs other settings, and see what its unit has for Environment="
-        }
+    let is_unit = |part: &ProbeTarget| matches!(part, ProbeTarget::Unit(_));
+    if what.has_command() {
+        "if that stays so, reload it in case it runs other settings, and see what its unit has for Environment="
+    } else if what.parts().iter().any(is_unit) {
+        "if that stays so, reload it in case it runs other settings, and see that vip-elector-is-active.socket is active"
+    } else {
+        "if that stays so, reload it in case it runs other settings"
     }
 }
 

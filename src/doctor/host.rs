@@ -4,8 +4,6 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use vip_store::text::shell_word;
-
 use super::report::{Findings, Subject};
 use super::{AS_ROOT, DaemonProcess};
 use crate::process::privileges::DROP_IN;
@@ -28,9 +26,6 @@ pub(crate) struct Facts {
     pub runtime_directory: (String, Result<(), String>),
     /// Whether the disk of the runtime directory is full.
     pub runtime_full: bool,
-    /// Configuration files that the running daemon may no longer read, with the daemon's process
-    /// id.
-    pub closed_files: Vec<(String, u32)>,
     /// Each group's name, with the daemon that runs for the group.
     pub daemons: Vec<(String, DaemonProcess)>,
     /// Other vip-elector daemons that read one of the same configuration files but use another
@@ -51,6 +46,18 @@ pub(crate) struct Facts {
     pub clock_source: Option<String>,
     /// How long this host was suspended since it was booted.
     pub suspended: Duration,
+}
+
+impl Facts {
+    /// Returns the process id of the running daemon, if this user can see one.
+    pub(super) fn daemon(&self) -> Option<u32> {
+        self.daemons.iter().find_map(|(_, pid)| *pid.as_ref().ok()?)
+    }
+
+    /// Returns whether a daemon runs, or may run hidden from this user.
+    pub(super) fn daemon_may_run(&self) -> bool {
+        self.daemons.iter().any(|(_, pid)| *pid != Ok(None))
+    }
 }
 
 /// What keeps a dead leader from being replaced at once, as far as this host can tell.
@@ -83,18 +90,9 @@ pub(crate) struct Process {
     pub is_here: bool,
 }
 
-/// Programs that could move the same address.
-const MOVERS: [&str; 5] = ["vip-manager", "keepalived", "ucarp", "pacemakerd", "vrrpd"];
-
-/// Returns whether a program can move the virtual IP, and so should be reported.
-pub(crate) fn is_rival(name: &str) -> bool {
-    MOVERS.contains(&name)
-}
-
 /// Adds the findings that follow from the facts.
 pub(crate) fn judge(facts: &Facts, findings: &mut Findings) {
     judge_daemons(facts, findings);
-    judge_files(facts, findings);
     judge_capabilities(facts, findings);
     judge_rivals(facts, findings);
     judge_runtime(facts, findings);
@@ -148,16 +146,6 @@ fn judge_daemons(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-fn judge_files(facts: &Facts, findings: &mut Findings) {
-    for (file, pid) in &facts.closed_files {
-        findings.problem(
-            Subject::Configuration,
-            format!("process {pid} may not read {file} any more: a reload fails, and so does its next start"),
-            format!("let its user read it again, with chown or chmod: ls -l {}", shell_word(file)),
-        );
-    }
-}
-
 fn judge_capabilities(facts: &Facts, findings: &mut Findings) {
     if !facts.manage_vip {
         return findings.ok(Subject::Privileges, "none is needed without --manage-vip");
@@ -179,8 +167,7 @@ fn judge_capabilities(facts: &Facts, findings: &mut Findings) {
         Ok(missing) => format!("this user has not {}", missing.join(" and ")),
         Err(why) => return findings.unknown(Subject::Privileges, why, AS_ROOT),
     };
-    let mut running = facts.daemons.iter();
-    if let Some(pid) = running.find_map(|(_, daemon)| daemon.as_ref().ok().copied().flatten()) {
+    if let Some(pid) = facts.daemon() {
         // The daemon would not have started without them.
         findings.ok(
             Subject::Privileges,
@@ -293,9 +280,7 @@ fn judge_heartbeats(facts: &Facts, findings: &mut Findings) {
             ),
         );
     };
-    let daemons = || facts.daemons.iter().map(|(_, daemon)| daemon);
-    let runs = daemons().any(|daemon| matches!(daemon, Ok(Some(_))));
-    let may_run = runs || daemons().any(Result::is_err);
+    let runs = facts.daemon().is_some();
     match is_bound {
         None => findings.unknown(
             Subject::Heartbeats,
@@ -310,7 +295,7 @@ fn judge_heartbeats(facts: &Facts, findings: &mut Findings) {
             format!("another program has UDP {listen}, and not the daemon: a lost host is replaced later"),
             "free the port (ss -ulnp shows who has it), or set --peer-listen to a free one and restart the daemon",
         ),
-        Some(true) if may_run => findings.unknown(
+        Some(true) if facts.daemon_may_run() => findings.unknown(
             Subject::Heartbeats,
             format!("UDP {listen} is the daemon's, or another program's"),
             AS_ROOT,

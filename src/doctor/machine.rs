@@ -1,41 +1,34 @@
 //! Pure: puts the troubles of a machine of the private etcd first, and leaves out their symptoms.
 
-use super::report::{Finding, Findings, Level, Subject};
+use super::report::{Findings, Level, Subject};
 use crate::private_etcd::{Effect, Trouble};
-use crate::status::verdict::Verdict;
+use crate::status::verdict::{Reason, Verdict};
 
 /// Returns what is left to say of a group after the troubles.
 pub(super) fn rest_of(verdict: &Verdict, troubles: &[Trouble]) -> Verdict {
     let mut rest = verdict.clone();
     rest.explain_by(troubles, false);
-    rest.reasons.retain(|reason| {
-        troubles
-            .iter()
-            .all(|trouble| !reason.is(trouble.effect.into()))
-    });
+    let is_trouble = |reason: &Reason| troubles.iter().any(|one| reason.is(one.effect.into()));
+    rest.reasons.retain(|reason| !is_trouble(reason));
     rest
 }
 
-pub(super) fn judge(troubles: &[Trouble], mut others: Vec<Finding>) -> Vec<Finding> {
-    let mut causes = Findings::of(None);
-    for Trouble {
-        effect,
-        what,
-        remedy,
-    } in troubles
-    {
-        match effect {
+pub(super) fn judge(troubles: &[Trouble], mut others: Findings) -> Findings {
+    let mut findings = Findings::of(None);
+    for trouble in troubles {
+        let (what, remedy) = (&trouble.what, &trouble.remedy);
+        match trouble.effect {
             Effect::Refused | Effect::DiskFills | Effect::Later => {
-                causes.warning(Subject::Machine, what, remedy)
+                findings.warning(Subject::Machine, what, remedy)
             }
-            Effect::DaemonDown => causes.problem(Subject::Machine, what, remedy),
+            Effect::DaemonDown => findings.problem(Subject::Machine, what, remedy),
             Effect::LockedOut | Effect::MemberDown => {
-                causes.problem(Subject::Machine, what, remedy);
+                findings.problem(Subject::Machine, what, remedy);
                 // The verdict names the other machines that are down.
-                others
-                    .retain(|finding| finding.about != Subject::Etcd || finding.level == Level::Ok);
+                others.retain(|other| other.about != Subject::Etcd || other.level == Level::Ok);
             }
         }
     }
-    [causes.done(), others].concat()
+    findings.append(others);
+    findings
 }

@@ -70,12 +70,8 @@ pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
             ),
         );
     }
-    for Tie {
-        unit,
-        option,
-        store,
-    } in &facts.ties
-    {
+    for tie in &facts.ties {
+        let (unit, option, store) = (&tie.unit, tie.option, &tie.store);
         findings.warning(
             Subject::Service,
             format!("{unit} has {option}={store}: it stops whenever that does, as in an upgrade, and may stay stopped"),

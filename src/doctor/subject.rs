@@ -1,10 +1,12 @@
 //! Pure: what a finding of the doctor is about.
 
-use serde::{Serialize, Serializer};
+use serde::Serialize;
 use vip_store::access::StoreKind;
 
-/// The subject of a finding.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// The subject of a finding. Scripts depend on the serialized names, which are the values of
+/// `about` in the JSON output.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
 pub enum Subject {
     Access,
     Acl,
@@ -33,6 +35,7 @@ pub enum Subject {
     Members,
     Name,
     Network,
+    #[serde(rename = "open files")]
     OpenFiles,
     Patroni,
     Pauses,
@@ -51,58 +54,16 @@ pub enum Subject {
 }
 
 impl Subject {
-    /// Returns the value of `about` in the JSON output. Scripts depend on it, so it never changes.
-    pub(super) const fn code(self) -> &'static str {
-        match self {
-            Self::Access => "access",
-            Self::Acl => "acl",
-            Self::Address => "address",
-            Self::Agent => "agent",
-            Self::Candidates => "candidates",
-            Self::Check => "check",
-            Self::Clock => "clock",
-            Self::Configuration => "configuration",
-            Self::Consul => "consul",
-            Self::Daemon => "daemon",
-            Self::Drain => "drain",
-            Self::Etcd => "etcd",
-            Self::Fence => "fence",
-            Self::Followers => "followers",
-            Self::Health => "health",
-            Self::Heartbeats => "heartbeats",
-            Self::Interface => "interface",
-            Self::Kernel => "kernel",
-            Self::Leader => "leader",
-            Self::Lifetime => "lifetime",
-            Self::Listen => "listen",
-            Self::Lock => "lock",
-            Self::Machine => "machine",
-            Self::Maintenance => "maintenance",
-            Self::Members => "members",
-            Self::Name => "name",
-            Self::Network => "network",
-            Self::OpenFiles => "open files",
-            Self::Patroni => "patroni",
-            Self::Pauses => "pauses",
-            Self::Privileges => "privileges",
-            Self::Rivals => "rivals",
-            Self::Runtime => "runtime",
-            Self::Servers => "servers",
-            Self::Service => "service",
-            Self::Takeover => "takeover",
-            Self::Token => "token",
-            Self::Ttl => "ttl",
-            Self::User => "user",
-            Self::Verdict => "verdict",
-            Self::Vouching => "vouching",
-            Self::Witness => "witness",
-        }
+    /// Returns the value of `about` in the JSON output.
+    pub(super) fn code(self) -> String {
+        let code = serde_json::to_value(self).unwrap_or_default();
+        code.as_str().unwrap_or_default().to_owned()
     }
 
     /// Returns the name in the text output.
-    pub(super) fn label(self) -> &'static str {
+    pub(super) fn label(self) -> String {
         match self == Self::Candidates {
-            true => "standbys",
+            true => "standbys".to_owned(),
             false => self.code(),
         }
     }
@@ -114,11 +75,5 @@ impl From<StoreKind> for Subject {
             StoreKind::Consul => Self::Consul,
             StoreKind::Etcd => Self::Etcd,
         }
-    }
-}
-
-impl Serialize for Subject {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(self.code())
     }
 }

@@ -15,7 +15,7 @@ pub(super) fn bad(judge: impl FnOnce(&mut Findings)) -> Vec<Bad> {
         .filter(|finding| finding.level != Level::Ok)
         .map(|finding| {
             assert!(finding.remedy.is_some(), "{finding:?}");
-            (finding.level, finding.about.code(), finding.what)
+            (finding.level, &*finding.about.code().leak(), finding.what)
         })
         .collect()
 }

@@ -34,11 +34,8 @@ pub(in crate::doctor) struct Need {
 impl Need {
     /// Returns the command that grants it.
     pub(in crate::doctor) fn command(&self) -> String {
-        grant(
-            if self.is_prefix { "--prefix " } else { "" },
-            "readwrite",
-            &self.key,
-        )
+        let flag = if self.is_prefix { "--prefix " } else { "" };
+        grant(flag, "readwrite", &self.key)
     }
 }
 

@@ -24,14 +24,22 @@ fn good() -> Facts {
         vip_copies: Vec::new(),
         daemon: Ok(Some(7)),
         claimed_by: Some("process 7".to_owned()),
-        leader: Some(("web2".to_owned(), false)),
-        lost_leader: None,
-        knows_leader: true,
+        leadership: led_by(Some("web2")),
         answers: None,
         arp_ignore: Some(0),
         named_in: Vec::new(),
         unread: Vec::new(),
         configured_by: None,
+    }
+}
+
+/// This host is web1.
+fn led_by(leader: Option<&str>) -> Leadership {
+    Leadership {
+        leader: leader.map(str::to_owned),
+        is_here: leader == Some("web1"),
+        lost_leader: None,
+        is_known: true,
     }
 }
 
@@ -65,11 +73,11 @@ fn carried(interface: &str, ours: bool) -> Vec<VipCopy> {
 fn what_is_as_it_should_be() {
     let leading = Facts {
         vip_copies: carried("eth0", true),
-        leader: Some(("web1".to_owned(), true)),
+        leadership: led_by(Some("web1")),
         ..good()
     };
     let nobody = Facts {
-        leader: None,
+        leadership: led_by(None),
         daemon: Ok(None),
         claimed_by: None,
         answers: Some(false),
@@ -98,8 +106,7 @@ fn what_is_as_it_should_be() {
     };
     // Consul does not say who leads.
     let held = Facts {
-        leader: None,
-        knows_leader: false,
+        leadership: Leadership::default(),
         ..leading.clone()
     };
     for facts in [good(), leading, held, nobody, version_6, two, wider, routed] {
@@ -216,7 +223,7 @@ fn what_is_wrong_and_how_much() {
         ),
         (
             Facts {
-                leader: Some(("web1".to_owned(), true)),
+                leadership: led_by(Some("web1")),
                 ..good()
             },
             problem,
@@ -225,7 +232,7 @@ fn what_is_wrong_and_how_much() {
         ),
         (
             Facts {
-                leader: None,
+                leadership: led_by(None),
                 answers: Some(true),
                 ..good()
             },
@@ -272,8 +279,10 @@ fn what_is_wrong_and_how_much() {
 #[test]
 fn a_leader_without_a_session_may_have_the_address() {
     let lost = Facts {
-        leader: None,
-        lost_leader: Some("web2".to_owned()),
+        leadership: Leadership {
+            lost_leader: Some("web2".to_owned()),
+            ..led_by(None)
+        },
         answers: Some(true),
         ..good()
     };
@@ -324,7 +333,7 @@ fn remedies(facts: &Facts) -> Vec<String> {
 fn nobody_is_told_to_take_a_hosts_own_address_off() {
     let [stray] = <[VipCopy; 1]>::try_from(carried("eth0", false)).unwrap();
     let with = |carried: VipCopy, file: Option<&str>| Facts {
-        leader: None,
+        leadership: led_by(None),
         vip_copies: vec![carried],
         named_in: file.map(|file| (file.to_owned(), 3)).into_iter().collect(),
         ..good()
@@ -362,7 +371,7 @@ fn nobody_is_told_to_take_a_hosts_own_address_off() {
 #[test]
 fn an_address_of_others_is_only_taken_off_where_it_is_no_hosts_own() {
     let answered = Facts {
-        leader: None,
+        leadership: led_by(None),
         answers: Some(true),
         ..good()
     };
@@ -382,7 +391,7 @@ fn an_address_of_others_is_only_taken_off_where_it_is_no_hosts_own() {
 fn a_copy_on_another_interface_keeps_nobody_from_leading() {
     let leading = Facts {
         vip_copies: [carried("lo", false), carried("eth0", true)].concat(),
-        leader: Some(("web1".to_owned(), true)),
+        leadership: led_by(Some("web1")),
         ..good()
     };
     assert_alone(&bad(&leading), Level::Warning, "address", "is on lo, too");

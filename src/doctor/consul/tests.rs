@@ -32,6 +32,9 @@ fn good() -> Facts {
         ttl_bounds: Some(("10s".to_owned(), "24h0m0s".to_owned())),
         checks: checked(Ok(Some(check(CheckState::Passing)))),
         maintenance: Ok(Health::Good),
+        scripts: BTreeSet::new(),
+        agent_startup: None,
+        goes_without_token: false,
     }
 }
 
@@ -72,10 +75,11 @@ fn checked(check: Checked) -> Vec<(String, Checked)> {
 
 fn bad(facts: &Facts) -> Vec<Bad> {
     let wanted = Wanted {
-        ttls: vec![Duration::from_secs(10)],
+        ttls: [Duration::from_secs(10)].into(),
+        has_liveness_check: false,
         longest_answer: Duration::from_millis(600),
     };
-    tests::bad(|findings| judge(facts, &BTreeSet::new(), &wanted, findings))
+    tests::bad(|findings| judge(facts, &wanted, findings))
 }
 
 #[test]
@@ -321,4 +325,14 @@ fn maintenance_is_told_as_the_daemon_finds_it() {
         ..good()
     };
     assert_alone(&bad(&node), Level::Warning, "maintenance", "new disks");
+}
+
+#[test]
+fn only_versions_before_1_15_deregister_with_service_token() {
+    assert!(["1.8.7", "1.14.11+ent"].into_iter().all(is_before_1_15));
+    assert!(
+        !["1.15.0", "1.22.1", "2.0.0", ""]
+            .into_iter()
+            .any(is_before_1_15)
+    );
 }

@@ -1,7 +1,10 @@
 use std::num::NonZero;
+use std::time::Duration;
 
-use vip_core::election::session::SessionId;
-use vip_core::election::voters::ListNumber;
+use vip_core::election::call::Failure;
+use vip_core::election::candidate::{AddressesId, Candidate, Contact, Member, Secret};
+use vip_core::election::voters::{ListNumber, MachineId};
+use vip_store::admin::GroupEntries;
 use vip_store::consul::kv::Entry;
 use vip_store::consul::lock::{LOCK_FLAG, guard_flags};
 use vip_store::consul::trigger_key;
@@ -10,50 +13,100 @@ use super::*;
 use crate::doctor::report::{Finding, Level};
 use crate::doctor::tests::{self, Bad};
 
-fn facts(lock: Option<(u64, &str, Option<&str>)>, candidates: &[(&str, Option<&str>)]) -> Facts {
-    let lock = lock.map(|(flags, value, node)| {
-        let entry = Entry {
-            value: Some(value.as_bytes().to_vec()),
-            flags,
-            session: (!value.is_empty()).then(|| SessionId::new("s")),
-            create_index: 1,
-            modify_index: 7,
-        };
-        (entry, node.map(str::to_owned))
-    });
-    let (entry, node) = lock.unzip();
-    let candidates = candidates.iter().map(|(value, node)| Candidate {
-        value: (*value).to_owned(),
-        node: node.map(str::to_owned),
-        vouches: true,
-    });
-    Facts {
-        store: &crate::wording::CONSUL,
-        endpoints: String::new(),
-        has_nodes: true,
-        key: "k".to_owned(),
-        value: "web1".to_owned(),
-        host_name: "web1.example.com".to_owned(),
-        node: Some("n1".to_owned()),
-        lacks_daemons_token: false,
-        lock: Ok((trigger_key("k", entry.as_ref()), node.flatten())),
-        candidates: Ok(candidates.collect()),
-        members: Vec::new(),
-        vouching: Vouching::On,
-        daemon: None,
-        view: None,
+/// The group `k`, as the host web1 on the node n1 sees it.
+struct Case {
+    read: Examined,
+    own: Facts,
+}
+
+impl Case {
+    fn with_daemon(mut self, daemon: Option<GroupReport>) -> Self {
+        self.read.daemon = daemon;
+        self
+    }
+
+    fn entries(&mut self) -> &mut GroupRead {
+        &mut self.read.entries.as_mut().unwrap().read
+    }
+
+    fn judge(&self, findings: &mut Findings) {
+        judge("k", "web1", &self.read, &self.own, findings);
     }
 }
 
-fn bad(facts: &Facts) -> Vec<Bad> {
-    tests::bad(|findings| judge(facts, findings))
+/// Returns the session on a node. Without a node, the store does not show the session.
+fn session_on(node: Option<&str>) -> SessionId {
+    SessionId::new(node.unwrap_or("hidden"))
+}
+
+fn contact() -> Contact {
+    Contact {
+        address: "192.0.2.1:8547".parse().unwrap(),
+        secret: Secret([0; 32]),
+    }
+}
+
+/// `lock` has the flags, the value and the holder's node; `candidates` the names and the nodes.
+fn facts(lock: Option<(u64, &str, Option<&str>)>, candidates: &[(&str, Option<&str>)]) -> Case {
+    let entry = lock.map(|(flags, value, node)| Entry {
+        value: Some(value.as_bytes().to_vec()),
+        flags,
+        session: (!value.is_empty()).then(|| session_on(node)),
+        create_index: 1,
+        modify_index: 7,
+    });
+    let (mut read, _) = vip_store::entries::read("k", 1, []);
+    read.candidates = Vec::from_iter(candidates.iter().map(|(value, node)| Candidate {
+        value: (*value).to_owned(),
+        session: session_on(*node),
+        priority: 0,
+        lock_delay: Duration::from_secs(3),
+        contact: Some(contact()),
+        machine: Some(MachineId(1)),
+        addresses: Some(AddressesId(1)),
+    }));
+    let sessions = ["n1", "n2"].map(|node| Session {
+        id: session_on(Some(node)),
+        name: String::new(),
+        node: node.to_owned(),
+        lock_delay: Duration::ZERO,
+        checks: Vec::new(),
+    });
+    Case {
+        read: Examined {
+            key: Ok(trigger_key("k", entry.as_ref())),
+            entries: Ok(GroupEntries {
+                read,
+                registered: Vec::new(),
+                since: Default::default(),
+                led_since: None,
+                notes: Default::default(),
+                last_move: None,
+            }),
+            daemon: None,
+            view: None,
+        },
+        own: Facts {
+            store: &crate::wording::CONSUL,
+            endpoints: String::new(),
+            host_name: "web1.example.com".to_owned(),
+            node: Some("n1".to_owned()),
+            sessions: Arc::new(sessions.into()),
+            lacks_daemons_token: false,
+            vouching: Vouching::On,
+        },
+    }
+}
+
+fn bad(case: &Case) -> Vec<Bad> {
+    tests::bad(|findings| case.judge(findings))
 }
 
 #[test]
 fn groups_and_what_is_wrong_with_them() {
     let lock = LOCK_FLAG;
     let (problem, warning) = (Level::Problem, Level::Warning);
-    type Row = (Facts, Option<(Level, &'static str, &'static str)>);
+    type Row = (Case, Option<(Level, &'static str, &'static str)>);
     let rows: Vec<Row> = vec![
         (facts(None, &[]), None),
         (facts(Some((lock, "", None)), &[]), None),
@@ -100,7 +153,7 @@ fn groups_and_what_is_wrong_with_them() {
         let found = bad(&facts);
         let shown = found.first().map(|(level, about, _)| (*level, *about));
         let wanted = expected.map(|(level, about, _)| (level, about));
-        assert_eq!(shown, wanted, "{facts:?}: {found:?}");
+        assert_eq!(shown, wanted, "{found:?}");
         if let (Some((_, _, words)), Some((_, _, what))) = (expected, found.first()) {
             assert!(what.contains(words), "{words}: {what}");
         }
@@ -116,7 +169,7 @@ fn a_guarded_lock_is_a_lock() {
 }
 
 /// The session of web2 has ended. Its lock is guarded by a list of voters.
-fn lost(daemon: Option<GroupReport>) -> Facts {
+fn lost(daemon: Option<GroupReport>) -> Leadership {
     let flags = guard_flags(ListNumber(NonZero::new(7).expect("not zero")));
     let entry = Entry {
         value: Some(b"web2".to_vec()),
@@ -125,18 +178,17 @@ fn lost(daemon: Option<GroupReport>) -> Facts {
         create_index: 1,
         modify_index: 7,
     };
-    Facts {
-        lock: Ok((trigger_key("k", Some(&entry)), None)),
-        daemon,
-        ..facts(None, &[])
-    }
+    let mut case = facts(None, &[]).with_daemon(daemon);
+    case.read.key = Ok(trigger_key("k", Some(&entry)));
+    leadership("k", "web1", &case.read)
 }
 
 /// Returns the only finding that is not "ok", with its remedy.
-fn only(facts: &Facts) -> (Level, String) {
+fn only(case: &Case) -> (Level, String) {
     let mut findings = Findings::default();
-    judge(facts, &mut findings);
-    for reason in facts
+    case.judge(&mut findings);
+    for reason in case
+        .read
         .daemon
         .iter()
         .flat_map(|daemon| crate::status::verdict::of_host(&crate::wording::CONSUL, daemon))
@@ -167,11 +219,7 @@ fn a_drained_host_is_told_how_to_end_that() {
         health: "drained".to_owned(),
         ..standby()
     };
-    let drained = Facts {
-        daemon: Some(drained),
-        ..facts(None, &[])
-    };
-    let (level, said) = only(&drained);
+    let (level, said) = only(&facts(None, &[]).with_daemon(Some(drained)));
     assert_eq!(level, Level::Warning);
     assert!(said.contains("vip-elector resume"), "{said}");
 }
@@ -183,10 +231,10 @@ fn a_leader_without_a_session_is_known_where_it_is_vouched_for() {
         ..standby()
     };
     let vouching = lost(Some(vouching));
-    assert_eq!(vouching.leader().as_deref(), Some("web2"));
+    assert_eq!(vouching.leader.as_deref(), Some("web2"));
     let elsewhere = lost(None);
-    assert_eq!(elsewhere.leader(), None);
-    assert_eq!(elsewhere.lost_leader().as_deref(), Some("web2"));
+    assert_eq!(elsewhere.leader, None);
+    assert_eq!(elsewhere.lost_leader.as_deref(), Some("web2"));
 }
 
 #[test]
@@ -194,22 +242,21 @@ fn what_keeps_the_hosts_from_vouching_is_said() {
     let two = || facts(None, &[("web1", Some("n1")), ("web2", Some("n2"))]);
     assert_eq!(bad(&two()), []);
     let mut earlier = two();
-    for candidate in earlier.candidates.iter_mut().flatten() {
-        candidate.vouches = false;
+    for candidate in &mut earlier.entries().candidates {
+        candidate.machine = None;
     }
     let found = bad(&earlier);
     assert!(found[0].2.starts_with("web2 cannot vouch"), "{found:?}");
-    let without_id = Facts {
-        vouching: Vouching::NoMachineId,
-        ..two()
-    };
+    let mut without_id = two();
+    without_id.own.vouching = Vouching::NoMachineId;
     let found = bad(&without_id);
     assert!(
         found[0].2.starts_with("/etc/machine-id has no id"),
         "{found:?}"
     );
     for vouching in [Vouching::Off, Vouching::NotNeeded] {
-        let wanted = Facts { vouching, ..two() };
+        let mut wanted = two();
+        wanted.own.vouching = vouching;
         assert_eq!(bad(&wanted), []);
     }
 }
@@ -238,16 +285,10 @@ fn a_leader_that_nobody_hears_is_looked_at_again_on_each_host() {
         ("web2", guarded, Some(standby()), false),
     ] {
         let node = if name == "web1" { "n1" } else { "n2" };
-        let led = Facts {
-            daemon,
-            ..facts(Some((flags, name, Some(node))), &both)
-        };
-        assert_eq!(led.unheard_leader().as_deref(), is_unheard.then_some(name));
-        let alone = Facts {
-            candidates: facts(None, &both[..1]).candidates,
-            ..led
-        };
-        assert_eq!(alone.unheard_leader(), None, "there is nobody to hear it");
+        let mut led = facts(Some((flags, name, Some(node))), &both).with_daemon(daemon);
+        assert_eq!(is_leader_unheard(&led.read), is_unheard);
+        led.entries().candidates.truncate(1);
+        assert!(!is_leader_unheard(&led.read), "there is nobody to hear it");
     }
 }
 
@@ -259,10 +300,8 @@ fn a_leader_names_the_one_host_that_does_not_hear_it() {
         silent_hosts: vec!["web2".to_owned()],
         ..standby()
     });
-    let (level, said) = only(&Facts {
-        daemon,
-        ..facts(Some((LOCK_FLAG, "web1", Some("n1"))), &both)
-    });
+    let (level, said) =
+        only(&facts(Some((LOCK_FLAG, "web1", Some("n1"))), &both).with_daemon(daemon));
     assert_eq!(level, Level::Warning);
     assert!(
         said.contains("from web2") && said.contains("8547"),
@@ -273,11 +312,8 @@ fn a_leader_names_the_one_host_that_does_not_hear_it() {
 #[test]
 fn what_cannot_be_read_is_said() {
     let denied = Failure::new(FailureKind::Denied, "Permission denied");
-    let hidden = Facts {
-        lock: Err(denied.clone()),
-        candidates: Err(denied),
-        ..facts(None, &[])
-    };
+    let mut hidden = facts(None, &[]);
+    (hidden.read.key, hidden.read.entries) = (Err(denied.clone()), Err(denied));
     let levels: Vec<_> = bad(&hidden)
         .iter()
         .map(|(level, about, _)| (*level, *about))
@@ -286,11 +322,8 @@ fn what_cannot_be_read_is_said() {
         levels,
         [(Level::Problem, "lock"), (Level::Unknown, "candidates")]
     );
-    let without_token = Facts {
-        lacks_daemons_token: true,
-        ..hidden
-    };
-    let found = bad(&without_token);
+    hidden.own.lacks_daemons_token = true;
+    let found = bad(&hidden);
     assert!(found.iter().all(|(level, _, _)| *level == Level::Unknown));
 }
 
@@ -300,10 +333,7 @@ fn a_twin_is_a_problem() {
         twin: "192.0.2.9:8547".parse().ok(),
         ..standby()
     });
-    let (level, said) = only(&Facts {
-        daemon,
-        ..facts(None, &[])
-    });
+    let (level, said) = only(&facts(None, &[]).with_daemon(daemon));
     assert_eq!(level, Level::Problem);
     assert!(said.contains("the one at 192.0.2.9:8547 -> stop"), "{said}");
 }
@@ -314,11 +344,12 @@ fn a_member_that_is_no_candidate_is_expected_to_vouch() {
         Some((LOCK_FLAG, "web1", Some("n1"))),
         &[("web1", Some("n1"))],
     );
-    assert_eq!(led.unheard_leader(), None);
-    led.members.push(Candidate {
+    assert!(!is_leader_unheard(&led.read));
+    led.entries().members.push(Member {
         value: "web2".to_owned(),
-        node: None,
-        vouches: true,
+        index: 1,
+        contact: contact(),
+        machine: Some(MachineId(2)),
     });
-    assert_eq!(led.unheard_leader().as_deref(), Some("web1"));
+    assert!(is_leader_unheard(&led.read));
 }

@@ -1,16 +1,17 @@
 //! Applier: examines a host that takes part in elections.
 
 use std::io;
+use std::time::SystemTime;
 
 use tokio::runtime::Runtime;
 
-use super::subject::Examination;
-use super::{group, host};
+use super::common::Examination;
+use super::{group, store};
 use crate::daemon::certificates::Reach;
 use crate::daemon::checks;
 use crate::daemon::store::AdminClient;
-use crate::doctor::report::{Finding, Report};
-use crate::doctor::{gather, machine};
+use crate::doctor::report::{Findings, Subject};
+use crate::doctor::{configuration, gather, health, host, machine, verdict};
 use crate::operate;
 use crate::private_etcd::{self, Look};
 use crate::status::verdict::Verdict;
@@ -20,78 +21,67 @@ pub(in crate::doctor) fn run(
     runtime: Runtime,
     client: &AdminClient,
     host_name: &str,
-) -> io::Result<Report> {
+) -> io::Result<Findings> {
     let config = examination.config;
     let is_private = config.wording().is_private;
-    let mut troubles = operate::look_at_machine(config)
-        .map(Look::finish)
-        .unwrap_or_default();
+    let troubles = operate::look_at_machine(config).map(Look::finish);
+    let mut troubles = troubles.unwrap_or_default();
     let facts = runtime.block_on(gather::look(config, client, host_name));
-    for view in facts.groups.iter().flat_map(|(group, _)| &group.view) {
+    let reads = || facts.groups.iter().map(|group| &group.read);
+    for view in reads().flat_map(|read| &read.view) {
         troubles.retain(|trouble| view.verdict.agrees_with(trouble, view.daemon.is_some()));
     }
-    // A daemon says itself how long its certificates last.
-    let has_daemon = facts.groups.iter().any(|(group, _)| group.daemon.is_some());
-    let certificates = match has_daemon {
-        true => Vec::new(),
-        false => {
-            runtime
-                .block_on(Reach::of(config).check(checks::TIMEOUT))
-                .certificates
+    let reports = Vec::from_iter(reads().flat_map(|read| &read.daemon));
+    let daemon = reports.first().copied();
+
+    let mut findings = Findings::of(None);
+    configuration::judge(config, examination.mistakes, daemon, &mut findings);
+    store::judge(config, &facts, daemon, &mut findings);
+    // A running daemon reports expiring certificates in its verdict.
+    if daemon.is_none() {
+        let checked = runtime.block_on(Reach::of(config).check(checks::TIMEOUT));
+        for certificate in checked.certificates {
+            if let Some(reason) = certificate.judge(config.wording(), SystemTime::now()) {
+                verdict::add(&reason, config.store, &mut findings);
+            }
         }
-    };
+    }
     runtime.shutdown_background();
-    // Before the health checks, for which capabilities are given up.
-    let missing_units = gather::health::missing_units(config);
-    let next_etcd = is_private.then(private_etcd::next_version).flatten();
-    let service = gather::service::look(config, &facts.host);
-    // A store without a leader got little time above. It counts as silent only after as long as `status` waits.
-    let is_unread = facts.groups.iter().any(|(group, _)| group.view.is_none());
-    // Only `status` knows an address that was added by hand.
-    let mut copies = facts
-        .groups
-        .iter()
-        .flat_map(|(_, addresses)| addresses)
-        .flatten()
-        .flat_map(|address| &address.vip_copies);
-    let may_be_hand_made = is_private && copies.any(|copy| copy.ours == Some(false));
-    let retried = (is_unread || may_be_hand_made).then(|| examination.verdicts());
-    let of_host = host::Facts {
-        certificates,
-        missing_units,
-        next_etcd,
-        service,
-        health: examination.try_health(&facts.host)?,
-    };
-    let mut findings = host::judge(examination, &facts, &of_host);
+
+    // Only `status` recognises a VIP that was added manually.
+    let addresses = facts.groups.iter().flat_map(|group| &group.addresses);
+    let mut copies = addresses.flatten().flat_map(|address| &address.vip_copies);
+    let may_be_manual = is_private && copies.any(|copy| copy.ours == Some(false));
+    // A store without a leader had a short timeout. It is unreachable only after that of `status`.
+    let is_unread = reads().any(|read| read.view.is_none());
+    let retried = (is_unread || may_be_manual).then(|| examination.verdicts());
+
+    examination.judge_local(&facts.host, &reports, &mut findings)?;
+    if config.lacks_health_check() {
+        health::judge_lack(config.wording(), &mut findings);
+    }
+    host::judge(&facts.host, &mut findings);
+    if config.address_options.is_witness {
+        findings.remove(&[Subject::Health, Subject::Maintenance, Subject::Rivals]);
+        findings.ok(Subject::Witness, "this host vouches for the leader, and needs no health check and no interface for the address");
+    }
+
     let unjudged = Verdict::unknown("the group was not judged", "see vip-elector status");
-    for ((election, addresses), owner) in facts.groups.iter().zip(&facts.owners) {
-        let view = election.view.as_ref().filter(|_| !may_be_hand_made);
+    for one in &facts.groups {
+        let view = one.read.view.as_ref().filter(|_| !may_be_manual);
         let verdict = view.map(|view| &view.verdict);
-        let verdict = verdict.or_else(|| retried.as_ref()?.get(&election.key));
-        let of_group = group::Facts {
-            election,
-            addresses,
-            owner,
-            verdict: machine::rest_of(verdict.unwrap_or(&unjudged), &troubles),
-            store: config.store,
-        };
-        group::judge(&of_group, &mut findings);
+        let verdict = verdict.or_else(|| retried.as_ref()?.get(one.group.name()));
+        let verdict = machine::rest_of(verdict.unwrap_or(&unjudged), &troubles);
+        group::judge(one, &verdict, &facts.election, config.store, &mut findings);
     }
     if is_private {
         troubles.extend(private_etcd::passed_over_program());
     }
-    // The verdict of a running daemon has the same note.
+    // The verdict of a running daemon has the same note, with the host's name before it.
     for stray in config.strays.iter().map(ToString::to_string) {
-        let is_noted = |it: &Finding| it.what != stray && it.what.ends_with(&stray);
-        if findings.iter().any(is_noted) {
-            findings.retain(|it| it.what != stray);
+        if findings.has(|finding| finding.what != stray && finding.what.ends_with(&stray)) {
+            findings.retain(|finding| finding.what != stray);
         }
     }
-    Ok(Report {
-        version: env!("CARGO_PKG_VERSION"),
-        groups: facts.groups.len(),
-        addresses: facts.groups.iter().map(|(_, all)| all.len()).sum(),
-        findings: machine::judge(&troubles, findings),
-    })
+    Ok(machine::judge(&troubles, findings))
 }

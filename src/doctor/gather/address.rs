@@ -10,14 +10,13 @@ use std::{fs, iter};
 use nix::net::if_::if_nametoindex;
 use vip_base::error_chain::Chain;
 use vip_base::file::read_text;
-use vip_core::election::target::Blocker;
 use vip_core::vip::reconcile::{Observed, ObservedLink, ObservedVip, VipState};
 use vip_netlink::{Address, Link, Netlink, Tables, ipv6_disabled, is_covered};
 
 use crate::config::{Config, Group, Vip};
 use crate::daemon::claimed_by;
 use crate::doctor::DaemonProcess;
-use crate::doctor::address::{Facts, OwnAddress, VipCopy};
+use crate::doctor::address::{Facts, Leadership, OwnAddress, VipCopy};
 use crate::runtime::RuntimeDirectory;
 use crate::runtime::address::AddressFile;
 use crate::vip::ask::{Asker, Manner, datagram};
@@ -73,53 +72,22 @@ pub(super) async fn look(
     network: &Result<Network, String>,
     group: &Group,
     vip: &Vip,
-    daemon: DaemonProcess,
-    leader: Option<(String, bool)>,
-    lost_leader: Option<String>,
-    knows_leader: bool,
+    daemon: &DaemonProcess,
+    leadership: &Leadership,
 ) -> Result<Facts, String> {
     let network = network.as_ref()?;
     let recorded = records(group, vip);
-    let seen = network
-        .netlink
-        .look(|tables| KernelView::of(tables, vip, &recorded))
-        .await;
-    let KernelView {
-        interface,
-        blocker,
-        ethernet,
-        networks,
-        routed,
-        carried,
-    } = seen.map_err(|error| Chain(&error).to_string())?;
-    let answers = match &leader {
-        None if knows_leader && carried.is_empty() => network.answers(vip).await,
-        None | Some(_) => None,
-    };
-    let (named_in, unread) = named_in(vip.address);
-    let claimed_by = claimed_by(vip).await;
-    let arp_ignore = |interface| setting("ipv4", interface, "arp_ignore");
-    Ok(Facts {
-        blocker,
-        ethernet,
-        networks,
-        routed,
-        vip_copies: carried,
-        daemon,
-        claimed_by,
-        leader,
-        lost_leader,
-        knows_leader,
-        answers,
-        arp_ignore: arp_ignore(&interface).max(arp_ignore("all")),
-        named_in,
-        unread,
-        configured_by: configured_by(&interface),
-        vip: Vip {
-            interface,
-            ..vip.clone()
-        },
-    })
+    let read = |tables: &Tables| from_kernel(tables, vip, &recorded, daemon, leadership);
+    let facts = network.netlink.look(read).await;
+    let mut facts = facts.map_err(|error| Chain(&error).to_string())?;
+    if leadership.is_known && leadership.leader.is_none() && facts.vip_copies.is_empty() {
+        facts.answers = network.answers(vip).await;
+    }
+    (facts.named_in, facts.unread) = named_in(vip.address);
+    facts.claimed_by = claimed_by(vip).await;
+    facts.arp_ignore = arp_ignore(&facts.vip.interface).max(arp_ignore("all"));
+    facts.configured_by = configured_by(&facts.vip.interface);
+    Ok(facts)
 }
 
 /// Returns all addresses of this host; `None` where they cannot be read.
@@ -133,79 +101,84 @@ pub(super) async fn addresses(network: &Result<Network, String>) -> Option<Vec<I
     netlink.look(all).await.ok()
 }
 
-/// What the kernel's tables say about a virtual IP at one instant.
-struct KernelView {
-    interface: String,
-    blocker: Option<Blocker>,
-    ethernet: bool,
-    networks: Vec<OwnAddress>,
-    routed: bool,
-    carried: Vec<VipCopy>,
-}
-
-impl KernelView {
-    /// Evaluates the kernel's tables. `recorded` is needed only on kernels that cannot mark addresses.
-    fn of(tables: &Tables, vip: &Vip, recorded: &[Evidence]) -> Self {
-        let address = vip.address;
-        let link = tables.link(&vip.interface);
-        let added = recorded.iter().find_map(|it| it.find(tables, vip));
-        let is_ours = |own: &Address| own.is_ours() || added == Some(own);
-        let carried = tables.links().filter_map(|link| {
-            let here: Vec<_> = tables.at(link.index, address).collect();
-            // A copy beside ours would stay when another host leads.
-            let shown = here.iter().find(|own| !is_ours(own)).or(here.first())?;
-            Some(VipCopy {
-                interface: link.name.clone(),
-                prefix: shown.prefix,
-                // An unmarked address with a lifetime may still be ours if the record cannot be
-                // read.
-                ours: match is_ours(shown) {
-                    false if !marks_addresses() && !shown.outlasts_leases() => None,
-                    known => Some(known),
-                },
-                leased: shown.valid.is_some(),
-                is_second: has_older(tables, link, shown),
-            })
-        });
-        let networks = tables.links().flat_map(|link| {
-            let bring = |own: &&Address| is_covered(address, iter::once(*own));
-            let networks = tables.networks(link.index).filter(bring);
-            networks.map(|own| OwnAddress {
-                address: own.address,
+/// Returns the facts that the kernel's tables show at one instant; those from files and probes are
+/// left empty. `recorded` is needed only on kernels that cannot mark addresses.
+fn from_kernel(
+    tables: &Tables,
+    vip: &Vip,
+    recorded: &[Evidence],
+    daemon: &DaemonProcess,
+    leadership: &Leadership,
+) -> Facts {
+    let address = vip.address;
+    let link = tables.link(&vip.interface);
+    let added = recorded.iter().find_map(|record| record.find(tables, vip));
+    let is_ours = |own: &Address| own.is_ours() || added == Some(own);
+    let carried = tables.links().filter_map(|link| {
+        let here: Vec<_> = tables.at(link.index, address).collect();
+        // A copy beside ours would stay when another host leads.
+        let shown = here.iter().find(|own| !is_ours(own)).or(here.first())?;
+        Some(VipCopy {
+            interface: link.name.clone(),
+            prefix: shown.prefix,
+            // An unmarked address with a lifetime may still be ours if the record cannot be
+            // read.
+            ours: match is_ours(shown) {
+                false if !marks_addresses() && !shown.outlasts_leases() => None,
+                known => Some(known),
+            },
+            leased: shown.valid.is_some(),
+            is_second: has_older(tables, link, shown),
+        })
+    });
+    let networks = tables.links().flat_map(|link| {
+        let bring = |own: &&Address| is_covered(address, iter::once(*own));
+        let networks = tables.networks(link.index).filter(bring);
+        networks.map(|own| OwnAddress {
+            address: own.address,
+            prefix: own.prefix,
+            interface: link.name.clone(),
+        })
+    });
+    let observed = Observed {
+        link: link.map(|link| ObservedLink {
+            up: link.up && link.carrier,
+            mac: link.mac.map(|mac| mac.0),
+            moves: link.notify_peers_count,
+        }),
+        vips: link
+            .into_iter()
+            .flat_map(|link| tables.at(link.index, address))
+            .map(|own| ObservedVip {
                 prefix: own.prefix,
-                interface: link.name.clone(),
+                ours: is_ours(own),
+                state: VipState::Usable,
             })
-        });
-        let observed = Observed {
-            link: link.map(|link| ObservedLink {
-                up: link.up && link.carrier,
-                mac: link.mac.map(|mac| mac.0),
-                moves: link.notify_peers_count,
-            }),
-            vips: link
-                .into_iter()
-                .flat_map(|link| tables.at(link.index, address))
-                .map(|own| ObservedVip {
-                    prefix: own.prefix,
-                    ours: is_ours(own),
-                    state: VipState::Usable,
-                })
-                .collect(),
-            lacks_ipv6: address.is_ipv6()
-                && link.is_some_and(|link| ipv6_disabled(&link.name) == Some(true)),
-            ..Observed::default()
-        };
-        Self {
+            .collect(),
+        lacks_ipv6: address.is_ipv6()
+            && link.is_some_and(|link| ipv6_disabled(&link.name) == Some(true)),
+        ..Observed::default()
+    };
+    Facts {
+        vip: Vip {
             interface: link.map_or(&vip.interface, |link| &link.name).clone(),
-            blocker: observed.blocker(false),
-            ethernet: link.is_some_and(|link| link.arp && link.mac.is_some()),
-            networks: networks.collect(),
-            routed: link.is_some_and(|link| {
-                needs_route(tables, link, vip, is_ours)
-                    || goes_by_gateway(tables, link, vip, is_ours)
-            }),
-            carried: carried.collect(),
-        }
+            ..vip.clone()
+        },
+        blocker: observed.blocker(false),
+        ethernet: link.is_some_and(|link| link.arp && link.mac.is_some()),
+        networks: networks.collect(),
+        routed: link.is_some_and(|link| {
+            needs_route(tables, link, vip, is_ours) || goes_by_gateway(tables, link, vip, is_ours)
+        }),
+        vip_copies: carried.collect(),
+        daemon: daemon.clone(),
+        leadership: leadership.clone(),
+        claimed_by: None,
+        answers: None,
+        arp_ignore: None,
+        named_in: Vec::new(),
+        unread: Vec::new(),
+        configured_by: None,
     }
 }
 
@@ -262,8 +235,8 @@ impl Network {
     }
 }
 
-fn setting(family: &str, interface: &str, name: &str) -> Option<u32> {
-    let path = format!("/proc/sys/net/{family}/conf/{interface}/{name}");
+fn arp_ignore(interface: &str) -> Option<u32> {
+    let path = format!("/proc/sys/net/ipv4/conf/{interface}/arp_ignore");
     fs::read_to_string(path).ok()?.trim().parse().ok()
 }
 

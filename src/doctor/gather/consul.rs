@@ -6,52 +6,31 @@ use std::time::{Duration, Instant};
 
 use vip_core::election::call::Failure;
 use vip_store::access;
-use vip_store::admin::{Check, CheckState};
+use vip_store::admin::{Admin, CheckState};
 use vip_store::consul::Client;
 use vip_store::consul::probe::Verdict;
 
+use super::agent;
+use super::timeout::{self, TIMEOUT};
 use crate::config::Config;
-use crate::doctor::acl::{self, Loss, Need};
-use crate::doctor::consul::{Endpoint, Facts, Right};
+use crate::doctor::acl;
+use crate::doctor::consul::{Endpoint, Facts, Right, has_leader};
 use crate::health::look_for_maintenance;
-
-/// The timeout of one request: longer than a leading daemon would wait.
-const TIMEOUT: Duration = Duration::from_secs(3);
-
-/// The timeout of each request after none of the endpoints knew a leader: the others will not be
-/// answered either.
-const SILENT_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// A node name that no cluster has. A token that may create sessions on it may create them on every
 /// node.
 const ANY_NODE: &str = "vip-elector-doctor-no-such-node";
 
-/// Returns how long to wait for each further answer.
-pub(super) fn patience(endpoints: &[Endpoint]) -> Duration {
-    if has_leader(endpoints) {
-        TIMEOUT
-    } else {
-        SILENT_TIMEOUT
-    }
-}
-
-pub(super) fn has_leader(endpoints: &[Endpoint]) -> bool {
-    endpoints.iter().any(|it| matches!(it.answer, Ok(Some(_))))
-}
-
 /// Asks Consul for everything that all groups share.
-pub(super) async fn shared(
+pub(super) async fn look(
     config: &Config,
     client: &Client,
     own: Option<&[IpAddr]>,
     lacks_daemons_token: bool,
 ) -> Facts {
     let mut endpoints = Vec::new();
-    for (one, address) in client
-        .clients_per_endpoint()
-        .iter()
-        .zip(&config.access.endpoints)
-    {
+    let clients = client.clients_per_endpoint();
+    for (one, address) in clients.iter().zip(&config.access.endpoints) {
         let asked_at = Instant::now();
         let answer = one.raft_leader(TIMEOUT).await;
         endpoints.push(Endpoint {
@@ -61,142 +40,93 @@ pub(super) async fn shared(
             took: asked_at.elapsed(),
         });
     }
-    let patience = patience(&endpoints);
-    let agent = client.agent_settings(patience).await;
-    let checks = checks(config, client, patience).await;
-    let node = match &agent {
-        Ok(agent) => Some(agent.node.clone()),
-        Err(_) => client.node_of_checks(patience).await.ok().flatten(),
-    };
-    let (session, ttl_bounds) = {
-        let node = node.as_deref().unwrap_or(ANY_NODE);
-        client.may_create_session(node, patience).await
-    };
-    let token = client.own_token(patience).await;
-    let mut rights = Vec::new();
-    if let Ok(Some(_)) = &token {
-        let world = Environment {
-            config,
-            client,
-            session,
-            sees_check: checks.iter().any(|(_, check)| matches!(check, Ok(Some(_)))),
-            patience,
-        };
-        for need in acl::needs(config) {
-            rights.push(world.right(need).await);
-        }
+    let timeout = timeout::of_requests(has_leader(&endpoints));
+    let groups = config.groups.iter();
+    let mut checks = Vec::new();
+    for id in BTreeSet::from_iter(groups.flat_map(|group| &group.session.check_id)) {
+        checks.push((id.clone(), client.check(id, None, timeout).await));
     }
+    let visible = Vec::from_iter(checks.iter().flat_map(|(_, check)| check).flatten());
+    let warns = visible
+        .iter()
+        .any(|check| check.state == CheckState::Warning);
+    let node = client.own_node(timeout).await;
+    let node = node.as_deref().unwrap_or(ANY_NODE);
+    let (own_session, ttl_bounds) = client.may_create_session(node, timeout).await;
+    let token = client.own_token(timeout).await;
     Facts {
+        rights: match &token {
+            Ok(Some(_)) => rights(config, client, &own_session, !visible.is_empty(), timeout).await,
+            Ok(None) | Err(_) => Vec::new(),
+        },
+        scripts: match warns {
+            true => client.script_checks(TIMEOUT).await.unwrap_or_default(),
+            false => BTreeSet::new(),
+        },
         endpoints,
-        peers: client.raft_peers(patience).await.ok(),
+        peers: client.raft_peers(timeout).await.ok(),
         token,
         lacks_daemons_token,
         token_from_file: config.access.token_file.is_some(),
-        rights,
-        agent,
+        agent: client.agent_settings(timeout).await,
+        agent_startup: agent::look(),
         ttl_bounds,
         checks,
         maintenance: look_for_maintenance(config.common_check(), client).await,
+        goes_without_token: client.goes_without_token(),
     }
 }
 
-async fn checks(
+/// Tests each rule that the token needs. `own_session` says whether the token may create sessions
+/// on this host's node.
+async fn rights(
     config: &Config,
     client: &Client,
-    patience: Duration,
-) -> Vec<(String, Result<Option<Check>, Failure>)> {
-    let groups = config.groups.iter();
-    let wanted: BTreeSet<_> = groups
-        .filter_map(|group| group.session.check_id.as_ref())
-        .collect();
-    let mut checks = Vec::new();
-    for id in wanted {
-        checks.push((id.clone(), client.check(id, None, patience).await));
-    }
-    checks
-}
-
-/// Returns the IDs of the checks that are scripts. That only matters while one warns.
-pub(super) async fn scripts(facts: &Facts, client: &Client) -> BTreeSet<String> {
-    let mut checks = facts.checks.iter().flat_map(|(_, it)| it).flatten();
-    match checks.any(|it| it.state == CheckState::Warning) {
-        true => client.script_checks(TIMEOUT).await.unwrap_or_default(),
-        false => BTreeSet::new(),
-    }
-}
-
-/// What is needed to test the token's rights.
-struct Environment<'a> {
-    config: &'a Config,
-    client: &'a Client,
-    /// Whether the token may create sessions on this host's node.
-    session: Verdict,
+    own_session: &Verdict,
     sees_check: bool,
-    patience: Duration,
-}
-
-impl Environment<'_> {
-    async fn right(&self, need: Need) -> Right {
-        let rule = &need.rule;
-        let verdict = match rule.resource() {
-            "key" => {
-                let keys = [rule.name().to_owned()];
-                self.client.may_write_keys(&keys, self.patience).await
-            }
+    timeout: Duration,
+) -> Vec<Right> {
+    let mut rights = Vec::new();
+    for need in acl::needs(config) {
+        let (resource, name) = (need.rule.resource(), need.rule.name());
+        // Sessions on its own node are enough for a host to lead.
+        let has_enough = resource == "session_prefix" && *own_session == Verdict::Allowed;
+        let verdict = match resource {
+            "key" => client.may_write_keys(&[name.to_owned()], timeout).await,
             "key_prefix" => {
-                let keys = self.keys_below(rule.name());
-                self.client.may_write_keys(&keys, self.patience).await
+                client
+                    .may_write_keys(&keys_below(config, name), timeout)
+                    .await
             }
-            "session_prefix" => match &self.session {
-                Verdict::Allowed => {
-                    self.client
-                        .may_create_session(ANY_NODE, self.patience)
-                        .await
-                        .0
-                }
-                other @ (Verdict::Denied(_) | Verdict::Unknown(_)) => other.clone(),
-            },
-            "service" => {
-                let service = rule.name();
-                self.client.may_write_service(service, self.patience).await
-            }
-            "service_prefix" if self.sees_check => Verdict::Allowed,
-            "service_prefix" => seen(self.client.services_seen(self.patience).await),
-            "node_prefix" => seen(self.client.nodes_seen(self.patience).await),
-            "agent_prefix" => seen(self.client.agent_settings(self.patience).await.map(|_| 1)),
+            "session_prefix" if has_enough => client.may_create_session(ANY_NODE, timeout).await.0,
+            "session_prefix" => own_session.clone(),
+            "service" => client.may_write_service(name, timeout).await,
+            "service_prefix" if sees_check => Verdict::Allowed,
+            "service_prefix" => seen(client.services_seen(timeout).await),
+            "node_prefix" => seen(client.nodes_seen(timeout).await),
+            "agent_prefix" => seen(client.agent_settings(timeout).await.map(|_| 1)),
             other => Verdict::Unknown(format!("nobody knows how to try {other}")),
         };
-        Right {
-            vital: is_vital(&need, &verdict, &self.session),
-            rule: rule.to_string(),
-            without: need.without(),
+        rights.push(Right {
+            vital: need.is_vital && !has_enough,
+            rule: need.rule.to_string(),
+            without: need.without.replace('\n', " "),
             verdict,
-        }
+        });
     }
-
-    /// Returns the keys that the daemon or its operator writes below a trigger key.
-    fn keys_below(&self, prefix: &str) -> Vec<String> {
-        let groups = self.config.groups.iter();
-        let mut values = groups
-            .filter(|group| prefix.trim_end_matches('/') == group.trigger_key)
-            .map(|group| group.trigger_value.as_str());
-        let value = values.next().unwrap_or("vip-elector-doctor");
-        vec![
-            format!("{prefix}candidates/{value}"),
-            format!("{prefix}drain/{value}"),
-            format!("{prefix}switchover"),
-        ]
-    }
+    rights
 }
 
-/// Returns whether no host can lead without this right. A token that may create sessions only on
-/// its own node is enough to lead.
-fn is_vital(need: &Need, verdict: &Verdict, own_session: &Verdict) -> bool {
-    let denied = matches!(verdict, Verdict::Denied(_));
-    if need.rule.resource() == "session_prefix" && denied {
-        return *own_session != Verdict::Allowed;
-    }
-    need.loss() == Loss::Election
+/// Returns the keys that the daemon or its operator writes below a trigger key.
+fn keys_below(config: &Config, prefix: &str) -> Vec<String> {
+    let mut groups = config.groups.iter();
+    let group = groups.find(|group| prefix.trim_end_matches('/') == group.trigger_key);
+    let value = group.map_or("vip-elector-doctor", |group| &group.trigger_value);
+    vec![
+        format!("{prefix}candidates/{value}"),
+        format!("{prefix}drain/{value}"),
+        format!("{prefix}switchover"),
+    ]
 }
 
 /// Turns the number of visible entries into a verdict. Consul leaves out what a token may not see,

@@ -3,9 +3,11 @@
 use std::time::Instant;
 
 use vip_core::follow::Seen;
+use vip_netlink::Tables;
 
 use super::{address, host};
 use crate::config::Config;
+use crate::doctor::address::Leadership;
 use crate::doctor::follow::{AddressFacts, Facts};
 use crate::follow::Source;
 use crate::operate::ask_daemon;
@@ -22,39 +24,27 @@ pub(in crate::doctor) async fn look(config: &Config, source: &Source) -> Facts {
     let (mut daemon, mut addresses) = (None, Vec::new());
     for (group, (_, process)) in config.groups.iter().zip(&host.daemons) {
         daemon = ask_daemon(&directories, group.name());
-        let leader = match &seen {
-            Ok(Seen::Own { .. }) if daemon.is_some() => {
-                Some((cluster.name.clone().unwrap_or_default(), true))
-            }
-            Ok(Seen::Other(name)) => name
-                .clone()
-                .or(cluster.leader.clone())
-                .map(|it| (it, false)),
-            Ok(Seen::Own { .. } | Seen::Vacant | Seen::Unlocked { .. }) | Err(_) => None,
+        let is_here = matches!(seen, Ok(Seen::Own { .. })) && daemon.is_some();
+        let leadership = Leadership {
+            leader: match &seen {
+                Ok(Seen::Other(name)) => name.clone().or(cluster.leader.clone()),
+                Ok(_) | Err(_) => is_here.then(|| cluster.name.clone().unwrap_or_default()),
+            },
+            is_here,
+            ..Leadership::default()
         };
         for vip in &group.vips {
             let named = cluster.named_addresses();
+            let find = |tables: &Tables| takeover::find(tables, vip, &named);
             let found = match &network {
-                Ok(network) => network
-                    .netlink
-                    .look(|it| takeover::find(it, vip, &named))
-                    .await
-                    .ok(),
+                Ok(network) => network.netlink.look(find).await.ok(),
                 Err(_) => None,
             };
             addresses.push(match found {
                 Some(Ok(Some(_))) => AddressFacts::TakenOver(vip.clone()),
                 Some(Err(why)) => AddressFacts::Guarded(why),
                 Some(Ok(None)) | None => {
-                    let facts = address::look(
-                        &network,
-                        group,
-                        vip,
-                        process.clone(),
-                        leader.clone(),
-                        None,
-                        false,
-                    );
+                    let facts = address::look(&network, group, vip, process, &leadership);
                     AddressFacts::Usual(facts.await.map(Box::new))
                 }
             });

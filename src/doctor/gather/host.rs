@@ -2,11 +2,9 @@
 //! takes no lock and no port.
 
 use std::io::{self, ErrorKind};
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 use std::time::Duration;
 use std::{fs, iter};
 
@@ -16,14 +14,18 @@ use nix::unistd::{AccessFlags, Uid, access};
 use vip_base::error_chain::Chain;
 use vip_netlink::{Error, Fence, KernelFeature};
 
+use super::sockets::{self, Socket};
 use crate::config::{Config, Group, KernelLease};
 use crate::doctor::DaemonProcess;
-use crate::doctor::host::{Facts, Process, Takeover, is_rival};
-use crate::process::privileges;
+use crate::doctor::host::{Facts, Process, Takeover};
+use crate::process::privileges::{self, FileRights};
 use crate::runtime::RuntimeDirectory;
 use crate::status::takeover;
 use crate::system::disk::Disk;
 use crate::vip::kernel::marks_addresses;
+
+/// Programs that could move the same VIP.
+const RIVALS: [&str; 5] = ["vip-manager", "keepalived", "ucarp", "pacemakerd", "vrrpd"];
 
 /// Collects the facts about this host.
 pub(super) fn look(config: &Config) -> Facts {
@@ -37,62 +39,40 @@ pub(super) fn look(config: &Config) -> Facts {
     let daemons: Vec<_> = groups
         .map(|group| (group.name().to_owned(), daemon(group)))
         .collect();
-    let known = |pid: u32| daemons.iter().any(|(_, daemon)| *daemon == Ok(Some(pid)));
-    let files = || {
-        let groups = config.groups.iter();
-        groups.map(|group| &group.file).chain(&config.directory)
-    };
-    let second_daemons = processes
-        .iter()
-        .filter(|one| one.is_daemon() && !known(one.shown.pid) && one.reads(files()))
-        .map(|process| process.shown.clone())
-        .collect();
-    let rivals = processes
-        .iter()
-        .filter(|process| is_rival(&process.shown.name))
-        .map(|process| process.shown.clone())
-        .collect();
-    let sockets = config
-        .peers
-        .map(|peers| (peers.listen, sockets("udp", peers.listen)));
-    let has_others = processes
-        .iter()
-        .any(|one| one.is_daemon() && !known(one.shown.pid));
-    let daemon_has_port = sockets
-        .as_ref()
-        .and_then(|(_, sockets)| daemon_has_port(&daemons, sockets.as_ref()?, has_others));
+    let running = Vec::from_iter(daemons.iter().filter_map(|(_, pid)| *pid.as_ref().ok()?));
+    let is_other = |one: &&SeenProcess| one.is_daemon() && !running.contains(&one.shown.pid);
+    let others = Vec::from_iter(processes.iter().filter(is_other));
+    let files = || config.groups.iter().map(|group| &group.file);
+    let reads_files = |other: &&&SeenProcess| other.reads(files().chain(&config.directory));
+    let second_daemons = others.iter().filter(reads_files);
+    let shown = processes.iter().map(|process| &process.shown);
+    let rivals = shown.filter(|process| RIVALS.contains(&process.name.as_str()));
+    let listen = config.peers.map(|peers| peers.listen);
+    let sockets = listen.and_then(|listen| sockets::at("udp", listen));
+    let is_bound = sockets.as_ref().map(|sockets| !sockets.is_empty());
+    let has_port = |sockets: Vec<_>| daemon_has_port(&running, &sockets, !others.is_empty());
     let unlimited = config.manage_vip && config.kernel_lease == KernelLease::Off;
     let writable = writable(directory.path());
     let user = Uid::effective();
-    let mut running = daemons
-        .iter()
-        .filter_map(|(_, daemon)| *daemon.as_ref().ok()?);
-    let closed_files = config.groups.iter().zip(&daemons);
-    let closed_files = closed_files.filter_map(|(group, (_, daemon))| {
-        let pid = daemon.as_ref().ok().copied().flatten()?;
-        let is_closed = user.is_root() && may_read(pid, &group.file) == Some(false);
-        is_closed.then(|| (group.file.display().to_string(), pid))
-    });
+    let is_own = |pid: &u32| FileRights::of(*pid).is_ok_and(|rights| rights.user == user.as_raw());
     Facts {
         store_name: config.wording().name,
-        closed_files: closed_files.collect(),
         manage_vip: config.manage_vip,
         is_daemons_user: user.is_root()
             || fs::metadata(directory.path()).is_ok_and(|data| data.uid() == user.as_raw())
-            || running.any(|pid| user_of(pid).is_some_and(|daemons| daemons.0 == user.as_raw())),
+            || running.iter().any(is_own),
         missing_capabilities: privileges::missing(config.manage_vip)
             .map_err(|error| Chain(&error).to_string()),
         unmarked: unlimited && !marks_addresses(),
         runtime_directory: (directory.path().display().to_string(), writable),
         runtime_full: Disk::of(directory.path()).is_some_and(|disk| disk.free_bytes == 0),
         daemons,
-        second_daemons,
+        second_daemons: second_daemons.map(|other| other.shown.clone()).collect(),
         // Where processes are hidden (`hidepid=`, proc(5)), process 1 is hidden too.
         sees_processes: Path::new("/proc/1").exists(),
-        rivals,
-        heartbeats: sockets
-            .map(|(listen, sockets)| (listen, sockets.map(|sockets| !sockets.is_empty()))),
-        daemon_has_port,
+        rivals: rivals.cloned().collect(),
+        heartbeats: listen.map(|listen| (listen, is_bound)),
+        daemon_has_port: sockets.and_then(has_port),
         takeover: takeover(config),
         clock_source: clock_source(),
         suspended: suspended(),
@@ -116,30 +96,21 @@ fn daemon_of(
             Err(error) => unseen = Some(format!("{}: {error}", lock.display())),
         }
     }
+    if let Some(why) = unseen {
+        return Err(why);
+    }
     // A daemon may use a runtime directory that this process does not know, so look for one
     // that reads the same files.
     let files = || iter::once(&group.file).chain(&config.directory);
-    let mut others = processes.iter().filter(|one| one.shown.is_here);
-    match (
-        unseen,
-        others.find(|one| one.is_daemon() && one.reads(files())),
-    ) {
-        (None, other) => Ok(other.map(|other| other.shown.pid)),
-        (Some(why), _) => Err(why),
-    }
+    let mut here = processes.iter().filter(|one| one.shown.is_here);
+    let daemon = here.find(|one| one.is_daemon() && one.reads(files()));
+    Ok(daemon.map(|daemon| daemon.shown.pid))
 }
 
 /// Returns whether one of `daemons` owns one of the `sockets`, or `None` if that cannot be known.
 /// `has_others` says that a daemon runs for other groups, and so may be the owner.
-fn daemon_has_port(
-    daemons: &[(String, DaemonProcess)],
-    sockets: &[u64],
-    has_others: bool,
-) -> Option<bool> {
-    let running = daemons
-        .iter()
-        .filter_map(|(_, daemon)| *daemon.as_ref().ok()?);
-    let has: Vec<_> = running.map(|pid| has_socket(pid, sockets)).collect();
+fn daemon_has_port(daemons: &[u32], sockets: &[Socket], has_others: bool) -> Option<bool> {
+    let has = Vec::from_iter(daemons.iter().map(|pid| sockets::is_owner(*pid, sockets)));
     match has.contains(&Some(true)) {
         true => Some(true),
         false if has.contains(&None) => (!has_others).then_some(true),
@@ -176,41 +147,6 @@ fn takeover(config: &Config) -> Option<Takeover> {
         Err(error) if error.is_permission() => Takeover::Forbidden,
         Err(error) => Takeover::Refused(Chain(&error).to_string()),
     })
-}
-
-/// Returns the user and the group that a process runs as. The owner of its files in `/proc` does
-/// not show that, because the daemon protects its memory, and those files then belong to root.
-pub(super) fn user_of(pid: u32) -> Option<(u32, u32)> {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    let effective = |name: &str| {
-        let line = status.lines().find_map(|line| line.strip_prefix(name))?;
-        line.split_whitespace().nth(1)?.parse().ok()
-    };
-    Some((effective("Uid:")?, effective("Gid:")?))
-}
-
-/// Returns whether the user of a process may read a file. Only root can test that. `None` where the
-/// process runs as root, or where the test was not possible.
-fn may_read(pid: u32, file: &Path) -> Option<bool> {
-    let (user, group) =
-        user_of(pid).filter(|(user, _)| *user != 0 && !privileges::reads_all_files(pid))?;
-    let owner = fs::metadata(file).ok()?.gid();
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    let groups = status
-        .lines()
-        .find_map(|line| line.strip_prefix("Groups:"))?;
-    let is_member = groups
-        .split_whitespace()
-        .any(|group| group.parse() == Ok(owner));
-    let tried = Command::new("/bin/sh")
-        .args(["-c", "test -r \"$0\""])
-        .arg(file)
-        .uid(user)
-        .gid(if is_member { owner } else { group })
-        .env_clear()
-        .stdin(Stdio::null())
-        .status();
-    Some(tried.ok()?.success())
 }
 
 /// A process that uses this host's network namespace, or may use it.
@@ -261,18 +197,15 @@ pub(super) fn processes() -> Vec<SeenProcess> {
         }
         let name = fs::read_to_string(entry.path().join("comm")).ok()?;
         let line = fs::read(entry.path().join("cmdline")).ok()?;
-        let words = line
-            .split(|byte| *byte == 0)
-            .filter(|word| !word.is_empty());
+        let line = String::from_utf8_lossy(&line);
+        let words = line.split('\0').filter(|word| !word.is_empty());
         Some(SeenProcess {
             shown: Process {
                 name: name.trim_end().to_owned(),
                 pid,
                 is_here: is_here.is_some(),
             },
-            arguments: words
-                .map(|word| String::from_utf8_lossy(word).into_owned())
-                .collect(),
+            arguments: words.map(str::to_owned).collect(),
         })
     };
     entries.flatten().filter_map(process).collect()
@@ -323,7 +256,8 @@ fn holder(lock: &Path, locked: &[(FileId, u32)]) -> io::Result<Option<u32>> {
 /// Checks that files can be created in a directory or, if it does not exist, that it can be created
 /// in its parent.
 fn writable(directory: &Path) -> Result<(), String> {
-    let there = existing(directory);
+    let there = directory.ancestors().find(|above| above.exists());
+    let there = there.unwrap_or(Path::new("/"));
     if !there.is_dir() {
         return Err(format!("{} is no directory", there.display()));
     }
@@ -331,53 +265,10 @@ fn writable(directory: &Path) -> Result<(), String> {
         .map_err(|error| format!("{} cannot be written ({})", there.display(), error.desc()))
 }
 
-/// Returns the directory, or the closest existing one above it, in which it would be created.
-fn existing(directory: &Path) -> &Path {
-    let there = directory.ancestors().find(|above| above.exists());
-    there.unwrap_or(Path::new("/"))
-}
-
 /// Returns the address of `listen` if the daemon runs and has no socket there. It only logs that, and goes on without HTTP.
 pub(in crate::doctor) fn unserved_listen(config: &Config, facts: &Facts) -> Option<SocketAddr> {
     let listen = config.listen?;
-    let mut daemons = facts.daemons.iter();
-    let pid = daemons.find_map(|(_, daemon)| *daemon.as_ref().ok()?)?;
-    (!has_socket(pid, &sockets("tcp", listen)?)?).then_some(listen)
-}
-
-/// Returns the inodes of the sockets that use a port of `udp` or `tcp`, by `/proc/net`. Binding the port instead
-/// could keep a daemon from getting it.
-fn sockets(protocol: &str, listen: SocketAddr) -> Option<Vec<u64>> {
-    let table = match listen.ip() {
-        IpAddr::V4(_) => format!("/proc/net/{protocol}"),
-        IpAddr::V6(_) => format!("/proc/net/{protocol}6"),
-    };
-    let text = fs::read_to_string(table).ok()?;
-    let port = format!("{:04X}", listen.port());
-    let socket = |line: &str| {
-        let mut words = line.split_whitespace().skip(1);
-        let is_used = words.next()?.rsplit(':').next() == Some(&port);
-        let inode = words.nth(7)?.parse().ok()?;
-        is_used.then_some(inode)
-    };
-    Some(text.lines().skip(1).filter_map(socket).collect())
-}
-
-/// Returns whether a process has one of these sockets; `None` where this user may not see that.
-fn has_socket(pid: u32, sockets: &[u64]) -> Option<bool> {
-    let names: Vec<_> = sockets
-        .iter()
-        .map(|inode| PathBuf::from(format!("socket:[{inode}]")))
-        .collect();
-    for file in fs::read_dir(format!("/proc/{pid}/fd")).ok()? {
-        match fs::read_link(file.ok()?.path()) {
-            Ok(target) if names.contains(&target) => return Some(true),
-            // It may have been closed meanwhile.
-            Err(error) if error.kind() != ErrorKind::NotFound => return None,
-            Ok(_) | Err(_) => {}
-        }
-    }
-    Some(false)
+    (!sockets::is_owner(facts.daemon()?, &sockets::at("tcp", listen)?)?).then_some(listen)
 }
 
 fn clock_source() -> Option<String> {
@@ -396,8 +287,6 @@ fn suspended() -> Duration {
 
 #[cfg(test)]
 mod tests {
-    use std::net::UdpSocket;
-
     use super::*;
 
     #[test]
@@ -431,15 +320,6 @@ mod tests {
         assert_eq!(of(&[(elsewhere, u32::MAX)]), None);
         let has_it_open = std::process::id();
         assert_eq!(of(&[(elsewhere, has_it_open)]), Some(has_it_open));
-    }
-
-    #[test]
-    fn whose_port_it_is_is_told_without_binding_it() {
-        let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
-        let used = sockets("udp", socket.local_addr().unwrap()).unwrap();
-        assert_eq!(used.len(), 1);
-        assert_eq!(has_socket(std::process::id(), &used), Some(true));
-        assert_eq!(has_socket(std::process::id(), &[]), Some(false));
     }
 
     #[test]

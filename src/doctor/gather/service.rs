@@ -19,17 +19,15 @@ const DYNAMIC_ID: u32 = 65_519;
 
 /// Collects the facts. Call this while the process still has its capabilities.
 pub(in crate::doctor) fn look(config: &Config, host: &host::Facts) -> Facts {
-    let daemon = host.daemons.iter().find_map(|(_, it)| *it.as_ref().ok()?);
+    let daemon = host.daemon();
     let unit = find_unit(config, daemon);
     let known = unit.as_ref().ok().and_then(Option::as_ref);
     let mut files = config.named_files();
+    let of_groups = config.groups.iter().map(|group| &group.file);
+    files.extend(of_groups.map(|file| ("config", file.clone())));
     let rights = match daemon {
         Some(pid) => FileRights::of(pid).ok(),
-        None => {
-            // For a running daemon, the facts about the host already cover the configuration files.
-            files.extend(config.groups.iter().map(|it| ("config", it.file.clone())));
-            known.and_then(Unit::rights)
-        }
+        None => known.and_then(Unit::rights),
     };
     let try_all = || {
         let closed = files.iter().filter_map(|(option, file)| {

@@ -1,7 +1,6 @@
 use std::time::Duration;
 
 use super::*;
-use crate::doctor::report::Level;
 use crate::doctor::tests::{self, Bad, assert_alone};
 
 fn facts(what: ProbeTarget, answer: Result<(), &str>, daemon: Option<bool>) -> Facts {

@@ -11,7 +11,6 @@ fn good() -> Facts {
         unmarked: false,
         runtime_directory: ("/run/vip-elector".to_owned(), Ok(())),
         runtime_full: false,
-        closed_files: Vec::new(),
         daemons: running(Ok(Some(7))),
         second_daemons: Vec::new(),
         sees_processes: true,
@@ -141,15 +140,6 @@ fn what_is_wrong_and_how_much() {
             warning,
             "runtime",
             "the disk of /run/vip-elector is full",
-        ),
-        (
-            Facts {
-                closed_files: vec![("/etc/vip.yml".to_owned(), 7)],
-                ..good()
-            },
-            problem,
-            "configuration",
-            "process 7 may not read /etc/vip.yml any more",
         ),
         (
             Facts {
