@@ -50,6 +50,13 @@ pub(crate) struct Facts {
 }
 
 impl Facts {
+    /// Returns whether Consul's denials, and what it hides, are evidence about the token. Without
+    /// its servers an agent cannot look a token up, and may deny everything.
+    fn is_token_checked(&self) -> bool {
+        let is_unanswered = |failure: &Failure| failure.kind != FailureKind::Denied;
+        has_leader(&self.endpoints) && !self.token.as_ref().is_err_and(is_unanswered)
+    }
+
     /// Records what the daemon knows of a check that the token may not read. It could not take part without the check, and
     /// is refused a session while that is critical.
     pub(super) fn learn_of_check(&mut self, known: &str, daemon: &GroupReport) {
@@ -128,6 +135,8 @@ const SLOW_CHECK: Duration = Duration::from_secs(15);
 /// Consul's default timeout for a check that sets none.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
+const ASK_AGAIN: &str = "run doctor again when consul's servers answer";
+
 /// The remedy where only the daemon has a token.
 const GIVE_TOKEN: &str = crate::wording::CONSUL.give_credentials;
 
@@ -192,13 +201,13 @@ fn judge_endpoint(one: &Endpoint, reached: bool, wanted: &Wanted, findings: &mut
         Err(why) if reached => findings.warning(
             Subject::Consul,
             why,
-            format!("{label} is no help when the others fail: start it, or leave it out"),
+            format!("{label} is no help when the others fail: check that it runs and is reachable, or leave it out"),
         ),
         Err(why) if why.causes.iter().any(Cause::may_be_tls) => findings.problem(Subject::Consul, why, "the agent runs there: correct the settings for TLS"),
         Err(why) => findings.problem(
             Subject::Consul,
             why,
-            "start the agent, or name the right address, with --addr or dcs-endpoints",
+            "check that the agent runs and reaches its servers, or name the right address with --addr or dcs-endpoints",
         ),
         Ok(None) => findings.problem(
             Subject::Consul,
@@ -239,6 +248,12 @@ fn judge_token(facts: &Facts, findings: &mut Findings) {
         Ok(None) => {
             let what = "consul has no ACL, everybody may do everything";
             return findings.ok(Subject::Token, what);
+        }
+        token if !facts.is_token_checked() => {
+            let why = token.as_ref().err().map(|failure| failure.message.as_str());
+            let why = why.unwrap_or("consul has no raft leader");
+            let what = format!("the token and its rights were not checked: {why}");
+            return findings.unknown(Subject::Token, what, ASK_AGAIN);
         }
         Err(_) | Ok(Some(_)) if facts.lacks_daemons_token => {
             let what = "consul wants a token, and the doctor was given none: the rights of the daemon's token are not known";
@@ -364,6 +379,10 @@ fn judge_check(
                 "register it there, or correct --check-id, which is a check's id, not its name: curl \
                  localhost:8500/v1/agent/checks lists them",
             );
+        }
+        Ok(None) if !facts.is_token_checked() => {
+            let what = format!("check '{id}' is not visible, and the token was not checked");
+            return findings.unknown(Subject::Check, what, ASK_AGAIN);
         }
         Ok(None) if facts.lacks_daemons_token => {
             let what = format!("check '{id}' is not visible without a token");

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use vip_core::election::call::FailureKind;
+use vip_core::election::call::{Failure, FailureKind};
 use vip_core::election::candidate::GroupRead;
 use vip_core::election::lock::LockState;
 use vip_core::election::session::SessionId;
@@ -85,9 +85,9 @@ pub(super) fn is_leader_unheard(read: &Examined) -> bool {
 
 /// Returns whether no host has ever taken part in the group.
 pub(super) fn is_new(read: &Examined) -> bool {
-    let mut entries = read.entries.iter();
+    let entries = read.entries.as_ref();
     read.daemon.is_none()
-        && entries.all(|entries| entries.read.members.is_empty())
+        && entries.is_ok_and(|entries| entries.read.members.is_empty())
         && lock(read) == Some(&LockState::Missing)
 }
 
@@ -125,7 +125,7 @@ pub(super) fn judge(key: &str, name: &str, read: &Examined, own: &Facts, finding
     let entries = match &read.entries {
         Ok(entries) => &entries.read,
         Err(failure) => {
-            let remedy = format!("see what is said of the {} above", own.store.account);
+            let remedy = see_above(failure, own.store);
             return findings.unknown(Subject::Candidates, failure, remedy);
         }
     };
@@ -142,6 +142,15 @@ pub(super) fn judge(key: &str, name: &str, read: &Examined, own: &Facts, finding
     judge_vouching(name, entries, has_voters, own, findings);
 }
 
+/// Returns the remedy for a failed read. Only a denial can be the fault of the credentials.
+fn see_above(failure: &Failure, store: &Wording) -> String {
+    let (name, account) = (store.name, store.account);
+    match failure.kind == FailureKind::Denied {
+        true => format!("see what is said of {name} and of the {account} above"),
+        false => format!("see what is said of {name} above"),
+    }
+}
+
 fn judge_lock(key: &str, read: &Examined, own: &Facts, findings: &mut Findings) {
     let store = own.store;
     let found = match &read.key {
@@ -149,11 +158,7 @@ fn judge_lock(key: &str, read: &Examined, own: &Facts, findings: &mut Findings) 
         Err(failure) if own.lacks_daemons_token && failure.kind == FailureKind::Denied => {
             return findings.unknown(Subject::Lock, failure, store.give_credentials);
         }
-        Err(failure) => {
-            let (name, account) = (store.name, store.account);
-            let remedy = format!("see what is said of {name} and of the {account} above");
-            return findings.problem(Subject::Lock, failure, remedy);
-        }
+        Err(failure) => return findings.problem(Subject::Lock, failure, see_above(failure, store)),
     };
     let state = match (&found.regular, holder(read)) {
         _ if found.lock == LockState::Missing => "not there yet, the daemon makes it".to_owned(),
@@ -203,7 +208,7 @@ fn judge_namesakes(name: &str, read: &Examined, own: &Facts, findings: &mut Find
         findings.unknown(
             Subject::Name,
             format!("{name} takes part, and whether that is this host is not known"),
-            format!("see that no other host is called that, or give the token {READ_SESSIONS}"),
+            format!("check that no other host has that name; doctor can tell only if consul answers, and the token has {READ_SESSIONS}"),
         );
     } else {
         return !has_twin;

@@ -108,7 +108,7 @@ fn judge_endpoint(
         Err(failure) if reached => findings.warning(
             Subject::Etcd,
             failure,
-            format!("{label} is no help when the others fail: start it, or leave it out"),
+            format!("{label} is no help when the others fail: check that it runs and is reachable, or leave it out"),
         ),
         Err(failure) if failure.kind == FailureKind::Denied || failure.has(&Cause::WrongPassword) => {
             findings.problem(Subject::User, failure, GIVE_USER);
@@ -119,7 +119,7 @@ fn judge_endpoint(
         Err(failure) => findings.problem(
             Subject::Etcd,
             failure,
-            "start etcd, or name the right address, with --etcd-endpoints or dcs-endpoints",
+            "check that etcd runs and has a quorum, or name the right address with --etcd-endpoints or dcs-endpoints",
         ),
         Ok(Status { has_leader: false, .. }) if reached => findings.warning(
             Subject::Etcd,

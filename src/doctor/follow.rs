@@ -127,7 +127,7 @@ fn judge_patroni(facts: &Facts, findings: &mut Findings) {
         (Some(Err(why)), _) => findings.warning(
             Subject::Patroni,
             why.clone(),
-            format!("start Patroni, or set patroni-url: {LOST}"),
+            format!("check that Patroni runs and answers there, or set patroni-url: {LOST}"),
         ),
         (_, Some(name)) => findings.problem(
             Subject::Patroni,

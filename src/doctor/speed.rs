@@ -25,8 +25,8 @@ pub(super) fn judge(kind: StoreKind, took: Duration, terms: LeaseTerms, findings
     if took >= LONGEST_CALL {
         return findings.problem(
             about,
-            format!("{store} is too slow for any lock-delay: it has not proven a lock within {}", Go(LONGEST_CALL)),
-            format!("find out why {store} is slow: look at the disks of its servers, and at the network between them"),
+            format!("{store} has not confirmed a lock within {}, which is too slow for any lock-delay", Go(LONGEST_CALL)),
+            format!("check that {store} has a quorum; if so, look at the disks of its servers, and at the network between them"),
         );
     }
     if took <= allowed / 2 {

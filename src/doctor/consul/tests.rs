@@ -336,3 +336,52 @@ fn only_versions_before_1_15_deregister_with_service_token() {
             .any(is_before_1_15)
     );
 }
+
+/// Returns the subjects of the findings that claim a fault.
+fn faults(facts: &Facts) -> Vec<&'static str> {
+    let found = bad(facts).into_iter();
+    let faults = found.filter(|(level, ..)| *level > Level::Unknown);
+    faults.map(|(_, about, _)| about).collect()
+}
+
+#[test]
+fn timeout_is_not_blamed_on_token() {
+    for lacks_daemons_token in [false, true] {
+        let facts = Facts {
+            token: Err(failure(FailureKind::Unavailable, "no answer")),
+            lacks_daemons_token,
+            ..good()
+        };
+        assert_alone(&bad(&facts), Level::Unknown, "token", "no answer");
+    }
+}
+
+#[test]
+fn check_is_not_called_missing_while_token_is_unchecked() {
+    let with_token = |kind| Facts {
+        token: Err(failure(kind, "failed")),
+        checks: checked(Ok(None)),
+        ..good()
+    };
+    assert_eq!(faults(&with_token(FailureKind::Unavailable)), [""; 0]);
+    assert_eq!(faults(&with_token(FailureKind::Denied)), ["token", "check"]);
+}
+
+#[test]
+fn denial_without_quorum_is_not_blamed_on_token() {
+    let known = Token {
+        expiration_time: None,
+    };
+    let denied = failure(FailureKind::Denied, "Permission denied");
+    for (token, blamed) in [(Err(denied), "token"), (Ok(Some(known)), "acl")] {
+        let mut facts = Facts {
+            token,
+            rights: vec![right(Verdict::Denied("no".to_owned()), true)],
+            checks: checked(Ok(None)),
+            ..good()
+        };
+        assert_eq!(faults(&facts), [blamed, "check"]);
+        facts.endpoints[0].answer = Ok(None);
+        assert_eq!(faults(&facts), ["consul"]);
+    }
+}

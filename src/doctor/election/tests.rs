@@ -353,3 +353,27 @@ fn a_member_that_is_no_candidate_is_expected_to_vouch() {
     });
     assert!(is_leader_unheard(&led.read));
 }
+
+#[test]
+fn only_denied_read_points_to_credentials() {
+    for store in [&crate::wording::CONSUL, &crate::wording::ETCD] {
+        for kind in [FailureKind::Denied, FailureKind::Unavailable] {
+            let (mut case, failure) = (facts(None, &[]), Failure::new(kind, "failed"));
+            case.own.store = store;
+            (case.read.key, case.read.entries) = (Err(failure.clone()), Err(failure));
+            let mut findings = Findings::default();
+            case.judge(&mut findings);
+            let remedies = findings.done().into_iter().flat_map(|found| found.remedy);
+            let blames = Vec::from_iter(remedies.map(|remedy| remedy.contains(store.account)));
+            assert_eq!(blames, [kind == FailureKind::Denied; 2], "{kind:?}");
+        }
+    }
+}
+
+#[test]
+fn group_with_unread_entries_is_not_new() {
+    let mut case = facts(None, &[]);
+    assert!(is_new(&case.read));
+    case.read.entries = Err(Failure::new(FailureKind::Unavailable, "no answer"));
+    assert!(!is_new(&case.read));
+}
