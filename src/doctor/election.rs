@@ -80,7 +80,7 @@ pub(super) fn is_leader_unheard(read: &Examined) -> bool {
     is_unheard
         && candidates.any(|candidate| candidate.value == leader)
         && possible_voters(&entries.read).any(|(host, _)| host != leader)
-        && possible_voters(&entries.read).all(|(_, can_vouch)| can_vouch)
+        && possible_voters(&entries.read).all(|(_, remedy)| remedy.is_none())
 }
 
 /// Returns whether no host has ever taken part in the group.
@@ -101,14 +101,32 @@ fn holder(read: &Examined) -> Option<&str> {
     key.lock.holder().map(|_| key.value.as_str())
 }
 
-/// Returns each host whose daemon runs, and whether it can vouch.
-fn possible_voters(entries: &GroupRead) -> impl Iterator<Item = (&str, bool)> {
+/// Returns each host whose daemon runs and, if the host cannot vouch, what to do about that.
+fn possible_voters(entries: &GroupRead) -> impl Iterator<Item = (&str, Option<&str>)> {
+    const COMPANION: &str =
+        "that host runs without --manage-vip; add the flag there, as in step 3 of vip-manager.md";
+    const NO_PORT: &str = "on that host, remove --peer-watch=off; if its log says that the hosts cannot hear one another, free the port or set --peer-listen to another one";
+    const NO_MACHINE: &str =
+        "on that host, remove --vouch=off, and check that /etc/machine-id has an id";
+    // A member's entry does not show whether the host manages VIPs.
+    const EITHER: &str =
+        "that host needs --manage-vip, an id in /etc/machine-id, and no --vouch=off";
     let candidates = entries.candidates.iter().map(|host| {
-        let can_vouch = host.machine.is_some() && host.contact.is_some();
-        (host.value.as_str(), can_vouch)
+        let remedy = match (host.addresses, host.contact, host.machine) {
+            (_, Some(_), Some(_)) => None,
+            (None, _, _) => Some(COMPANION),
+            (_, None, _) => Some(NO_PORT),
+            (_, _, None) => Some(NO_MACHINE),
+        };
+        (host.value.as_str(), remedy)
     });
     let members = entries.members.iter();
-    candidates.chain(members.map(|host| (host.value.as_str(), host.machine.is_some())))
+    candidates.chain(members.map(|host| {
+        (
+            host.value.as_str(),
+            host.machine.is_none().then_some(EITHER),
+        )
+    }))
 }
 
 /// Adds the findings about a group with the trigger key `key`, in which this host is called `name`.
@@ -254,26 +272,23 @@ fn judge_vouching(
     let store = own.store.name;
     let cost = &format!("the leader gives the address up when {store} falls silent");
     let others = || possible_voters(entries).filter(|(host, _)| *host != name);
-    match (own.vouching, others().find(|(_, can_vouch)| !can_vouch)) {
+    let unable = others().find_map(|(host, remedy)| Some((host, remedy?)));
+    match (own.vouching, unable) {
         (Vouching::Off, _) => findings.ok(Subject::Vouching, format!("off: {cost}")),
         (Vouching::NoMachineId, _) => findings.warning(
             Subject::Vouching,
             format!("/etc/machine-id has no id: {cost}"),
             "systemd-machine-id-setup, then restart the daemon",
         ),
-        (Vouching::On, Some((other, _))) => {
+        (Vouching::On, Some((other, remedy))) => {
             // A host that only lacks its port does not stop the others from vouching.
             let cost = if has_voters {
                 "the leader has one voter less"
             } else {
                 cost
             };
-            findings.warning(
-                Subject::Vouching,
-                format!("{other} cannot vouch for the leader: {cost}"),
-                "upgrade it, and take --vouch=off and --peer-watch=off from it; if its log says that hosts cannot hear one another \
-                 there, another program has the port: free it, or set --peer-listen to another one",
-            );
+            let what = format!("{other} cannot vouch for the leader: {cost}");
+            findings.warning(Subject::Vouching, what, remedy);
         }
         (Vouching::On, None) if others().next().is_some() => findings.ok(
             Subject::Vouching,

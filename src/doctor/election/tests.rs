@@ -377,3 +377,23 @@ fn group_with_unread_entries_is_not_new() {
     case.read.entries = Err(Failure::new(FailureKind::Unavailable, "no answer"));
     assert!(!is_new(&case.read));
 }
+
+#[test]
+fn remedy_for_host_that_cannot_vouch_follows_its_entry() {
+    let advice = |change: fn(&mut Candidate)| {
+        let mut case = facts(None, &[("web1", Some("n1")), ("web2", Some("n2"))]);
+        change(&mut case.entries().candidates[1]);
+        let (_, said) = only(&case);
+        ["--manage-vip", "--vouch=off", "--peer-listen", "upgrade"].map(|word| said.contains(word))
+    };
+    let companion = advice(|host| (host.machine, host.addresses) = (None, None));
+    assert_eq!(companion, [true, false, false, false]);
+    assert_eq!(
+        advice(|host| host.machine = None),
+        [false, true, false, false]
+    );
+    assert_eq!(
+        advice(|host| host.contact = None),
+        [false, false, true, false]
+    );
+}
