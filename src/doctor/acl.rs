@@ -172,7 +172,8 @@ fn services(mode: CheckMode) -> Need {
             rule,
             "The maintenance of the service that owns the check of --check-id (consul maint -service). ",
             "Without\n\
-             this rule the maintenance of the check's service is not noticed. service \"NAME\", with the name of that service, is enough.",
+             this rule the maintenance of the check's service is not noticed, nor a script that exits with 1, and the\n\
+             verdict is UNKNOWN at best. service \"NAME\", with the name of that service, is enough.",
         ),
         CheckMode::Watch => Need::vital(
             rule,
@@ -196,7 +197,7 @@ fn nodes(check: Option<CheckMode>) -> Need {
             rule,
             "The checks of this host's node, and among them its maintenance (consul maint). ",
             "Without this rule\n\
-             maintenance is not noticed.",
+             maintenance is not noticed, and the verdict is UNKNOWN at best, because it cannot check Consul's servers.",
         ),
     }
 }
