@@ -10,6 +10,7 @@ use super::report::{Findings, Level, Subject};
 use crate::config::{Probe, ProbeTarget};
 use crate::health::{ProbeResult, UNIT_ADVICE, script};
 use crate::process::command::SCRIPTS_DROP_IN;
+use crate::system::unit::Unit;
 use crate::wording::Wording;
 
 /// What is known about this host's health.
@@ -114,13 +115,23 @@ fn judge_probe(probe: &Probe, tried: &ProbeResult, facts: &Facts, findings: &mut
     }
 }
 
-/// Names the units that the check would report as stopped for ever.
-pub(super) fn judge_missing(units: &[&str], findings: &mut Findings) {
-    for unit in units {
+/// Reports a unit of the health check that can never pass, or never fail.
+pub(super) fn judge_unit(name: &str, unit: &Unit, findings: &mut Findings) {
+    if unit.get("LoadState") == "not-found" {
         findings.problem(
             Subject::Health,
-            format!("there is no unit {unit} for the health check"),
+            format!("there is no unit {name} for the health check"),
             "install it, or correct health-unit and reload",
+        );
+    } else if unit.get("SubState") == "exited" {
+        let real = match unit.get("ConsistsOf") {
+            "" => "the unit that runs the service".to_owned(),
+            parts => parts.replace(' ', " or "),
+        };
+        findings.warning(
+            Subject::Health,
+            format!("{name} is active without a process that systemd watches, so the health check passes even if the service dies"),
+            format!("set health-unit to {real}, or add health-port; then reload"),
         );
     }
 }

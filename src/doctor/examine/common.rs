@@ -39,7 +39,9 @@ impl Examination<'_> {
         let config = self.config;
         let service = gather::service::look(config, host);
         host::judge_listen(gather::host::unserved_listen(config, host), findings);
-        health::judge_missing(&gather::health::missing_units(config), findings);
+        for (name, unit) in gather::health::units(config) {
+            health::judge_unit(name, &unit, findings);
+        }
         // The verdict covers a follower without a health check.
         if config.follow.is_none() || config.probe.is_some() {
             let is_harmless = self.stops.is_empty();

@@ -13,7 +13,7 @@ use crate::doctor::host;
 use crate::health::{ProbeResult, is_of_check, script, try_once};
 use crate::process::privileges::{self, FileRights};
 use crate::status::GroupReport;
-use crate::system::unit::{has_systemd, is_missing};
+use crate::system::unit::{Unit, has_systemd};
 
 /// Reads the scripts of the health command, as the user of the daemon that has named it. Call this before any thread starts.
 pub(in crate::doctor) fn stops_of_keepalived(
@@ -37,18 +37,16 @@ pub(in crate::doctor) fn stops_of_keepalived(
     }
 }
 
-/// Returns the units of the health check that systemd does not have.
-pub(in crate::doctor) fn missing_units(config: &Config) -> Vec<&str> {
+/// Returns what systemd says about each unit of the health check, with its configured name.
+pub(in crate::doctor) fn units(config: &Config) -> Vec<(&str, Unit)> {
     let parts = config.probe.iter().flat_map(|probe| probe.what.parts());
-    let units = parts.filter_map(|part| {
+    let units = parts.filter(|_| has_systemd()).filter_map(|part| {
         let ProbeTarget::Unit(name) = part else {
             return None;
         };
-        Some(name.as_str())
+        Some((name.as_str(), Unit::named(name)?))
     });
-    units
-        .filter(|name| has_systemd() && is_missing(name))
-        .collect()
+    units.collect()
 }
 
 /// Runs the probe if it `is_harmless`, and adds what the daemon's `reports` say about this host's

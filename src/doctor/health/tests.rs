@@ -113,3 +113,19 @@ fn a_unit_that_is_starting_need_not_be_started() {
     assert!(remedy(&unit, &stopped).contains("systemctl start"));
     assert!(!remedy(&unit, &stopped.with(Cause::UnitStarting)).contains("systemctl start"));
 }
+
+#[test]
+fn wrapper_unit_is_reported_with_its_real_unit() {
+    let judged = |shown: &str| {
+        let mut findings = Findings::default();
+        judge_unit("postgresql.service", &Unit(shown.to_owned()), &mut findings);
+        let found = findings.done().pop()?;
+        Some((found.level, found.remedy?))
+    };
+    let (level, remedy) = judged("SubState=exited\nConsistsOf=postgresql@15-main.service").unwrap();
+    assert_eq!(level, Level::Warning);
+    assert!(remedy.contains("to postgresql@15-main.service"), "{remedy}");
+    assert_eq!(judged("LoadState=not-found").unwrap().0, Level::Problem);
+    assert_eq!(judged("SubState=running\nConsistsOf=other.service"), None);
+    assert_eq!(judged("SubState=dead"), None);
+}
