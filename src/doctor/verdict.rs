@@ -38,12 +38,14 @@ pub(crate) fn add(reason: &Reason, store: StoreKind, findings: &mut Findings) {
         Kind::StoreTrouble,
         Kind::Route,
     ];
+    // These kinds need attention even if their effect on clients is not known.
+    const URGENT: &[Kind] = &[Kind::StoreTrouble, Kind::NoLeader, Kind::TwoHolders];
     let (about, what) = (
         subject(reason, store),
         format!("{}: {}", reason.state.name(), reason.what),
     );
     match reason.state {
-        State::Unknown if !reason.is(Kind::StoreTrouble) => {
+        State::Unknown if !reason.is_any(URGENT) => {
             findings.unknown(about, &reason.what, remedy(reason))
         }
         State::Ready | State::AtRisk if !reason.is_any(FAILS) => {
@@ -100,4 +102,24 @@ fn subject(reason: &Reason, store: StoreKind) -> Subject {
     ];
     let found = subjects.into_iter().find(|(kinds, _)| reason.is_any(kinds));
     found.map_or(Subject::Verdict, |(_, subject)| subject)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::doctor::report::Level;
+    use crate::doctor::tests::bad;
+
+    #[test]
+    fn unknown_verdict_is_problem_only_if_urgent() {
+        for (kind, level) in [
+            (Kind::NoLeader, Level::Problem),
+            (Kind::TwoHolders, Level::Problem),
+            (Kind::StoreQuorum, Level::Unknown),
+        ] {
+            let reason = State::Unknown.because(kind, "what", "remedy");
+            let found = bad(|findings| add(&reason, StoreKind::Etcd, findings));
+            assert_eq!(found[0].0, level, "{found:?}");
+        }
+    }
 }
