@@ -68,9 +68,11 @@ pub(crate) enum Error {
     Runtime(#[source] io::Error),
 }
 
-/// Checks everything that a daemon with this configuration depends on. `mistakes` are the problems of the files
-/// that the configuration leaves out. `user` is the user and the group
-/// of the daemon that has named the configuration, if one has: its health command runs as that user.
+/// Checks everything that a daemon with this configuration depends on.
+///
+/// `mistakes` are the problems of the files that the configuration leaves out. `rejected` is what
+/// the files say, if the daemon has refused to reload them. `user` is the user and the group of the
+/// daemon whose configuration this is: the health command runs as that user.
 ///
 /// # Errors
 ///
@@ -79,6 +81,7 @@ pub(crate) fn run(
     store: Result<AdminClient, AccessError>,
     config: &Config,
     mistakes: Option<&Problems>,
+    rejected: Option<&Config>,
     host_name: &str,
     user: Option<(u32, u32)>,
 ) -> Result<Report, Error> {
@@ -92,6 +95,7 @@ pub(crate) fn run(
     let examination = Examination {
         config,
         mistakes,
+        rejected,
         user,
         stops,
         open_at: runtime.block_on(gather::open_store::look(config)),

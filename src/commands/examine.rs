@@ -6,13 +6,14 @@ use anyhow::Context;
 use vip_store::text::printable;
 
 use super::operator::for_each;
-use super::target::{self, Purpose, Target};
+use super::target::{self, Purpose};
 use super::{print, typed};
 use crate::cli::Cli;
 use crate::cli::Restart;
 use crate::cli::style::Style;
 use crate::config::Problems;
-use crate::doctor::{self, report::Level};
+use crate::doctor;
+use crate::doctor::report::{Findings, Level, Report, Subject};
 use crate::operate::{self, Settings};
 use crate::status::verdict::{Reason, drift};
 
@@ -22,73 +23,110 @@ const EXIT_NO_RESTART: u8 = 65;
 /// Runs the doctor. The exit status is a failure if there are problems.
 pub(super) fn run(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
     let typed = typed::arguments();
-    // Programs read one report.
-    let each = match cli.json {
-        true => Vec::new(),
-        false => Settings::of_each(&typed, cli)?,
-    };
+    let each = Settings::of_each(&typed, cli)?;
     let broken = Vec::from_iter(each.iter().filter_map(|settings| {
         match target::find(settings, Purpose::Examine, host_name).ok()? {
             Ok(target) => target.broken_file,
             Err(problems) => drift::broken_file(&problems),
         }
     }));
-    match each.is_empty() {
-        true => examine(&Settings::of(&typed, cli.clone())?, cli, host_name, &[]),
-        false => for_each(&each, |settings| {
-            let groups = Vec::from_iter(
-                settings
-                    .reports()
-                    .into_iter()
-                    .map(|report| report.group)
-                    .take(1),
-            );
-            print(&format!("the daemon of {}:\n", printable(&groups.concat())))?;
-            examine(settings, cli, host_name, &broken)
-        }),
+    if each.is_empty() {
+        let settings = Settings::of(&typed, cli.clone())?;
+        let report = examine(&settings, cli, host_name, &[])?;
+        return report.map_or(Ok(ExitCode::SUCCESS), |report| show(report, cli));
     }
+    let examine = |settings: &Settings| examine(settings, cli, host_name, &broken);
+    if cli.json {
+        return show(merge(&each, examine), cli);
+    }
+    for_each(&each, |settings| {
+        let group = first_group(settings).unwrap_or_default();
+        print(&format!("the daemon of {}:\n", printable(&group)))?;
+        examine(settings)?.map_or(Ok(ExitCode::SUCCESS), |report| show(report, cli))
+    })
 }
 
-/// `broken` has a reason for each daemon of this host that would refuse its files.
+/// Returns the trigger key by which a report names a daemon.
+fn first_group(settings: &Settings) -> Option<String> {
+    Some(settings.reports().into_iter().next()?.group)
+}
+
+/// Returns one report for several daemons. A finding about a whole daemon gets its first group.
+fn merge(
+    each: &[Settings],
+    examine: impl Fn(&Settings) -> anyhow::Result<Option<Report>>,
+) -> Report {
+    let mut all = Report {
+        version: env!("CARGO_PKG_VERSION"),
+        ..Report::default()
+    };
+    for settings in each {
+        let group = first_group(settings);
+        let findings = match examine(settings) {
+            Ok(report) => report.unwrap_or_default().findings,
+            Err(error) => {
+                let mut failed = Findings::of(None);
+                let what = format!("this daemon was not checked: {error:#}");
+                failed.problem(Subject::Daemon, what, "correct that, and run doctor again");
+                failed.done()
+            }
+        };
+        for mut finding in findings {
+            finding.group = finding.group.or_else(|| group.clone());
+            all.findings.push(finding);
+        }
+    }
+    all
+}
+
+/// Examines one configuration; `None` if `--before` needs no check of it. `broken` has a reason for
+/// each daemon of this host that would refuse its files.
 fn examine(
     settings: &Settings,
     cli: &Cli,
     host_name: &str,
     broken: &[Reason],
-) -> anyhow::Result<ExitCode> {
-    let Target {
-        config,
-        mistakes,
-        store,
-        ..
-    } = target::find(settings, Purpose::Examine, host_name)?.map_err(|it| advise(it, settings))?;
-    let before = cli.before;
+) -> anyhow::Result<Option<Report>> {
+    let find = |purpose| target::find(settings, purpose, host_name);
+    let files = find(Purpose::Examine)?;
+    let are_files_valid = files.as_ref().is_ok_and(|files| files.mistakes.is_none());
+    // After a refused reload, the files are not what the daemon runs with.
+    let mut reports = settings.reports().into_iter();
+    let (target, rejected) = match reports.any(|report| report.refused_reload.is_some()) {
+        true => (find(Purpose::ExamineActive)?, files.ok()),
+        false => (files, None),
+    };
+    let target = target.map_err(|problems| advise(problems, settings))?;
+    let (config, mistakes) = (&target.config, target.mistakes.as_ref());
     let has = |word| config.describe().contains(word);
     // Only TLS can hold an upgrade up, and the doctor takes seconds.
-    if before == Some(Restart::Upgrade) && !["https://", "ca-file", "ca-path"].into_iter().any(has)
-    {
-        return Ok(ExitCode::SUCCESS);
+    let is_upgrade = cli.before == Some(Restart::Upgrade);
+    if is_upgrade && !["https://", "ca-file", "ca-path"].into_iter().any(has) {
+        return Ok(None);
     }
-    let mut report = doctor::run(
-        store,
-        &config,
-        mistakes.as_ref(),
-        host_name,
-        settings.user(),
-    )?;
+    let rejected = rejected.as_ref().map(|files| &files.config);
+    let user = settings.user();
+    let mut report = doctor::run(target.store, config, mistakes, rejected, host_name, user)?;
     let of_services = match settings.has_daemon() || operate::names_a_group(cli) {
         true => doctor::judge_stopped(&operate::stopped_services(cli).unwrap_or_default()),
         false => doctor::judge_failed_starts(&operate::failed_starts()),
     };
     report.findings.splice(..0, of_services);
-    match mistakes {
-        Some(_) => doctor::verdict::withdraw_ready(&[], &mut report.findings),
-        None if broken.is_empty() => {}
-        None => doctor::verdict::withdraw_ready(broken, &mut report.findings),
+    match are_files_valid {
+        false => doctor::verdict::withdraw_ready(&[], &mut report.findings),
+        true if broken.is_empty() => {}
+        true => doctor::verdict::withdraw_ready(broken, &mut report.findings),
     }
-    let may_restart = before.map(|restart| doctor::restart::judge(restart, &mut report.findings));
+    Ok(Some(report))
+}
+
+/// Prints the report, and returns the exit status.
+fn show(mut report: Report, cli: &Cli) -> anyhow::Result<ExitCode> {
+    let may_restart = cli
+        .before
+        .map(|restart| doctor::restart::judge(restart, &mut report.findings));
     let style = Style::of_output();
-    print(&match (settings.cli.json, settings.cli.flags.verbose) {
+    print(&match (cli.json, cli.flags.verbose) {
         (true, _) => report.json().context("writing the report as JSON")?,
         (false, true) => report.whole_text(style),
         (false, false) => report.text(style),

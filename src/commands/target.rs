@@ -19,6 +19,8 @@ use crate::wording;
 pub(super) enum Purpose {
     /// To judge this host. The files count as they are now, and so do the addresses in them.
     Examine,
+    /// To judge this host with the settings that its daemon runs with, whatever the files say now.
+    ExamineActive,
     /// To look at groups or move them, from any host. What the daemon has in force counts, if its files have been edited.
     Operate,
 }
@@ -47,7 +49,7 @@ pub(super) fn find(
 ) -> Result<Result<Target, Problems>, privileges::Error> {
     let mut cli = settings.cli.clone();
     let (key, networks) = match purpose {
-        Purpose::Examine => (KeyAlone::default(), config::networks()),
+        Purpose::Examine | Purpose::ExamineActive => (KeyAlone::default(), config::networks()),
         Purpose::Operate if cli.follows() => (KeyAlone::default(), Vec::new()),
         Purpose::Operate => {
             // These commands hold no address, and the interface may not exist on this host.
@@ -64,7 +66,7 @@ pub(super) fn find(
     let broken_file = mistakes
         .filter(|it| !it.lack_permission())
         .and_then(drift::broken_file);
-    if purpose == Purpose::Operate {
+    if purpose != Purpose::Examine {
         let typed = typed::arguments();
         let in_force = operate::configuration_in_force(settings, &typed, &cli, &sources, mistakes);
         loaded = in_force.map_or(loaded, |config| Ok((config, None)));

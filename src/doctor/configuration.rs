@@ -7,6 +7,7 @@ use vip_store::access::Endpoint;
 use super::report::{Findings, Subject};
 use crate::config::{Config, Problems};
 use crate::daemon::OpenFiles;
+use crate::operate::{NAMED, listed};
 use crate::status::GroupReport;
 
 /// Judges the configuration, and the `mistakes` of the files that it leaves out.
@@ -38,13 +39,6 @@ pub(super) fn judge(
             "vip-elector check-config --config=FILE shows where each value comes from",
         );
     }
-    if let Some(refused) = daemon.and_then(|daemon| daemon.refused_reload.as_ref()) {
-        findings.problem(
-            Subject::Configuration,
-            format!("the daemon has refused its last reload: {}", refused.why),
-            "correct that, then reload or restart it: until then, an earlier configuration is in force",
-        );
-    }
     // A unit has its own limit, which this process does not know.
     if let (None, Err(too_few)) = (daemon, OpenFiles::of(config).check()) {
         findings.warning(
@@ -54,6 +48,45 @@ pub(super) fn judge(
         );
     }
     judge_endpoints(config, findings);
+}
+
+/// Reports a refused reload, with the settings in which `active` differs from the `rejected` files.
+pub(super) fn judge_reload(
+    active: &Config,
+    rejected: Option<&Config>,
+    daemon: Option<&GroupReport>,
+    findings: &mut Findings,
+) {
+    let Some(refused) = daemon.and_then(|daemon| daemon.refused_reload.as_ref()) else {
+        return;
+    };
+    let mut what = format!("the daemon has refused its last reload: {}", refused.why);
+    let (active, rejected) = (settings(active), settings(rejected.unwrap_or(active)));
+    for (word, has, lacks) in [
+        ("with", &active, &rejected),
+        ("without", &rejected, &active),
+    ] {
+        let differing = Vec::from_iter(has.difference(lacks).map(String::as_str));
+        if !differing.is_empty() {
+            what += &format!("; it still runs {word} {}", listed(&differing, NAMED));
+        }
+    }
+    findings.problem(
+        Subject::Configuration,
+        what,
+        "correct that, then reload or restart the daemon; until then its earlier settings are active, and doctor checks those unless --config names a file",
+    );
+}
+
+/// Returns each setting as `check-config` prints it, without its origin.
+fn settings(config: &Config) -> BTreeSet<String> {
+    let described = config.describe();
+    let settings = described
+        .lines()
+        .filter_map(|line| line.rsplit_once("  # "));
+    settings
+        .map(|(setting, _)| format!("`{}`", setting.trim()))
+        .collect()
 }
 
 /// Warns of an endpoint of the store that is a virtual IP: while nobody has that, nobody could be elected through it.

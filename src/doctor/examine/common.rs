@@ -16,6 +16,8 @@ pub(in crate::doctor) struct Examination<'a> {
     pub(in crate::doctor) config: &'a Config,
     /// The problems of the files that the configuration leaves out.
     pub(in crate::doctor) mistakes: Option<&'a Problems>,
+    /// What the files say, if the daemon has refused to reload them and `config` is the active one.
+    pub(in crate::doctor) rejected: Option<&'a Config>,
     /// The user and the group that the health command runs as.
     pub(in crate::doctor) user: Option<(u32, u32)>,
     /// The lines of the health command's scripts that would stop keepalived.

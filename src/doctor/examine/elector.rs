@@ -35,6 +35,7 @@ pub(in crate::doctor) fn run(
     let daemon = reports.first().copied();
 
     let mut findings = Findings::of(None);
+    configuration::judge_reload(config, examination.rejected, daemon, &mut findings);
     configuration::judge(config, examination.mistakes, daemon, &mut findings);
     store::judge(config, &facts, daemon, &mut findings);
     // A running daemon reports expiring certificates in its verdict.

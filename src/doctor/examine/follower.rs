@@ -18,6 +18,7 @@ pub(in crate::doctor) fn run(
     let facts = runtime.block_on(gather::follow::look(config, source));
     runtime.shutdown_background();
     let (mut findings, daemon) = (Findings::of(None), facts.daemon.as_ref());
+    configuration::judge_reload(config, examination.rejected, daemon, &mut findings);
     configuration::judge(config, examination.mistakes, daemon, &mut findings);
     follow::judge(&facts, &mut findings);
     for verdict in examination.verdicts().values() {

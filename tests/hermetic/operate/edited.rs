@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, geteuid};
+use serde_json::Value;
 use vip_lab::time::until;
 
 use super::consul::Consul;
@@ -46,6 +47,22 @@ fn until_it_says(folder: &Path, words: &[&str], wanted: &str) {
         text.contains(wanted).then_some(()).ok_or(text)
     };
     until(wanted, LIMIT, says).unwrap();
+}
+
+/// Writes the file of the group `vip/NAME`, with `more` at its end.
+fn configure(consul: &Consul, folder: &Path, name: &str, more: &str) {
+    let url = &consul.url;
+    let text = format!("dcs-type: consul\ntrigger-key: vip/{name}\ndcs-endpoints: [{url}]\n{more}");
+    write(folder, name, &text);
+}
+
+/// Starts a daemon for the group `vip/NAME`, and waits until it answers.
+fn start(consul: &Consul, folder: &Path, name: &str, more: &str) -> Daemon {
+    configure(consul, folder, name, more);
+    let flag = format!("--vip-manager-config={name}.yml");
+    let daemon = spawn(command(folder, &[&flag]));
+    until_it_says(folder, &["status", "--json", &flag], "\"daemon\": {");
+    daemon
 }
 
 #[test]
@@ -223,19 +240,65 @@ fn doctor_names_a_broken_file_beside_every_daemon_of_the_host() {
     }
     let (consul, folder) = (Consul::with(led(&GROUPS)), folder([]));
     let folder = folder.path();
-    let _daemons = ["a", "b"].map(|name| {
-        let text = format!(
-            "dcs-type: consul\ntrigger-key: vip/{name}\ndcs-endpoints: [{}]\n",
-            consul.url
-        );
-        write(folder, name, &text);
-        let flag = format!("--vip-manager-config={name}.yml");
-        let daemon = spawn(command(folder, &[&flag]));
-        until_it_says(folder, &["status", "--json", &flag], "\"daemon\": {");
-        daemon
-    });
+    let _daemons = ["a", "b"].map(|name| start(&consul, folder, name, ""));
     write(folder, "a", "[");
     let (_, text) = run(folder, &["doctor"]);
     let beside = "beside this one, the daemon would not start again";
     assert!(text.contains(beside) && !text.contains("ready:"), "{text}");
+}
+
+#[test]
+fn doctor_json_covers_every_daemon() {
+    // Only root may use the flags of a daemon.
+    if !geteuid().is_root() {
+        return;
+    }
+    let (consul, folder) = (Consul::with(led(&GROUPS)), folder([]));
+    let folder = folder.path();
+    let _daemons = ["a", "b"].map(|name| start(&consul, folder, name, ""));
+    let groups_of = |words: &str| {
+        let output = command(folder, &["doctor", "--json"]).output().unwrap();
+        let report = serde_json::from_slice::<Value>(&output.stdout);
+        let report = report.unwrap_or_else(|_| panic!("{output:?}"));
+        let findings = report["findings"].as_array().unwrap().iter();
+        let found = findings.filter(|finding| finding["what"].as_str().unwrap().contains(words));
+        let mut groups = Vec::from_iter(found.map(|finding| finding["group"].clone()));
+        groups.sort_by_key(Value::to_string);
+        groups
+    };
+    assert_eq!(groups_of("is held by web1"), GROUPS);
+    write(folder, "a", "[");
+    assert_eq!(groups_of("this daemon was not checked"), ["vip/a"]);
+}
+
+#[test]
+fn doctor_checks_active_settings_after_refused_reload() {
+    // Only root may use the flags of a daemon.
+    if !geteuid().is_root() {
+        return;
+    }
+    let (consul, folder) = (Consul::with(led(&GROUPS)), folder([]));
+    let folder = folder.path();
+    let _daemon = start(
+        &consul,
+        folder,
+        "a",
+        "vip-elector: {health-command: exit 0}",
+    );
+    let edited = "vip-elector: {health-command: exit 3, namespace: other}";
+    configure(&consul, folder, "a", edited);
+    let doctor = || run(folder, &["doctor", "--verbose"]).1;
+    let text = doctor();
+    assert!(text.contains("exited with status 3"), "{text}");
+
+    assert_eq!(run(folder, &["reload"]).0, Some(1));
+    until_it_says(folder, &["doctor"], "refused its last reload");
+    let text = doctor();
+    assert!(!text.contains("exited with status 3"), "{text}");
+    assert!(text.contains("'exit 0' passes"), "{text}");
+    assert!(
+        text.contains("runs with `health-command: exit 0`"),
+        "{text}"
+    );
+    assert!(text.contains("`namespace: other`"), "{text}");
 }
