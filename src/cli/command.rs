@@ -241,7 +241,8 @@ fn doctor(command: clap::Command) -> clap::Command {
 fn check_config(command: clap::Command) -> clap::Command {
     command
         .about("Check the configuration, and print each value with its source")
-        .before_help("Contacts neither the store nor a daemon. Prints all mistakes at once, and then exits with 64.")
+        .before_help("Does not contact the store. Prints all mistakes at once, and then exits with 64. With sudo and\n\
+             without --config, it uses the flags of the running daemon or of its unit.")
         .args([argument(&CONFIG), argument(&CONFIG_DIR), follower()])
         .after_help(examples(&["sudo vip-elector check-config", "vip-elector check-config --config=vip.yml"]))
 }

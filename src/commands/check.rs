@@ -1,5 +1,6 @@
 //! `check-config` and `acl-policy`: what follows from a configuration, without a store.
 
+use std::ffi::OsString;
 use std::path::Path;
 use std::time::SystemTime;
 
@@ -10,36 +11,104 @@ use vip_store::access::Endpoint;
 use vip_store::validity::Validity;
 
 use super::typed;
-use crate::cli::Cli;
-use crate::config::{self, Config, KernelLease, Problems};
+use crate::cli::{self, Cli, Command};
+use crate::config::{self, Config, Flags, KernelLease, Problems, Sources};
 use crate::daemon;
 use crate::doctor::acl;
 use crate::operate::{self, Settings};
 use crate::status::takeover;
+use crate::system::unit::{self, DAEMONS, Unit};
 use crate::vip::fence;
 
-/// Describes the configuration that was typed. If none was, describes each installed file by itself, as its service reads it.
+/// Describes the configuration that was typed or, if none was, those of this host: each running
+/// daemon's with its flags, and each other installed file. Without either, it uses the units' flags.
 pub(super) fn description(cli: &Cli, host_name: &str) -> anyhow::Result<String> {
-    let (loaded, installed) = (typed::load(cli, host_name), operate::installed_files());
     let is_unnamed = |problems: &Problems| {
         problems.lack_a_file() || cli.follows() && cli.flags.config.is_empty()
     };
-    if installed.is_empty() || !loaded.as_ref().is_err_and(is_unnamed) {
-        return describe(cli, &loaded.map_err(point_to_service)?);
+    let problems = match typed::load(cli, host_name) {
+        Err(problems) if is_unnamed(&problems) => problems,
+        loaded => return describe(cli, &loaded?),
+    };
+    let (mut texts, mut installed) = (Vec::new(), operate::installed_files());
+    let daemons = Settings::of_running(&typed::arguments(), cli).into_iter();
+    for settings in daemons.filter(|_| !operate::names_a_group(cli)) {
+        let (cli, environment) = (&settings.cli, |name: &str| settings.environment(name));
+        let config = settings.reading(|| load(config::load, cli, &environment, host_name))??;
+        installed.retain(|file| config.groups.iter().all(|group| group.file != *file));
+        texts.push(format!(
+            "with the flags of the running daemon:\n{}",
+            describe(cli, &config)?
+        ));
     }
-    let mut texts = Vec::new();
     for file in installed {
         let mut cli = cli.clone();
         cli.add_files(vec![file.clone()]);
         match typed::load(&cli, host_name) {
             // The file that has a service warns of such a copy.
-            Err(it)
-                if it.repeated_file().is_some()
+            Err(problems)
+                if problems.repeated_file().is_some()
                     && !config::has_service(&file, &config::list_directory) => {}
             loaded => texts.push(describe(&cli, &loaded?)?),
         }
     }
-    Ok(texts.join("\n"))
+    if texts.is_empty() {
+        texts = describe_units(host_name)?;
+    }
+    match texts.is_empty() {
+        true => Err(point_to_service(problems)),
+        false => Ok(texts.join("\n")),
+    }
+}
+
+/// Describes the configuration of each daemon's unit whose files exist.
+fn describe_units(host_name: &str) -> anyhow::Result<Vec<String>> {
+    let mut texts = Vec::new();
+    for unit in unit::show(&DAEMONS).unwrap_or_default() {
+        if let Some(cli) = flags_of(&unit, &typed::arguments())
+            && cli
+                .flags
+                .vip_manager_config
+                .iter()
+                .all(|file| file.exists())
+        {
+            let environment = |name: &str| unit.variable(name).map(str::to_owned);
+            let config = load(config::load, &cli, &environment, host_name)?;
+            let (name, text) = (unit.get("Id"), describe(&cli, &config)?);
+            texts.push(format!("with the flags of {name}:\n{text}"));
+        }
+    }
+    Ok(texts)
+}
+
+/// Returns a unit's flags, followed by those that were typed; `None` if systemd does not show them
+/// unambiguously, as with a quoted space or a variable from a file.
+fn flags_of(unit: &Unit, typed: &[OsString]) -> Option<Cli> {
+    let mut words = Vec::new();
+    for word in unit.command_line()? {
+        match word.strip_prefix('$') {
+            Some(name) => words.extend(unit.variable(name)?.split_whitespace()),
+            None if word.contains('$') => return None,
+            None => words.push(word),
+        }
+    }
+    let words = words.into_iter().map(OsString::from);
+    let cli = cli::parse(words.chain(typed.iter().skip(1).cloned())).ok()?;
+    (cli.command == Some(Command::CheckConfig)).then_some(cli)
+}
+
+/// Loads a configuration with the variables of a daemon or a unit.
+fn load(
+    loader: fn(&Flags, &Sources<'_>) -> Result<Config, Problems>,
+    cli: &Cli,
+    environment: &dyn Fn(&str) -> Option<String>,
+    host_name: &str,
+) -> Result<Config, Problems> {
+    let (read, networks) = (|path: &Path| file::read(path), config::networks());
+    loader(
+        &cli.flags,
+        &typed::sources(host_name, environment, &read, &networks),
+    )
 }
 
 /// Returns each value of the configuration with its origin, and what follows from them.
@@ -107,12 +176,10 @@ fn of_kernel(config: &Config) -> String {
 /// Returns the policy for the daemon's token. A running daemon may have flags that need rules, too.
 pub(super) fn acl_policy(cli: &Cli, host_name: &str) -> anyhow::Result<String> {
     let settings = Settings::of(&typed::arguments(), cli.clone())?;
-    let (read, networks) = (|path: &Path| file::read(path), config::networks());
     let environment = |name: &str| settings.environment(name);
-    let sources = typed::sources(host_name, &environment, &read, &networks);
     // The token or the user is created from this policy, so the file with its secret may not exist yet.
-    let config =
-        settings.reading(|| config::load_without_secrets(&settings.cli.flags, &sources))??;
+    let loader = config::load_without_secrets;
+    let config = settings.reading(|| load(loader, &settings.cli, &environment, host_name))??;
     Ok(acl::policy(&config))
 }
 
@@ -121,5 +188,39 @@ fn point_to_service(problems: Problems) -> anyhow::Error {
     match problems.lack_a_file().then(operate::how_to_check).flatten() {
         Some(how) => anyhow::Error::from(problems).context(how),
         None => problems.into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn flags(arguments: &str) -> Option<Flags> {
+        let unit = Unit(format!(
+            "Environment=EMPTY= MANAGE_VIP=--manage-vip\n\
+             ExecStart={{ path=/x ; argv[]=/x --vip-manager-config=/v.yml {arguments} ; pid=0 }}"
+        ));
+        let typed = ["vip-elector", "check-config"].map(OsString::from);
+        flags_of(&unit, &typed).map(|cli| cli.flags)
+    }
+
+    #[test]
+    fn unit_flags_are_used_with_their_variables() {
+        let flags = flags("-ttl 20s $EMPTY $MANAGE_VIP").unwrap();
+        assert_eq!(flags.vip_manager_config, [Path::new("/v.yml")]);
+        assert_eq!(flags.get("ttl"), Some("20s"));
+        assert_eq!(flags.get("manage-vip"), Some("true"));
+    }
+
+    #[test]
+    fn ambiguous_unit_flags_are_not_used() {
+        for arguments in [
+            "$FROM_FILE",
+            "--ttl=${TTL}",
+            "--health-command=test -e /up",
+            "--health-command=ls /up",
+        ] {
+            assert!(flags(arguments).is_none(), "{arguments}");
+        }
     }
 }

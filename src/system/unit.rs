@@ -11,7 +11,7 @@ pub(crate) const DAEMONS: [&str; 3] = [
 
 const PROPERTIES: &str = "--property=Id,LoadState,ActiveState,SubState,UnitFileState,WantedBy,Result,StatusText,NRestarts,MainPID,\
      ExecMainStartTimestampMonotonic,ExecStart,User,Group,DynamicUser,SupplementaryGroups,AmbientCapabilities,ProtectHome,PrivateTmp,\
-     Requires,BindsTo,PartOf,ConsistsOf,Restart";
+     Requires,BindsTo,PartOf,ConsistsOf,Restart,Environment";
 
 /// What `systemctl show` prints about a unit: one property on each line.
 pub(crate) struct Unit(pub(crate) String);
@@ -46,6 +46,19 @@ impl Unit {
         let mut lines = self.0.lines();
         let value = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
         value.unwrap_or_default()
+    }
+
+    /// Returns a variable that `Environment=` sets; `None` also if its value contains a space.
+    pub(crate) fn variable(&self, name: &str) -> Option<&str> {
+        let mut variables = self.get("Environment").split(' ');
+        variables.find_map(|variable| variable.strip_prefix(name)?.strip_prefix('='))
+    }
+
+    /// Returns the words of `ExecStart=`, with their variables unexpanded. systemctl prints
+    /// `{ path=/usr/bin/a ; argv[]=/usr/bin/a --flag ; ignore_errors=no ; ...`, without quotes.
+    pub(crate) fn command_line(&self) -> Option<impl Iterator<Item = &str>> {
+        let (_, words) = self.get("ExecStart").split_once("argv[]=")?;
+        Some(words.split_once(" ; ")?.0.split(' '))
     }
 
     /// Returns whether it starts at boot.

@@ -166,13 +166,10 @@ fn why(about: &Unit) -> Option<String> {
 }
 
 /// Returns the command that checks the files of a unit. Its other flags are left out, because there may be
-/// secrets among them. systemctl prints `{ path=/usr/bin/vip-elector ; argv[]=/usr/bin/vip-elector
-/// --config-dir=/etc/vip ; ignore_errors=no ; ...`.
+/// secrets among them.
 fn check(about: &Unit) -> Option<String> {
-    let (_, words) = about.get("ExecStart").split_once("argv[]=")?;
-    let (words, _) = words.split_once(" ; ")?;
     // Variables are for systemd to replace.
-    let words = words.split(' ').filter(|word| !word.starts_with('$'));
+    let words = about.command_line()?.filter(|word| !word.starts_with('$'));
     let flags = cli::parse(words.map(Into::into)).ok()?.flags;
     let word = |path: &PathBuf| shell_word(&path.to_string_lossy());
     let files = flags.vip_manager_config.iter();

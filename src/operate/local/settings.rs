@@ -157,6 +157,13 @@ impl Settings {
             .collect()
     }
 
+    /// Returns the settings of each running daemon whose flags this user may read and use.
+    pub(crate) fn of_running(typed: &[OsString], cli: &Cli) -> Vec<Self> {
+        let daemons = running(&directories()).seen.into_iter();
+        let each = daemons.filter_map(|daemon| Self::of_daemon(daemon, typed, cli).ok());
+        each.collect()
+    }
+
     /// Returns the settings of the daemon with this process id, if this user may use them.
     pub(crate) fn of_process(pid: u32, typed: &[OsString], cli: &Cli) -> Option<Self> {
         let mut daemons = running(&directories()).seen.into_iter();

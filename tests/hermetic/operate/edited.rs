@@ -302,3 +302,23 @@ fn doctor_checks_active_settings_after_refused_reload() {
     );
     assert!(text.contains("`namespace: other`"), "{text}");
 }
+
+#[test]
+fn check_config_uses_flags_of_running_daemons() {
+    // Only root may use the flags of a daemon.
+    if !geteuid().is_root() {
+        return;
+    }
+    let (consul, folder) = (Consul::with(led(&GROUPS)), folder([]));
+    let folder = folder.path();
+    let _daemons = ["a", "b"].map(|name| start(&consul, folder, name, ""));
+    let (status, text) = run(folder, &["check-config"]);
+    assert_eq!(status, Some(0), "{text}");
+    for wanted in ["vip/a", "vip/b", "web2"] {
+        assert!(text.contains(wanted), "{wanted}: {text}");
+    }
+    let (_, text) = run(folder, &["check-config", "--config=b.yml"]);
+    assert!(text.contains("vip/b") && !text.contains("web2"), "{text}");
+    write(folder, "a", "[");
+    assert_eq!(run(folder, &["check-config"]).0, Some(64));
+}
