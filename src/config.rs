@@ -1,9 +1,9 @@
-//! Pure: the configuration of the daemon, read from vip-manager's file, the environment and the
-//! flags.
+//! Pure: reads the daemon's configuration from files in vip-manager's format, environment variables
+//! and flags.
 //!
-//! There are two stages: the values as written, each with its [`Origin`], and [`Config`], which
-//! holds what they mean. All problems are reported at once. [`Sources`] gives access to files and
-//! interfaces, so that tests need neither.
+//! Loading has two stages: first the raw values are collected, each with its [`Origin`], and then
+//! they are parsed into a [`Config`]. All problems are reported at once. Files and network
+//! interfaces are accessed through [`Sources`], so that tests need neither.
 
 mod access;
 mod address;
@@ -85,72 +85,83 @@ pub(crate) use self::texts::Texts;
 pub use self::usable::load_usable;
 use crate::wording::{self, Wording};
 
-/// A valid configuration.
+/// A validated configuration of the daemon.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// One group for each file: first the files named by flags, in the order of the flags, then
-    /// those in the directory, sorted by name. Never empty if there is no directory.
+    /// The VIP groups, one per config file: first the files named by flags, in flag order, then
+    /// those in `--config-dir`, sorted by name. Can be empty only if `--config-dir` is set.
     pub groups: Vec<Arc<Group>>,
     /// The directory whose files describe further groups (`--config-dir`). Files may be added and
     /// removed while the daemon runs.
     pub directory: Option<PathBuf>,
-    /// The store that holds the locks of all groups.
+    /// The kind of store (Consul or etcd) that holds the locks of all groups.
     pub store: StoreKind,
-    /// How to reach it. On etcd, `http_auth` is its `user:password`.
+    /// The store's endpoints, credentials and TLS settings. On etcd, `http_auth` holds the etcd
+    /// login as `user:password`.
     pub access: Access,
-    /// How a failing check is handled. Only used with [`Session::check_id`].
+    /// How a failing Consul health check is handled. Only used with [`Session::check_id`].
     pub check_mode: CheckMode,
-    /// Whether this daemon manages the addresses. If not, it never touches any address.
+    /// Whether this daemon adds and removes the VIPs itself. If not, it never changes any IP
+    /// address.
     pub manage_vip: bool,
-    /// Whether the kernel removes the address by itself. Only used with [`Config::manage_vip`].
+    /// Whether the kernel removes the VIP if the daemon dies or freezes. Only used with
+    /// [`Config::manage_vip`].
     pub kernel_lease: KernelLease,
-    /// How addresses behave on their interface. Only used with [`Config::manage_vip`].
+    /// Options for how the VIPs are added and kept. Only used with [`Config::manage_vip`].
     pub address_options: AddressOptions,
-    /// The local probe that decides, in addition to Consul's checks, whether this host is fit to
-    /// lead.
+    /// The local health check (`health-*` options) that must pass, in addition to any Consul check,
+    /// for this host to lead.
     pub probe: Option<Probe>,
     /// The commands that are run when this host's role changes.
     pub hooks: Hooks,
-    /// How the hosts watch one another; `None` if they do not.
+    /// The settings for UDP heartbeats between the hosts; `None` if `peer-watch` is off.
     pub peers: Option<Peers>,
-    /// Whether this host hands groups to hosts of the same priority that lead fewer.
+    /// Whether this host balances load by handing groups over to hosts of equal priority that lead
+    /// fewer groups.
     pub spread: bool,
     /// Where the daemon answers status requests over HTTP; `None` if it does not. The port is never
     /// 0.
     pub listen: Option<SocketAddr>,
-    /// How much the metrics say.
+    /// Whether `/metrics` has series for each group or only totals.
     pub metrics: MetricsDetail,
     /// The log's format and level.
     pub log: Log,
     /// Settings that can be used, but are probably not what the operator meant.
     pub warnings: Vec<Warning>,
-    /// The least lifetime of an address behind the fence, in whole seconds, if one was chosen.
+    /// The minimum kernel lifetime (`valid_lft`) of a VIP that the nftables fence protects, in
+    /// whole seconds; `None` if `address-lifetime` is not set.
     pub(crate) address_lifetime: Option<Duration>,
-    /// For how long this standby must have outranked a leader before it asks for a handover, if it ever does.
+    /// How long this standby must have had a higher priority than the leader before it requests a
+    /// handover; `None` means never.
     pub(crate) reclaim_after: Option<Duration>,
-    /// How the files of [`Config::access`] are read again.
+    /// Callbacks that re-read the certificate and password files of [`Config::access`].
     pub(crate) renewal: Renewal,
     pub(crate) health_tls: HealthTls,
     etcd_wording: &'static Wording,
     borrows_token: bool,
-    /// Whether the password is systemd's copy, which only a restart renews.
+    /// Whether the etcd password comes from a systemd credential. systemd copies credentials when
+    /// the service starts, so only a restart picks up a new password.
     has_copied_password: bool,
-    /// Whether the process gives up no privileges, so that its commands have them.
+    /// Whether the process keeps all its privileges, so that hooks and the health command inherit
+    /// them.
     pub(crate) keeps_privileges: bool,
-    /// Whether a file names a machine's file. An address is then only added at once if the group has held it before.
+    /// Whether any config file sets `machine-file`. If so, a VIP that the group has never held is
+    /// added only after the full wait for conflicting hosts.
     pub(crate) has_machine_file: bool,
-    /// What is wrong with other files in the folder of a shared file.
+    /// Warnings about other files in the config file's directory, such as a leftover copy. Only
+    /// collected for a config file that sets `machine-file`.
     pub(crate) strays: Vec<Stray>,
-    /// What a follower has beside all this. Its one group holds no lock.
+    /// The additional settings of Patroni mode (`vip-elector follow`); `None` in election mode. In
+    /// Patroni mode there is exactly one group, and it takes no lock.
     pub(crate) follow: Option<Follow>,
-    /// The files of the groups, as they were read.
+    /// The raw contents of the config files at the time they were loaded.
     pub(crate) texts: Arc<Texts>,
     lines: Lines,
-    /// The active options that a reload cannot change.
+    /// The current values of the options that a reload cannot change.
     fixed: Vec<Fixed>,
 }
 
-/// A trigger key and the addresses that follow it.
+/// A set of VIPs that move together, with the store key through which their leader is elected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group {
     /// The file that describes this group.
@@ -160,40 +171,42 @@ pub struct Group {
     pub trigger_key: String,
     /// The value that this host writes into the key when it leads.
     pub trigger_value: String,
-    /// The virtual IPs, which always move together. Empty exactly if [`Config::manage_vip`] is off.
-    /// The first one is the address that vip-manager's own settings describe.
+    /// The VIPs, which always move together. Empty if and only if [`Config::manage_vip`] is off.
+    /// The first one comes from the top-level `ip` setting.
     pub vips: Vec<Vip>,
-    /// The routes that come and go with the virtual IPs, each with the address that it belongs to.
+    /// The routes that are added and removed with the VIPs, each paired with the VIP that it
+    /// depends on.
     pub routes: Vec<(IpAddr, Route)>,
-    /// The addresses that the file names if somebody else manages them.
+    /// The VIPs in the config file if another program, such as vip-manager, manages them; otherwise
+    /// empty.
     pub unmanaged: Vec<IpAddr>,
-    /// How long vip-manager may need to take the address off after the key has changed; `None` with
-    /// [`Config::manage_vip`].
+    /// How long vip-manager may need to remove the VIP after the trigger key has changed; `None`
+    /// with [`Config::manage_vip`].
     pub removal_time: Option<Duration>,
     /// Whether a provider routes the VIP to the leader (`manager-type: hetzner`). Every host then
     /// has the VIP on its interface permanently.
     pub is_routed: bool,
     /// The options with which the session is created.
     pub session: Session,
-    /// The TTL of the check that tells the store that this daemon is alive; at least 1 s. `None` for
-    /// no such check.
+    /// The TTL of the liveness check, by which the store detects a dead daemon; at least 1 s.
+    /// `None` disables the check.
     pub liveness_ttl: Option<Duration>,
     /// The priority of this host among the candidates, from -1000 to 1000. Higher is better.
     pub priority: i32,
     /// How long a candidate with a higher priority must have been ready before the leader hands
     /// over to it. `None`: the leader does not hand over because of a priority.
     pub preempt_after: Option<Duration>,
-    /// The TCP port of the service behind the addresses, to which the standbys connect to see whether it
-    /// answers. `None`: they only look for the addresses.
+    /// The TCP port of the service behind the VIPs, to which standbys connect to check that it
+    /// responds. If `None`, they only probe the VIPs themselves.
     pub service_port: Option<u16>,
 }
 
 /// A virtual IP and the interface that it belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Vip {
-    /// The address.
+    /// The IP address.
     pub address: IpAddr,
-    /// The prefix length of the address's network.
+    /// The prefix length of the VIP's network.
     pub prefix: u8,
     /// The name of the interface. If this is the only group, the interface existed when the
     /// configuration was read.
@@ -201,7 +214,7 @@ pub struct Vip {
     /// The kernel's label for the address (`IFA_LABEL`), if it differs from the interface's name.
     /// IPv4 only.
     pub label: Option<String>,
-    /// How often the address is announced to the neighbours.
+    /// How often the VIP is announced by gratuitous ARP or neighbour advertisements.
     pub announcing: Announcing,
 }
 
@@ -212,11 +225,12 @@ pub struct Session {
     pub ttl: Duration,
     /// The lock-delay: at most 60 s, and at least 1 s with [`Config::manage_vip`].
     pub lock_delay: Duration,
-    /// The lock-delay while the list of voters is direct: the chosen one, also if that is below 1 s.
+    /// The lock-delay while fast takeover is enabled, that is, while the peers that vouch for the
+    /// leader may take over its lock. Unlike `lock_delay`, it keeps a configured value below 1 s.
     pub direct_lock_delay: Duration,
-    /// Whether somebody has chosen the lock-delay.
+    /// Whether `lock-delay` was set explicitly, rather than left at its default.
     pub chose_lock_delay: bool,
-    /// Whether somebody has set the TTL.
+    /// Whether `ttl` was set explicitly, rather than left at its default.
     pub chose_ttl: bool,
     /// The ID of the Consul check that must pass for this host to lead.
     pub check_id: Option<String>,
@@ -232,19 +246,20 @@ pub enum CheckMode {
     Watch,
 }
 
-/// Whether the kernel removes the address by itself when the daemon no longer renews it.
+/// Whether the kernel removes the VIP by itself when the daemon stops refreshing it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KernelLease {
-    /// The kernel removes the address by itself, as far as the lease allows.
+    /// The kernel removes the VIP of a dead or frozen daemon, provided that the leader's lease is
+    /// long enough to be enforced that way.
     Auto,
-    /// The kernel never removes the address. A daemon that is killed or frozen leaves it up.
+    /// The kernel never removes the VIP, so a killed or frozen daemon leaves it on the interface.
     Off,
 }
 
-/// How much the metrics say. With many groups, numbers of each group are megabytes.
+/// The level of detail of `/metrics`. With many groups, per-group series add up to megabytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MetricsDetail {
-    /// Numbers of each group.
+    /// Separate series for each group.
     Groups,
     /// Only sums over all groups.
     Summary,
@@ -262,15 +277,16 @@ pub struct Log {
 /// The format of a log line, and its destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogFormat {
-    /// Journal entries if standard output is connected to the journal, else text for people.
+    /// `Journald` if standard output is connected to the systemd journal, otherwise `Text`.
     Auto,
-    /// Text for people.
+    /// Human-readable text.
     Text,
     /// One JSON object per line.
     Json,
-    /// One JSON object per line, with the messages and fields of the Go tool of the same name.
+    /// One JSON object per line, with the same messages and fields as the Go implementation of
+    /// vip-elector.
     Go,
-    /// Journal entries with fields.
+    /// Structured entries in the systemd journal.
     Journald,
 }
 
@@ -293,8 +309,8 @@ pub struct Sources<'a> {
 }
 
 impl<'a> Sources<'a> {
-    /// Returns the sources of an imaginary host that has these files and every interface, but no
-    /// variables, directories or networks.
+    /// Returns the sources of a fake host that reads files through `read`. Every interface exists
+    /// on it, but it has no environment variables, directory entries or networks.
     pub(crate) fn of_files(read: &'a dyn Fn(&Path) -> io::Result<Vec<u8>>) -> Self {
         Self {
             environment: &|_| None,
@@ -312,7 +328,8 @@ pub fn load(flags: &Flags, sources: &Sources<'_>) -> Result<Config, Problems> {
     load_up_to(MOST_GROUPS, Mode::Strict, flags, sources)
 }
 
-/// Does the same without the token or the password, for who only wants to know which rights they need.
+/// Like `load`, but does not read the Consul token or the etcd password. For commands that only
+/// work out which permissions those credentials need.
 pub(crate) fn load_without_secrets(
     flags: &Flags,
     sources: &Sources<'_>,
@@ -320,20 +337,21 @@ pub(crate) fn load_without_secrets(
     load_up_to(MOST_GROUPS, Mode::WithoutSecrets, flags, sources)
 }
 
-/// Like [`load`], but for the flags and files that a running daemon has accepted. Version 0.8
-/// accepts empty and repeated health options, and operators must still be able to inspect and drain
-/// such a daemon after its upgrade was refused.
+/// Like [`load`], but for the flags and files of an already running daemon: empty and repeated
+/// health options are tolerated. Version 0.8 accepts those, and operators must still be able to
+/// inspect and drain a 0.8 daemon whose upgrade was refused because of them.
 pub(crate) fn load_active(flags: &Flags, sources: &Sources<'_>) -> Result<Config, Problems> {
     load_up_to(MOST_GROUPS, Mode::Active, flags, sources)
 }
 
 impl Config {
-    /// Returns whether the token is `consul-token` of a file, which is meant for vip-manager.
+    /// Returns whether the Consul token comes from the `consul-token` key of a config file, which
+    /// means that it was issued for vip-manager.
     pub(crate) const fn borrows_token(&self) -> bool {
         self.borrows_token
     }
 
-    /// Returns how messages speak of the store.
+    /// Returns the store-specific terms (for Consul, etcd or Patroni) to use in messages.
     pub(crate) const fn wording(&self) -> &'static Wording {
         match self.store {
             _ if matches!(&self.follow, Some(follow) if matches!(follow.terms.source, Source::Patroni)) => {
@@ -344,13 +362,14 @@ impl Config {
         }
     }
 
-    /// Returns whether there are several groups, or may be later.
+    /// Returns whether the process has several groups, or can gain more through `--config-dir`.
     pub(crate) fn has_many_groups(&self) -> bool {
         self.groups.len() > 1 || self.directory.is_some()
     }
 
-    /// Returns whether this host vouches for leaders that the store does not answer, and relies on that
-    /// itself. It also needs a machine id.
+    /// Returns whether the configuration enables vouching, by which peers let a leader keep the VIP
+    /// while the store is unreachable. This host then both gives and accepts such promises,
+    /// provided that it also has a machine ID.
     pub(crate) const fn vouches(&self) -> bool {
         self.manage_vip
             && self.follow.is_none()
@@ -368,7 +387,8 @@ impl Config {
         text
     }
 
-    /// Returns the warnings about this configuration, and those about the files beside it.
+    /// Returns the warnings about this configuration, followed by those about other files in its
+    /// directory.
     pub(crate) fn all_warnings(&self) -> impl Iterator<Item = String> {
         let own = self.warnings.iter().map(ToString::to_string);
         own.chain(self.strays.iter().map(ToString::to_string))
@@ -383,9 +403,10 @@ impl Config {
         }
     }
 
-    /// Returns whether nothing tells this host that its service has stopped, although it may lead.
+    /// Returns whether this host can become leader but has no health check, so it would not notice
+    /// that its service has stopped.
     pub(crate) fn lacks_health_check(&self) -> bool {
-        // A directory may be empty yet.
+        // `--config-dir` may still be empty, and the files added later may bring a check.
         let has_check = self.groups.is_empty()
             || self
                 .groups
@@ -397,13 +418,14 @@ impl Config {
             && !self.address_options.is_witness
     }
 
-    /// Returns the files of keys, certificates, tokens and passwords that the groups' files name, each with its option.
-    /// Flags and variables are left out, because those of a command need not be those of the service.
+    /// Returns the key, certificate, token and password files referenced by the config files, each
+    /// with the name of its option. Paths from flags and environment variables are omitted, because
+    /// a CLI command may run with different ones than the service.
     pub(crate) fn named_files(&self) -> Vec<(&'static str, PathBuf)> {
         self.lines.files_of_keys()
     }
 
-    /// Returns the check that all groups share; `None` if there is no such check.
+    /// Returns the Consul check ID if all groups use the same one, otherwise `None`.
     pub fn common_check(&self) -> Option<&str> {
         let mut checks = self.groups.iter().map(|group| &group.session.check_id);
         let first = checks.next()?.as_deref()?;
@@ -418,7 +440,8 @@ impl Group {
         &self.trigger_key
     }
 
-    /// Returns the group with addresses that a provider routes, and that are on the interface for good.
+    /// Converts the group for `manager-type: hetzner`: the provider routes the VIPs, which stay on
+    /// the interface permanently, so the daemon treats them as unmanaged.
     fn routed(self) -> Self {
         Self {
             unmanaged: self.addresses(),
@@ -435,7 +458,7 @@ impl Group {
     }
 }
 
-/// Formats the address like ip(8): `192.0.2.1/24 on eth0`.
+/// Formats the VIP as `192.0.2.1/24 on eth0`.
 impl fmt::Display for Vip {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{} on {}", self.address, self.prefix, self.interface)?;
@@ -474,10 +497,10 @@ pub(crate) fn process_environment(name: &str) -> Option<String> {
     std::env::var_os(name).map(|value| value.to_string_lossy().into_owned())
 }
 
-/// Returns the networks for [`Sources::networks`].
+/// Returns this host's IPv4 networks, for [`Sources::networks`].
 ///
-/// Call it once for all groups: each call lists all addresses of the host, and meanwhile the kernel
-/// cannot renew the lifetime of any address.
+/// Call this once for all groups. Each call dumps all of the host's IP addresses, and during the
+/// dump the kernel cannot refresh the lifetime of any VIP.
 pub(crate) fn networks() -> Vec<(String, Ipv4Addr, u8)> {
     let addresses = getifaddrs().into_iter().flatten();
     let networks = addresses.filter_map(|found| {
@@ -486,7 +509,7 @@ pub(crate) fn networks() -> Vec<(String, Ipv4Addr, u8)> {
         let prefix = u32::from(mask).leading_ones().try_into().ok()?;
         Some((found.interface_name, address, prefix))
     });
-    // A /32 address, such as a virtual IP, says nothing about a network.
+    // A /32 address, such as a VIP, does not identify a subnet.
     networks.filter(|(_, _, prefix)| *prefix < 32).collect()
 }
 
@@ -495,7 +518,7 @@ pub fn list_directory(directory: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in std::fs::read_dir(directory)? {
         let path = entry?.path();
-        // A file whose metadata cannot be read is kept: reading it later reports what is wrong.
+        // Keep an entry whose metadata is unreadable, so that reading it later reports the error.
         if std::fs::metadata(&path).is_ok_and(|found| !found.is_file()) {
             continue;
         }

@@ -1,7 +1,8 @@
-//! Pure: how to reach the store. For Consul, endpoints, token and TLS are looked up where its own tools
-//! and vip-manager look; `etcd.rs` does the same for etcd.
+//! Pure: resolves the settings for connecting to the store. For Consul, the endpoints, token and
+//! TLS settings come from the same places that the Consul CLI and vip-manager use; `etcd.rs` does
+//! the same for etcd.
 //!
-//! Consul's variables are documented at
+//! Consul's environment variables are documented at
 //! <https://developer.hashicorp.com/consul/commands#environment-variables>.
 
 mod endpoint;
@@ -73,7 +74,8 @@ fn consul(reader: &mut Reader<'_>) -> Option<Access> {
     })
 }
 
-/// Adds the line of a secret, which shows only its origin, and returns the secret.
+/// Records a secret for the `check-config` output, with its origin but a masked value, and returns
+/// the secret.
 fn masked(
     reader: &mut Reader<'_>,
     name: &'static str,
@@ -83,7 +85,8 @@ fn masked(
     secret.value
 }
 
-/// An operator who sets one of these expects that the connection uses TLS.
+/// Warns about each of the TLS `settings` that is set. Called when the connection is not encrypted,
+/// because an operator who sets them expects TLS.
 fn warn_without_tls(reader: &mut Reader<'_>, settings: &[&str], without: &'static str) {
     for setting in settings {
         if let Some(origin) = reader.lines.origin(setting) {
@@ -108,7 +111,8 @@ fn token(reader: &mut Reader<'_>) -> (Option<Sourced<SecretString>>, Option<Path
     }
 }
 
-/// Where a token or a password was found.
+/// A token or password as configured: either the value itself or the path of a file that contains
+/// it.
 enum Source {
     Value(Written),
     File(Written),
@@ -125,20 +129,23 @@ fn written_token(reader: &mut Reader<'_>) -> Option<Source> {
         return Some(Source::Value(token));
     }
     let file = reader.filled_flag(&TOKEN_FILE).map(Source::File);
-    // vip-manager prefers its own token to Consul's variables.
+    // The precedence matches vip-manager, whose own `consul-token` overrides the `CONSUL_*`
+    // variables.
     file.or_else(|| reader.for_follower(key).map(Source::Value))
         .or_else(|| in_consuls_variables(reader))
         .or_else(|| reader.vip_environment(key).map(Source::Value))
         .or_else(|| reader.in_files(&TOKEN_FILE).map(Source::File))
         .or_else(|| reader.credential(key).map(Source::File))
         .or_else(|| {
-            // This one is vip-manager's, and often may only read.
+            // The file's `consul-token` comes last: it is meant for vip-manager, and is often
+            // read-only.
             let entry = reader.common_entry(key, File::setting)?;
             entry.single_value().map(Source::Value)
         })
 }
 
-/// Warns if Consul's own tools, which prefer `CONSUL_HTTP_TOKEN_FILE`, would use another token.
+/// Returns the token from `CONSUL_HTTP_TOKEN`, or else from `CONSUL_HTTP_TOKEN_FILE`. Warns if both
+/// are set and differ, because the Consul CLI prefers the file.
 fn in_consuls_variables(reader: &mut Reader<'_>) -> Option<Source> {
     let file = reader.environment("CONSUL_HTTP_TOKEN_FILE");
     let Some(token) = reader.environment("CONSUL_HTTP_TOKEN") else {
@@ -177,7 +184,8 @@ fn secret_file(
     reader.findings.accept(setting, file, secret)
 }
 
-/// Accepts a secret that was written directly, not in a file. Its value is never reported.
+/// Validates a secret that was given inline rather than in a file. Error messages never include its
+/// value.
 fn secret(
     reader: &mut Reader<'_>,
     setting: &str,

@@ -1,4 +1,4 @@
-//! Pure: one virtual IP and its interface.
+//! Pure: parses and validates the settings of one VIP and its interface.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -10,11 +10,12 @@ use super::report::{Fault, WarningKind};
 use super::text::separates_words;
 use super::{Vip, announce, network};
 
-/// The longest label: `IFNAMSIZ`, which also limits labels (if_arp.h, rtnetlink(7)), without the
-/// NUL at the end.
+/// The maximum length of an address label: `IFNAMSIZ` minus the terminating NUL (`if_arp.h`,
+/// rtnetlink(7)).
 const MAX_LABEL: usize = 15;
 
-/// An address, as far as it could be read. If a required field is missing, a problem was reported.
+/// The parsed settings of one VIP, possibly incomplete. If a required field is `None`, a problem
+/// was reported.
 pub(super) struct Draft {
     pub(super) address: Option<Sourced<IpAddr>>,
     pub(super) prefix: Option<Sourced<u8>>,
@@ -23,7 +24,7 @@ pub(super) struct Draft {
     announcing: announce::Draft,
 }
 
-/// Parses the settings of one address. Missing settings are reported at `place`.
+/// Parses the settings of one VIP. A missing setting is reported with `place` as its location.
 pub(super) fn read(
     reader: &mut Reader<'_>,
     setting: announce::Settings<'_>,
@@ -70,8 +71,8 @@ pub(super) fn read(
     }
 }
 
-/// Parses the prefix length of `address`. Like vip-manager, a follower takes one that is out of
-/// range for that of the address's class.
+/// Parses the prefix length of `address`. In Patroni mode, an out-of-range IPv4 prefix falls back
+/// to the classful default (/8, /16 or /24), as in vip-manager.
 fn prefix(
     reader: &mut Reader<'_>,
     written: &Written,
@@ -88,15 +89,16 @@ fn prefix(
     reader.parse("netmask", written, |text| prefix_length(text, address))
 }
 
-/// Returns the only interface in the network of an address. Without one the daemon does not start,
-/// and its unit tries again.
+/// Returns the interface whose subnet contains the VIP. If there is not exactly one, a problem is
+/// reported: the daemon then fails to start, and systemd retries.
 fn find_interface(
     reader: &mut Reader<'_>,
     address: &Sourced<IpAddr>,
     label: Option<&Written>,
 ) -> Option<Written> {
     if reader.is_witness {
-        // A witness uses none, and need not be in that network.
+        // A witness never adds the VIP and need not be in its subnet, so any interface name will
+        // do.
         let name = label.and_then(|label| label.value.split(':').next());
         return Some(Written::default(name.unwrap_or("eth0").to_owned()));
     }
@@ -112,8 +114,8 @@ fn find_interface(
     None
 }
 
-/// Returns the address and its prefix length, which may be written behind the address. The address
-/// is `None` if a problem was reported.
+/// Splits the `ip` setting into the IP address and its prefix length, which comes from CIDR
+/// notation or from `netmask`. The address is `None` if it is unset or a problem was reported.
 fn split(
     reader: &mut Reader<'_>,
     ip: Option<Written>,
@@ -140,8 +142,8 @@ fn split(
     (None, netmask)
 }
 
-/// Returns whether a host can use this address: it is neither the network address nor the broadcast
-/// address of its network.
+/// Returns whether `address` is a valid host address, and reports a problem if it is the network or
+/// broadcast address of its subnet.
 fn is_one_hosts(
     reader: &mut Reader<'_>,
     address: &Sourced<IpAddr>,
@@ -181,7 +183,7 @@ fn check_interface(reader: &mut Reader<'_>, written: &Written) {
 }
 
 impl Draft {
-    /// Returns the address, or `None` if a required field is missing.
+    /// Returns the VIP, or `None` if a required field is missing.
     pub(super) fn finish(self) -> Option<Vip> {
         let address = self.address?.value;
         Some(Vip {
@@ -193,7 +195,7 @@ impl Draft {
         })
     }
 
-    /// Describes the first address of a group, with one line for each of vip-manager's settings.
+    /// Adds the group's first VIP to the `check-config` output, with one line per setting.
     pub(super) fn describe(&self, lines: &mut Lines) {
         lines.add_to_group("ip", self.address.as_ref());
         lines.add_to_group("netmask", self.prefix.as_ref());
@@ -202,7 +204,7 @@ impl Draft {
         self.announcing.describe(lines);
     }
 
-    /// Describes a further address on one line.
+    /// Adds a VIP from the `addresses` list to the `check-config` output, on a single line.
     pub(super) fn describe_briefly(&self, lines: &mut Lines) {
         let Some(address) = &self.address else { return };
         let mut text = address.value.to_string();
@@ -214,7 +216,7 @@ impl Draft {
     }
 }
 
-/// Returns the fault of an address that is followed by words, such as `dev eth1`.
+/// Returns an error if `text` is an IP address followed by more words, such as `dev eth1`.
 fn more_than_an_address(text: &str) -> Option<Fault> {
     let is_address = |word: &str| {
         word.split('/')
@@ -224,7 +226,7 @@ fn more_than_an_address(text: &str) -> Option<Fault> {
     let words = Vec::from_iter(text.split(separates_words).filter(|it| !it.is_empty()));
     let address = words.first().filter(|it| is_address(it))?;
     let next = words.get(1)?;
-    // A dotted mask is no second address.
+    // A dotted netmask such as `255.255.255.0` also parses as an IP, but is not a second VIP.
     if is_address(next) && !next.starts_with("255.") {
         return Some(Fault::SeveralAddresses);
     }
@@ -256,8 +258,8 @@ fn host_address(text: &str) -> Result<IpAddr, Fault> {
     Ok(address)
 }
 
-/// Returns why `address` cannot belong to a host in the network of `member`. In a network of only
-/// two addresses, both belong to hosts (RFC 3021).
+/// Returns an error if `address` is the network or broadcast address of the subnet `member/prefix`.
+/// In a /31, both addresses are valid for hosts (RFC 3021).
 fn no_host_of(address: Ipv4Addr, member: Ipv4Addr, prefix: u8) -> Option<Fault> {
     let hosts = u32::MAX.checked_shr(prefix.into()).unwrap_or(0);
     let (address, first) = (u32::from(address), u32::from(member) & !hosts);

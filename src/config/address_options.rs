@@ -1,4 +1,4 @@
-//! Pure: the options that control how an address behaves on its interface.
+//! Pure: the options that control how VIPs are added, kept and given up.
 
 use std::time::Duration;
 
@@ -8,33 +8,36 @@ use super::options::{
     RESET_CLIENTS, VIP_SOURCE, VOUCH, WITNESS,
 };
 
-/// How the virtual IPs of this host behave.
+/// The options that apply to all VIPs of this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AddressOptions {
     /// Whether the kernel checks that no other host uses an IPv6 address before the address can be
     /// used (duplicate address detection).
     pub ipv6_dad: bool,
-    /// Whether this host may use an IPv6 virtual address as the source of its own connections.
+    /// Whether this host may use an IPv6 VIP as the source address of its outgoing connections.
     pub is_source: bool,
     /// How long a lost carrier is tolerated; at most 60 s.
     pub carrier_delay: Duration,
-    /// How long to ask the network for another holder before the address is added; at most 2 s.
-    /// `None`: do not ask in that way.
+    /// How long to probe the network for any machine that has the VIP before adding it; at most 2
+    /// s. `None` if `probe-before-takeover` is `auto` or `0s`.
     pub probe: Option<Duration>,
-    /// Whether to ask instead, before the lock is taken, whether a host of the group still has the address.
+    /// Whether to probe, before taking the lock, if another host of the group still has the VIP
+    /// (`probe-before-takeover: auto`).
     pub asks_hosts: bool,
-    /// Whether clients follow an address that moves: their connections to the previous host are
-    /// reset.
+    /// Whether clients' connections to the previous leader are reset when the VIP moves, so that
+    /// they reconnect at once.
     pub resets_clients: bool,
-    /// Whether hosts vouch for a leader that Consul does not answer, and rely on that themselves.
+    /// Whether this host takes part in vouching: peers promise not to take the lock, so that the
+    /// leader can keep the VIP while the store is unreachable.
     pub vouches: bool,
-    /// Whether this host only vouches for leaders, and never leads.
+    /// Whether this host is a witness, which helps the leader keep the VIP during a store outage
+    /// but never becomes leader itself.
     pub is_witness: bool,
-    /// Whether a leader hands over when its address answers no standby.
+    /// Whether the leader hands over when no standby can reach the VIP.
     pub gives_up_unanswered: bool,
 }
 
-/// Reads the options, which have no effect without `manage_vip`.
+/// Reads the VIP options, and warns about any that are set although `manage-vip` is off.
 pub(super) fn resolve(reader: &mut Reader<'_>) -> AddressOptions {
     let unmet = (!reader.manage_vip).then_some(MANAGE_VIP.name);
     let ipv6_dad = reader.get_unless(unmet, &IPV6_DAD);

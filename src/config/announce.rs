@@ -1,4 +1,5 @@
-//! Pure: the settings for how often an address is announced.
+//! Pure: the `announce-*` settings, which control how often a VIP is announced by gratuitous ARP or
+//! neighbour advertisements.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -17,7 +18,7 @@ pub(super) const OPTIONS: [&str; 3] = [
     ANNOUNCE_REFRESH.name,
 ];
 
-/// Returns a setting of one address by its name, if it was written.
+/// Looks up one VIP's setting by name; returns `None` if it is not set.
 pub(super) type Settings<'a> = &'a dyn Fn(&str) -> Option<Written>;
 
 /// The parsed settings. A field is `None` if it was not set, or if a problem was reported.
@@ -47,7 +48,7 @@ impl Draft {
         }
     }
 
-    /// Describes the settings that were written, each on its own line.
+    /// Adds a line to the `check-config` output for each setting that was set explicitly.
     pub(super) fn describe(&self, lines: &mut Lines) {
         let show = |time: &Sourced<Duration>| time.with_value(Go(time.value));
         let [interval, refresh] =
@@ -58,7 +59,8 @@ impl Draft {
     }
 }
 
-/// Returns the settings as the continuation of an address's description; empty if all are defaults.
+/// Returns the `announce-*` settings as a suffix for a VIP's one-line description; empty if all
+/// have their defaults.
 pub(super) fn unusual(address: IpAddr, announcing: Announcing) -> String {
     if announcing == Announcing::of(address) {
         return String::new();

@@ -1,6 +1,6 @@
-//! Pure: finds the changes in a new configuration that cannot be applied while the elections run. A
-//! change to the process's settings may need a restart, and a change to a group's settings may need
-//! that group to start over. The table in `options.rs` says which, and why.
+//! Pure: finds the configuration changes that a reload cannot apply in place. A changed
+//! process-wide setting may require restarting the daemon, and a changed group setting may require
+//! restarting that group's election. The table in `options.rs` specifies which, and why.
 
 use std::fmt;
 
@@ -12,8 +12,8 @@ use super::duration::Go;
 use super::options::{self, LOCK_DELAY, OwnOption, ROWS};
 use super::{Config, Follow, Group, Vip, announce};
 
-/// A changed setting that cannot be applied without a restart or a new start of the group, and the
-/// reason for that.
+/// A changed setting that requires restarting the daemon or the group, with its old value, its new
+/// value and the reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
     from: Fixed,
@@ -43,7 +43,7 @@ impl Config {
                 login.expose_secret().split(':').next(),
             )
         });
-        // `Reader::get` has put all other options into `self.fixed`.
+        // All other options that need a restart were collected in `self.fixed` by `Reader::get`.
         let settings = [
             Some(Fixed::new(options::DCS_TYPE.name, options::LOCATION, store)),
             fixed(&options::NAMESPACE, access.namespace.as_ref()),
@@ -62,11 +62,12 @@ impl Config {
 }
 
 impl Group {
-    /// Returns all changes in `next` for which the group has to start over. Both must have the same
-    /// trigger key.
+    /// Returns the changes in `next` that require restarting this group's election. Both groups
+    /// must have the same trigger key.
     pub fn starts_over_for(&self, next: &Self) -> Vec<Change> {
         let mut changes = differences(self.fixed_settings(), &next.fixed_settings());
-        // Writing the default down changes the session's terms, too.
+        // Explicitly setting `lock-delay` to its default value also changes the lease parameters,
+        // so it is a change too.
         if self.session.shown_lock_delay() == next.session.shown_lock_delay() {
             let [from, to] = [self, next].map(|group| {
                 let state = if group.session.chose_lock_delay {
@@ -81,7 +82,7 @@ impl Group {
         changes
     }
 
-    /// Returns the settings for whose change the group has to start over.
+    /// Returns the settings that can only be changed by restarting the group's election.
     fn fixed_settings(&self) -> Vec<Fixed> {
         let routes = self.routes.iter().map(|(_, route)| route.to_string());
         let value = Some(&self.trigger_value);
@@ -96,7 +97,8 @@ impl Group {
     }
 }
 
-/// Formats the change as the continuation of "this needs a restart".
+/// Formats the change as `NAME from OLD to NEW, because REASON`, for the message that a restart is
+/// needed.
 impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Fixed { name, why, value } = &self.from;
@@ -104,7 +106,8 @@ impl fmt::Display for Change {
     }
 }
 
-/// A setting that is active on one side only is covered by the setting that turns it on.
+/// Returns the settings whose values differ between `from` and `to`. A setting that is only in one
+/// list is skipped, because the option that enables it is reported instead.
 fn differences(from: Vec<Fixed>, to: &[Fixed]) -> Vec<Change> {
     let change = |from: Fixed| {
         let is_same = |to: &&Fixed| (to.name, to.why) == (from.name, from.why);
@@ -114,12 +117,14 @@ fn differences(from: Vec<Fixed>, to: &[Fixed]) -> Vec<Change> {
     from.into_iter().filter_map(change).collect()
 }
 
-/// Returns `None` if the option's row says that a reload applies it.
+/// Pairs `value` with the reason why a reload cannot change `option`. Returns `None` if a reload
+/// can change it.
 fn fixed<T>(option: &OwnOption<T>, value: Option<impl ToString>) -> Option<Fixed> {
     Some(Fixed::new(option.name, option.reload.obstacle()?, value))
 }
 
-/// A follower has one group, which does not start over by itself.
+/// Returns the additional settings that need a restart in Patroni mode, where the single group
+/// cannot be restarted separately from the process.
 fn of_follower(follow: &Follow, group: &Group) -> [Fixed; 6] {
     let source = match follow.terms.source {
         Source::Key => "key",

@@ -1,4 +1,4 @@
-//! Pure: describes the configuration for the operator: one value per line, with its origin.
+//! Pure: formats the configuration for `check-config`: one value per line, with its origin.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -10,10 +10,10 @@ use super::text::plain;
 /// Printed in place of a secret.
 pub(super) const MASK: &str = "***";
 
-/// The widest value, in characters, that the column of the origins makes room for.
+/// Lines longer than this many characters are ignored when the origin column is aligned.
 const WIDEST: usize = 120;
 
-/// One value. Secrets are already masked.
+/// One line of the `check-config` output. Secrets are already masked.
 #[derive(Clone)]
 struct Line {
     is_of_group: bool,
@@ -21,7 +21,7 @@ struct Line {
     shown: Written,
 }
 
-/// The lines, in the order in which they were added.
+/// The lines of the `check-config` output, in insertion order.
 #[derive(Clone, Default)]
 pub(super) struct Lines {
     lines: Vec<Line>,
@@ -29,13 +29,13 @@ pub(super) struct Lines {
     files: Vec<(&'static str, Written)>,
 }
 
-/// The value of a setting that cannot change while the election runs.
+/// The value of a setting that a reload cannot change in place.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Fixed {
     pub(super) name: &'static str,
     /// Why a reload cannot change the setting.
     pub(super) why: &'static str,
-    /// `none` if it is not set.
+    /// The formatted value, or `none` if the setting is unset.
     pub(super) value: String,
 }
 
@@ -47,7 +47,7 @@ impl Fixed {
 }
 
 impl Lines {
-    /// Adds the line of a value, if there is one.
+    /// Adds a line for `value`; does nothing if it is `None`.
     pub(super) fn add(&mut self, name: &'static str, value: Option<&Sourced<impl ToString>>) {
         self.add_with(name, value, ToString::to_string);
     }
@@ -66,7 +66,7 @@ impl Lines {
         }));
     }
 
-    /// Adds a line that belongs to the group above it.
+    /// Adds an indented line, which belongs to the group whose trigger key precedes it.
     pub(super) fn add_to_group(
         &mut self,
         name: &'static str,
@@ -79,7 +79,7 @@ impl Lines {
         }));
     }
 
-    /// Adds the line of an option, unless the value stands for "not set".
+    /// Adds a line for an option, unless its value means "not set".
     pub(super) fn add_option<T>(&mut self, option: &OwnOption<T>, found: Option<&Sourced<T>>) {
         let shown = found.and_then(|found| Some(found.with_value(option.show(&found.value)?)));
         self.add(option.name, shown.as_ref());
@@ -89,13 +89,14 @@ impl Lines {
         self.files.push((name, file.clone()));
     }
 
-    /// Returns the file of the first of these options that has one.
+    /// Returns the name and file path of the first of `options` for which a file was read.
     pub(super) fn file(&self, options: &[OwnOption]) -> Option<(&'static str, Written)> {
         let of = |option: &OwnOption| self.files.iter().find(|(name, _)| *name == option.name);
         options.iter().find_map(of).cloned()
     }
 
-    /// Returns the files that keys of a configuration file name, each with its option.
+    /// Returns the certificate and password files whose paths come from a config file, not from a
+    /// flag or variable, each with the name of its option.
     pub(super) fn files_of_keys(&self) -> Vec<(&'static str, PathBuf)> {
         let files = self.files.iter();
         let files = files.filter(|(_, file)| matches!(file.origin, Origin::Key { .. }));
@@ -125,8 +126,8 @@ impl fmt::Display for Lines {
             let indent = if line.is_of_group { "  " } else { "" };
             format!("{indent}{}: {}", line.name, plain(&line.shown.value))
         };
-        // Longer values are left out: they would push all origins out of sight, and may be wider
-        // than the formatter can pad to.
+        // Ignore very long lines when aligning: they would push all origins off the screen, and
+        // could exceed the formatter's maximum padding width.
         let widths = self.lines.iter().map(|line| text(line).chars().count());
         let width = widths.filter(|width| *width <= WIDEST).max().unwrap_or(0);
         for line in &self.lines {

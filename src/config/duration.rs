@@ -16,7 +16,7 @@ pub enum ParseError {
     NoUnit {
         /// The number as written.
         number: String,
-        /// The milliseconds that were probably meant.
+        /// The suggested value in milliseconds, for the error message.
         milliseconds: u128,
     },
     /// A part without a number, or a unit that Go does not know.
@@ -30,7 +30,7 @@ pub enum ParseError {
     TooLong,
 }
 
-/// The units in nanoseconds. If one name is the beginning of another, the longer name comes first.
+/// The unit suffixes, each with its length in nanoseconds.
 const UNITS: [(&str, u128); 8] = [
     ("ns", 1),
     ("us", 1_000),
@@ -61,7 +61,7 @@ pub fn parse(text: &str) -> Result<Duration, ParseError> {
         .all(|byte| byte == b'.' || byte.is_ascii_digit())
     {
         let seconds = parse(&format!("{text}s"))?;
-        // Who writes 850 means milliseconds.
+        // A bare number of 100 or more, such as 850, was probably meant as milliseconds.
         let milliseconds = match seconds.as_secs() {
             whole @ 100.. => whole.into(),
             _ => seconds.as_millis(),

@@ -23,8 +23,8 @@ use super::report::{Fault, Findings, WarningKind};
 use super::similar::similar;
 use crate::config::text::{has_gap, is_about_health, is_command, is_template, is_toml};
 
-/// The settings of vip-manager that vip-elector uses, each with its older names: those that
-/// vip-manager reads up to version 4.2, and `hosting-type` from the sample file that it ships.
+/// The vip-manager settings that vip-elector uses, each with its legacy aliases: the names that
+/// vip-manager reads up to version 4.2, and `hosting-type` from its sample config file.
 pub(super) const SETTINGS: [(&str, &[&str]); 10] = [
     ("dcs-type", &["type", "endpoint_type"]),
     ("dcs-endpoints", &["endpoint", "endpoints"]),
@@ -41,7 +41,8 @@ pub(super) const SETTINGS: [(&str, &[&str]); 10] = [
     ("interval", &[]),
 ];
 
-/// The settings of vip-manager that are not checked, with their older names. Those for etcd only count on etcd, and `verbose` for a follower.
+/// The vip-manager settings that are accepted without validation, each with its legacy aliases. The
+/// `etcd-*` ones matter only on etcd, and `verbose` only in Patroni mode.
 const NOT_OURS: [(&str, &[&str]); 8] = [
     ("retry-after", &["retry_after"]),
     ("retry-num", &["retry_num"]),
@@ -53,7 +54,7 @@ const NOT_OURS: [(&str, &[&str]); 8] = [
     ("etcd-key-file", &[]),
 ];
 
-/// The settings that take a list of texts.
+/// The settings that accept a list of strings.
 const LISTS: [&str; 7] = [
     "dcs-endpoints",
     options::ADDR.name,
@@ -64,10 +65,10 @@ const LISTS: [&str; 7] = [
     options::ROUTES.name,
 ];
 
-/// The mapping that holds our own options. vip-manager ignores it.
+/// The top-level YAML key under which vip-elector's own options are nested. vip-manager ignores it.
 const OWN: &str = "vip-elector";
 
-/// The settings of one file under their current names.
+/// The settings of one config file, with legacy aliases resolved to their current names.
 #[derive(Default)]
 pub(super) struct File {
     pub(super) path: PathBuf,
@@ -78,16 +79,16 @@ pub(super) struct File {
     conversions: Vec<Conversion>,
 }
 
-/// The value of a key: a single text, or the texts of a list.
+/// The value of a key in a config file: a single string or a list of strings.
 #[derive(Clone)]
 pub(super) struct Entry {
     pub(super) origin: Origin,
     pub(super) items: Vec<Written>,
-    /// Whether the key is an older name of the setting.
+    /// Whether the key is a legacy alias of the setting.
     older: bool,
 }
 
-/// A value that vip-manager reads differently than it is written.
+/// An unquoted YAML value that vip-manager converts when reading it, such as `007` to `7`.
 pub(super) struct Conversion {
     pub(super) setting: &'static str,
     pub(super) written: Written,
@@ -95,8 +96,8 @@ pub(super) struct Conversion {
 }
 
 impl File {
-    /// Parses the text of `path`. Fails if it is not a mapping. Settings that cannot be used are
-    /// reported and left out.
+    /// Parses `bytes`, the content of the config file at `path`. Fails if the top level is not a
+    /// mapping. Invalid settings are reported and skipped.
     pub(super) fn parse(
         path: &Path,
         bytes: &[u8],
@@ -117,7 +118,8 @@ impl File {
         Ok(file)
     }
 
-    /// Like [`Self::parse`], but reports a failure under `setting`, which names the file.
+    /// Like [`Self::parse`], but reports a failure as a problem of `setting`, the option that named
+    /// the file.
     pub(super) fn parse_or_report(
         setting: &str,
         path: &Path,
@@ -145,7 +147,8 @@ impl File {
         )
     }
 
-    /// Creates a file without settings, for a group that is described elsewhere.
+    /// Creates an empty placeholder file, for a group that is configured by flags or environment
+    /// variables.
     pub(super) fn without_settings(path: impl Into<PathBuf>) -> Self {
         Self {
             path: path.into(),
@@ -162,32 +165,35 @@ impl File {
         self.settings.get(name)
     }
 
-    /// Returns one of vip-manager's settings that are not checked, if it is not empty.
+    /// Returns one of the unvalidated vip-manager settings (`NOT_OURS`); `None` if it is missing or
+    /// empty.
     pub(super) fn unchecked(&self, name: &str) -> Option<&Entry> {
         self.unchecked.get(name)
     }
 
-    /// Returns one of our own options.
+    /// Returns an option from the file's `vip-elector:` mapping.
     pub(super) fn own(&self, name: &str) -> Option<&Entry> {
         self.own.get(name)
     }
 
-    /// Returns the single value of one of our own options; `None` if it is missing or empty.
+    /// Returns the single value of an option from the `vip-elector:` mapping; `None` if it is
+    /// missing or empty.
     pub(super) fn own_value(&self, name: &str) -> Option<Written> {
         self.own(name)?.single_value()
     }
 
-    /// Returns the values that vip-manager reads differently than vip-elector.
+    /// Returns the unquoted values that vip-manager would convert, such as `007` to `7`, whereas
+    /// vip-elector takes them literally.
     pub(super) fn conversions(&self) -> &[Conversion] {
         &self.conversions
     }
 
-    /// Returns the further addresses, in addition to vip-manager's.
+    /// Returns the `addresses` list: the group's VIPs other than the top-level `ip`.
     pub(super) fn addresses(&self) -> &[AddressEntry] {
         &self.addresses
     }
 
-    /// Returns the machine's file that this one names.
+    /// Returns the `machine-file` option, the path of the file with the host-specific settings.
     pub(super) fn machine_file(&self) -> Option<Written> {
         self.own_value(MACHINE_FILE.name)
     }
@@ -200,7 +206,8 @@ impl File {
         self.own.retain(|name, _| is_kept(name));
     }
 
-    /// Returns each key that another file has, too: its name, this file's entry and the other's.
+    /// Returns each key that is set in both files, as its name, this file's entry and the entry in
+    /// `other`.
     pub(super) fn shared_with<'a>(
         &'a self,
         other: &'a Self,
@@ -213,7 +220,7 @@ impl File {
         })
     }
 
-    /// Takes the keys of another file, which win.
+    /// Merges the settings of `other` into this file. Where both set a key, `other` wins.
     pub(super) fn overlay(&mut self, other: Self) {
         self.settings.extend(other.settings);
         self.own.extend(other.own);
@@ -225,7 +232,7 @@ impl File {
     }
 
     fn take(&mut self, node: Node, follows: bool, findings: &mut Findings) {
-        // vip-manager does not distinguish `IP` from `ip`.
+        // Keys are case-insensitive, as in vip-manager.
         let lower = node.key.to_lowercase();
         let written = self.key(&node, None);
         tags::report(&node, &written, findings);
@@ -233,7 +240,8 @@ impl File {
             return self.take_own(node.content, &written, findings);
         }
         if follows && lower == "hosting-type" {
-            // vip-manager's own sample file has it, so nearly every file does.
+            // vip-manager's sample config has `hosting-type: basic`, so nearly every file does;
+            // warn only about other values.
             if !matches!(&node.content, Content::One(text) if text == "basic") {
                 findings.warning_at(&lower, &written, WarningKind::HostingType);
             }
@@ -288,7 +296,8 @@ impl File {
         }
     }
 
-    /// Takes the `vip-elector:` mapping, whose key is at `origin`.
+    /// Parses and stores the options of the `vip-elector:` mapping. `origin` is the location of its
+    /// key.
     fn take_own(&mut self, content: Content, origin: &Origin, findings: &mut Findings) {
         let (found, example) = (content.kind(), "vip-elector: {ttl: 10s}");
         let options = match content {
@@ -318,7 +327,8 @@ impl File {
                     findings.warning_at(name, &origin, WarningKind::EmptyCheck { spelling });
                 }
             }
-            // YAML takes `vip-elector:` and `VIP-Elector:` for two mappings.
+            // An option can occur twice, because YAML treats `vip-elector:` and `VIP-Elector:` as
+            // separate mappings.
             if let Some(entry) = entry(name, &option.content, origin.clone(), findings)
                 && let Some(earlier) = self.own.insert(name, entry)
             {
@@ -369,13 +379,13 @@ impl Entry {
         }
     }
 
-    /// Returns the value of a key that holds a single one; `None` if it is empty.
+    /// Returns the entry's first value, for a key that takes only one; `None` if it is empty.
     pub(super) fn single_value(&self) -> Option<Written> {
         let first = self.items.first()?;
         (!first.value.is_empty()).then(|| first.clone())
     }
 
-    /// Returns the origin of the entry, unless its key is an older name.
+    /// Returns the entry's origin; `None` if its key is a legacy alias.
     pub(super) fn present_origin(&self) -> Option<&Origin> {
         (!self.older).then_some(&self.origin)
     }
@@ -387,12 +397,14 @@ impl Entry {
     }
 }
 
-/// Returns whether two versions of a valid file have the same settings, however they are written.
+/// Returns whether two versions of a valid config file have the same settings, ignoring comments,
+/// formatting and equivalent spellings.
 pub(super) fn have_same_settings(path: &Path, texts: [&[u8]; 2]) -> bool {
     let parse = |bytes| File::parse(path, bytes, is_toml(path), &mut Findings::default());
     match texts.map(parse) {
         [Ok(one), Ok(other)] => one.values() == other.values(),
-        // Such as a file of variables, or a local file without settings.
+        // Some valid files do not parse as a mapping, such as an environment file or an empty local
+        // override. Compare their lines instead.
         _ => {
             let [one, other] = texts.map(String::from_utf8_lossy);
             let counts =
@@ -425,8 +437,8 @@ fn top_level(bytes: &[u8], is_toml: bool) -> Result<Vec<Node>, Fault> {
     }
 }
 
-/// Returns the fault in a text that contains a common mistake which the YAML parser's own message
-/// would not explain.
+/// Looks for common causes of a YAML syntax error that the parser's message would not explain: an
+/// unrendered template, or a non-ASCII space.
 fn cause(text: &str) -> Option<Fault> {
     let lines = text.lines().zip(1..);
     let mut code = lines.filter(|(line, _)| !line.trim_start().starts_with('#'));
@@ -441,7 +453,7 @@ fn cause(text: &str) -> Option<Fault> {
     })
 }
 
-/// Returns the first line that is not UTF-8.
+/// Returns the number of the first line that is not valid UTF-8.
 fn unreadable_line(bytes: &[u8]) -> usize {
     let readable = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
     1 + readable.matches('\n').count()
@@ -482,7 +494,7 @@ fn entry(name: &str, content: &Content, origin: Origin, findings: &mut Findings)
         Some(Written::new(text.clone(), origin))
     }));
     let items: Vec<_> = items.into_iter().collect::<Option<_>>()?;
-    // A NUL can neither be part of a command nor of an interface's name.
+    // Neither a shell command nor an interface name can contain a NUL byte.
     if items.iter().any(|item| item.value.contains('\0')) {
         findings.problem_at(name, &origin, Fault::Nul);
         return None;
@@ -494,7 +506,8 @@ fn entry(name: &str, content: &Content, origin: Origin, findings: &mut Findings)
     })
 }
 
-/// Returns the current name of a setting, and whether `spelling` is an older name of it.
+/// Looks up `spelling` in `table`. Returns the setting's current name, and whether `spelling` is a
+/// legacy alias.
 fn find(table: &[(&'static str, &[&'static str])], spelling: &str) -> Option<(&'static str, bool)> {
     table.iter().find_map(|&(present, older)| {
         if present == spelling {
@@ -505,7 +518,7 @@ fn find(table: &[(&'static str, &[&'static str])], spelling: &str) -> Option<(&'
     })
 }
 
-/// Returns the setting that was probably meant by a key that is not known.
+/// Returns a "did you mean" suggestion for an unknown key.
 fn meant(key: &str) -> Option<String> {
     let settings = SETTINGS.iter().chain(&NOT_OURS).map(|(name, _)| *name);
     let setting = similar(key, settings.chain([OWN])).map(str::to_owned);
@@ -515,8 +528,7 @@ fn meant(key: &str) -> Option<String> {
     })
 }
 
-/// Returns whether a value is a placeholder that a shell, a template or the reader of a manual
-/// should have replaced.
+/// Returns whether a value is an unexpanded placeholder, such as `$VAR`, `{{ name }}` or `<name>`.
 pub(super) fn is_placeholder(text: &str) -> bool {
     let in_a_shell = text.starts_with('$') || text.contains("${") || text.contains("$(");
     in_a_shell || is_template(text) || (text.starts_with('<') && text.ends_with('>'))

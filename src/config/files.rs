@@ -10,7 +10,8 @@ use super::options::{CONFIG, CONFIG_DIR, IP, VIP_MANAGER_CONFIG};
 use super::origin::{Origin, Written};
 use super::report::{Fault, WarningKind};
 
-/// Stand for the file of a group that is described by environment variables or by flags alone.
+/// Placeholder file names, shown in messages for a group that is configured only by environment
+/// variables or flags.
 const ENVIRONMENT: &str = "VIP_*";
 const FLAGS: &str = "the flags";
 const NO_FILE: &str = "the flags and variables, as there is no --config";
@@ -25,7 +26,7 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Vec<File> {
     };
     let flag = Origin::Flag(typed.flag);
     let mut paths = Vec::from_iter(flags.files().map(|path| (path.clone(), flag.clone())));
-    // Debian's package of vip-manager is configured by environment variables alone.
+    // Debian's vip-manager package uses only environment variables, so a config file is optional.
     let has_variable = |name| reader.environment(name).is_some();
     match flags.directory() {
         Some(directory) => paths.extend(listed(directory, reader)),
@@ -44,8 +45,8 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Vec<File> {
     paths.into_iter().filter_map(read).collect()
 }
 
-/// Reads the one file of a follower, which needs none. A file of variables has no settings of its
-/// own, and is returned as its variables. Returns `None` only if a problem was reported.
+/// Reads the optional config file in Patroni mode. An environment file yields an empty `File` plus
+/// its variables. Returns `None` only if a problem was reported.
 pub(super) fn read_for_follower(reader: &mut Reader<'_>) -> Option<(File, Variables)> {
     let named = match reader.flags.config.first() {
         Some(path) => Some((path.clone(), Origin::Flag(CONFIG.flag))),
@@ -78,17 +79,20 @@ fn listed(directory: &Path, reader: &mut Reader<'_>) -> Vec<(PathBuf, Origin)> {
         if is_group(&path) {
             groups.push((path, written.origin));
         } else if ends_in(&path, &["conf", "cfg"]) {
-            // Other programs read such files from their directories, so it is probably meant to be read.
+            // Warn about `.conf` and `.cfg` files: other programs load those, so the operator
+            // probably expects this one to be read.
             findings.warning("file", &written, WarningKind::SkippedFile);
         } else {
-            // What editors and package managers leave there describes no group.
+            // Anything else, such as a backup left by an editor or package manager, is only listed
+            // as skipped.
             reader.lines.add("skipped", Some(&written));
         }
     }
     groups
 }
 
-/// Returns whether a file in a directory of groups describes one.
+/// Returns whether a file in `--config-dir` defines a group: it must end in `.yml` or `.yaml` and
+/// not be hidden.
 pub(super) fn is_group(path: &Path) -> bool {
     !is_hidden(path) && ends_in(path, &["yml", "yaml"])
 }

@@ -1,6 +1,7 @@
-//! Pure: the flags that configure the daemon, as they were typed.
+//! Pure: the daemon's configuration flags, as given on the command line.
 //!
-//! Values stay text here, so that a wrong duration and a wrong file are reported together.
+//! Values are not parsed here, so that errors in flags and errors in config files can be reported
+//! together.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -10,17 +11,17 @@ use secrecy::{ExposeSecret, SecretString};
 /// The configuration flags of one command line.
 #[derive(Clone, Debug, Default)]
 pub struct Flags {
-    /// A follower's file (`--config`).
+    /// The config file in Patroni mode (`--config`).
     pub(crate) config: Vec<PathBuf>,
-    /// An elector's files, one for each group (`--config` or `--vip-manager-config`).
+    /// The config files in election mode, one per group (`--config` or `--vip-manager-config`).
     pub vip_manager_config: Vec<PathBuf>,
-    /// Whether `--vip-manager-config` was typed. Messages then name that flag, and not `--config`.
+    /// Whether `--vip-manager-config` was used. Messages then name that flag instead of `--config`.
     pub(crate) has_go_flag: bool,
-    /// A directory with further files of an elector.
+    /// A directory with additional config files, in election mode (`--config-dir`).
     pub config_dir: Option<PathBuf>,
-    /// Whether the flags and files are a follower's.
+    /// Whether the flags and files are for Patroni mode rather than for an election.
     pub follow: bool,
-    /// Whether `--verbose` was given, which makes a follower log more.
+    /// Whether `--verbose` was given, which sets the default log level to debug in Patroni mode.
     pub verbose: bool,
     /// All values of every other flag, in order, by the flag's name without dashes. Some are
     /// secrets, so `Debug` shows none of them.
@@ -28,14 +29,14 @@ pub struct Flags {
 }
 
 impl Flags {
-    /// Returns the flags of an elector that has only this file.
+    /// Returns the flags for election mode with `path` as the only config file.
     pub(crate) fn for_file(path: impl Into<PathBuf>) -> Self {
         let mut flags = Self::default();
         flags.vip_manager_config.push(path.into());
         flags
     }
 
-    /// Returns an elector's files, without empty paths.
+    /// Returns the config files for election mode, skipping empty paths.
     pub(super) fn files(&self) -> impl Iterator<Item = &PathBuf> {
         let paths = self.vip_manager_config.iter();
         paths.filter(|path| !path.as_os_str().is_empty())
@@ -76,7 +77,8 @@ impl Flags {
         };
     }
 
-    /// Replaces the values of each flag that `other` has. The files stay as they are.
+    /// Overrides these flags' values with those that are set in `other`. The config file paths are
+    /// not changed.
     pub(crate) fn override_with(&mut self, other: Self) {
         self.values.extend(other.values);
     }

@@ -1,4 +1,5 @@
-//! Pure: compares a file that is the same on all machines with what else is in its folder.
+//! Pure: checks a shared config file (one that sets `machine-file`, and is identical on all hosts)
+//! for conflicts with the other files in its directory.
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -13,17 +14,21 @@ use super::report::{Fault, Findings, Problem};
 use super::text::plain;
 use super::{Sources, files};
 
-/// Where `systemctl enable` links our services, and where systemd has a link for each unit that runs. The daemon's sandbox
-/// cannot ask systemd itself, and a runtime directory may outlast a start that has failed.
+/// The directories in which systemd keeps a symlink for each enabled service and for each running
+/// unit. They are read because the sandboxed daemon cannot query systemd, and a service's runtime
+/// directory may be left over from a failed start.
 const ENABLED: &str = "/etc/systemd/system/multi-user.target.wants";
 const RUNNING: &str = "/run/systemd/units";
 
-/// What is wrong with another file of the folder, and stops no start.
+/// A warning about another file in the config directory. It does not prevent the daemon from
+/// starting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Stray {
-    /// Its key, port or address is this file's too, and no service is known to run it. Contains that in words.
+    /// Another file has the same trigger key, heartbeat port or VIP, but no service is known to use
+    /// that file. Contains a description of the conflict.
     Copy(String),
-    /// A local file without a shared file of its name.
+    /// An override file in `local/` that is never read, because no shared config file has the same
+    /// name.
     Unread(PathBuf),
 }
 
@@ -43,8 +48,9 @@ impl fmt::Display for Stray {
     }
 }
 
-/// Refuses a key, a port or an address that the file of another service has, too. Each has a process of its own, which would
-/// not notice. Returns what else is to be said of the folder.
+/// Reports an error if another service's config file has the same trigger key, heartbeat port or
+/// VIP as `file`. Each service is a separate process, which would not otherwise detect the
+/// conflict. Returns warnings about files that no service uses.
 pub(super) fn compare(file: &File, reader: &mut Reader<'_>) -> Vec<Stray> {
     if file.machine_file().is_none() {
         return Vec::new();
@@ -52,7 +58,8 @@ pub(super) fn compare(file: &File, reader: &mut Reader<'_>) -> Vec<Stray> {
     let sources = &reader.sources;
     let (mut shared, mut strays) = (vec![file.path.clone()], Vec::new());
     for path in files_beside(&file.path, sources) {
-        // Its own mistakes are no reason to refuse this one.
+        // Errors within the other file must not invalidate `file`, so they go to a throwaway
+        // reader.
         let ignored = &mut Reader::new(reader.flags, *sources);
         let is_other = path.file_name() != file.path.file_name();
         let other = is_other.then(|| (sources.read)(&path).ok()).flatten();
@@ -77,7 +84,7 @@ pub(super) fn compare(file: &File, reader: &mut Reader<'_>) -> Vec<Stray> {
     strays
 }
 
-/// Returns whether the service that is named after a file is enabled, or runs.
+/// Returns whether `vip-elector@NAME.service` is enabled or running for the config file `NAME.yml`.
 pub(crate) fn has_service(file: &Path, list: &dyn Fn(&Path) -> io::Result<Vec<PathBuf>>) -> bool {
     let Some(name) = file.file_stem().and_then(|it| it.to_str()) else {
         return false;
@@ -92,7 +99,7 @@ pub(crate) fn has_service(file: &Path, list: &dyn Fn(&Path) -> io::Result<Vec<Pa
 }
 
 fn files_beside(path: &Path, sources: &Sources<'_>) -> Vec<PathBuf> {
-    // A bare name has an empty folder.
+    // Start from `.`, because the parent of a bare file name is the empty path.
     let folder = Path::new(".").join(path.parent().unwrap_or(path));
     let mut paths = (sources.list)(&folder).unwrap_or_default();
     paths.retain(|path| files::is_group(path));

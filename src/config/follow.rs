@@ -1,4 +1,5 @@
-//! Pure: the settings that only a follower has, and those of an election, which it refuses.
+//! Pure: reads the settings specific to Patroni mode (`vip-elector follow`), and rejects options
+//! that belong to the other mode.
 
 use std::net::{Ipv6Addr, SocketAddr};
 use std::time::Duration;
@@ -20,7 +21,7 @@ use super::report::{Fault, WarningKind};
 use super::text::{keyword, parse_bool};
 use super::{group, parse};
 
-/// The paths at which only Patroni's leader answers 200.
+/// The paths of Patroni's REST API that return 200 only on the leader.
 const OF_THE_LEADER: [&str; 7] = [
     "/",
     "/leader",
@@ -31,27 +32,30 @@ const OF_THE_LEADER: [&str; 7] = [
     "/standby_leader",
 ];
 
-/// The least length of the secret, in bytes.
+/// The minimum length of the secret in `peer-secret-file`, in bytes.
 const LEAST_SECRET: usize = 16;
 
-/// What a follower has beside the settings of its group.
+/// The settings of Patroni mode, in addition to those of its single group.
 #[derive(Clone, Debug)]
 pub(crate) struct Follow {
     pub(crate) terms: Terms,
-    /// Whether several members can answer as the trigger value says, as replicas do.
+    /// Whether several Patroni members can match the trigger key and value at once, as with the
+    /// path `/replica`.
     pub(crate) is_for_replicas: bool,
-    /// Where the API of this host's Patroni begins, if that is set.
+    /// The base URL of the local Patroni's REST API, if known.
     pub(crate) patroni_url: Option<Url>,
-    /// Whether that is only an endpoint, which may have been copied from another host.
+    /// Whether `patroni_url` was inferred from `dcs-endpoints`. Such a URL may have been copied
+    /// from another host's config, and so may not point to the local Patroni.
     pub(crate) is_endpoint: bool,
     pub(crate) patroni_tls: Tls,
     pub(crate) reread_tls: Option<Reread<Tls>>,
-    /// What the datagrams between followers are signed with.
+    /// The shared secret that signs the UDP datagrams between the hosts.
     pub(crate) secret: Option<SecretString>,
     lock_delay_origin: Origin,
 }
 
-/// The settings that do not depend on others.
+/// The Patroni-mode settings that can be read before the group and the store connection are
+/// resolved.
 pub(super) struct Draft {
     source: Source,
     interval: Duration,
@@ -62,9 +66,10 @@ pub(super) struct Draft {
 }
 
 impl Draft {
-    /// Returns `None` for an elector.
+    /// Rejects the options that do not apply to the current mode, and reads the Patroni-mode
+    /// settings. Returns `None` in election mode.
     pub(super) fn resolve(reader: &mut Reader<'_>) -> Option<Self> {
-        // A follower always manages its address, so it may be told to.
+        // Patroni mode always manages the VIP, so a redundant `--manage-vip=true` is accepted.
         let is_implied = reader.flags.get(MANAGE_VIP.name).and_then(parse_bool) == Some(true);
         let follows = reader.follows;
         refuse(reader, |option| match option.scope.role? {
@@ -75,7 +80,7 @@ impl Draft {
         let source = follows?;
         let manager = reader.for_follower("manager-type");
         reader.lines.add("manager-type", manager.as_ref());
-        // vip-manager takes `Hetzner` for basic, so this word is case-sensitive.
+        // The comparison is case-sensitive, because vip-manager treats `Hetzner` as `basic`.
         let is_hetzner = manager.as_ref().is_some_and(|kind| kind.value == "hetzner");
         if let Some(other) = manager.filter(|kind| !is_hetzner && keyword(&kind.value) != "basic") {
             reader
@@ -87,7 +92,8 @@ impl Draft {
         reader.lines.add("interval", interval.as_ref());
         let is_for_replicas = source == Source::Patroni && is_for_replicas(reader);
         let mut listen = PEER_LISTEN.syntax.default;
-        // The follower of an address for replicas runs beside that of the primary's.
+        // Use the next port for a replica VIP, whose daemon runs on the same host as the daemon for
+        // the primary's VIP.
         listen.set_port(listen.port() + u16::from(is_for_replicas));
         let ip = reader.for_follower("ip");
         if ip.is_some_and(|ip| ip.value.contains(':')) {
@@ -102,7 +108,7 @@ impl Draft {
         })
     }
 
-    /// Returns `None` only if a problem was reported.
+    /// Completes the Patroni-mode settings. Returns `None` only if a problem was reported.
     pub(super) fn finish(
         self,
         reader: &mut Reader<'_>,
@@ -141,7 +147,8 @@ impl Draft {
 }
 
 impl Follow {
-    /// Takes out the lines about an election.
+    /// Removes the election-only options from the `check-config` output, and shows the lock-delay
+    /// of Patroni mode.
     pub(super) fn describe(&self, lines: &mut Lines) {
         for option in ROWS {
             if option.scope.role == Some(Role::Elector) {

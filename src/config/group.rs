@@ -1,5 +1,5 @@
-//! Pure: the settings of one group: trigger key, trigger value, addresses, and those of our own
-//! options that belong to a group.
+//! Pure: reads the settings of one group: its trigger key, trigger value, VIPs and per-group
+//! options.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,8 +20,8 @@ use super::session::{self, SessionOptions};
 use super::text::keyword;
 use super::{Group, address, announce, parse, route};
 
-/// The longest trigger value, in bytes. It is limited because the value is part of a candidate's
-/// key.
+/// The maximum length of the trigger value, in bytes. It is limited because the value becomes part
+/// of the store key under which this host registers as a candidate.
 const MAX_VALUE: usize = 256;
 
 /// The default of vip-manager's `interval`.
@@ -32,19 +32,21 @@ const UNMANAGED: WarningKind = WarningKind::Idle {
     without: MANAGE_VIP.name,
 };
 
-/// A group, as far as it could be read. If a required field is missing, a problem was reported.
+/// The parsed settings of one group, possibly incomplete. If a required field is `None`, a problem
+/// was reported.
 pub(super) struct Draft<'a> {
     pub(super) file: &'a File,
     pub(super) key: Option<Written>,
     value: Option<Written>,
-    /// The addresses, beginning with vip-manager's.
+    /// The group's VIPs: first the top-level `ip`, then the `addresses` list.
     pub(super) addresses: Vec<address::Draft>,
     routes: Vec<Sourced<route::Owned>>,
     is_routed: bool,
-    /// The group with the values of its options, but without the fields above.
+    /// The group with only its per-group options filled in. `finish` adds the file, trigger key,
+    /// trigger value, VIPs and routes.
     pub(super) group: Option<Group>,
     pub(super) terms: SessionOptions,
-    /// The options to describe, each with its origin.
+    /// The per-group options to list in the `check-config` output, each with its origin.
     options: Vec<(&'static str, Sourced<GroupValue>)>,
 }
 
@@ -100,7 +102,8 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Describes and returns the group, or `None` if a required field is missing.
+    /// Builds the group and adds it to the `check-config` output. Returns `None` if a required
+    /// field is missing.
     pub(super) fn finish(
         self,
         process: &Process,
@@ -133,7 +136,8 @@ impl<'a> Draft<'a> {
             };
             let shown = active.map(|active| Sourced::new(active, origin));
             reader.lines.add_to_group(name, shown.as_ref());
-            // The process has one mode, which only matters to a group with a check.
+            // `check-mode` is process-wide, but is listed after each group's `check-id`, since it
+            // only affects groups with a check.
             if let Some(mode) = process
                 .check_mode
                 .as_ref()
@@ -146,7 +150,7 @@ impl<'a> Draft<'a> {
         Some(group)
     }
 
-    /// Describes the group's names, addresses and routes.
+    /// Adds the group's trigger key, trigger value, VIPs and routes to the `check-config` output.
     fn describe(&self, lines: &mut Lines) {
         lines.add("trigger-key", self.key.as_ref());
         lines.add_to_group("trigger-value", self.value.as_ref());
@@ -178,8 +182,8 @@ fn routes(
     Vec::new()
 }
 
-/// Reads all addresses of the group. Those in our own `addresses` list use the interface of
-/// vip-manager's address and the `announce-*` options beside the list, unless they set their own.
+/// Reads all VIPs of the group. Entries of the `addresses` list inherit the interface of the
+/// top-level `ip` and the file's `announce-*` options, unless they set their own.
 fn addresses(reader: &mut Reader<'_>, file: &File) -> Vec<address::Draft> {
     for name in announce::OPTIONS {
         if let Some(written) = file.own_value(name).filter(|_| !reader.manage_vip) {
@@ -209,8 +213,9 @@ fn addresses(reader: &mut Reader<'_>, file: &File) -> Vec<address::Draft> {
     drafts
 }
 
-/// Returns a setting of vip-manager: from its environment variable, else from the group's file.
-/// Variables may only set the key and the address if there can be no other group.
+/// Returns a vip-manager setting from its flag or `VIP_*` variable, or else from the group's file.
+/// If the process can have several groups, group-specific settings such as `ip` come only from the
+/// file.
 fn written(reader: &mut Reader<'_>, setting: &'static str) -> Option<Written> {
     let has_variable = !(reader.flags.has_many_groups() && OF_ONE_GROUP.contains(&setting));
     let variable = has_variable.then(|| reader.vip_environment(setting));
@@ -218,8 +223,8 @@ fn written(reader: &mut Reader<'_>, setting: &'static str) -> Option<Written> {
     variable.flatten().or_else(in_file)
 }
 
-/// Reports values that vip-manager reads differently than they are written. vip-manager would
-/// compare the trigger key's value with the converted one, and send converted values to the store.
+/// Reports unquoted values that vip-manager would convert, such as `007` to `7`. vip-manager would
+/// then compare against, or send to the store, a different value than vip-elector uses.
 fn check_conversions(reader: &mut Reader<'_>, file: &File) {
     let findings = &mut reader.findings;
     for conversion in file.conversions() {
@@ -241,14 +246,14 @@ fn interval(reader: &mut Reader<'_>) -> Duration {
     interval.map_or(INTERVAL, |interval| interval.value.0)
 }
 
-/// Checks an elector's `manager-type`, and returns whether it is `hetzner`.
+/// Validates `manager-type` in election mode, and returns whether it is `hetzner`.
 fn is_hetzner(reader: &mut Reader<'_>) -> bool {
     let Some(written) = written(reader, "manager-type").filter(|_| reader.follows.is_none()) else {
         return false;
     };
     let fault = match written.value.as_str() {
         text if keyword(text) == "basic" => return false,
-        // vip-manager takes `Hetzner` for basic, so this word is case-sensitive.
+        // The comparison is case-sensitive, because vip-manager treats `Hetzner` as `basic`.
         "hetzner" if reader.manage_vip => Fault::Hetzner,
         "hetzner" => return true,
         _ => Fault::NotOneOf { known: "basic" },
@@ -299,8 +304,9 @@ fn value(reader: &mut Reader<'_>) -> Option<Written> {
     reader.parse(name, &written, trigger_value)
 }
 
-/// Returns the host name as the trigger value. vip-manager compares the trigger key's value with
-/// the full host name. Without vip-manager, only people read it, and the short name is enough.
+/// Returns the default trigger value, which is the host name. The full name is used if vip-manager
+/// or Patroni is involved, because the trigger key's value is then compared with it. Otherwise the
+/// value is only for display, and the short name is enough.
 fn host_name(reader: &mut Reader<'_>) -> Option<Written> {
     let (full, findings) = (reader.sources.host_name, &mut reader.findings);
     let name = match reader.manage_vip && reader.follows.is_none() {
@@ -314,11 +320,13 @@ fn host_name(reader: &mut Reader<'_>) -> Option<Written> {
     Some(Written::new(name.to_owned(), Origin::HostName))
 }
 
-/// Checks a trigger key. Consul takes any character, but since 1.21.5 no `..` and no space at either end.
-/// etcd takes any bytes, and to it `/a` and `a` are two keys.
-/// Characters that cannot be seen would make two keys look the same, and break lines of output.
+/// Validates a trigger key. Consul accepts any character, but since 1.21.5 rejects `..` and leading
+/// or trailing spaces. etcd accepts any bytes, and treats `/a` and `a` as different keys. Invisible
+/// characters are rejected for both stores, because they would make different keys look alike and
+/// break lines of output.
 fn trigger_key(text: &str, store: StoreKind, example: &'static str) -> Result<String, Fault> {
-    // Consul's Go client removes the slash when it reads a key, and Consul rejects it on writing.
+    // Strip leading slashes: Consul's Go client removes them on reads, and Consul rejects them on
+    // writes.
     let key = text.trim_start_matches('/');
     let taken = |c: char| {
         c == ' ' || !(c.is_control() || c.is_whitespace() || c == char::REPLACEMENT_CHARACTER)
@@ -339,7 +347,7 @@ fn trigger_key(text: &str, store: StoreKind, example: &'static str) -> Result<St
     } else if key.contains("..") {
         Err(Fault::KeyDots)
     } else if key.split('/').any(|part| part.is_empty() || part == ".") {
-        // Consul would answer with a redirect to this key.
+        // Consul would redirect to the key without its empty and `.` segments, so suggest that key.
         let parts: Vec<_> = key
             .split('/')
             .filter(|part| !part.is_empty() && *part != ".")
@@ -354,7 +362,8 @@ fn trigger_key(text: &str, store: StoreKind, example: &'static str) -> Result<St
     }
 }
 
-/// Checks the path of a health check of Patroni's, which may have a query.
+/// Validates the path of a Patroni health check endpoint, such as `/leader`. It may include a query
+/// string.
 fn path(text: &str) -> Result<String, Fault> {
     match text.chars().find(|c| !c.is_ascii_graphic() || *c == '#') {
         _ if is_placeholder(text) => Err(Fault::Template),

@@ -10,11 +10,11 @@ use super::parse::boolean;
 /// The role of this host, which selects the hook to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HookKind {
-    /// This host leads. If it manages the address, it also has the address.
+    /// This host is the leader and, if the daemon manages the VIP, has added it.
     Leader,
     /// This host no longer leads, or another host leads.
     Standby,
-    /// This host does not lead, and could not.
+    /// This host is not the leader and is unable to lead, for example because it is unhealthy.
     Fault,
 }
 
@@ -48,9 +48,9 @@ pub struct Hooks {
     pub on_leader: Option<String>,
     /// Run when this host no longer leads, or another host leads.
     pub on_standby: Option<String>,
-    /// Run when this host does not lead, and could not.
+    /// Run when this host is not the leader and is unable to lead.
     pub on_fault: Option<String>,
-    /// Run each time that an address has been added.
+    /// Run each time a VIP has been added to the interface.
     pub on_address: Option<String>,
     /// Timeout of each hook, after which it is killed; 100 ms to 1 h.
     pub timeout: Duration,
@@ -60,7 +60,7 @@ impl Hooks {
     /// The option that sets [`Self::on_address`].
     pub(crate) const ON_ADDRESS: &str = ON_ADDRESS.name;
 
-    /// Returns the command of a kind.
+    /// Returns the command configured for the hook `kind`.
     pub(crate) fn of(&self, kind: HookKind) -> Option<&str> {
         match kind {
             HookKind::Leader => self.on_leader.as_deref(),
@@ -94,7 +94,8 @@ pub(super) fn resolve(reader: &mut Reader<'_>) -> Hooks {
     }
 }
 
-/// The variable is for the drop-in `scripts.conf`, which fits every unit.
+/// Reads `keep-privileges`. It can also be set by an environment variable, so that one systemd
+/// drop-in (`scripts.conf`) works for every unit.
 pub(super) fn keeps_privileges(reader: &mut Reader<'_>) -> bool {
     let written = reader.with_variable(&KEEP_PRIVILEGES, "VIP_ELECTOR_KEEP_PRIVILEGES");
     let keeps = written.and_then(|written| reader.parse(KEEP_PRIVILEGES.name, &written, boolean));

@@ -1,5 +1,5 @@
-//! Pure: reports health checks that were configured but would not run. A host that lacks a check
-//! leads although its service is down.
+//! Pure: reports health checks that are configured but would never run. With a check missing, a
+//! host could lead while its service is down.
 
 use super::layers::Reader;
 use super::options::{
@@ -14,7 +14,8 @@ const SINGLE: [&OwnOption; 3] = [&CHECK_ID, &HEALTH_COMMAND, &HEALTH_URL];
 /// The options that take several checks, separated by commas or spaces.
 const LISTS: [&OwnOption; 3] = [&HEALTH_INTERFACE, &HEALTH_PORT, &HEALTH_UNIT];
 
-/// Checks the flags and variables. Problems within a file are reported when it is parsed.
+/// Reports health checks in flags or environment variables that would be ignored. Those in a config
+/// file are reported when the file is parsed.
 pub(super) fn report(reader: &mut Reader<'_>) {
     let is_check = |name: &str| name.starts_with("health-") || name == CHECK_ID.name;
     for option in ROWS.iter().filter(|option| is_check(option.name)) {
@@ -34,7 +35,7 @@ fn is_among(options: [&OwnOption; 3], option: &OwnOption) -> bool {
     options.iter().any(|known| known.name == option.name)
 }
 
-/// Returns whether the value `later` lacks a check that the value `earlier` has.
+/// Returns whether replacing the option value `earlier` with `later` would lose a health check.
 fn drops(option: &OwnOption, later: &str, earlier: &str) -> bool {
     let is_separator = |letter| is_among(LISTS, option) && separates_words(letter);
     let is_kept = |word: &str| later.split(is_separator).any(|kept| kept == word);
@@ -42,7 +43,7 @@ fn drops(option: &OwnOption, later: &str, earlier: &str) -> bool {
     words.any(|word| !word.trim().is_empty() && !is_kept(word))
 }
 
-/// Reports a repeated flag whose last value drops an earlier one.
+/// Reports a health flag that is repeated with different values, since only the last one applies.
 fn report_repetition(option: &OwnOption, reader: &mut Reader<'_>) {
     let (name, Some(last)) = (option.name, reader.flag(option)) else {
         return;
@@ -58,7 +59,8 @@ fn report_repetition(option: &OwnOption, reader: &mut Reader<'_>) {
     } else {
         "give it once"
     };
-    // The Go tool has `--check-id` too, and its units may rely on the last value winning.
+    // A repeated `--check-id` is only a warning: systemd units written for the Go vip-elector may
+    // rely on the last value winning.
     match name == CHECK_ID.name {
         true => findings.warning_at(name, &last.origin, WarningKind::RepeatedCheck { advice }),
         false => findings.problem_at(name, &last.origin, Fault::RepeatedCheck { advice }),
@@ -83,12 +85,14 @@ fn of_flag(option: &OwnOption, reader: &mut Reader<'_>) {
     }
 }
 
-/// vip-manager's settings have variables, so one may well expect them for ours.
+/// Warns if a `VIP_*` or `VIP_ELECTOR_*` variable is set for `option`, since it is not read.
+/// Operators may expect it to work, because vip-manager's settings have such variables.
 fn of_variables<T>(option: &OwnOption<T>, reader: &mut Reader<'_>) {
     let (name, typed) = (option.name, reader.flags.get(option.name));
     let suffix = name.replace('-', "_").to_uppercase();
     for prefix in ["VIP_", "VIP_ELECTOR_"] {
-        // A unit may pass it on, as in `--check-id=$VIP_CHECK_ID`.
+        // Do not warn if the unit passes the variable on as a flag, as in
+        // `--check-id=$VIP_CHECK_ID`.
         if let Some(variable) = reader.environment(&format!("{prefix}{suffix}"))
             && typed != Some(variable.value.as_str())
         {

@@ -1,15 +1,16 @@
-//! Pure: what to write in place of a directive of keepalived's. The option with the most similar name may mean the opposite.
+//! Pure: maps keepalived directives to advice on their vip-elector equivalent. Suggesting the most
+//! similar option name would be unsafe, since it may mean the opposite (`nopreempt`, `preempt`).
 
-/// Returns the advice for `word`, if that is a common directive.
+/// Returns what to use instead of `word`, if it is a common keepalived directive.
 pub(crate) fn instead_of(word: &str) -> Option<&'static str> {
     advice(word).map(|advice| advice.instead)
 }
 
-/// What to do about a directive.
+/// Advice on a keepalived directive, worded for two situations.
 pub(crate) struct Advice {
-    /// For somebody who has written it as an option.
+    /// The advice for an operator who wrote the directive in a vip-elector config file.
     instead: &'static str,
-    /// For the reader of an import, which has left it out already.
+    /// The advice in the output of `import`, which has already dropped the directive.
     pub(crate) once_left_out: &'static str,
 }
 

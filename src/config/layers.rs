@@ -1,5 +1,5 @@
-//! Pure: the state of one load, and the look-up of a setting on each level: first the flags, then
-//! the environment, then the files.
+//! Pure: looks up settings in order of precedence (flags, then environment variables, then config
+//! files), and holds the state of a configuration load.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -19,28 +19,30 @@ use super::origin::{Origin, Sourced, Written};
 use super::report::{Fault, Findings, WarningKind};
 use super::texts::Texts;
 
-/// Reads a configuration. It has the inputs, the settings on which later ones depend, and all that
-/// is collected on the way.
+/// The state of one configuration load: its inputs, the early settings that later ones depend on,
+/// and the problems and output lines collected so far.
 pub(super) struct Reader<'a> {
     pub(super) flags: &'a Flags,
     pub(super) sources: Sources<'a>,
-    /// All files; while a group is read, only that group's.
+    /// The config files in which settings are looked up: normally all, but only one group's file
+    /// while that group is being read.
     pub(super) files: &'a [File],
-    /// Whether the token or the password is needed. If not, its file need not exist.
+    /// Whether to read the Consul token or etcd password. If not, its file need not exist.
     pub(super) reads_secrets: bool,
 
-    /// The store, which decides which options and variables count.
+    /// The kind of store, which determines which options and environment variables apply.
     pub(super) store: StoreKind,
-    /// Where a follower learns who leads; `None` for an elector.
+    /// Where the leader is read from in Patroni mode; `None` in election mode.
     pub(super) follows: Option<Source>,
     pub(super) manage_vip: bool,
-    /// A witness has the file of the other hosts, but neither their VIP nor their service.
+    /// Whether this host is a witness. A witness uses the same config file as the other hosts, but
+    /// never has the VIP and does not run the service.
     pub(super) is_witness: bool,
 
     pub(super) findings: Findings,
     pub(super) lines: Lines,
     pub(super) texts: Texts,
-    /// The active options that a reload cannot change.
+    /// The current values of the options that a reload cannot change.
     pub(super) fixed: Vec<Fixed>,
     /// The per-group options that were read for the current group, in order.
     pub(super) group_options: Vec<(&'static str, Sourced<GroupValue>)>,
@@ -92,8 +94,8 @@ impl<'a> Reader<'a> {
         self.findings.accept(setting, file, bytes.and_then(parse))
     }
 
-    /// Reads the configuration file at `path` and keeps its text, or reports a problem with the
-    /// setting that has `named` it.
+    /// Reads the config file at `path`, and saves a copy in `texts`. A read error is reported
+    /// against `setting`, whose value `named` refers to the file.
     pub(super) fn read_config(
         &mut self,
         setting: &str,
@@ -106,19 +108,20 @@ impl<'a> Reader<'a> {
         Some(bytes)
     }
 
-    /// Returns whether a file names a machine's file.
+    /// Returns whether any config file sets `machine-file`.
     pub(super) fn has_machine_file(&self) -> bool {
         self.files.iter().any(|file| file.machine_file().is_some())
     }
 
-    /// Returns the path of a secret that the service manager has passed (`LoadCredential=` of
-    /// systemd.exec(5)). It is only used if no other setting of ours applies.
+    /// Returns the path of the systemd credential `name` (`LoadCredential=` in systemd.exec(5)), if
+    /// it was passed. Callers use it only if no vip-elector setting names the secret.
     pub(super) fn credential(&self, name: &'static str) -> Option<Written> {
         let directory = self.environment("CREDENTIALS_DIRECTORY")?.value;
         let path = Path::new(&directory).join(name);
         let is_passed = match (self.sources.list)(Path::new(&directory)) {
             Ok(passed) => passed.contains(&path),
-            // If the directory cannot be listed, reading the file later reports what is wrong.
+            // If the directory exists but cannot be listed, assume that the credential is there;
+            // reading it later reports the error.
             Err(error) => error.kind() != ErrorKind::NotFound,
         };
         is_passed.then(|| Written::path(&path, Origin::Credential(name)))
@@ -150,7 +153,8 @@ impl<'a> Reader<'a> {
             .map(|text| Written::new(text, Origin::Environment(name.to_owned())))
     }
 
-    /// Returns a setting of vip-manager as the flags have it that describe a group without a file.
+    /// Returns a vip-manager setting from its command-line flag, such as `--ip`. These flags can
+    /// define a group without a config file.
     fn typed(&self, setting: &str) -> Option<Written> {
         let ip = self.flags.get(IP.name);
         let (address, prefix) = match ip.and_then(|ip| ip.split_once('/')) {
@@ -168,7 +172,8 @@ impl<'a> Reader<'a> {
         text.map(|text| Written::new(text.to_owned(), Origin::Flag(flag)))
     }
 
-    /// Returns a setting of vip-manager's that only a follower uses: from its variable, else from the file.
+    /// Returns a vip-manager setting from its flag or variable, or else from the config file.
+    /// Always returns `None` outside Patroni mode.
     pub(super) fn for_follower(&mut self, setting: &'static str) -> Option<Written> {
         self.follows?;
         let in_file = |file: &'a File| file.unchecked(setting).or(file.setting(setting));
@@ -176,11 +181,10 @@ impl<'a> Reader<'a> {
             .or_else(|| self.files.iter().find_map(in_file)?.single_value())
     }
 
-    /// Returns the value of the flag or of vip-manager's environment variable for one of its settings.
+    /// Returns a vip-manager setting from its flag or its `VIP_*` environment variable.
     ///
-    /// An older variable name only counts if neither the current variable nor a file sets the
-    /// setting under its current name, because vip-manager has ignored the older variables since
-    /// 5.0.
+    /// A legacy variable name applies only if neither a variable nor a config file sets the setting
+    /// under its current name, because vip-manager has ignored the legacy variables since 5.0.
     pub(super) fn vip_environment(&mut self, setting: &'static str) -> Option<Written> {
         if let Some(typed) = self.typed(setting) {
             return Some(typed);
@@ -234,18 +238,19 @@ impl<'a> Reader<'a> {
             .or_else(|| self.in_files(option))
     }
 
-    /// Returns the text of an option: that of its flag unless it is empty, else that of the files.
+    /// Returns the raw value of an option: from its flag if that is not empty, otherwise from the
+    /// config files.
     pub(super) fn written<T>(&mut self, option: &OwnOption<T>) -> Option<Written> {
         self.filled_flag(option).or_else(|| self.in_files(option))
     }
 
-    /// Looks up one of our own options in the `vip-elector:` mappings of the files.
+    /// Looks up an option in the `vip-elector:` mappings of the config files.
     pub(super) fn in_files<T>(&mut self, option: &OwnOption<T>) -> Option<Written> {
         self.common_entry(option.name, File::own)?.single_value()
     }
 
-    /// Returns the entry that `select` finds for a setting which has one value in a process. Files
-    /// that set it differently are reported.
+    /// Looks up a process-wide setting in every config file with `select`, and returns the first
+    /// entry found. Reports a problem for each file that has a different value.
     pub(super) fn common_entry(
         &mut self,
         setting: &str,
@@ -262,12 +267,13 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Returns the variables that vip-manager reads up to 4.2.
+/// Returns the legacy environment variable names of a setting, which vip-manager reads up to 4.2.
 fn older_variables(setting: &str) -> BTreeSet<String> {
     let known = SETTINGS.iter().find(|(name, _)| *name == setting);
     let older = known.map_or(&[][..], |(_, older)| *older);
     let names = older.iter().map(|name| variable(name));
-    // `consul_token` and `consul-token` have the same variable.
+    // Exclude the current name: the alias `consul_token` maps to the same variable as
+    // `consul-token`.
     names.filter(|name| *name != variable(setting)).collect()
 }
 

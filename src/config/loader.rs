@@ -1,5 +1,6 @@
-//! Pure: loads a configuration. It reads the files, resolves each subject's options, and assembles
-//! the [`Config`]. The order of the steps is the order of the lines and problems of `check-config`.
+//! Pure: loads a configuration by reading the files, resolving the options topic by topic, and
+//! assembling the [`Config`]. The order of these steps determines the order of the `check-config`
+//! output.
 
 use std::mem;
 use std::path::Path;
@@ -59,8 +60,8 @@ pub(super) fn load_up_to(
     conclude(config, mode, reader.findings)
 }
 
-/// Resolves all options. Returns `None` only if a problem was reported, but may also return a
-/// configuration then. The warnings stay in the reader.
+/// Resolves all options into a `Config`. `None` implies that a problem was reported, but `Some`
+/// does not imply that there was none. Problems and warnings are left in `reader`.
 fn assemble(reader: &mut Reader<'_>) -> Option<Config> {
     let follow = follow::Draft::resolve(reader);
     let process = Process::resolve(reader);
@@ -86,7 +87,8 @@ fn assemble(reader: &mut Reader<'_>) -> Option<Config> {
     let long_times = relations::check(reader, &process, &drafts, probe.as_ref());
     let follow = follow.and_then(|follow| follow.finish(reader, drafts.first(), access.as_ref()));
     let is_routed = matches!(&follow, Some(follow) if !follow.terms.is_managed);
-    // Collecting in place would keep the capacity of the drafts, which are much larger.
+    // Allocate a new vector: `collect` would reuse the allocation of the drafts, which are much
+    // larger than groups.
     let mut groups = Vec::with_capacity(drafts.len());
     for draft in drafts {
         let mut group = draft.finish(&process, long_times, reader)?;
@@ -158,8 +160,8 @@ fn conclude(
     }
 }
 
-/// Adds the keys that are not known to the problems. A misspelled key is often the reason why
-/// another one is missing.
+/// Turns the warnings about unknown keys into errors, and appends them to `problems`. A misspelled
+/// key is often the reason why a required one is missing.
 fn with_unknown_keys(mut problems: Vec<Problem>, warnings: Vec<Warning>) -> Vec<Problem> {
     let unknown = warnings.into_iter().filter_map(|warning| {
         let kind = if let WarningKind::MisspeltKey { meant } = warning.kind {

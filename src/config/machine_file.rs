@@ -1,7 +1,9 @@
-//! Pure: completes an address's file that is the same on all machines, which it says by `machine-file`.
+//! Pure: merges host-specific settings into a shared config file, which is identical on all hosts
+//! and is recognised by its `machine-file` option.
 //!
-//! The machine's file has what belongs to this machine, and the address's file must not repeat any of that: a copy would
-//! give two hosts one name. A file of the same name in the folder `local` beside it has what else differs here, and wins.
+//! The machine file holds this host's own settings, such as its name. The shared file must not
+//! repeat any of them, because copying it would then give two hosts the same name. An optional file
+//! with the shared file's name in the subdirectory `local` overrides both on this host.
 
 use std::io;
 use std::net::SocketAddr;
@@ -14,13 +16,15 @@ use super::origin::{Origin, Written};
 use super::report::Fault;
 use super::text::{is_about_health, is_command, parse_bool};
 
-/// Returns where the local file of an address's file would be.
+/// Returns the path of the host-specific override for a shared config file: `local/NAME` in the
+/// same directory.
 pub(crate) fn local_file(shared: &Path) -> PathBuf {
     let name = shared.file_name().unwrap_or_default();
     shared.with_file_name("local").join(name)
 }
 
-/// Returns a file with the settings of its machine's file and its local file, if it names the first.
+/// Merges the machine file and the local override into `file`. A file without `machine-file` is
+/// returned unchanged. Returns `None` only if a problem was reported.
 pub(super) fn complete(mut file: File, reader: &mut Reader<'_>) -> Option<File> {
     let Some(named) = file.machine_file() else {
         return Some(file);
@@ -32,7 +36,8 @@ pub(super) fn complete(mut file: File, reader: &mut Reader<'_>) -> Option<File> 
     let mut local = read_local(&file, reader)?;
     let findings = &mut reader.findings;
 
-    // The address's file has the port, and the machine's the IP address.
+    // Combine `peer-listen`: the port comes from the shared or local file, and the IP address from
+    // the machine file.
     if let Some(own) = heartbeats(&machine) {
         for file in [&mut file, &mut local] {
             if let Some((written, port)) = port_alone(file) {
@@ -58,7 +63,8 @@ pub(super) fn complete(mut file: File, reader: &mut Reader<'_>) -> Option<File> 
     if is_witness == Some(true) {
         file.retain_own(|name| !is_for_the_service(name));
     }
-    // With another key, this host would hold an election of its own for the address.
+    // The local override must not change `trigger-key` or `machine-file`. With a different key,
+    // this host would hold a separate election for the same VIP.
     let keys = file.shared_with(&local);
     for (name, other, entry) in keys.filter(|it| ["trigger-key", MACHINE_FILE.name].contains(&it.0))
     {
@@ -70,7 +76,8 @@ pub(super) fn complete(mut file: File, reader: &mut Reader<'_>) -> Option<File> 
     Some(file)
 }
 
-/// A missing file is kept as an empty one, so that commands notice when it comes.
+/// Reads the local override of `shared`. A missing file is recorded as an empty one, so that CLI
+/// commands detect an edit when it is created later.
 fn read_local(shared: &File, reader: &mut Reader<'_>) -> Option<File> {
     let (path, findings) = (local_file(&shared.path), &mut reader.findings);
     let bytes = match (reader.sources.read)(&path) {

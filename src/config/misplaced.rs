@@ -1,13 +1,15 @@
-//! Pure: refuses the options that are set where they do not apply.
+//! Pure: rejects options that do not apply to the configured mode or store.
 
 use super::file::File;
 use super::layers::Reader;
 use super::options::{ETCD_PASSWORD, ETCD_PASSWORD_FILE, OwnOption, ROWS, TOKEN, TOKEN_FILE};
 use super::report::Fault;
 
-/// Reports each place where an option is set that has a `fault`. The values are left out, because some are secrets.
+/// For each option for which `fault` returns an error, reports every flag and config file that sets
+/// the option. The messages omit the values, because some are secrets.
 pub(super) fn refuse(reader: &mut Reader<'_>, fault: impl Fn(&OwnOption) -> Option<Fault>) {
-    // These flags have no row. Each applies wherever the option that names its file does.
+    // `--etcd-password` and `--token` are not in the option table, so they are checked together
+    // with their `-file` counterparts.
     let secrets = [(ETCD_PASSWORD_FILE, ETCD_PASSWORD), (TOKEN_FILE, TOKEN)];
     for option in ROWS.iter().filter(|it| fault(it).is_some()) {
         let secret = secrets.iter().find(|(file, _)| file.name == option.name);

@@ -1,4 +1,4 @@
-//! Pure: finds the interfaces of this host that are in the network of an address.
+//! Pure: finds the local interfaces whose subnet contains a given IP address.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv6Addr};
@@ -8,8 +8,9 @@ use vip_netlink::{Vip, covers};
 
 use super::Sources;
 
-/// [`Sources::networks`] has no room for IPv6. A line has the address, the interface's number, the prefix length, the
-/// scope, the flags and the interface's name; the numbers are hexadecimal.
+/// The source of this host's IPv6 networks, since [`Sources::networks`] covers only IPv4. Each line
+/// has the address, interface index, prefix length, scope, flags and interface name; the numbers
+/// are hexadecimal.
 const IPV6_ADDRESSES: &str = "/proc/net/if_inet6";
 
 pub(super) fn interfaces(address: IpAddr, sources: &Sources<'_>) -> BTreeSet<String> {
@@ -24,14 +25,14 @@ pub(super) fn interfaces(address: IpAddr, sources: &Sources<'_>) -> BTreeSet<Str
         };
         let own = Ipv6Addr::from_bits(u128::from_str_radix(own, 16).ok()?);
         let prefix = u8::from_str_radix(prefix, 16).ok()?;
-        // The address of a single host, such as a virtual IP, says nothing about a network.
+        // A /128 address, such as a VIP, does not identify a subnet.
         (prefix < 128).then_some((name, own.into(), prefix))
     });
     let ipv4 = sources.networks.iter();
     let ipv4 = ipv4.map(|(name, own, prefix)| (name.as_str(), IpAddr::V4(*own), *prefix));
     ipv4.chain(ipv6)
         .filter(|(_, own, prefix)| Vip::new(*own, *prefix).is_some_and(|it| covers(it, address)))
-        // An address with a label is listed by that, as in `eth0:1`.
+        // A labelled address is listed under its label, such as `eth0:1`, so strip the suffix.
         .filter_map(|(name, ..)| Some(name.split(':').next()?.to_owned()))
         .collect()
 }

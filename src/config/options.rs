@@ -1,13 +1,16 @@
-//! Pure: the table of all options. An option's row is the only place that declares it.
+//! Pure: the table of all options. Each option is declared only here, in one row.
 //!
 //! A row has the form `CONSTANT: Type = "name" in Section("VALUE"), reload, scope, syntax;`.
 //!
-//! - `in Section("VALUE")` gives the option a flag, and the doc comment is that flag's help.
-//! - `reload` says what it takes to apply a new value, and `scope` which roles and stores have it.
-//!   `scope.per_group` makes it an option of each group, and says where `Group` keeps its value.
-//! - `syntax` has the default and the limits. `Reader::get` returns such an option's value, adds its
-//!   line to `check-config`, and makes a reload refuse a change if the row says `NeedsRestart`.
-//!   Without `Type` and `syntax`, the option is text, such as a path or a command.
+//! - `in Section("VALUE")` gives the option a command-line flag, whose help text is the row's doc
+//!   comment.
+//! - `reload` specifies whether a new value is applied by a reload or needs a restart.
+//! - `scope` specifies the modes and stores in which the option exists. `scope.per_group` makes it
+//!   a per-group option, and reads its value from a `Group`.
+//! - `syntax` specifies the default and the limits. `Reader::get` returns such an option's value,
+//!   adds it to the `check-config` output and, if the row has `NeedsRestart`, makes a reload reject
+//!   a change. A row without `Type` and `syntax` is a free-text option, such as a path or a
+//!   command.
 
 mod row;
 mod scope;
@@ -32,7 +35,7 @@ use super::report::Fault;
 use super::text::keyword;
 use super::{CheckMode, KernelLease, LogFormat, MetricsDetail, parse};
 
-// Why a reload cannot change an option.
+// Message fragments that explain why a reload cannot change an option.
 pub(super) const LOCATION: &str = "the sessions and the keys are there";
 const SESSION: &str = "the session was made with it";
 pub(super) const ADDRESS: &str = "the VIP must be removed and added again";
@@ -40,7 +43,7 @@ const OTHERS: &str = "the other hosts were told of it";
 const PRIVILEGES: &str = "privileges are given up at the start";
 pub(super) const ELECTION: &str = "the election was begun with it";
 
-// What etcd has in place of an option of Consul's.
+// Advice for operators who set a Consul-only option although the store is etcd.
 const PROBE: &str = "etcd runs no checks, so use --health-url or --health-command; the drop-in etcd.conf takes \
                      --check-id out of vip-elector.service";
 const PREFIX: &str = "begin the trigger key with a prefix of your own instead";
@@ -64,7 +67,8 @@ option_table! {
         |lifetime| Some(Go((*lifetime)?).to_string()),
     );
     ADDRESSES = "addresses", RestartsGroup(ADDRESS), BOTH;
-    // `Announcing::of` has the defaults of these three, because they depend on the address.
+    // The real defaults of the three `announce-*` options depend on the VIP, and are in
+    // `Announcing::of`.
     ANNOUNCE_COUNT: u32 = "announce-count", RestartsGroup(ADDRESS), BOTH, number!(0, 1..=100);
     ANNOUNCE_INTERVAL: Duration = "announce-interval", RestartsGroup(ADDRESS), BOTH,
         duration!(ZERO, millis(10)..=secs(60));
@@ -309,12 +313,12 @@ flag_table! {
     RETRY_AFTER = "retry-after" in Follower("MS");
 }
 
-/// Returns every flag that configures an elector or a follower.
+/// Returns all configuration flags, of both election mode and Patroni mode.
 pub fn flags() -> impl Iterator<Item = &'static Flag> {
     OTHER_FLAGS.iter().chain(OPTION_FLAGS.iter().flatten())
 }
 
-/// Returns vip-manager's flags, which only a follower accepts.
+/// Returns vip-manager's flags, which are accepted only in Patroni mode.
 pub(crate) fn follower_flags() -> impl Iterator<Item = &'static Flag> {
     flags().filter(|flag| flag.section == Section::Follower)
 }

@@ -1,4 +1,4 @@
-//! Pure: where a value of the configuration was written.
+//! Pure: tracks the source of each configuration value, such as a flag or a line in a file.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -16,8 +16,8 @@ pub enum Origin {
         file: PathBuf,
         /// The line number, counted from 1.
         line: u64,
-        /// The key as spelled in the file. Keys in our own mapping are written as
-        /// `vip-elector.ttl`.
+        /// The key as spelled in the file. A key in the `vip-elector:` mapping has that prefix, as
+        /// in `vip-elector.ttl`.
         key: String,
     },
     /// A file as a whole.
@@ -28,12 +28,12 @@ pub enum Origin {
     HostName,
     /// The default, because no value was set.
     Default,
-    /// The number of groups or addresses, for which a time was made longer.
+    /// A default duration that was increased because the process has many groups or IPv6 VIPs.
     Scale,
 }
 
 impl Origin {
-    /// Returns the same key of the same file, but with the line of one of its items.
+    /// Returns this origin with a different line number, to point at one item of a list.
     pub(super) fn at_line(&self, line: u64) -> Self {
         let mut origin = self.clone();
         if let Self::Key { line: own, .. } = &mut origin {
@@ -67,7 +67,7 @@ pub(super) struct Sourced<T> {
     pub(super) origin: Origin,
 }
 
-/// A value as it was written.
+/// An unparsed configuration value and its origin.
 pub(super) type Written = Sourced<String>;
 
 impl Written {

@@ -71,7 +71,8 @@ pub(super) fn number_within<N: FromStr + Display + PartialOrd>(
         })
 }
 
-/// Parses `ADDR:PORT`, or a port alone, which is then on `usual`. The port is never 0.
+/// Parses `ADDR:PORT`, or a bare port, for which the IP address defaults to `usual`. Port 0 is
+/// rejected.
 pub(super) fn socket_address(text: &str, usual: IpAddr) -> Option<SocketAddr> {
     let alone = text.parse().map(|port| SocketAddr::new(usual, port));
     let address = alone.or_else(|_| text.parse()).ok();
@@ -90,7 +91,8 @@ pub(super) fn listen_address(text: &str) -> Result<Option<SocketAddr>, Fault> {
     if keyword(text) == "off" {
         return Ok(None);
     }
-    // A port alone must not open the status to the network.
+    // A bare port binds to localhost, so that the status port is not exposed to the network by
+    // accident.
     let local = Ipv4Addr::LOCALHOST.into();
     let named = localhost_port(text).map(|port| SocketAddr::new(local, port));
     let address = named.or_else(|| socket_address(text, local));
@@ -100,7 +102,7 @@ pub(super) fn listen_address(text: &str) -> Result<Option<SocketAddr>, Fault> {
         .ok_or(Fault::Listen)
 }
 
-/// Parses the UDP address for heartbeats. A port alone is on `usual`.
+/// Parses the UDP address for heartbeats. For a bare port, the IP address defaults to `usual`.
 pub(super) fn peer_address(text: &str, usual: IpAddr) -> Result<SocketAddr, Fault> {
     socket_address(text, usual)
         .filter(|address| !address.ip().is_multicast())

@@ -1,4 +1,4 @@
-//! Pure: the settings for how the hosts watch one another.
+//! Pure: the settings for UDP heartbeats between the hosts.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use super::layers::Reader;
 use super::options::{PEER_INTERVAL, PEER_LISTEN, PEER_WATCH};
 use super::parse::peer_address;
 
-/// How the hosts watch one another, so that a dead leader is noticed sooner than by Consul.
+/// The settings for heartbeats, by which the hosts detect a dead leader sooner than the store does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Peers {
     /// The UDP address on which this host listens for heartbeats. The port is never 0.
@@ -16,7 +16,7 @@ pub struct Peers {
     pub interval: Duration,
 }
 
-/// Returns `None` if watching is turned off, or if a problem was reported.
+/// Reads the heartbeat settings. Returns `None` if `peer-watch` is off or a problem was reported.
 pub(super) fn resolve(reader: &mut Reader<'_>, default: SocketAddr) -> Option<Peers> {
     let watches = reader.get(&PEER_WATCH);
     let unmet = (!watches).then_some("peer-watch on");

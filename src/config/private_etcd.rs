@@ -1,4 +1,5 @@
-//! Pure: recognises the etcd that `join` has installed, by the CA's path or by its settings beside that.
+//! Pure: detects whether the store is the private etcd that `vip-elector join` installs, from the
+//! CA file's path or the `etcd.env` in the same directory.
 
 use std::path::{Path, PathBuf};
 
@@ -8,7 +9,8 @@ use super::options::ETCD_CA_FILE;
 use crate::private_etcd::CA;
 use crate::wording::{self, Wording};
 
-/// Returns the words and times for the etcd of a configuration.
+/// Returns the terms and timings to use in messages about etcd. They differ between an external
+/// etcd, the private etcd, and a private etcd with a changed election timeout.
 pub(super) fn wording(lines: &Lines, sources: &Sources<'_>) -> &'static Wording {
     let ca = lines
         .file(&[ETCD_CA_FILE])
@@ -17,7 +19,8 @@ pub(super) fn wording(lines: &Lines, sources: &Sources<'_>) -> &'static Wording 
         let bytes = (sources.read)(&ca.with_file_name("etcd.env"));
         String::from_utf8(bytes.ok()?).ok()
     });
-    // A host that runs no member has no settings.
+    // A host that runs no etcd member has no `etcd.env`, so only the CA's path identifies the
+    // private etcd.
     if settings.is_none() && ca.as_deref() == Some(Path::new(CA)) {
         return &wording::PRIVATE_ETCD;
     }

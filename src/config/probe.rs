@@ -1,4 +1,5 @@
-//! Pure: the settings of the local probe, which checks whether this host is fit to lead.
+//! Pure: the settings of the local health check (`health-*` options), which decides whether this
+//! host may lead.
 
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -17,43 +18,45 @@ use super::parse::{localhost_port, socket_address};
 use super::report::{Fault, Findings, WarningKind};
 use super::text::is_template;
 
-/// What the probe checks, how often, and how many equal results in a row change this host's health.
+/// The local health check: what it tests, how often, and how many consecutive results change this
+/// host's health.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Probe {
-    /// What is tried.
+    /// The URL, command, unit, port or interface to check.
     pub what: ProbeTarget,
-    /// The time from the start of one try to the start of the next; 50 ms to 1 h.
+    /// The time from the start of one check to the start of the next; 50 ms to 1 h.
     pub interval: Duration,
-    /// Timeout of one try; 1 ms to 1 h.
+    /// The timeout of one check; 1 ms to 1 h.
     pub timeout: Duration,
     /// How many failures in a row make a healthy host unhealthy; 1 to 100.
     pub fall: u32,
     /// How many successes in a row make an unhealthy host healthy; 1 to 100.
     pub rise: u32,
-    /// Whether an unhealthy host still leads while no host is healthy.
+    /// Whether an unhealthy host may still lead while no host is healthy (`health-mode: prefer`).
     pub only_prefers: bool,
 }
 
-/// What a probe tries.
+/// What a health check tests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ProbeTarget {
     /// An `http://` or `https://` URL without credentials. A status of 2xx means healthy.
     Url(Url),
     /// A command for `/bin/sh -c`. Exit status 0 means healthy.
     Command(String),
-    /// The whole name of a systemd unit that has to run.
+    /// A systemd unit that must be running, by its full name, including `.service`.
     Unit(String),
     /// A TCP port that has to accept a connection.
     Port(SocketAddr),
     /// An interface that has to be up and have a carrier.
     Interface(String),
-    /// Several of the others. A try fails if one of them does.
+    /// A combination of several checks, which fails if any of them fails.
     All(Vec<ProbeTarget>),
     /// A TCP port that has to accept a connection on 127.0.0.1 or on ::1.
     LocalPort(u16),
 }
 
-/// Returns `None` if no probe is set, or if a problem with one of its targets was reported.
+/// Reads the health check options. Returns `None` if no check is configured or one of them is
+/// invalid.
 pub(super) fn resolve(reader: &mut Reader<'_>) -> Option<Sourced<Probe>> {
     let targets = targets(reader);
     for target in targets.iter().flatten() {
@@ -79,7 +82,7 @@ pub(super) fn resolve(reader: &mut Reader<'_>) -> Option<Sourced<Probe>> {
 }
 
 impl ProbeTarget {
-    /// Returns the single things that are tried.
+    /// Returns the individual checks: the contents of `All`, or otherwise just `self`.
     pub(crate) fn parts(&self) -> &[Self] {
         if let Self::All(parts) = self {
             return parts;
@@ -87,7 +90,8 @@ impl ProbeTarget {
         std::slice::from_ref(self)
     }
 
-    /// Returns the whole name of a unit, if `health-unit` takes it.
+    /// Returns the full unit name, including `.service`, if `text` is a valid value for
+    /// `health-unit`.
     pub(crate) fn service_name(text: &str) -> Option<String> {
         unit(text).ok().as_ref().map(Self::text)
     }
@@ -108,7 +112,8 @@ impl ProbeTarget {
         }
     }
 
-    /// Returns the value of that option on one line, with the credentials and query of URLs masked.
+    /// Returns the check's configured value on one line, with the credentials and query of any URL
+    /// masked.
     fn text(&self) -> String {
         match self {
             Self::Url(url) => mask_url(url.as_str()),
@@ -154,7 +159,7 @@ impl fmt::Display for ProbeTarget {
     }
 }
 
-/// Returns everything that is to be tried; `None` in place of what was reported as a problem.
+/// Parses all configured health checks. An invalid one is reported, and appears as `None`.
 fn targets(reader: &mut Reader<'_>) -> Vec<Option<Sourced<ProbeTarget>>> {
     let url = reader.text(&HEALTH_URL);
     let mut targets = Vec::from_iter(url.map(|url| url_target(&url, &mut reader.findings)));
@@ -169,7 +174,7 @@ fn targets(reader: &mut Reader<'_>) -> Vec<Option<Sourced<ProbeTarget>>> {
             targets.push(reader.parse(option.name, word, parse));
         }
     }
-    // A shell that is given only blanks exits with 0, which would look like a check that passes.
+    // Ignore a blank command: the shell would exit with 0, so the check would always pass.
     let command = reader.text(&HEALTH_COMMAND);
     if let Some(Sourced { value, origin }) = command.filter(|text| !text.value.trim().is_empty()) {
         targets.push(Some(Sourced::new(ProbeTarget::Command(value), origin)));
@@ -177,7 +182,8 @@ fn targets(reader: &mut Reader<'_>) -> Vec<Option<Sourced<ProbeTarget>>> {
     targets
 }
 
-/// Leaves out keepalived's `weight N` after a name, with a warning. Taken for names, these words would fail for ever.
+/// Removes keepalived's `weight N` suffixes from a list of names, with a warning. If these words
+/// were treated as unit or interface names, the check would always fail.
 fn without_weights<'a>(
     option: &str,
     mut words: &'a [Written],
@@ -193,7 +199,8 @@ fn without_weights<'a>(
         {
             let mut written = weight.with_value(format!("weight {}", number.value));
             words = match rest {
-                // Without these words, the check would pass when it was meant to fail.
+                // Keep the words of `weight N reverse`, so that the check fails. In keepalived they
+                // invert the check, so dropping them would let it pass when it was meant to fail.
                 [next, ..] if next.value == "reverse" => {
                     written.value.push_str(" reverse");
                     findings.warning(option, &written, WarningKind::ReverseWeight);
@@ -214,12 +221,13 @@ fn url_target(url: &Written, findings: &mut Findings) -> Option<Sourced<ProbeTar
         Err(_) if is_template(&url.value) => Fault::Template,
         Err(fault) => fault,
     };
-    // Problems are logged, and the URL may contain a secret, so it is not quoted.
+    // Errors are logged and the URL may contain a secret, so the error omits the URL.
     findings.problem_at(HEALTH_URL.name, &url.origin, fault);
     None
 }
 
-/// Reads a name as systemctl(1) does. Only of a service can it be seen that it has ended while systemd cannot be asked.
+/// Parses a unit name, appending `.service` as systemctl(1) does. Other unit types are rejected,
+/// because only a service can be seen to have stopped while systemd cannot be queried.
 fn unit(text: &str) -> Result<ProbeTarget, Fault> {
     const OTHER_KINDS: [&str; 10] = [
         "automount",
@@ -254,7 +262,7 @@ fn port(text: &str) -> Result<ProbeTarget, Fault> {
     address.map(ProbeTarget::Port).ok_or(Fault::HealthPort)
 }
 
-/// An interface that is missing is no mistake: it may come later.
+/// Validates an interface name. The interface need not exist yet, since it may be created later.
 fn interface(text: &str) -> Result<ProbeTarget, Fault> {
     match text.len() < nix::libc::IFNAMSIZ && !text.contains(['/', ':']) {
         true => Ok(ProbeTarget::Interface(text.to_owned())),

@@ -1,5 +1,5 @@
-//! Pure: the options that apply to the whole process: whether it manages addresses, how it follows
-//! checks, where it answers status requests, and its log.
+//! Pure: the process-wide options: whether the daemon manages the VIPs, how it handles Consul
+//! checks, its status port and its logging.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use super::parse::boolean;
 use super::report::WarningKind;
 use super::{CheckMode, KernelLease, Log, MetricsDetail};
 
-/// The options as they were read. A `Sourced` field is `None` only if a problem was reported.
+/// The parsed process-wide options. A `Sourced` field is `None` only if a problem was reported.
 pub(super) struct Process {
     pub(super) check_mode: Option<Sourced<CheckMode>>,
     pub(super) kernel_lease: Option<Sourced<KernelLease>>,
@@ -37,7 +37,7 @@ impl Process {
         reader.manage_vip = manage_vip.is_some_and(|managed| managed.value);
         let check_mode = match reader.store {
             StoreKind::Consul => reader.option(&CHECK_MODE),
-            // The option has been refused already.
+            // `check-mode` is Consul-only; if it is set on etcd, that error was already reported.
             StoreKind::Etcd => Some(Sourced::default(CheckMode::Session)),
         };
         let kernel_lease = reader.option(&KERNEL_LEASE);
@@ -68,7 +68,8 @@ fn listen(reader: &mut Reader<'_>) -> Option<SocketAddr> {
     Some(address)
 }
 
-/// Reads the log's options. On a follower, vip-manager's `verbose` changes the default level.
+/// Reads the logging options. In Patroni mode, vip-manager's `verbose` changes the default level to
+/// debug.
 fn log(reader: &mut Reader<'_>) -> Log {
     let format = reader.get(&LOG_FORMAT);
     let verbose = reader.for_follower("verbose");

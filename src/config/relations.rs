@@ -1,5 +1,5 @@
-//! Pure: checks values against each other: the times of each group against the limits of the store and
-//! of the lease, and the groups against one another.
+//! Pure: cross-checks settings. Each group's durations are checked against the limits of the store
+//! and of the leader's lease, and the groups are checked for conflicts with one another.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -24,14 +24,16 @@ use super::{CheckMode, KernelLease, Probe, ProbeTarget};
 /// With a shorter TTL, a busy agent or host would be mistaken for a dead daemon.
 const MIN_LIVENESS_TTL: Duration = Duration::from_secs(1);
 
-/// The shortest lock-delay into which enough of the default heartbeats fit.
+/// The minimum lock-delay with `manage-vip`. A shorter one would span too few heartbeats at the
+/// default interval.
 const MIN_LOCK_DELAY_MANAGED: Duration = Duration::from_millis(250);
 
-/// The highest number of folders without a warning. Each folder needs two blocking queries, and an
-/// agent accepts 200 of those.
+/// A warning is given if the trigger keys have more than this many distinct parent prefixes. Each
+/// prefix needs two blocking queries, and a Consul agent accepts 200.
 const MANY_FOLDERS: usize = 8;
 
-/// Checks all relations between values. Returns the longer times that so many groups need, if they do.
+/// Runs all cross-checks. Returns longer default timeouts if the number of groups or IPv6 VIPs
+/// requires them.
 pub(super) fn check(
     reader: &mut Reader<'_>,
     process: &Process,
@@ -69,7 +71,8 @@ pub(super) fn check(
     check_counts(store, groups.len(), ipv6, findings).filter(|_| manage_vip)
 }
 
-/// Warns of so many groups or IPv6 addresses that a dead leader is replaced much later, and returns their times.
+/// Returns the longer default timeouts for this many groups and IPv6 VIPs, if any apply. Warns if
+/// the numbers are so high that failover becomes much slower.
 fn check_counts(
     store: StoreKind,
     groups: usize,
@@ -98,13 +101,13 @@ fn check_counts(
     Some(times)
 }
 
-/// What the groups have that were checked before.
+/// The trigger keys, VIPs and check IDs of the groups checked so far, for detecting conflicts.
 #[derive(Default)]
 struct Earlier<'a> {
-    /// The files of their keys and addresses.
+    /// The config file that first used each trigger key and, in `addresses`, each VIP.
     keys: BTreeMap<&'a str, &'a File>,
     addresses: BTreeMap<IpAddr, &'a File>,
-    /// The first check ID, and the first one that is another.
+    /// The first check ID seen, and the first one that differs from it.
     check_ids: [Option<&'a Written>; 2],
 }
 
@@ -129,7 +132,8 @@ fn check_session(store: StoreKind, least: Duration, group: &Draft<'_>, findings:
     }
 }
 
-/// `by_kernel` says whether the kernel removes the VIP of a dead daemon.
+/// Validates `liveness-ttl` against the session's TTL and the lock-delay. `by_kernel` is whether
+/// the kernel removes a dead daemon's VIP.
 fn check_liveness(by_kernel: bool, draft: &Draft<'_>, findings: &mut Findings) {
     let (Some(liveness), Some(group)) = (&draft.terms.liveness_ttl, &draft.group) else {
         return;
@@ -150,11 +154,11 @@ fn check_liveness(by_kernel: bool, draft: &Draft<'_>, findings: &mut Findings) {
     }
 }
 
-/// Checks the groups' check IDs against each other.
+/// Checks a group's `check-id` against `check-mode` and against the earlier groups.
 ///
-/// With `check-mode: watch`, a process can only watch one check. In the other mode, Consul follows
-/// a check for each session. If these checks differ, the daemon does not notice the maintenance of
-/// the services that own them.
+/// With `check-mode: watch`, a process can watch only one check, so different IDs are an error.
+/// With `session`, Consul binds a check to each session, and different IDs only cause a warning:
+/// the daemon then does not detect maintenance mode on the services that own the checks.
 fn check_check<'a>(
     process: &Process,
     group: &'a Draft<'_>,
@@ -185,7 +189,7 @@ fn check_check<'a>(
     }
 }
 
-/// Checks that a group's key and addresses were not used before.
+/// Checks that no earlier group has the same trigger key or VIP.
 fn check_unique<'a>(group: &'a Draft<'_>, earlier: &mut Earlier<'a>, findings: &mut Findings) {
     if let Some(key) = &group.key {
         if let Some(other) = earlier.keys.get(&*key.value).map(|file| file.origin()) {
@@ -201,7 +205,8 @@ fn check_unique<'a>(group: &'a Draft<'_>, earlier: &mut Earlier<'a>, findings: &
     }
 }
 
-/// On etcd, a lock has two more keys below its trigger key. Neither can be the trigger key of another group.
+/// Rejects a trigger key that collides with another group's lock. On etcd, the lock for `KEY` also
+/// uses `KEY/lock` and `KEY/holder`.
 fn check_lock_keys(groups: &[Draft<'_>], all: &Earlier<'_>, findings: &mut Findings) {
     for key in groups.iter().filter_map(|group| group.key.as_ref()) {
         if let Some((above, "lock" | "holder")) = key.value.rsplit_once('/')

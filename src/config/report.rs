@@ -19,21 +19,22 @@ use super::text::{is_template, keyword, plain};
 
 /// How many characters of a value or key a message quotes.
 pub(super) const MAX_QUOTED: usize = 200;
-/// The longest explanation, in characters. Only one that repeats a huge value is longer.
+/// The maximum length of a message's explanation, in characters. Only an explanation that embeds a
+/// huge value gets truncated.
 const MAX_MESSAGE: usize = 1500;
-/// How many errors are listed. docs/configuration.md states it.
+/// The maximum number of errors printed. Keep in sync with docs/configuration.md.
 const MAX_LISTED: usize = 30;
 
-/// A message about one value.
+/// An error or warning about one configuration value.
 #[derive(Clone, Debug)]
 pub struct Report<K> {
     /// The current name of the setting.
     pub setting: String,
     /// The value as written; `None` if it is secret or missing.
     pub value: Option<String>,
-    /// Where the value was written.
+    /// The flag, variable or file line that the value came from.
     pub origin: Origin,
-    /// What the message says.
+    /// The kind of error or warning, which provides the message text.
     pub kind: K,
 }
 
@@ -179,7 +180,8 @@ impl Problems {
         self.0.iter().filter_map(file).collect()
     }
 
-    /// Returns the other file, if the first problem is that it has the same key or address.
+    /// If the first problem is a duplicate trigger key or VIP, returns the other config file that
+    /// has it.
     pub(crate) fn repeated_file(&self) -> Option<&Origin> {
         if let Fault::SameKey { other } | Fault::SameAddress { other } = &self.0.first()?.kind {
             return Some(other);
@@ -187,12 +189,13 @@ impl Problems {
         None
     }
 
-    /// Returns whether no file, directory or group is named.
+    /// Returns whether loading failed because no config file, config directory or group was
+    /// specified.
     pub(crate) fn lack_a_file(&self) -> bool {
         self.any(|problem| matches!(problem.kind, Fault::NoFile))
     }
 
-    /// Returns whether a setting was refused that only a follower has.
+    /// Returns whether a setting was rejected because it is valid only in Patroni mode.
     pub(crate) fn suggest_a_follower(&self) -> bool {
         self.any(|problem| {
             let is_patroni = problem.value.as_deref().map(keyword).as_deref() == Some("patroni");

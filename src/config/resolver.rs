@@ -13,10 +13,11 @@ use super::origin::{Origin, Sourced, Written};
 use super::report::{Fault, WarningKind};
 use super::text::separates_words;
 
-/// The setting that an option needs in order to have an effect, if that setting is missing.
+/// The name of an option's missing prerequisite, without which the option has no effect; `None` if
+/// nothing is missing.
 pub(super) type Unmet = Option<&'static str>;
 
-/// A duration, which messages show as it was written.
+/// A parsed duration with its original spelling, which is used in messages.
 pub(super) struct Time {
     pub(super) duration: Duration,
     text: String,
@@ -28,16 +29,17 @@ impl Reader<'_> {
         self.get_unless(None, option)
     }
 
-    /// Like [`Self::get`]. With an `unmet` requirement, the option is not described, and setting
-    /// it causes a warning.
+    /// Like [`Self::get`], but if a prerequisite is `unmet`, the option is omitted from the
+    /// `check-config` output, and setting it causes a warning.
     pub(super) fn get_unless<T: Copy>(&mut self, unmet: Unmet, option: &OwnOption<T>) -> T {
         let found = self.option(option);
         self.record(unmet, option, found.as_ref());
         found.map_or(option.syntax.default, |found| found.value)
     }
 
-    /// Describes a value of the process for `check-config`, and keeps it for the comparison at a
-    /// reload. A group's values are taken from the finished group instead.
+    /// Records a process-wide option for the `check-config` output and for change detection on
+    /// reload, or only warns if a prerequisite is `unmet`. Per-group options are skipped, because
+    /// their values are read from the finished group.
     pub(super) fn record<T>(
         &mut self,
         unmet: Unmet,
@@ -55,7 +57,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Returns the parsed value of an option: that of its flag, else that of the files, else its
+    /// Returns an option's parsed value from its flag, or else from the config files, or else its
     /// default. Returns `None` only if a problem was reported.
     pub(super) fn option<T: Copy>(&mut self, option: &OwnOption<T>) -> Option<Sourced<T>> {
         self.option_with(option, option.syntax.default, option.syntax.parse)
@@ -69,14 +71,14 @@ impl Reader<'_> {
         })
     }
 
-    /// Like [`Self::option`], but with another default and parser than those of the row.
+    /// Like [`Self::option`], but overrides the default and the parser from the option table.
     pub(super) fn option_with<T, W>(
         &mut self,
         option: &OwnOption<W>,
         default: T,
         parse: impl FnOnce(&str) -> Result<T, Fault>,
     ) -> Option<Sourced<T>> {
-        // For an option that is not set by default, an empty flag counts as not given.
+        // For an option without a default, an empty flag is treated as unset.
         let written = match option.show(&option.syntax.default) {
             Some(_) => self.flag(option).or_else(|| self.in_files(option)),
             None => self.written(option),
@@ -94,7 +96,8 @@ impl Reader<'_> {
         Some(self.note_for_group(option, written))
     }
 
-    /// Keeps the origin of a per-group option for the group's description, and returns `found`.
+    /// Remembers the origin of a per-group option for the `check-config` output, and returns
+    /// `found` unchanged.
     fn note_for_group<T, W>(&mut self, option: &OwnOption<W>, found: Sourced<T>) -> Sourced<T> {
         if let Some(value) = option.scope.group_value {
             let noted = (option.name, found.with_value(value));
@@ -103,8 +106,8 @@ impl Reader<'_> {
         found
     }
 
-    /// Returns the words of an option that takes several: with commas, spaces or line breaks
-    /// between them, or as a list.
+    /// Returns the values of a multi-valued option. They may be given as a YAML list, or separated
+    /// by commas, spaces or line breaks.
     pub(super) fn words(&mut self, option: &OwnOption) -> Vec<Written> {
         let typed = self.filled_flag(option).map(|typed| vec![typed]);
         let texts =
@@ -116,7 +119,8 @@ impl Reader<'_> {
         words.filter(|word| !word.value.is_empty()).collect()
     }
 
-    /// Warns if an option was set that has no effect without other options.
+    /// Warns, if the option `name` was set explicitly, that it has no effect without the setting
+    /// `without`.
     pub(super) fn warn_without_effect<T>(
         &mut self,
         name: &'static str,

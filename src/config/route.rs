@@ -1,4 +1,5 @@
-//! Pure: the routes of a group, written as for ip-route(8), and the address that each belongs to.
+//! Pure: parses a group's routes, written in ip-route(8) syntax, and determines which VIP each
+//! route depends on.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
@@ -11,10 +12,10 @@ use super::origin::{Sourced, Written};
 use super::report::{Fault, Findings, WarningKind};
 use super::text::block_lines;
 
-/// A route, and the address with which it comes and goes.
+/// A VIP, and a route that is added and removed together with it.
 pub(super) type Owned = (IpAddr, Route);
 
-// The names that ip(8) knows on every host.
+// The standard table, scope and protocol names that ip(8) knows on every host.
 const TABLES: [(&str, u32); 3] = [("main", 254), ("default", 253), ("local", 255)];
 const SCOPES: [(&str, u8); 5] = [
     ("global", 0),
@@ -38,7 +39,8 @@ const PROTOCOLS: [(&str, u8); 10] = [
 const LINK: u8 = 253;
 const HOST: u8 = 254;
 
-/// Parses the routes of a group with these addresses. Those that cannot be used are reported and left out.
+/// Parses the routes of a group whose VIPs are `addresses`. Invalid routes are reported and
+/// skipped.
 pub(super) fn resolve(
     texts: &[Written],
     addresses: &[Draft],
@@ -48,13 +50,13 @@ pub(super) fn resolve(
         let network = Vip::new(it.address.as_ref()?.value, it.prefix.as_ref()?.value)?;
         Some((network, it.interface.as_ref()?.value.as_str()))
     });
-    // Otherwise a problem of an address was reported.
+    // Skip the routes if a VIP is incomplete; that problem was already reported.
     let Some(known) = known.collect::<Option<Vec<_>>>() else {
         return Vec::new();
     };
     let mut routes = Vec::new();
     for text in texts {
-        // A single route may go on over several lines.
+        // The text is either one route that spans several lines, or one route per line.
         let lines = match parse(&text.value, &known) {
             Ok(_) => vec![text.value.as_str()],
             Err(_) => block_lines(&text.value).collect(),
@@ -82,14 +84,18 @@ pub(super) fn resolve(
     routes
 }
 
-/// Only our protocol or our metric tells an IPv6 route from one that the host has by itself.
+/// Returns whether an IPv6 route overrides both the protocol and the metric. One of these two must
+/// keep vip-elector's value, or the route cannot be distinguished from an equal route of the host's
+/// own.
 fn is_unmarked(route: &Route) -> bool {
     route.to.address().is_ipv6()
         && route.metric.is_some()
         && route.options.protocol.is_some_and(|it| it != PROTOCOL_MARK)
 }
 
-/// route(8) and netstat(8) print a network without its prefix length, and the default route as `0.0.0.0`.
+/// Returns whether a destination ends in zero, so that it is probably a network with the prefix
+/// length missing. route(8) and netstat(8) print networks that way, and the default route as
+/// `0.0.0.0`.
 fn looks_like_a_network(to: Vip) -> bool {
     to.prefix() != 0
         && match to.address() {
@@ -120,7 +126,7 @@ fn parse(text: &str, addresses: &[(Vip, &str)]) -> Result<Owned, String> {
                 set(&mut options.mtu, word, words.next())?;
             }
             "advmss" => set(&mut options.advmss, word, words.next())?,
-            // `ip -6 route` prints this default with every route.
+            // Accept and ignore `pref medium`, so that the output of `ip -6 route` can be pasted.
             "pref" if words.next_if_eq(&"medium").is_some() => {}
             "onlink" => is_onlink = true,
             "to" | "unicast" => {}
@@ -144,7 +150,8 @@ fn parse(text: &str, addresses: &[(Vip, &str)]) -> Result<Owned, String> {
     if via.iter().chain(&source).any(is_other) {
         return Err("mixes IPv4 and IPv6".to_owned());
     }
-    // The address in the gateway's network, else one on the route's interface, else the first one.
+    // Choose the VIP that owns the route. Prefer the route's `src`, then a VIP in the gateway's
+    // subnet, then one on the route's interface, then the first of the same IP version.
     let rank = |(vip, on): &&(Vip, &str)| {
         let is_on = interface.as_deref() == Some(*on);
         (
@@ -158,7 +165,8 @@ fn parse(text: &str, addresses: &[(Vip, &str)]) -> Result<Owned, String> {
         .iter()
         .min_by_key(rank)
         .ok_or("has no address to go with")?;
-    // The kernel finds the interface of a gateway by itself.
+    // `dev` defaults to the VIP's interface, unless the gateway is in another subnet; the kernel
+    // then finds the interface by itself.
     if interface.is_none()
         && (is_onlink || via.is_none_or(|via| covers(*owner, via) || is_link_local(via)))
     {
@@ -178,7 +186,8 @@ fn parse(text: &str, addresses: &[(Vip, &str)]) -> Result<Owned, String> {
     Ok((owner.address(), route))
 }
 
-/// Refuses what the kernel would refuse at the takeover, or would change, so that a removal no longer finds the route.
+/// Rejects route options that the kernel would refuse during a takeover, or would silently alter,
+/// so that a later delete request would not match the route.
 fn check_options(route: &Route) -> Result<(), String> {
     let (options, is_ipv6) = (route.options, route.to.address().is_ipv6());
     for (word, value, least, most) in [
@@ -199,7 +208,7 @@ fn check_options(route: &Route) -> Result<(), String> {
     Ok(())
 }
 
-/// Takes a number, or one of `names`.
+/// Sets `place` from `value`, which is a number or one of the symbolic `names`.
 fn set_named<T: FromStr + ToString>(
     place: &mut Option<T>,
     word: &str,
@@ -229,7 +238,7 @@ fn set<T: FromStr>(place: &mut Option<T>, word: &str, value: Option<&str>) -> Re
     }
 }
 
-/// `default` has the family of the address `like`.
+/// Parses a route's destination. `default` gets the same IP version as the address `like`.
 fn destination(text: &str, like: Option<IpAddr>) -> Result<Vip, String> {
     let network = match (text, text.split_once('/')) {
         ("default", _) if like.is_some_and(|it| it.is_ipv6()) => {

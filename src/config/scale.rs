@@ -1,9 +1,11 @@
-//! Pure: how many groups a process may have, and how its pace and its default times depend on their number.
+//! Pure: limits the number of groups in a process, and scales its pacing and default timeouts with
+//! that number.
 //!
-//! Each lease needs proofs from Consul, and the kernel has to prolong its address. Linux looks at all addresses
-//! of the interface for that, and takes much longer with those of IPv6. A host that cannot keep up loses
-//! addresses, and to add them again is more work still. So leases get longer with their number, and leave a
-//! host that leads all groups enough time to hand them over as well.
+//! For each group that a host leads, the store must regularly confirm the lock, and the kernel must
+//! refresh the VIP's lifetime. Linux scans all addresses of the interface for each refresh, which
+//! is much slower for IPv6. A host that cannot keep up loses VIPs, and adding them again is even
+//! more work. Leases therefore get longer as the number of groups grows, which also leaves a host
+//! that leads all groups enough time to hand them over.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,28 +15,30 @@ use vip_core::sharing::OPERATIONS;
 
 use super::{Config, Group};
 
-/// How many groups of a process hear and answer every heartbeat of another host. For more, that would
-/// cost too much.
+/// The maximum number of groups for which a process handles and replies to every heartbeat from
+/// another host. With more groups, that would be too expensive.
 pub(crate) const MOST_PROMPT_GROUPS: usize = 100;
 
-/// How many groups of a process vouch for leaders and rely on that. With more, the lists of voters would
-/// be more work for Consul than the elections.
+/// The maximum number of groups for which vouching (peers extending the leader's lease) stays
+/// enabled. With more, maintaining the voter lists would load the store more than the elections do.
 pub(crate) const MOST_VOUCHING_GROUPS: usize = 2000;
 
-/// The highest number of groups in a process. Every host lists the keys of all of them, and more would keep Consul
-/// from its other clients.
+/// The maximum number of groups in a process. Every host lists the keys of all groups, and with
+/// more that would starve the store's other clients.
 pub(crate) const MOST_GROUPS: usize = 10_000;
 
-/// The highest number of groups without a warning.
+/// A warning is given if a process has more groups than this.
 pub(crate) const MANY_GROUPS: usize = 2_000;
 
-/// The highest number of IPv6 addresses without a warning.
+/// A warning is given if a process has more IPv6 VIPs than this.
 pub(super) const MANY_IPV6_ADDRESSES: usize = 500;
 
-/// How many groups confirm at the same instant. The proof of a new leader waits behind their requests.
+/// The maximum number of groups that confirm their locks with the store at the same instant. It is
+/// limited because a new leader's first confirmation queues behind those requests.
 const CONFIRMS_AT_ONCE: usize = 4 * OPERATIONS;
 
-/// The times for more than so many groups, or more than so many IPv6 addresses. The longest come first.
+/// The scaling steps, longest timeouts first, as `(groups, IPv6 VIPs, timeouts)`. A step applies if
+/// either count is exceeded.
 const STEPS: [(usize, usize, LongTimes); 3] = [
     (7_500, 2_000, LongTimes::seconds(20, 18)),
     (MANY_GROUPS, MANY_IPV6_ADDRESSES, LongTimes::seconds(10, 9)),
@@ -47,7 +51,8 @@ impl Config {
         self.pacing_of(self.groups.len())
     }
 
-    /// Returns the pacing of a process that has started with this configuration, and has so many groups now.
+    /// Returns the pacing for a process that was started with this configuration and currently runs
+    /// `groups` groups.
     pub(crate) fn pacing_of(&self, groups: usize) -> Pacing {
         pacing(groups, self.has_many_groups())
     }
@@ -67,25 +72,29 @@ fn pacing(groups: usize, may_be_several: bool) -> Pacing {
     }
 }
 
-/// The times of groups for which nobody has chosen a lock-delay.
+/// Longer default timeouts for a process with many groups or IPv6 VIPs. They apply only to groups
+/// that do not set `lock-delay`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LongTimes {
-    /// The lock-delay. The session's TTL is at least as long, because no lease outlasts it.
+    /// The lock-delay. The session's default TTL is raised to match, because a leader's lease
+    /// cannot outlast its session.
     pub lock_delay: Duration,
-    /// The shortest TTL of the liveness check. Each group wakes up three times in it, and the other hosts miss
-    /// the heartbeats of a dead daemon much earlier anyway.
+    /// The minimum TTL of the liveness check. It is raised because each group must wake up three
+    /// times per TTL, and peers detect a dead daemon much earlier anyway, by its missing
+    /// heartbeats.
     liveness_ttl: Duration,
 }
 
 impl LongTimes {
-    /// Returns the times for a process with these groups; `None` if the usual ones do.
+    /// Returns the longer timeouts that these groups need; `None` if the normal defaults are
+    /// enough.
     pub(crate) fn of(groups: &[Arc<Group>]) -> Option<Self> {
         let addresses = groups.iter().flat_map(|group| &group.vips);
         let ipv6 = addresses.filter(|vip| vip.address.is_ipv6());
         Self::of_counts(groups.len(), ipv6.count())
     }
 
-    /// Returns the times for every number of groups.
+    /// Returns the timeouts of every scaling step.
     pub(crate) fn all() -> impl Iterator<Item = Self> {
         STEPS.into_iter().map(|(.., times)| times)
     }
@@ -96,7 +105,8 @@ impl LongTimes {
         step.map(|(.., times)| times)
     }
 
-    /// Returns the group with these times, as far as nobody has chosen others.
+    /// Returns a copy of `group` with these timeouts. An explicit `lock-delay` leaves the group
+    /// unchanged, and an explicit `ttl` is kept.
     pub(crate) fn apply(self, group: &Group) -> Arc<Group> {
         let mut group = group.clone();
         let session = &mut group.session;

@@ -1,5 +1,5 @@
-//! Pure: the options that each group has for itself: those of its session, and those that decide
-//! which candidate is preferred.
+//! Pure: reads the per-group options: the session's parameters, and the priority and preemption
+//! settings.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -19,8 +19,8 @@ use super::report::WarningKind;
 use super::resolver::Time;
 use super::{Config, Group, KernelLease, Session};
 
-/// The options that `relations.rs` checks against other settings, as they were written. A time is
-/// `None` only if a problem was reported.
+/// The session options with their origins, which `relations.rs` checks against other settings. A
+/// duration is `None` only if a problem was reported.
 pub(super) struct SessionOptions {
     pub(super) check_id: Option<Written>,
     pub(super) ttl: Option<Sourced<Time>>,
@@ -29,26 +29,30 @@ pub(super) struct SessionOptions {
     pub(super) liveness_ttl: Option<Sourced<Time>>,
 }
 
-// Consul's limits: <https://developer.hashicorp.com/consul/api-docs/session>. They hold on etcd, too, so that a
-// group behaves alike on both.
+// Consul's limits for a session TTL: <https://developer.hashicorp.com/consul/api-docs/session>.
+// They are enforced on etcd too, so that a group behaves the same on both stores.
 pub(super) const MIN_TTL: Duration = Duration::from_secs(10);
 pub(super) const MAX_TTL: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// The time that vip-manager needs, in addition to its interval, to remove an address.
+/// The time that vip-manager needs, in addition to its polling interval, to remove a VIP.
 const LOCK_DELAY_BEYOND_INTERVAL: Duration = Duration::from_secs(1);
-/// Long enough for the kernel's own expiry of the address to be in time without the daemon.
+/// The default long lock-delay with `manage-vip`. It is long enough for the kernel to expire a dead
+/// daemon's VIP before another host takes over.
 const LOCK_DELAY_MANAGED: Duration = LOCK_DELAY.syntax.default;
-/// The shortest lock-delay with which Consul alone can confirm a lease again before it ends.
+/// The minimum lock-delay at which the leader can renew its lease in time through the store alone,
+/// without help from peers.
 pub(crate) const LEAST_WITHOUT_VOTERS: Duration = Duration::from_secs(1);
 
 impl Session {
-    /// Returns the configured lock-delay, but at least 3 s. It applies on a host without the fence,
-    /// and between the direct lists of a host that can write them.
+    /// Returns the configured lock-delay, but at least 3 s. It applies whenever fast takeover is
+    /// unavailable: always on a host without the nftables fence, and otherwise while the leader has
+    /// no voter list that permits fast takeover.
     pub(crate) fn long_lock_delay(&self) -> Duration {
         self.lock_delay.max(LOCK_DELAY_MANAGED)
     }
 
-    /// Returns the lock-delay as one would write it: the chosen one, or the default.
+    /// Returns the lock-delay to show to operators: the configured value, or else the effective
+    /// default.
     pub(crate) fn shown_lock_delay(&self) -> Duration {
         match self.chose_lock_delay || self.lock_delay == LOCK_DELAY_MANAGED {
             true => self.direct_lock_delay,
@@ -58,15 +62,16 @@ impl Session {
 }
 
 impl Config {
-    /// Returns whether this host relies on the kernel to end a dead daemon's VIP. Without the
-    /// fence, that needs the [long lock-delay](Session::long_lock_delay).
+    /// Returns whether this host relies on the kernel to remove a dead daemon's VIP. Without the
+    /// nftables fence, that needs the [long lock-delay](Session::long_lock_delay).
     pub(crate) fn relies_on_kernel_lease(&self) -> bool {
         self.manage_vip
             && self.kernel_lease == KernelLease::Auto
             && !self.address_options.is_witness
     }
 
-    /// Returns whether a host without the fence overrides the lock-delay configured for `session`.
+    /// Returns whether `session` has an explicit lock-delay that is too short for a host without
+    /// the nftables fence, which would raise it to 3 s.
     pub(crate) fn raises_lock_delay_without_fence(&self, session: &Session) -> bool {
         self.relies_on_kernel_lease()
             && session.chose_lock_delay
@@ -74,11 +79,12 @@ impl Config {
     }
 }
 
-/// Reads the options from the flags, which apply to all groups, and from the file of this group.
-/// `interval` is that of vip-manager, if vip-manager manages the address.
+/// Reads the per-group options from the flags, which apply to all groups, and from the current
+/// group's file. `interval` is vip-manager's polling interval, or `None` if this daemon manages the
+/// VIP itself.
 ///
-/// The group still lacks its file, its names and its addresses. It is `None` only if a problem was
-/// reported.
+/// The returned group does not yet have its file, trigger key, trigger value or VIPs. It is `None`
+/// only if a problem was reported.
 pub(super) fn resolve(
     reader: &mut Reader<'_>,
     interval: Option<Duration>,
@@ -130,7 +136,9 @@ pub(super) fn resolve(
 }
 
 impl SessionOptions {
-    /// The Go tool passes a short TTL on to etcd, so a unit that was written for it must start.
+    /// On etcd, raises a TTL of at least 1 s to the 10 s minimum, with a warning instead of an
+    /// error. The Go vip-elector allows such TTLs on etcd, and units written for it must still
+    /// start.
     fn raise_ttl_on_etcd(&mut self, reader: &mut Reader<'_>) {
         if let Some(ttl) = &mut self.ttl
             && reader.store == StoreKind::Etcd

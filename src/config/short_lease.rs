@@ -1,10 +1,11 @@
-//! Pure: which setting keeps the leaders of a group from writing direct lists.
+//! Pure: determines which setting, if any, rules out fast takeover for a group.
 
 use vip_core::election::lease::{LEAST_BEATS, LONGEST_DIRECT_LOCK_DELAY};
 
 use super::{Config, Group, KernelLease};
 
-/// A setting that rules a short lease out, whatever the kernel can do and the other hosts say.
+/// A setting that rules out the short lease needed for fast takeover, regardless of kernel support
+/// and of the other hosts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ShortLeaseObstacle {
     NoKernelLease,
@@ -14,8 +15,9 @@ pub(crate) enum ShortLeaseObstacle {
 }
 
 impl ShortLeaseObstacle {
-    /// Returns the first obstacle of a group. `pacing_allows` is
-    /// [`allows_short_lease`](vip_core::election::pacing::Pacing::allows_short_lease) of its pacing.
+    /// Returns the first setting that rules out a short lease for `group`. `pacing_allows` is
+    /// [`allows_short_lease`](vip_core::election::pacing::Pacing::allows_short_lease) of the
+    /// process's pacing.
     pub(crate) fn of(config: &Config, group: &Group, pacing_allows: bool) -> Option<Self> {
         if config.kernel_lease == KernelLease::Off {
             Some(Self::NoKernelLease)

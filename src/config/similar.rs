@@ -1,6 +1,7 @@
-//! Pure: finds the known word that somebody probably meant.
+//! Pure: finds "did you mean" suggestions for misspelled keys and values.
 
-/// Returns the known word that is most like `typed`; `None` if none is much like it.
+/// Returns the word in `known` that is closest to `typed` by edit distance; `None` if none is close
+/// enough.
 pub(super) fn similar<'a>(
     typed: &str,
     known: impl IntoIterator<Item = &'a str>,
@@ -12,7 +13,8 @@ pub(super) fn similar<'a>(
         .into_iter()
         .map(|word| (strsim::levenshtein(&plain(word), &typed), word));
     let (difference, word) = measured.min_by_key(|(difference, _)| *difference)?;
-    // One letter of three, as in `no` for `on`, would fit nearly any short word.
+    // The allowed edit distance grows with the length, because a generous limit would match nearly
+    // any short word, such as `no` with `on`.
     let most = match letters {
         0..=2 => 0,
         3..=7 => 1,

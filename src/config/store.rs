@@ -1,4 +1,4 @@
-//! Pure: which store holds the locks.
+//! Pure: determines from `dcs-type` whether the store is Consul or etcd.
 
 use vip_core::follow::Source;
 use vip_store::access::StoreKind;
@@ -11,15 +11,16 @@ use super::origin::{Sourced, Written};
 use super::report::{Fault, WarningKind};
 use super::text::keyword;
 
-/// Sets an elector's store. After a problem it stays Consul, so that the other settings are still
-/// checked.
+/// Sets `reader.store` in election mode. If `dcs-type` is invalid, Consul is assumed, so that the
+/// other settings can still be checked.
 pub(super) fn resolve(reader: &mut Reader<'_>) {
     let store = match reader.vip_environment(DCS_TYPE.name) {
         Some(written) => reader.parse(DCS_TYPE.name, &written, kind),
         None if reader.flags.get(IP.name).is_some() => None,
         None => of_files(reader),
     };
-    // Where the store is in doubt, it is not known which options are too many.
+    // If `dcs-type` itself has an error, the intended store is unknown, so etcd-only options are
+    // not rejected.
     let mut problems = reader.findings.problems.iter();
     let is_in_doubt = problems.any(|problem| problem.setting == DCS_TYPE.name);
     if let Some(store) = store.filter(|store| store.value == StoreKind::Etcd) {
@@ -38,8 +39,9 @@ pub(super) fn resolve(reader: &mut Reader<'_>) {
     }
 }
 
-/// Sets a follower's store, and where it learns who leads. As in vip-manager, Patroni's API is
-/// reached with the settings for etcd, and the settings of the other store are ignored.
+/// Sets `reader.store` and the source of the leader's name in Patroni mode. As in vip-manager,
+/// `dcs-type: patroni` uses the etcd settings to connect to Patroni's API, and settings for the
+/// unused store are ignored.
 pub(super) fn of_follower(reader: &mut Reader<'_>) {
     let written = reader.for_follower(DCS_TYPE.name);
     let written = written.unwrap_or_else(|| Written::default("etcd".to_owned()));
@@ -66,7 +68,8 @@ fn kind(text: &str) -> Result<StoreKind, Fault> {
     }
 }
 
-/// Returns the store that all files name.
+/// Returns the store that the config files select, and reports files that disagree or lack
+/// `dcs-type`.
 fn of_files(reader: &mut Reader<'_>) -> Option<Sourced<StoreKind>> {
     let mut first: Option<Sourced<StoreKind>> = None;
     let mut silent = Vec::new();
@@ -104,8 +107,9 @@ fn of_files(reader: &mut Reader<'_>) -> Option<Sourced<StoreKind>> {
     first
 }
 
-/// Without `dcs-type`, vip-manager asks etcd. Somebody who names no endpoint, or one of Consul's, has more likely
-/// forgotten the line, and is better told so than left with a daemon that gets no answer.
+/// Returns whether a file without `dcs-type` should default to etcd, as it does in vip-manager. If
+/// it has no endpoint, or one on a Consul port, the setting was probably forgotten, and an error is
+/// more helpful than a daemon that never connects.
 fn may_mean_etcd(reader: &mut Reader<'_>, file: &File) -> bool {
     let is_consuls = |it: &Written| it.value.contains(":8500") || it.value.contains(":8501");
     let variable = reader.vip_environment("dcs-endpoints");

@@ -1,4 +1,5 @@
-//! Pure: finds booleans, placeholders and gaps in a text of the configuration, and makes such a text safe to print.
+//! Pure: string helpers for configuration values: parsing booleans, detecting placeholders and
+//! empty items, and escaping for display.
 
 use std::path::Path;
 
@@ -42,13 +43,13 @@ pub(super) fn plain(text: &str) -> String {
     plain
 }
 
-/// Returns whether a file's name says that it is TOML, which only a follower reads.
+/// Returns whether a file name ends in `.toml`. TOML is supported only in Patroni mode.
 pub(super) fn is_toml(path: &Path) -> bool {
     let extension = path.extension().unwrap_or_default();
     extension.eq_ignore_ascii_case("toml")
 }
 
-/// Returns whether an option is a health check, or says how one is judged.
+/// Returns whether an option defines or tunes a health check.
 pub(super) fn is_about_health(option: &str) -> bool {
     option.starts_with("health-") || option.starts_with("check-")
 }
@@ -58,12 +59,13 @@ pub(super) fn is_command(option: &str) -> bool {
     option == "health-command" || option.starts_with("on-")
 }
 
-/// Returns whether a character stands between the words of an option that takes several.
+/// Returns whether a character separates the values of a multi-valued option.
 pub(super) const fn separates_words(letter: char) -> bool {
     letter == ',' || letter.is_ascii_whitespace()
 }
 
-/// Returns the lines of a block, without empty ones and comments. YAML leaves those in, and keepalived's may begin with `!`.
+/// Returns the lines of a YAML block scalar, without blank lines and comments. YAML keeps comments
+/// inside such a block. They start with `#` or, as in keepalived, with `!`.
 pub(super) fn block_lines(text: &str) -> impl Iterator<Item = &str> {
     let lines = text
         .lines()
@@ -71,7 +73,8 @@ pub(super) fn block_lines(text: &str) -> impl Iterator<Item = &str> {
     lines.map(str::trim).filter(|line| !line.is_empty())
 }
 
-/// Returns whether a value is blank, or one in a list with commas is, as a variable that is not set leaves it.
+/// Returns whether a value is blank or, if `is_list`, has a blank comma-separated item. That
+/// typically results from an unset variable.
 pub(super) fn has_gap(text: &str, is_list: bool) -> bool {
     text.split(|letter| is_list && letter == ',')
         .any(|part| part.trim().is_empty())

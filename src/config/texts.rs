@@ -1,6 +1,7 @@
-//! Pure: the files that a configuration was read from, as they were then.
+//! Pure: a snapshot of the config files as they were when the configuration was loaded.
 //!
-//! A daemon keeps them for the operators' commands, which must work while somebody edits the files.
+//! The daemon keeps the snapshot for CLI commands, which must work even while an operator is
+//! editing the files.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -10,8 +11,9 @@ use std::path::Path;
 
 use super::file::have_same_settings;
 
-/// Files in one buffer, because there may be thousands. Each is its path, NUL, its length in decimal, NUL, and
-/// its content. Commands of other versions read this form.
+/// The contents of the config files, packed into one buffer because there may be thousands. Each
+/// record consists of the path, NUL, the content's length in decimal, NUL, and the content. The
+/// format must stay stable, because other versions of the CLI read it.
 #[derive(Default)]
 pub(crate) struct Texts(Vec<u8>);
 
@@ -26,7 +28,8 @@ impl Texts {
         &self.0
     }
 
-    /// Returns a file that has other settings in `later`, or that only one of the two has.
+    /// Returns the path of a file whose settings differ in the snapshot `later`, or that is in only
+    /// one of the two snapshots.
     pub(crate) fn edited<'a>(&'a self, later: &'a Self) -> Option<&'a Path> {
         let [old, new] =
             [self, later].map(|it| BTreeMap::from_iter(Self::parse(&it.0).unwrap_or_default()));
@@ -37,7 +40,7 @@ impl Texts {
         old.keys().chain(new.keys()).copied().find(differs)
     }
 
-    /// Returns the files in such a buffer; `None` if it is none.
+    /// Unpacks a `Texts` buffer into paths and contents; `None` if it is malformed.
     pub(crate) fn parse(mut bytes: &[u8]) -> Option<Vec<(&Path, &[u8])>> {
         let mut files = Vec::new();
         while !bytes.is_empty() {
@@ -52,7 +55,7 @@ impl Texts {
     }
 }
 
-/// Shows nothing: a file may hold a token.
+/// Omits the contents, because a config file may contain a token.
 impl fmt::Debug for Texts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Texts")

@@ -1,13 +1,14 @@
-//! Pure: reads the configuration for a command, which can do without the groups whose files have mistakes.
+//! Pure: loads the configuration for CLI commands, skipping groups whose files are invalid.
 
 use std::path::Path;
 
 use super::loader::{Mode, load_up_to};
 use super::{Config, Flags, Problems, Sources, load};
 
-/// Does the same as [`load`] for a command of an operator: a mistake in the file of one group keeps nobody from
-/// working on the others. Leaves out the files of a directory that have problems, and returns these, too.
-/// Too many groups are such a problem, but none is left out for it: a daemon may still run any of them.
+/// Like [`load`], but skips invalid files in `--config-dir`, so that one broken file does not stop
+/// an operator from managing the other groups. The problems are returned with the configuration.
+/// Exceeding the group limit is also returned as a problem, but no group is skipped for it, since a
+/// daemon may still be running any of them.
 pub fn load_usable(
     flags: &Flags,
     sources: &Sources<'_>,

@@ -1,4 +1,4 @@
-//! Pure: the addresses at which the store is reached.
+//! Pure: finds and parses the store's endpoint URLs.
 
 use std::net::Ipv6Addr;
 use std::num::NonZeroU16;
@@ -14,10 +14,10 @@ use crate::config::origin::{Sourced, Written};
 use crate::config::parse::boolean;
 use crate::config::report::{Fault, Findings, WarningKind};
 
-/// The default of Consul's own tools.
+/// The default endpoint of the Consul CLI.
 const LOCAL_AGENT: &str = "http://127.0.0.1:8500";
 
-/// The default of etcdctl and of vip-manager.
+/// The default endpoint of etcdctl and vip-manager.
 const LOCAL_ETCD: &str = "http://127.0.0.1:2379";
 const ETCD_PORT: u16 = 2379;
 
@@ -25,7 +25,7 @@ const ETCD_PORT: u16 = 2379;
 /// if a problem was reported.
 pub(super) fn of_consul(reader: &mut Reader<'_>) -> Vec<Sourced<Endpoint>> {
     let (entry, is_vip_managers) = written(reader, &ADDR, "CONSUL_HTTP_ADDR", LOCAL_AGENT);
-    // As in Consul's client, this turns TLS on even if the address says http://.
+    // As in Consul's Go client, `CONSUL_HTTP_SSL` enables TLS even for an `http://` endpoint.
     let force_tls = reader.environment("CONSUL_HTTP_SSL");
     let force_tls = force_tls.and_then(|written| reader.parse("ssl", &written, boolean));
     let force_tls = force_tls.is_some_and(|force_tls| force_tls.value);
@@ -37,7 +37,8 @@ pub(super) fn of_consul(reader: &mut Reader<'_>) -> Vec<Sourced<Endpoint>> {
     texts.iter().filter_map(accept).collect()
 }
 
-/// Does the same for etcd.
+/// Returns all valid etcd endpoints in the configured order. The result is empty only if a problem
+/// was reported.
 pub(super) fn of_etcd(reader: &mut Reader<'_>) -> Vec<Sourced<Endpoint>> {
     let (entry, _) = written(reader, &ETCD_ENDPOINTS, "ETCDCTL_ENDPOINTS", LOCAL_ETCD);
     let (name, texts, findings) = (ETCD_ENDPOINTS.name, split(&entry), &mut reader.findings);
@@ -46,7 +47,7 @@ pub(super) fn of_etcd(reader: &mut Reader<'_>) -> Vec<Sourced<Endpoint>> {
         findings.problem_at(name, &entry.origin, Fault::EtcdEndpoint { what });
     }
     let accept = |text: &Written| {
-        // The text may hold a secret, so it is not quoted.
+        // An endpoint with user information or a query may contain a secret, so the error omits it.
         let fault = if text.value.contains('@') {
             Fault::EtcdCredentials
         } else if text.value.contains(['?', '#']) {
@@ -61,7 +62,8 @@ pub(super) fn of_etcd(reader: &mut Reader<'_>) -> Vec<Sourced<Endpoint>> {
     texts.iter().filter_map(accept).collect()
 }
 
-/// Parses an address of etcd's. The error is what is wrong with it.
+/// Parses an etcd endpoint; the scheme defaults to `https` and the port to 2379. The error is a
+/// message fragment that describes the mistake.
 fn etcd_endpoint(text: &str) -> Result<Endpoint, &'static str> {
     const NO_ADDRESS: &str = "is no host with an optional port";
     let (scheme, rest) = text.split_once("://").unwrap_or(("https", text));
@@ -79,7 +81,8 @@ fn etcd_endpoint(text: &str) -> Result<Endpoint, &'static str> {
             false => NO_ADDRESS,
         }
     })?;
-    // `Url` does not tell a missing port from the scheme's own.
+    // Check the raw text for a port, because `Url` cannot distinguish a missing port from the
+    // scheme's default port.
     let behind = authority.rsplit_once(':').map(|(_, behind)| behind);
     if behind.is_none_or(|port| port.parse::<u16>().is_err()) {
         url.set_port(Some(ETCD_PORT)).map_err(|()| NO_ADDRESS)?;
@@ -87,7 +90,7 @@ fn etcd_endpoint(text: &str) -> Result<Endpoint, &'static str> {
     Ok(Endpoint::Http(url))
 }
 
-/// Parses where Patroni's API begins.
+/// Parses the base URL of Patroni's REST API.
 pub(super) fn of_patroni(
     setting: &str,
     written: &Written,
@@ -98,13 +101,14 @@ pub(super) fn of_patroni(
     let is_plain = is_http && !rest.contains(['@', '?', '#']);
     let url = http(scheme, rest).ok().filter(|_| is_plain);
     if url.is_none() {
-        // The text may hold a secret, so it is not quoted.
+        // The URL may contain a secret, so the error omits it.
         findings.problem_at(setting, &written.origin, Fault::PatroniUrl);
     }
     url.map(|url| written.with_value(url))
 }
 
-/// Adds a line for each endpoint, and returns the endpoints without their origins.
+/// Records each endpoint for the `check-config` output, and returns the endpoints without their
+/// origins.
 pub(super) fn described(
     reader: &mut Reader<'_>,
     name: &'static str,
@@ -120,8 +124,9 @@ pub(super) fn described(
     }))
 }
 
-/// Finds the endpoints, and returns whether they come from vip-manager's `dcs-endpoints`, which
-/// needs a scheme and takes no path. `variable` is that of the store's own tools.
+/// Looks up the configured endpoints. Also returns whether they come from vip-manager's
+/// `dcs-endpoints`, which requires a scheme and ignores a path. `variable` is the environment
+/// variable that the store's own CLI reads.
 fn written(
     reader: &mut Reader<'_>,
     option: &OwnOption,
@@ -144,7 +149,8 @@ fn written(
     }
 }
 
-/// Returns the single endpoints of an entry, whose items may each have several with commas.
+/// Splits a config entry into individual endpoints. Each of its items may be a comma-separated
+/// list.
 pub(super) fn split(entry: &Entry) -> Vec<Written> {
     let parts = entry.items.iter().flat_map(|item| {
         let parts = item.value.split(',');
@@ -160,7 +166,7 @@ fn accept(
     findings: &mut Findings,
 ) -> Option<Sourced<Endpoint>> {
     let mut endpoint = match endpoint(&written.value, force_tls) {
-        // The text may hold a secret, so it is not quoted.
+        // An endpoint with user information or a query may contain a secret, so the error omits it.
         Err(fault @ (Fault::Credentials | Fault::UrlTail)) => {
             findings.problem_at(ADDR.name, &written.origin, fault);
             None
@@ -227,10 +233,11 @@ fn suggest_address(scheme: &str, rest: &str) -> Option<String> {
     }
 }
 
-/// Parses an `http` or `https` address, and rejects what other programs may read differently.
+/// Parses an `http` or `https` URL, and rejects spellings that other programs might interpret
+/// differently.
 ///
-/// `Url` parses like a browser and finds a host in nearly any text. The token must only be sent to
-/// the host that other programs find in the same text.
+/// `Url` parses as leniently as a browser and finds a host in nearly any text. The token must never
+/// be sent to a different host than the one that other programs would read from the same text.
 fn http(scheme: &str, rest: &str) -> Result<Url, Fault> {
     let authority = rest.split('/').next().unwrap_or(rest);
     if authority.parse::<Ipv6Addr>().is_ok() {

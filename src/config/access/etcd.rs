@@ -1,4 +1,5 @@
-//! Pure: how to reach etcd: endpoints, user and TLS, looked up where etcdctl and vip-manager look.
+//! Pure: resolves etcd's endpoints, user and TLS settings, from the same places that etcdctl and
+//! vip-manager use.
 
 use secrecy::zeroize::Zeroizing;
 use secrecy::{ExposeSecret, SecretString};
@@ -15,7 +16,7 @@ use crate::config::options::{
 use crate::config::origin::{Origin, Sourced, Written};
 use crate::config::report::{Fault, WarningKind};
 
-/// Returns `None` only if a problem was reported.
+/// Resolves the settings for connecting to etcd. Returns `None` only if a problem was reported.
 pub(super) fn resolve(reader: &mut Reader<'_>) -> Option<Access> {
     let endpoints = endpoint::of_etcd(reader);
     let endpoints = endpoint::described(reader, ETCD_ENDPOINTS.name, endpoints);
@@ -39,7 +40,7 @@ pub(super) fn resolve(reader: &mut Reader<'_>) -> Option<Access> {
     })
 }
 
-/// Returns `user:password`.
+/// Returns the etcd login as `user:password`; `None` if no user is set or a problem was reported.
 fn login(reader: &mut Reader<'_>) -> Option<SecretString> {
     let user = reader
         .filled_flag(&ETCD_USER)
@@ -84,7 +85,8 @@ fn login(reader: &mut Reader<'_>) -> Option<SecretString> {
     Some(format!("{name}:{}", password.expose_secret()).into())
 }
 
-/// Finds the password. One behind the user's name counts on the level on which the user is written.
+/// Looks up the etcd password. A password embedded in the user setting (`user:password`) has the
+/// precedence of that setting's source: flag, environment or file.
 fn written_password(reader: &mut Reader<'_>, user: Option<&Written>) -> Option<Source> {
     let behind_user = |is_on_level: fn(&Origin) -> bool| {
         let user = user.filter(|user| is_on_level(&user.origin))?;
@@ -103,8 +105,8 @@ fn written_password(reader: &mut Reader<'_>, user: Option<&Written>) -> Option<S
         .or_else(|| reader.credential("etcd-password").map(Source::File))
 }
 
-/// Reads a password from a file's content. Unlike a token, it may look like anything, so only the end of the line
-/// is taken off.
+/// Parses the content of a password file. Unlike a token, a password has no fixed format, so only
+/// trailing line breaks are stripped.
 pub(super) fn parse(bytes: &[u8]) -> Result<SecretString, TokenFileError> {
     let text = decode(bytes).ok_or(TokenFileError::NotText)?;
     let text = Zeroizing::new(text.into_owned());
@@ -117,8 +119,9 @@ pub(super) fn parse(bytes: &[u8]) -> Result<SecretString, TokenFileError> {
     Ok(password.into())
 }
 
-/// Warns of vip-manager's credentials, which are not used, because it only needs to read. Who has given us
-/// credentials of that kind knows that already.
+/// Warns that vip-manager's etcd credentials are ignored: they may be read-only, whereas an
+/// election needs write access. No warning is given if vip-elector has its own credentials of the
+/// same kind (login or certificate).
 fn warn_of_vip_managers(reader: &mut Reader<'_>) {
     const LOGIN: &str =
         "a user that may write, as etcd-user and etcd-password-file below `vip-elector:`";

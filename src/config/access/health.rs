@@ -1,4 +1,4 @@
-//! Pure: TLS for `health-url`. Nothing of the store's applies to it.
+//! Pure: the TLS settings for `health-url`, which are independent of the store's TLS settings.
 
 use vip_store::access::{Access, Tls};
 use vip_store::renewal::Reread;

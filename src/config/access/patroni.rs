@@ -1,4 +1,4 @@
-//! Pure: how a follower reaches Patroni's REST API.
+//! Pure: the settings for connecting to Patroni's REST API in Patroni mode.
 
 use url::Url;
 use vip_store::access::{Access, Endpoint, Tls};
@@ -13,7 +13,8 @@ use crate::config::report::WarningKind;
 /// Where Patroni listens by default.
 pub(crate) const LOCAL_API: &str = "http://127.0.0.1:8008";
 
-/// Returns the API in place of a store. Returns `None` only if a problem was reported.
+/// Resolves the connection settings for `dcs-type: patroni`, where Patroni's API takes the place of
+/// the store. Returns `None` only if a problem was reported.
 pub(super) fn resolve(reader: &mut Reader<'_>) -> Option<Access> {
     const NAME: &str = "dcs-endpoints";
     let variable = reader.vip_environment(NAME).map(Entry::from_value);
@@ -32,7 +33,7 @@ pub(super) fn resolve(reader: &mut Reader<'_>) -> Option<Access> {
     (!access.endpoints.is_empty()).then_some(access)
 }
 
-/// Returns where the API of this host's Patroni begins, if that is set.
+/// Returns `patroni-url`, the base URL of the local Patroni's REST API, if it is set.
 pub(in crate::config) fn url(reader: &mut Reader<'_>) -> Option<Url> {
     let written = reader.in_files(&PATRONI_URL)?;
     let url = endpoint::of_patroni(PATRONI_URL.name, &written, &mut reader.findings)?;
@@ -40,7 +41,8 @@ pub(in crate::config) fn url(reader: &mut Reader<'_>) -> Option<Url> {
     Some(url.value)
 }
 
-/// Returns the settings of TLS for the API. Where it has no files of its own, it uses those of the store.
+/// Returns the TLS settings for Patroni's API. The store's CA and client certificate are used
+/// unless the `patroni-*-file` options override them.
 pub(in crate::config) fn with_own_files(of_store: Tls, reader: &mut Reader<'_>) -> Tls {
     let ca = reader.in_files(&PATRONI_CA_FILE);
     let roots = ca.map(|file| tls::roots(reader, &(PATRONI_CA_FILE.name, file)));

@@ -1,4 +1,5 @@
-//! Pure: reads the certificates and passwords of a configuration again, with the same checks, and nothing else of it.
+//! Pure: re-reads only the certificate and password files of a configuration, with the same
+//! validation as at load time.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -19,7 +20,7 @@ use crate::config::options::{
 };
 use crate::config::{Config, Flags, Sources};
 
-/// How a running daemon reads files.
+/// The filesystem functions with which a running daemon re-reads files.
 #[derive(Clone, Copy)]
 pub(crate) struct Disk {
     pub(crate) read: fn(&Path) -> io::Result<Vec<u8>>,
@@ -27,10 +28,12 @@ pub(crate) struct Disk {
 }
 
 impl Config {
-    /// Lets the clients read their files again. That is not for commands: root may have the names from a daemon, whose user
-    /// could have forged them.
+    /// Enables the HTTP clients to re-read their certificate and password files. Only the daemon
+    /// may use this: a CLI command running as root may have taken the paths from a daemon, whose
+    /// unprivileged user could have forged them.
     pub(crate) fn renewed_from(mut self, disk: Disk) -> Self {
-        // Patroni's API uses the store's files where it has none.
+        // The options for the CA, certificate and key, by precedence. Patroni's API falls back to
+        // the store's files.
         let of_patroni: [&[OwnOption]; 3] = [
             &[PATRONI_CA_FILE, CA_FILE, CA_PATH, ETCD_CA_FILE],
             &[PATRONI_CERT_FILE, CLIENT_CERT, ETCD_CERT_FILE],
@@ -54,7 +57,8 @@ impl Config {
 }
 
 impl Disk {
-    /// The options are those that may name the CA, the certificate and the key.
+    /// Returns a callback that re-reads the TLS files. `options` lists the options that can name
+    /// the CA, the certificate and the key, in that order.
     fn tls(self, first: &Tls, lines: &Lines, options: [&[OwnOption]; 3]) -> Reread<Tls> {
         let [ca, certificate, key] = options.map(|it| lines.file(it));
         let (verify, pair) = (first.verify, certificate.zip(key).map(<[_; 2]>::from));

@@ -20,8 +20,8 @@ use crate::config::origin::Written;
 use crate::config::parse::boolean;
 use crate::config::report::Fault;
 
-/// Returns the option, the variable and the credential that may name the client certificate, and
-/// those for its key.
+/// Returns the option, environment variable and systemd credential that can name the client
+/// certificate, followed by the same three for its key.
 const fn places(store: StoreKind) -> [(OwnOption, &'static str, &'static str); 2] {
     match store {
         StoreKind::Consul => [
@@ -35,7 +35,8 @@ const fn places(store: StoreKind) -> [(OwnOption, &'static str, &'static str); 2
     }
 }
 
-/// Looks up an option that both stores have, and for which only Consul has a variable.
+/// Looks up an option that applies to both stores, but has an environment variable (`consuls`) only
+/// for Consul.
 fn of_both<T>(reader: &mut Reader<'_>, option: &OwnOption<T>, consuls: &str) -> Option<Written> {
     match reader.store {
         StoreKind::Consul => reader.with_variable(option, consuls),
@@ -43,8 +44,8 @@ fn of_both<T>(reader: &mut Reader<'_>, option: &OwnOption<T>, consuls: &str) -> 
     }
 }
 
-/// Returns the TLS settings as far as they could be read, and the setting that turned verification
-/// off, if any did.
+/// Returns the TLS settings, omitting any part that is invalid, and the setting that disabled
+/// certificate verification, if there is one.
 pub(super) fn resolve(reader: &mut Reader<'_>) -> (Tls, Option<Written>) {
     let unverified = unverified(reader);
     let tls = Tls {
@@ -57,7 +58,7 @@ pub(super) fn resolve(reader: &mut Reader<'_>) -> (Tls, Option<Written>) {
 }
 
 fn unverified(reader: &mut Reader<'_>) -> Option<Written> {
-    // An empty flag is a mistake here, and does not count as a missing one.
+    // An empty `--ssl-verify` is reported as an error, rather than treated as unset.
     let typed = reader.flag(&SSL_VERIFY);
     let written = typed.or_else(|| of_both(reader, &SSL_VERIFY, "CONSUL_HTTP_SSL_VERIFY"))?;
     let verify = reader.parse(SSL_VERIFY.name, &written, boolean)?;
@@ -79,9 +80,9 @@ pub(super) fn roots(
     Vec::from_iter(pem.map(|pem| pem.value))
 }
 
-/// Returns where the store's CAs are, with the option that stands for it. On the same level, a file
-/// wins over a directory, as in Consul's client. A directory from a higher level wins over a file
-/// from a lower one.
+/// Returns the name of the option that selects the store's CAs, and its path. From the same source
+/// (flags, environment or config file), a CA file overrides a CA directory, as in Consul's client.
+/// A directory from a source of higher precedence overrides a file.
 fn trusted(reader: &mut Reader<'_>) -> Option<(&'static str, Written)> {
     if reader.store == StoreKind::Etcd {
         return Some((ETCD_CA_FILE.name, etcd_ca(reader)?));
@@ -97,7 +98,8 @@ fn trusted(reader: &mut Reader<'_>) -> Option<(&'static str, Written)> {
         .or_else(|| reader.credential("consul-ca.pem").map(file))
 }
 
-/// Returns the file with etcd's CA. vip-manager's counts, too: it gives no rights. As in the Go tool, etcdctl's comes last.
+/// Returns the path of etcd's CA file. vip-manager's `etcd-ca-file` is accepted too, since a CA
+/// grants no permissions. `ETCDCTL_CACERT` has the lowest precedence, as in the Go vip-elector.
 fn etcd_ca(reader: &mut Reader<'_>) -> Option<Written> {
     let name = ETCD_CA_FILE.name;
     reader
@@ -149,8 +151,8 @@ fn identity(reader: &mut Reader<'_>) -> Option<Identity> {
         let ours = || reader.with_variable(option, variable);
         (option.name, theirs.flatten().or_else(ours))
     });
-    // The credentials only apply if neither file is set: a certificate from one source does not fit
-    // a key from another.
+    // Fall back to systemd credentials only if neither file is set, because a certificate and a key
+    // from different sources would not match.
     if files.iter().all(|(_, file)| file.is_none()) {
         for ((_, file), (.., credential)) in files.iter_mut().zip(&places) {
             *file = reader.credential(credential);
@@ -160,8 +162,8 @@ fn identity(reader: &mut Reader<'_>) -> Option<Identity> {
     pair(reader, files, names)
 }
 
-/// Reads a client certificate and its key, each given as its option and its file. If only one of
-/// them is set, the message calls the other by its entry in `names`.
+/// Reads a client certificate and its key. `files` has the option name and path of each. If only
+/// one is set, the error refers to the missing one by its entry in `names`.
 pub(super) fn pair(
     reader: &mut Reader<'_>,
     files: [(&'static str, Option<Written>); 2],
@@ -195,7 +197,8 @@ pub(super) fn pair(
     Some(identity)
 }
 
-/// Returns the name to verify. A port is removed from it, as in Consul's client.
+/// Returns `tls-server-name`, the name that the store's certificate must have. A trailing port is
+/// stripped, as in Consul's client.
 fn server_name(reader: &mut Reader<'_>) -> Option<String> {
     let written = of_both(reader, &TLS_SERVER_NAME, "CONSUL_TLS_SERVER_NAME")?;
     let name = without_port(&written.value);

@@ -1,4 +1,4 @@
-//! Pure: parses the list of a group's further addresses.
+//! Pure: parses the `addresses` list, which holds a group's additional VIPs.
 
 use super::super::options::{
     ADDRESSES, ANNOUNCE_COUNT, ANNOUNCE_INTERVAL, ANNOUNCE_REFRESH, LABEL, canonical,
@@ -8,7 +8,7 @@ use super::super::report::{Fault, Findings};
 use super::super::text::block_lines;
 use super::yaml::{Content, Node};
 
-/// The settings that an address can have.
+/// The keys allowed in an entry of the `addresses` list.
 const SETTINGS: [&str; 7] = [
     "ip",
     "netmask",
@@ -23,14 +23,14 @@ type Settings = [Option<Written>; SETTINGS.len()];
 
 const EXAMPLE: &str = "addresses: [192.168.0.11, 2001:db8::10]";
 
-/// One address of the list, with its line.
+/// One entry of the `addresses` list, with its location in the file.
 pub(in crate::config) struct AddressEntry {
     pub(in crate::config) origin: Origin,
     settings: Settings,
 }
 
 impl AddressEntry {
-    /// Returns a setting of this address; `None` if it is missing or empty.
+    /// Returns a setting of this VIP; `None` if it is missing or empty.
     pub(in crate::config) fn setting(&self, name: &str) -> Option<&Written> {
         let number = SETTINGS.iter().position(|known| *known == name)?;
         self.settings[number].as_ref()
@@ -42,7 +42,8 @@ impl AddressEntry {
     }
 }
 
-/// Parses the list whose origin is `list`. Entries that cannot be used are reported and left out.
+/// Parses the `addresses` list, whose key is at the location `list`. Invalid entries are reported
+/// and skipped.
 pub(super) fn read(content: Content, list: &Origin, findings: &mut Findings) -> Vec<AddressEntry> {
     let found = content.kind();
     match content {

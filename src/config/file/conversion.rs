@@ -1,7 +1,7 @@
-//! Pure: how vip-manager reads a value without quotes.
+//! Pure: predicts how vip-manager reads an unquoted YAML value.
 //!
-//! Its YAML reader takes `007` for a number, and formats the number again where a text is expected:
-//! the result is `7`. Quoted values stay as they are.
+//! vip-manager's YAML parser reads `007` as a number, and converts it back to the string `7` where
+//! a string is expected. Quoted values are not converted.
 
 /// Returns the value as vip-manager reads it, if that differs from the text.
 pub(super) fn converted(plain: &str) -> Option<String> {
@@ -9,7 +9,7 @@ pub(super) fn converted(plain: &str) -> Option<String> {
         return Some("a date".to_owned());
     }
     let text = match plain {
-        // These are booleans up to YAML 1.1, and so in some versions of vip-manager.
+        // YAML 1.1 treats these words as booleans, and so do some versions of vip-manager.
         "yes" | "Yes" | "YES" | "no" | "No" | "NO" | "on" | "On" | "ON" | "off" | "Off" | "OFF" => {
             return Some("true or false in some of its versions".to_owned());
         }

@@ -1,4 +1,5 @@
-//! Pure: explains a line that is right for a shell, a flag or keepalived, but is not YAML.
+//! Pure: hints for YAML errors that are caused by shell, flag or keepalived syntax in a config
+//! file.
 
 use vip_base::encoding::decode;
 
@@ -6,15 +7,18 @@ use super::super::report::Fault;
 use super::super::text::{block_lines, is_command};
 use crate::config::keepalived::instead_of;
 
-/// Returns the cause of the parser's error at `line` of `text`, if it is a common one. Quotes no value, which could be a secret.
+/// Returns a hint for the YAML error at `line` of `text`, if it has a common cause. The hint
+/// includes no value from the file, since that could be a secret.
 pub(super) fn for_error_at(text: &str, line: u64) -> Option<String> {
-    // The parser may only notice in the next line that a word was no key.
+    // Check the previous line too: the parser may detect a malformed key only on the following
+    // line.
     let lines = text.lines().zip(1..);
     let mut near = lines.filter(|(_, number)| (line.saturating_sub(1)..=line).contains(number));
     near.find_map(|(text, number)| Some(format!("in line {number}, {}", hint(text.trim())?)))
 }
 
-/// Returns whether a file is a `keepalived.conf`. It is asked before YAML, to which such a file may be a mapping with a password in a key.
+/// Returns whether a file is a `keepalived.conf`. Call this before parsing YAML: such a file can
+/// parse as a mapping with a password in one of its keys, which an error message would then print.
 pub(super) fn is_of_keepalived(bytes: &[u8]) -> bool {
     let text = decode(bytes).unwrap_or_else(|| String::from_utf8_lossy(bytes));
     let blocks = [
@@ -27,7 +31,8 @@ pub(super) fn is_of_keepalived(bytes: &[u8]) -> bool {
     ];
     let mut lines =
         block_lines(text.trim_start_matches('\u{feff}')).filter(|it| !it.starts_with(['$', '@']));
-    // A file of ours has a key before any such line, which may then be part of a command.
+    // Whichever comes first decides: a YAML key or a keepalived block. After a key, a keepalived
+    // keyword may just be part of a shell command.
     let first = lines.find_map(|line| {
         let word = line.split([' ', '\t', '{']).next().unwrap_or_default();
         let is_key = line.contains(": ") || line.ends_with(':') || line.contains('=');

@@ -1,21 +1,25 @@
-//! Pure: reports the tags of YAML. To YAML, a first word that begins with `!` is no part of the value.
+//! Pure: reports YAML tags in the config file. YAML treats a leading word that starts with `!` as a
+//! tag and drops it from the value.
 
 use super::super::origin::Origin;
 use super::super::report::{Fault, Findings, WarningKind};
 use super::super::text::{is_about_health, is_command};
 use super::yaml::{BARE_TAG, Node};
 
-/// Reports the tag of a key's value, if it has one. The tag is not quoted: it may be a password.
+/// Reports the YAML tag on a key's value, if it has one. The message omits the tag, which may
+/// really be a password that starts with `!`.
 pub(super) fn report(node: &Node, origin: &Origin, findings: &mut Findings) {
     let (key, Some(tag)) = (&node.key, &node.tag) else {
         return;
     };
     let is_command = is_command(key);
-    // Elsewhere nobody means "not" by it, and some programs that write YAML put it before quotes.
+    // A bare `!` is an error only on a command or health option, where it was meant as negation.
+    // Elsewhere a warning suffices, since some YAML emitters put `!` before quoted strings.
     if tag != BARE_TAG || !(is_command || is_about_health(key)) {
         return findings.warning_at(key, origin, WarningKind::Tag);
     }
-    // Problems are logged, and the command may contain a password, so it is not quoted either.
+    // The error shows a placeholder instead of the command, because errors are logged and the
+    // command may contain a password.
     let option = if is_command { key } else { "health-command" };
     let spelling = format!("{option}: '! COMMAND'");
     findings.problem_at(key, origin, Fault::Negation { spelling });

@@ -7,7 +7,8 @@ use vip_store::text::cut;
 use super::super::report::{Fault, MAX_QUOTED};
 use super::yaml::{Content, Node};
 
-/// Parses one document. The error names the line, but quotes no value, which could be a token.
+/// Parses a TOML document. The error gives the line number but includes no value, since that could
+/// be a token.
 pub(super) fn parse(text: &str) -> Result<Content, Fault> {
     let table = DeTable::parse(text).map_err(|error| {
         let line = line_at(text, error.span().unwrap_or_default().start);

@@ -10,13 +10,14 @@ use super::super::origin::Origin;
 use super::super::report::{Fault, Findings};
 use super::super::text::is_toml;
 
-/// Values by the name of their variable.
+/// A map from environment variable names to their values.
 pub(in crate::config) type Variables = BTreeMap<String, String>;
 
 pub(super) const NOT_FOR_ELECTIONS: &str = "it has lines like VIP_IP=..., which only a follower reads from a file; for a follower, add \
      --follow; for an election, leave this flag out, and load the file with EnvironmentFile= in the unit";
 
-/// Returns the variables of a file; `None` if its first line of content sets none.
+/// Parses an environment file. Returns `None` if the file is in another format, that is, if it is a
+/// TOML file or its first non-comment line is not `NAME=VALUE`.
 pub(in crate::config) fn parse(
     path: &Path,
     bytes: &[u8],
@@ -39,7 +40,7 @@ pub(in crate::config) fn parse(
     Some(variables)
 }
 
-/// Returns whether a file begins by setting a variable `VIP_*`.
+/// Returns whether the first non-comment line of a file sets a `VIP_*` variable.
 pub(super) fn are_vip_managers(bytes: &[u8]) -> bool {
     let text = decode(bytes).unwrap_or_default();
     let first = content(&text).next().and_then(|(line, _)| split(line));
@@ -64,7 +65,8 @@ fn split(line: &str) -> Option<(&str, &str)> {
     (is_name && !name.is_empty()).then_some((name, rest.trim()))
 }
 
-/// In a file that ends in `.env`, vip-manager takes the names for its keys.
+/// Returns the full variable name for `name`, adding the `VIP_` prefix if needed. In a `.env` file,
+/// vip-manager accepts its config keys without that prefix.
 fn variable(name: &str) -> String {
     let name = name.replace('-', "_").to_uppercase();
     let is_whole = ["VIP_", "ETCDCTL_", "CONSUL_"]

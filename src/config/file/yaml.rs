@@ -1,6 +1,6 @@
-//! Pure: parses YAML into a tree of texts with line numbers.
+//! Pure: parses YAML into a tree of strings with line numbers.
 //!
-//! Values without quotes keep the spelling of the file, even if YAML reads them as numbers:
+//! Unquoted values keep their spelling from the file, even if YAML reads them as numbers:
 //! vip-manager accepts both `netmask: 24` and `netmask: "24"`, and a host may be called `007`.
 
 use std::fmt;
@@ -14,17 +14,17 @@ use super::hints;
 
 /// One key of a mapping and its value.
 pub(super) struct Node {
-    /// Cut off if it is far longer than any known key.
+    /// The key, truncated to `MAX_QUOTED` characters, which is far longer than any valid key.
     pub(super) key: String,
     pub(super) line: u64,
     pub(super) content: Content,
-    /// Whether the value is a single one without quotes.
+    /// Whether the value is an unquoted scalar.
     pub(super) plain: bool,
-    /// The tag of the value, or of something in its list.
+    /// The YAML tag on the value or, if the value is a list, on one of its items.
     pub(super) tag: Option<String>,
 }
 
-/// The tag that a `!` by itself is.
+/// YAML's non-specific tag, a lone `!`.
 pub(super) const BARE_TAG: &str = "!";
 
 /// The value of a key, or the whole document.
@@ -47,8 +47,8 @@ impl Content {
     }
 }
 
-/// Parses one document. The error names the line and the column, but quotes no value, which could
-/// be a token.
+/// Parses a YAML document. The error gives the line and column but includes no value, since that
+/// could be a token.
 pub(super) fn parse(text: &str) -> Result<Content, Fault> {
     let tree: Spanned<Tree> =
         serde_yaml::from_str_with_options(text, bounds()).map_err(|error| {
@@ -75,8 +75,8 @@ pub(super) fn parse(text: &str) -> Result<Content, Fault> {
     resolve(text, tree).map_err(|reason| Fault::NotYaml { reason })
 }
 
-/// Returns limits for the parser. Ten lines of aliases can expand to gigabytes, while no file of
-/// vip-manager has even a hundred values.
+/// Returns the parser's limits against alias expansion ("billion laughs"). Ten lines of aliases can
+/// expand to gigabytes, whereas a real vip-manager config has fewer than a hundred values.
 fn bounds() -> serde_yaml::Options {
     serde_yaml::options! {
         budget: serde_yaml::budget! {
@@ -135,8 +135,8 @@ fn resolve(text: &str, tree: Spanned<Tree>) -> Result<Content, String> {
     })
 }
 
-/// Returns a tag of a value, a bare one before others. A mapping outside of a list is not looked into: its keys are reported
-/// one by one.
+/// Returns a YAML tag found on a value or inside its list, preferring a bare `!`. A mapping outside
+/// a list is not searched, because its keys are checked individually.
 fn tag(Tagged(tree, own): &Tagged<Spanned<Tree>>, is_in_list: bool) -> Option<&String> {
     let below = match &tree.value {
         Tree::List(items) => items.iter().collect(),
@@ -150,7 +150,8 @@ fn tag(Tagged(tree, own): &Tagged<Spanned<Tree>>, is_in_list: bool) -> Option<&S
 fn is_plain(text: &str, tree: &Spanned<Tree>) -> bool {
     match &tree.value {
         Tree::Plain => true,
-        // The spelling of a quoted text includes the quotes, so it differs from the value.
+        // The source text of a quoted string includes the quotes, so it equals the value only if
+        // the string is unquoted.
         Tree::Text(value) => spelling(text, tree.defined).is_ok_and(|spelling| spelling == *value),
         Tree::Nothing | Tree::List(_) | Tree::Mapping(_) => false,
     }

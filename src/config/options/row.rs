@@ -1,4 +1,4 @@
-//! Pure: what a row of the option table holds, and the macros that write the rows.
+//! Pure: the types for the rows of the option table, and the macros that generate the table.
 
 use super::scope::Scope;
 use super::syntax::Syntax;
@@ -8,45 +8,46 @@ use super::syntax::Syntax;
 pub(crate) struct OwnOption<T = ()> {
     /// The key in the mapping, and the name in messages.
     pub(crate) name: &'static str,
-    /// The name with two dashes before it.
+    /// The command-line spelling, such as `--lock-delay`.
     pub(in crate::config) flag: &'static str,
     pub(in crate::config) reload: Reload,
     pub(in crate::config) scope: Scope,
     pub(in crate::config) syntax: Syntax<T>,
 }
 
-/// [`OwnOption::canonical`] of one option.
+/// A function that normalises the spelling of one option's value; see [`OwnOption::canonical`].
 pub(super) type Canonical = fn(&str) -> Option<String>;
 
 /// What it takes to apply a new value of an option.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::config) enum Reload {
-    /// A reload applies it while the elections run.
+    /// A reload applies the new value without interrupting any election.
     Applies,
-    /// A reload makes the group start over, for this reason.
+    /// A reload restarts the group's election. The string gives the reason.
     RestartsGroup(&'static str),
-    /// A reload is refused, for this reason.
+    /// A reload is rejected, and the daemon must be restarted. The string gives the reason.
     NeedsRestart(&'static str),
 }
 
-/// A flag, and what the help says about it.
+/// A command-line flag and its help text.
 #[derive(Clone, Copy)]
 pub struct Flag {
     /// The name without dashes.
     pub name: &'static str,
-    /// The name with two dashes before it.
+    /// The command-line spelling, such as `--lock-delay`.
     pub(crate) flag: &'static str,
     /// The values that the flag accepts, if there are only a few.
     pub words: &'static [&'static str],
     pub(crate) section: Section,
     /// The placeholder for the value in the help. The value of a `BOOL` flag may be left out.
     pub(crate) value_name: &'static str,
-    /// The row's doc comment.
+    /// The help text, taken from the doc comment of the flag's row in the table.
     pub(super) doc: &'static str,
     pub(super) default: fn() -> Option<String>,
 }
 
-/// A heading in the list of all flags, which has this order.
+/// A heading under which flags are grouped in the help. Headings appear in the order of the
+/// variants.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Section {
     Files,
@@ -60,18 +61,19 @@ pub(crate) enum Section {
     Etcd,
     Tls,
     Monitoring,
-    /// vip-manager's flags, which only a follower accepts.
+    /// vip-manager's flags, which are accepted only in Patroni mode.
     Follower,
 }
 
 impl<T> OwnOption<T> {
-    /// Returns the option with a default that depends on other settings.
+    /// Returns the option with its default replaced, for defaults that depend on other settings.
     pub(in crate::config) fn with_default(mut self, default: T) -> Self {
         self.syntax.default = default;
         self
     }
 
-    /// Returns `value` as it is written in a file; `None` if it stands for "not set".
+    /// Formats `value` as it would be written in a config file; `None` if the value means "not
+    /// set".
     pub(in crate::config) fn show(&self, value: &T) -> Option<String> {
         (self.syntax.show)(value)
     }
@@ -93,7 +95,8 @@ impl Reload {
 }
 
 impl Flag {
-    /// Returns the help text, followed by the row's default unless the text explains it.
+    /// Returns the help text, with the default value appended unless it is `false` or the text
+    /// already states it.
     pub(crate) fn help(&self) -> String {
         let text = self.doc.trim();
         match (self.default)() {
@@ -145,7 +148,7 @@ macro_rules! option_table {
         /// The keys that are allowed in the `vip-elector:` mapping.
         pub(super) const OWN_OPTIONS: &[&str] = &[$($name),*];
 
-        /// All options, without their syntax, which differs in type.
+        /// All options, with their syntax replaced by `TEXT` so that they have the same type.
         pub(super) const ROWS: &[OwnOption] = &[$({
             let OwnOption { name, flag, reload, scope, .. } = $constant;
             OwnOption { name, flag, reload, scope, syntax: TEXT }

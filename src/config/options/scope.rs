@@ -1,12 +1,13 @@
-//! Pure: the roles, stores and groups that an option applies to.
+//! Pure: describes where an option applies: in which mode, on which store, and per group or
+//! process-wide.
 
 use crate::config::Group;
 
-/// Returns a group's value of an option as a file would have it; `None` if the option has no effect
+/// Formats a group's value of an option in config file syntax; `None` if the option has no effect
 /// in that group. `check-config` prints this value, and a reload compares it.
 pub(in crate::config) type GroupValue = fn(&Group) -> Option<String>;
 
-/// What a process does about the leader.
+/// The daemon's mode: it either elects a leader itself or follows Patroni's leader.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::config) enum Role {
     Elector,
@@ -16,13 +17,13 @@ pub(in crate::config) enum Role {
 /// Where an option applies.
 #[derive(Clone, Copy)]
 pub(in crate::config) struct Scope {
-    /// The only role that has the option; `None` if both have it.
+    /// The only mode in which the option is allowed; `None` if it is allowed in both.
     pub(in crate::config) role: Option<Role>,
-    /// What to do on etcd, if only Consul has the option.
+    /// For a Consul-only option, the advice to print if it is used with etcd.
     pub(in crate::config) instead_on_etcd: Option<&'static str>,
-    /// The flag to use on Consul, if only etcd has the option.
+    /// For an etcd-only option, the equivalent flag to suggest if it is used with Consul.
     pub(in crate::config) instead_on_consul: Option<&'static str>,
-    /// `None` for an option of the whole process.
+    /// Reads a per-group option's value from a group; `None` for a process-wide option.
     pub(in crate::config) group_value: Option<GroupValue>,
 }
 

@@ -7,9 +7,9 @@ use crate::config::report::Fault;
 pub(in crate::config) struct Syntax<T> {
     pub(in crate::config) default: T,
     pub(in crate::config) parse: fn(&str) -> Result<T, Fault>,
-    /// Returns `None` for the value that stands for "not set".
+    /// Formats a value; returns `None` for the value that means "not set".
     pub(super) show: fn(&T) -> Option<String>,
-    /// The accepted texts, if there are only a few.
+    /// The accepted keywords of an enum-like option; empty for other options.
     pub(super) words: &'static [&'static str],
 }
 
@@ -28,7 +28,7 @@ pub(super) const OPTIONAL_SWITCH: Syntax<Option<bool>> = custom(
     |value| value.map(|value| value.to_string()),
 );
 
-/// A value with a parser of its own.
+/// Builds a syntax from a custom parser and formatter.
 pub(super) const fn custom<T>(
     default: T,
     parse: fn(&str) -> Result<T, Fault>,

@@ -4,7 +4,8 @@ use std::path::Path;
 use super::*;
 use crate::config::{Config, Flags, Sources, load};
 
-/// Texts of which each option that a reload cannot change takes at least two.
+/// Sample values. Every option that a reload cannot change must accept at least two of them, or of
+/// its own keywords.
 const VALUES: [&str; 15] = [
     "true",
     "false",
@@ -23,7 +24,8 @@ const VALUES: [&str; 15] = [
     "192.0.2.12",
 ];
 
-/// Returns the configuration in which an option has this value, if that is valid.
+/// Loads a test configuration in which the option `name` is set to `value`; `None` if that is
+/// invalid.
 fn with(name: &str, value: &str) -> Option<Config> {
     let mut own = BTreeMap::from([
         (MANAGE_VIP.name, "true"),
@@ -50,7 +52,8 @@ fn with(name: &str, value: &str) -> Option<Config> {
     load(&flags, &sources).ok()
 }
 
-/// A row could name the wrong field, and `change.rs` compares some options one by one.
+/// Guards against a table row that reads the wrong `Group` field, and against an option missing
+/// from the hand-written comparisons in `change.rs`.
 #[test]
 fn a_reload_does_with_each_option_what_its_row_says() {
     for row in ROWS {

@@ -1,4 +1,4 @@
-//! Pure: the warnings for settings that the operator may not have meant as written.
+//! Pure: warnings about settings that are valid, but probably not what the operator intended.
 
 use std::net::IpAddr;
 

@@ -345,7 +345,7 @@ pub enum Fault {
     #[error("is no host name; write one that etcd's certificate carries, like etcd.example.net")]
     EtcdServerName,
 
-    // Followers.
+    // Patroni mode.
     #[error("is not TOML: {reason}")]
     NotToml { reason: String },
     #[error("has a line {line} that is not NAME=VALUE, with any quotes closed; correct it")]
@@ -371,7 +371,7 @@ pub enum Fault {
     )]
     ShortSecret { least: usize },
 
-    // Written as for another program.
+    // Syntax that belongs to another program, such as keepalived or ip(8).
     #[error("is a directive of keepalived's; {instead}")]
     Keepalived { instead: &'static str },
     #[error("is a file of keepalived's; `vip-elector import FILE` prints the same for vip-elector")]
@@ -391,7 +391,8 @@ pub enum Fault {
 }
 
 impl Fault {
-    /// Returns the fault of a key that is not among the known ones.
+    /// Returns the error for a `key` that is not in `known`, with advice if it is a keepalived
+    /// directive or a likely typo.
     pub(in crate::config) fn unknown_option(key: &str, known: &[&'static str]) -> Self {
         if let Some(instead) = instead_of(key) {
             return Self::Keepalived { instead };
@@ -401,7 +402,8 @@ impl Fault {
         meant.unwrap_or(Self::UnknownOption { known })
     }
 
-    /// Returns the fault with the word that was probably meant, if `value` is much like a known one.
+    /// Turns a `NotOneOf` error into a "did you mean" error if `value` resembles one of the allowed
+    /// keywords. Other errors are returned unchanged.
     pub(super) fn about(self, value: &str) -> Self {
         let Self::NotOneOf { known } = self else {
             return self;
@@ -420,7 +422,8 @@ fn words(listed: &'static str) -> impl Iterator<Item = &'static str> {
     listed.split(", ").flat_map(|part| part.split(" or "))
 }
 
-/// Returns how several groups get the value of a variable that is for one.
+/// Returns advice on how to set `key` in a process with several groups, where its `VIP_*` variable
+/// is not allowed.
 fn instead(key: &str) -> String {
     match key {
         "trigger-value" => "start vip-elector with --hostname".to_owned(),

@@ -14,10 +14,10 @@ use vip_store::tls::identity::{self, Unusable};
 
 use crate::config::Fault;
 
-/// The first line of a certificate's block.
+/// The line that starts a PEM certificate.
 const CERTIFICATE: &str = "-----BEGIN CERTIFICATE-----";
-/// The first lines of two forms that only OpenSSL writes: a certificate with OpenSSL's trust
-/// settings, and a certificate under its oldest name.
+/// The PEM headers of two OpenSSL-specific formats: a certificate with trust settings, and a
+/// certificate with the legacy `X509` label.
 const OPENSSLS: [&str; 2] = [
     "-----BEGIN TRUSTED CERTIFICATE-----",
     "-----BEGIN X509 CERTIFICATE-----",
@@ -57,7 +57,7 @@ pub(super) fn certificates(pem: Vec<u8>) -> Result<Vec<u8>, Fault> {
     if let Some(line) = openssls {
         return Err(Fault::OpensslCertificate { line });
     }
-    // This only checks that each certificate can be parsed.
+    // The root store is discarded; it only serves to check that each certificate parses.
     let mut store = RootCertStore::empty();
     for certificate in chain {
         let added = store.add(certificate);
