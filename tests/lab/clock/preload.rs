@@ -1,6 +1,8 @@
-//! Replaces the functions of the C library that read the wall clock. They add the number of seconds
-//! that the file `$VIP_LAB_CLOCK` contains at that moment. The lab compiles this file, and programs
-//! load it with `LD_PRELOAD`. It has no dependencies and allocates nothing.
+//! An `LD_PRELOAD` library that shifts a program's wall clock by the number of seconds in the file
+//! `$VIP_LAB_CLOCK`.
+//!
+//! It overrides the C library's clock functions, and applies the file's current value on every
+//! call. The lab compiles it at run time. It has no dependencies and allocates nothing.
 
 use std::ffi::{c_char, c_int, c_long, c_void};
 use std::ptr::null_mut;
@@ -40,10 +42,10 @@ unsafe extern "C" {
 /// `clock_gettime(2)`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn clock_gettime(clock: c_int, time: *mut Time) -> c_int {
-    // SAFETY: passed on as the caller gave it.
+    // SAFETY: the caller's arguments are passed to the kernel unchanged.
     let result = unsafe { syscall(SYS_CLOCK_GETTIME, clock, time) };
     if result == 0 && (clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE) {
-        // SAFETY: the kernel has just written there.
+        // SAFETY: `time` is valid, because the kernel has just written to it.
         unsafe { (*time).seconds += offset() };
     }
     result as c_int
@@ -52,7 +54,8 @@ pub unsafe extern "C" fn clock_gettime(clock: c_int, time: *mut Time) -> c_int {
 /// `gettimeofday(2)`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn gettimeofday(time: *mut Time, _zone: *mut c_void) -> c_int {
-    // SAFETY: the two structures differ in the unit of the second number only.
+    // SAFETY: `timeval` and `timespec` have the same layout, and differ only in the unit of the
+    // second field.
     unsafe {
         let result = clock_gettime(CLOCK_REALTIME, time);
         if result == 0 {
@@ -69,7 +72,7 @@ pub unsafe extern "C" fn time(into: *mut i64) -> i64 {
         seconds: 0,
         fraction: 0,
     };
-    // SAFETY: `into` is null or the caller's.
+    // SAFETY: `now` is a local variable, and the caller guarantees that `into` is null or valid.
     unsafe {
         clock_gettime(CLOCK_REALTIME, &raw mut now);
         if !into.is_null() {
@@ -92,12 +95,12 @@ fn offset() -> i64 {
     if file.is_null() {
         return 0;
     }
-    // SAFETY: eight bytes of a file that stays mapped.
+    // SAFETY: `file` points to eight mapped bytes that are never unmapped.
     unsafe { (*file).load(Ordering::Relaxed) }
 }
 
 fn map() -> *mut AtomicI64 {
-    // SAFETY: the strings end with a zero, and what cannot be mapped is not used.
+    // SAFETY: the strings are NUL-terminated, and a failed mapping is never used.
     unsafe {
         let path = getenv(c"VIP_LAB_CLOCK".as_ptr());
         if path.is_null() {

@@ -208,11 +208,11 @@ Everything (hours), on a machine that does nothing else:
 keepalived takes part if it is installed (apt-get install keepalived); vip-manager is fetched \
 into the lab's cache where it is not there yet.";
 
-/// Runs the benchmark. Returns whether everything of vip-elector was measured, and two of its hosts
-/// never answered for the address at the same time.
+/// Runs the benchmark. Returns `true` if all measurements of vip-elector succeeded and none had a
+/// split brain.
 pub(super) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     let screen = Screen::new();
-    // What needs the real machine comes before the sandbox.
+    // Download and build programs first, because the sandbox has no network access.
     let mut stores = vec![arguments.store.program()?];
     if arguments.groups.is_none() && stacks(arguments).contains(&Stack::OursEtcd) {
         stores.push(Store::Etcd.program()?);
@@ -326,7 +326,7 @@ fn stacks(arguments: &Arguments) -> Vec<Stack> {
         (named, _) => named.to_vec(),
     };
     if arguments.store == Store::Etcd && stacks.contains(&Stack::Ours) {
-        // These two are the same then.
+        // With `--store etcd`, `Ours` and `OursEtcd` are identical.
         stacks.retain(|stack| *stack != Stack::OursEtcd);
     }
     if !arguments.stacks.contains(&Stack::Other) {
@@ -350,13 +350,13 @@ fn plan(arguments: &Arguments) -> Plan {
     }
 }
 
-/// Finds or builds the programs that the stacks consist of.
+/// Finds or builds the programs to be benchmarked.
 fn programs(arguments: &Arguments) -> anyhow::Result<Programs> {
     let daemon = match &arguments.daemon {
         Some(path) => std::path::absolute(path)?,
         None => compile::daemon(Profile::Release)?,
     };
-    // Up to 0.8, `--help` listed all flags.
+    // Up to version 0.8, `--help` lists all flags. Later versions list them in `help options`.
     let mut help = Vec::new();
     for arguments in [&["help", "options"][..], &["--help"]] {
         let output = Command::new(&daemon).args(arguments).output();

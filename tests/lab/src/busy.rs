@@ -1,4 +1,5 @@
-//! Applier: keeps the kernel busy, or a daemon's thread from getting an answer of it.
+//! Applier: blocks the daemon's netlink calls, by holding the kernel's rtnl lock or by suspending
+//! the daemon's VIP thread.
 
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -12,16 +13,20 @@ use nix::errno::Errno;
 use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::unistd::Pid;
 
-/// The environment variable that has the daemon's path in a guest of `cargo lab --kernel`, where nothing can be built.
+/// The environment variable with the daemon's path inside the VM of `cargo lab --kernel`, where
+/// nothing can be built.
 pub const GUEST_DAEMON: &str = "VIP_LAB_GUEST_DAEMON";
 
-/// Returns whether rtnl may be held here. It is one lock for all namespaces, so that takes a kernel of our own.
+/// Returns whether the lab may hold the kernel's rtnl lock. The lock is shared by all namespaces,
+/// so this is only allowed in the lab's own VM.
 pub fn may_hold_rtnl() -> bool {
     std::env::var_os(GUEST_DAEMON).is_some()
 }
 
-/// Holds rtnl until the result is dropped: the kernel writes an answer of ethtool to a page that is not delivered until then
-/// (userfaultfd(2)). The numbers are those of x86-64, like the guests.
+/// Holds the kernel's rtnl lock until the returned file is dropped.
+///
+/// An ethtool ioctl, which holds rtnl, is made to write its result to a page whose fault is never
+/// resolved (userfaultfd(2)). The ioctl numbers are those of x86-64, which the lab's VMs use.
 #[expect(unsafe_code, reason = "nix has neither userfaultfd nor ethtool")]
 pub fn hold_rtnl() -> io::Result<File> {
     const PAGE: usize = 4096;
@@ -51,7 +56,8 @@ pub fn hold_rtnl() -> io::Result<File> {
             UFFDIO_REGISTER as _,
             &mut [missing as usize, PAGE, 1, 0],
         ))?;
-        // The command is read before the lock is taken, so it is at the end of the page that is there.
+        // The kernel reads the command before it takes rtnl. So put the command at the end of the
+        // normal page, and let the result extend into the faulting page.
         let command = missing.cast::<u32>().sub(1);
         command.write(ETHTOOL_GLINK);
         let mut request = [
@@ -69,13 +75,16 @@ pub fn hold_rtnl() -> io::Result<File> {
     }
 }
 
-/// The thread of a daemon's addresses, which stands still as it does beside a held rtnl, until this is dropped by the thread
-/// that has made it. Lifetimes run on.
+/// A guard that keeps the daemon's VIP thread suspended, as if it were waiting for the kernel's
+/// rtnl lock. The VIPs' lifetimes keep running.
+///
+/// It uses ptrace, so it must be dropped by the thread that created it.
 #[derive(Debug)]
 pub struct StalledAddresses(Pid);
 
 impl StalledAddresses {
-    /// Stops that thread of a process while it sleeps, and so holds no lock.
+    /// Suspends the `addresses` thread of `process` at a moment when it is in `epoll_wait`, and
+    /// therefore holds no lock.
     pub fn of(process: u32) -> io::Result<Self> {
         let mut tasks = fs::read_dir(format!("/proc/{process}/task"))?.flatten();
         let task = tasks
@@ -118,7 +127,8 @@ const EPOLL_WAIT: libc::c_long = libc::SYS_epoll_pwait;
 impl Drop for StalledAddresses {
     fn drop(&mut self) {
         if self.trace(libc::PTRACE_DETACH).is_err() {
-            // The process is ending, and waits until its tracer has seen that.
+            // Detaching fails if the process is exiting. It then cannot finish until its tracer has
+            // waited for it.
             let _ = waitpid(self.0, Some(WaitPidFlag::__WALL));
         }
     }

@@ -1,5 +1,6 @@
-//! Applier: several hosts on a switch, each with a server of the store, a health endpoint and the
-//! daemon; a client; and the observers.
+//! Applier: a test cluster of virtual hosts on a switch, with a client and the observers.
+//!
+//! Each host runs a Consul or etcd server, a health endpoint and the daemon.
 
 mod agent;
 mod cable;
@@ -53,9 +54,11 @@ use crate::observer::measure::{self, Span};
 use crate::observer::{self, Addresses, Answer, Change, Probe, RollCall};
 use crate::time::{Timeout, until};
 
-/// How long a cluster may take to recover completely. A server that comes back is not a voter for
-/// 10 s, and gossip may need half a minute to find every node. A node that rejoins while Consul is
-/// still removing it loses registrations, which its agent writes again within two minutes.
+/// How long a cluster may take to recover completely.
+///
+/// A restarted Consul server has no Raft vote for 10 s, and gossip may need half a minute to find
+/// every node. A node that rejoins while Consul is still removing it loses its registrations, which
+/// its agent restores within two minutes.
 pub const SETTLE_LIMIT: Duration = Duration::from_secs(150);
 
 /// A failure of the lab, or a condition that was not met in time.
@@ -70,7 +73,7 @@ pub enum Error {
     /// A program that the lab needs is not available.
     #[error(transparent)]
     Part(#[from] crate::parts::Error),
-    /// Something did not happen in time.
+    /// A wait for a condition timed out.
     #[error(transparent)]
     Timeout(#[from] Timeout),
     /// A program could not be started.
@@ -88,7 +91,7 @@ pub enum Error {
     NoCluster {
         /// The condition that was not met.
         cause: Timeout,
-        /// The last lines of its log on every host.
+        /// The last lines of the store's log on every host.
         logs: String,
     },
     /// An operation on a file, a process or a signal failed.
@@ -131,14 +134,14 @@ pub enum Error {
         /// The status and the body, or why there are none.
         answer: String,
     },
-    /// More than one host has answered for an address.
+    /// Split brain: more than one host answered for the same VIP.
     #[error("two hosts answered for {address} for {time:?}; it was on{tenures}")]
     TwoHolders {
-        /// The virtual IP.
+        /// The VIP.
         address: IpAddr,
-        /// For how long, in all.
+        /// The total duration of the split brain.
         time: Duration,
-        /// A line for each time that a host had it.
+        /// One line for each period during which a host had the VIP.
         tenures: String,
     },
     /// There is no host with this name.
@@ -157,7 +160,7 @@ pub enum Error {
     },
 }
 
-/// A whole cluster. Everything in it ends when it is dropped.
+/// A running test cluster. Dropping it stops all of its processes and removes its network.
 #[derive(Debug)]
 pub struct Cluster {
     // Fields are dropped in this order: programs, observers, network.
@@ -168,7 +171,8 @@ pub struct Cluster {
     probes: Vec<GroupClient>,
     roll_call: RollCall,
     dead: Vec<Span>,
-    /// Since when a host has an address from the test itself.
+    /// The periods during which the test itself has put a VIP on a second host. The split-brain
+    /// check ignores them.
     provoked: Vec<(IpAddr, Span)>,
     groups: Vec<Group>,
     /// An index into `probes`. It selects the group that methods about a single group refer to.
@@ -182,7 +186,7 @@ pub struct Cluster {
     _directory: tempfile::TempDir,
 }
 
-/// A client of one group.
+/// A client that probes the VIP of one group.
 #[derive(Debug)]
 struct GroupClient {
     /// The group's index, counted from 0.
@@ -214,9 +218,10 @@ impl Cluster {
         &self.groups
     }
 
-    /// Selects the group that methods about a single group refer to. Only groups with a client can
-    /// be selected, and `number` is taken modulo how many these are. At the start, the first one is
-    /// selected.
+    /// Selects the group that single-group methods such as `vip` and `key` refer to.
+    ///
+    /// Only groups with a probing client can be selected, and `number` is taken modulo their count.
+    /// The first group is selected by default.
     pub fn select_group(&mut self, number: usize) {
         self.selected_probe = number % self.probes.len();
     }
@@ -226,7 +231,7 @@ impl Cluster {
         &self.groups[self.probes[self.selected_probe].group]
     }
 
-    /// Returns the virtual IP of [the selected group](Self::group).
+    /// Returns the VIP of [the selected group](Self::group).
     pub fn vip(&self) -> IpAddr {
         self.group().address()
     }
@@ -251,19 +256,17 @@ impl Cluster {
         &self.client
     }
 
-    /// Returns the observer of addresses.
+    /// Returns the observer that records which host has which IP address.
     pub fn addresses(&self) -> &Addresses {
         &self.addresses
     }
 
-    /// Returns the client that asks the virtual IP of [the selected group](Self::group) which host
-    /// has it.
+    /// Returns the client that probes the VIP of [the selected group](Self::group).
     pub fn probe(&self) -> &Probe {
         &self.probes[self.selected_probe].probe
     }
 
-    /// Returns every client that asks a virtual IP which host has it, with that address: ten at
-    /// most.
+    /// Returns every probing client (at most ten), together with the VIP that it probes.
     pub fn probes(&self) -> impl Iterator<Item = (IpAddr, &Probe)> {
         let address = |asked: &GroupClient| self.groups[asked.group].address();
         self.probes
@@ -271,9 +274,10 @@ impl Cluster {
             .map(move |asked| (address(asked), &asked.probe))
     }
 
-    /// Waits until the store is whole: every server is a healthy voter under one leader, and in
-    /// Consul every host is alive, and no check is critical. A fault that is injected earlier would
-    /// be a second fault at the same time.
+    /// Waits until the store is fully healthy, so that the next injected fault is the only fault.
+    ///
+    /// Every server must be a healthy Raft voter under one leader. On Consul, every host must also
+    /// be alive, and no check may be critical.
     pub fn wait_for_store(&self, limit: Duration) -> Result<(), Timeout> {
         let names: Vec<&str> = self.hosts.iter().map(Host::name).collect();
         let with_store = match self.store {
@@ -287,7 +291,7 @@ impl Cluster {
         })
     }
 
-    /// Waits for the first answer after `fault` from a host other than `old`.
+    /// Waits for the first probe reply after the time `fault` from a host other than `old`.
     pub fn wait_for_successor(
         &self,
         fault: Instant,
@@ -309,7 +313,7 @@ impl Cluster {
         )
     }
 
-    /// Waits until each client has received an answer after `from`.
+    /// Waits until each probing client has received a reply after `from`.
     pub fn wait_for_answers(&self, from: Instant, limit: Duration) -> Result<(), Timeout> {
         for (address, probe) in self.probes() {
             let what = format!("anybody to answer for {address}");
@@ -320,7 +324,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until a host no longer has the virtual IP.
+    /// Waits until `host` no longer has the VIP.
     pub fn wait_for_removal(&self, host: &str, limit: Duration) -> Result<(), Timeout> {
         let vip = self.vip();
         self.addresses
@@ -331,12 +335,12 @@ impl Cluster {
             })
     }
 
-    /// Returns whether any virtual IP was removed from a host within `window`, however briefly.
+    /// Returns whether any VIP was removed from a host within `window`, however briefly.
     pub fn has_lost_an_address(&self, window: Range<Instant>) -> Result<bool, Error> {
         Ok(self.removals(window)? > 0)
     }
 
-    /// Returns how often a virtual IP was removed from a host within `window`.
+    /// Returns how often a VIP was removed from a host within `window`.
     pub fn removals(&self, window: Range<Instant>) -> Result<usize, Error> {
         let ours: HashSet<IpAddr> = self.groups.iter().map(Group::address).collect();
         let events = self.addresses.events()?;
@@ -348,15 +352,16 @@ impl Cluster {
         Ok(removals.count())
     }
 
-    /// Returns the longest time, within `window`, during which one of the clients got no answer.
+    /// Returns the longest time within `window` for which any probing client got no reply.
     pub fn outage(&self, window: Range<Instant>) -> Duration {
         let outage = |(_, probe): (_, &Probe)| measure::longest(&probe.silences(window.clone()));
         self.probes().map(outage).max().unwrap_or_default()
     }
 
-    /// Returns for how long, within `window`, a client got no answer although the leader was
-    /// healthy. A host is not healthy during its spans in `hurt`, and its spans in `excused` are
-    /// left out. Of many clients, the one with the longest time counts.
+    /// Returns how long, within `window`, a client got no reply although the leader was healthy.
+    ///
+    /// `hurt` lists the periods in which a host was faulty, and `excused` lists periods to ignore.
+    /// With several clients, the result is the maximum.
     pub fn unavailable(&self, window: Range<Instant>, hurt: &[Span], excused: &[Span]) -> Duration {
         let unavailable = |(_, probe): (_, &Probe)| {
             measure::unavailable(&probe.silences(window.clone()), hurt, excused)

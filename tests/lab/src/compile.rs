@@ -1,14 +1,15 @@
-//! Applier: builds the daemon, the simulation, and the tests that a guest runs.
+//! Applier: builds the daemon, the simulation, and the tests that run in the lab's VM.
 
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use anyhow::Context;
 
-/// Beside an example, Cargo gives the libraries the features that they have in tests. This one is built already.
+/// A Cargo argument that avoids recompiling: with an example selected, libraries get the same
+/// features as in tests. This example is already built.
 const LIKE_THE_TESTS: &str = "--example=vip-lab";
 
-/// What `cargo test-real` builds with.
+/// The optimization setting that `cargo test-real` builds with.
 const OPTIMISED: &str = "--config=profile.dev.opt-level=1";
 
 /// The needed fields of a line of `cargo build --message-format=json`.
@@ -41,7 +42,7 @@ pub(super) fn daemon(profile: Profile) -> anyhow::Result<PathBuf> {
     }
     let profile: &[&str] = match profile {
         Profile::Unoptimised => &[LIKE_THE_TESTS],
-        // Another example, because Cargo would replace the running one.
+        // Select another example than `vip-lab`, because Cargo would overwrite the running binary.
         Profile::Development => &["--example=vip-pack", OPTIMISED],
         Profile::Release => &["--release"],
     };
@@ -81,7 +82,8 @@ fn build(target: &str, selection: &[&str]) -> anyhow::Result<PathBuf> {
         .context("cargo built it and did not say where")
 }
 
-/// Returns Cargo without the variables that describe this package: ring is compiled again when they change.
+/// Returns a Cargo command without this package's `CARGO_PKG_*` and `CARGO_MANIFEST_*` variables,
+/// which would make Cargo rebuild the `ring` crate.
 fn cargo() -> Command {
     let describes_package =
         |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");

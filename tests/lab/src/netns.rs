@@ -1,7 +1,7 @@
-//! Applier: network namespaces with their own host names, and the cables between them.
+//! Applier: network namespaces with their own host names, and the virtual cables between them.
 //!
-//! To the network, each namespace is a virtual machine. It is bound below `/run/netns`, so that
-//! `ip netns exec NAME` and `ip -n NAME` work for everyone in the sandbox.
+//! Each namespace acts as one machine on the network. It is bind-mounted below `/run/netns`, so
+//! that `ip netns exec NAME` and `ip -n NAME` work for every process in the sandbox.
 
 mod frames;
 mod line;
@@ -79,8 +79,8 @@ impl Namespace {
         std::fs::create_dir_all("/run/netns")
             .and_then(|()| File::create_new(&bound).map(drop))
             .map_err(failed("name"))?;
-        // A thread of its own moves into the new namespaces. The open files keep them when the
-        // thread has ended.
+        // Create the namespaces on a temporary thread. The open files keep them alive after the
+        // thread has exited.
         let (net, uts) = std::thread::scope(|scope| {
             scope
                 .spawn(|| leave_and_bind(name, &bound))
@@ -104,8 +104,8 @@ impl Namespace {
         &self.0.name
     }
 
-    /// Runs `action` on a thread inside the namespace. What it opens, such as a socket, belongs to
-    /// the namespace for good, even if it is used elsewhere later.
+    /// Runs `action` on a thread inside the namespace. A socket that it opens stays in the
+    /// namespace, even if another thread uses it later.
     pub fn enter<T: Send>(&self, action: impl FnOnce() -> T + Send) -> Result<T, Error> {
         std::thread::scope(|scope| {
             scope
@@ -115,7 +115,7 @@ impl Namespace {
         })
     }
 
-    /// Runs `action` inside the namespace, on a named thread that continues on its own.
+    /// Spawns a named thread that runs `action` inside the namespace.
     pub fn spawn<T: Send + 'static>(
         &self,
         thread: &str,
@@ -167,7 +167,8 @@ impl Namespace {
         Ok(data.ino())
     }
 
-    /// Returns the number by which the sandbox knows the namespace. The kernel lets it be given only once.
+    /// Returns the namespace's ID (nsid) in the sandbox, and assigns one on first use. The kernel
+    /// allows only one assignment.
     pub(crate) fn number(&self) -> Result<i32, Error> {
         static NEXT: AtomicI32 = AtomicI32::new(1);
         if let Some(number) = self.0.number.get() {

@@ -1,11 +1,14 @@
-//! Observers: they record what the kernel and a client see, whatever the program under test
+//! Observers that record what the kernel and the clients see, independently of what the daemon
 //! reports.
 //!
-//! The kernel tells [`Addresses`] which host has which address. [`Probe`] is a client that asks the
-//! virtual IP every few milliseconds which host has it, and [`Clients`] keep TCP connections to it.
-//! [`RollCall`] asks each host separately whether it answers for the virtual IP, and [`Stalls`]
-//! notices when the machine itself stands still. [`Writer`] writes to PostgreSQL.
-//! The functions of [`measure`] turn these records into numbers, and [`Promise`] looks for two holders of any address.
+//! - [`Addresses`] records which host has which IP address.
+//! - [`Probe`] sends a request to the VIP every few milliseconds, and records which host replies.
+//! - [`Clients`] keep TCP connections to the VIP.
+//! - [`RollCall`] pings the VIP on each host separately.
+//! - [`Stalls`] detects pauses of the test machine.
+//! - [`Writer`] writes to PostgreSQL.
+//! - [`measure`] computes durations from these records.
+//! - [`Promise`] detects split brain on any address.
 
 mod addresses;
 mod clients;
@@ -47,7 +50,7 @@ pub enum Error {
     /// The output of `ip -j address` could not be parsed.
     #[error("cannot read the addresses that a host has already")]
     Inventory(#[source] serde_json::Error),
-    /// A host has no hardware address that questions could be sent to.
+    /// A host has no MAC address that pings could be sent to.
     #[error("cannot read the hardware address of {0}")]
     Hardware(String),
     /// The kernel dropped events, so the record is incomplete and cannot be trusted.

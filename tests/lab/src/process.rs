@@ -35,10 +35,11 @@ pub struct Line {
 pub type Log = History<Line>;
 
 impl Log {
-    /// Waits for a line that contains `text`. Lines before the mark `from` are skipped (see
+    /// Waits for a line that contains `text`, skipping the first `from` lines (see
     /// [`History::len`]).
     ///
     /// # Errors
+    ///
     /// Returns [`Timeout`] after `limit`.
     pub fn wait_for(&self, text: &str, from: usize, limit: Duration) -> Result<Line, Timeout> {
         self.wait(&format!("the log line {text:?}"), limit, |lines| {
@@ -60,7 +61,8 @@ impl Log {
     }
 }
 
-/// Gives a program the `Nice=-10` of the shipped units, whatever the lab's own priority, if that is allowed.
+/// Makes a command run with `Nice=-10`, like the packaged systemd units, if this process is
+/// permitted to set that.
 #[expect(unsafe_code, reason = "nix has no setpriority")]
 pub fn favour(command: &mut Command) {
     crate::netns::before_exec(command, || {
@@ -104,8 +106,8 @@ impl Process {
         let mut file = File::options().create(true).append(true).open(file)?;
         command.process_group(0).stdin(std::process::Stdio::null());
         let child = command.stdout(output.try_clone()?).stderr(output).spawn()?;
-        // The command holds the last write ends of the pipe outside the program. While they are
-        // open, the log does not end.
+        // Close this process's copies of the pipe's write end, which `command` still holds.
+        // Otherwise the reader would never see EOF.
         drop(command);
         let log = log.clone();
         let reader = std::thread::Builder::new()

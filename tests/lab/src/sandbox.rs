@@ -59,7 +59,8 @@ impl Error {
     }
 }
 
-/// Proof that this process is inside the sandbox. It also says how other processes can enter.
+/// A token that proves that this process is inside the sandbox, and describes how other processes
+/// can enter it.
 #[derive(Clone, Copy, Debug)]
 pub struct Sandbox {
     init: Pid,
@@ -92,8 +93,8 @@ impl Sandbox {
 /// then do nothing but report the error.
 pub fn enter() -> Result<Sandbox, Error> {
     let user_namespace = unshare_all()?;
-    // The outer process sends init the process id that init has outside. If the outer process is
-    // gone, init reads nothing.
+    // Through this pipe, the outer process sends init its PID as seen from outside. If the outer
+    // process has died, init reads EOF.
     let (number, tell) = pipe()?;
     let mask = init::block_signals().map_err(|cause| Error::new("blocking signals", cause))?;
     match fork("starting process 1")? {

@@ -1,4 +1,4 @@
-//! Pure: the faults of the benchmark, how long each lasts, and how long to wait for another host.
+//! Pure: the faults of the benchmark, with their durations and takeover timeouts.
 
 use std::fmt;
 use std::time::Duration;
@@ -32,14 +32,14 @@ pub(super) enum Fault {
     SilentStore,
 }
 
-/// Where the store's Raft leader must be.
+/// Where the store's Raft leader must run, relative to the host that has the VIP.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum RaftLeader {
     /// On any host.
     Anywhere,
-    /// Not on the host that has the virtual IP.
+    /// Not on the host that has the VIP.
     Elsewhere,
-    /// On the host that has the virtual IP.
+    /// On the host that has the VIP.
     Here,
 }
 
@@ -85,8 +85,8 @@ impl Fault {
         Duration::from_secs(if self.is_slow() { 60 } else { 20 })
     }
 
-    /// Returns the shortest time that the fault lasts. It leaves time to measure an overlap that
-    /// ends only with the fault.
+    /// Returns the minimum duration of the fault, which leaves time to observe a split brain that
+    /// lasts as long as the fault.
     pub(super) fn hold(self) -> Duration {
         Duration::from_secs(if self.is_slow() { 10 } else { 0 })
     }

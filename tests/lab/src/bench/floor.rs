@@ -1,14 +1,14 @@
-//! Driver: measures the floor: the time that no planned handover in this cluster can beat. It
-//! consists of one commit, and one watch that this commit wakes.
+//! Driver: measures the "floor", a lower bound for a planned handover on Consul: one commit, plus
+//! the wake-up of one watch.
 //!
-//! A plain HTTP client on one host writes a key in a transaction, while a plain client on another
-//! host waits in a blocking read of that key. The time runs from sending the transaction to the
-//! arrival of the read's answer; both connections are already open.
+//! A plain HTTP client on one host writes a key in a transaction, while a client on another host
+//! waits in a blocking read of that key. The time runs from sending the transaction until the read
+//! returns. Both connections are already open.
 //!
 //! There are two ways to watch, and the faster one is the floor. A read that is forwarded to the
-//! Raft leader wakes as soon as the leader has the commit. A `?stale` read wakes when the reader's
-//! own server learns of the commit: with the next write that the leader sends it, or with the next
-//! update of the commit index, which hashicorp/raft sends after its `CommitTimeout`, 50 to 100 ms.
+//! Raft leader wakes as soon as the leader commits. A `?stale` read wakes when the reader's own
+//! server learns of the commit: with the next replicated write, or with the commit index update
+//! that hashicorp/raft sends after its `CommitTimeout` of 50 to 100 ms.
 
 use std::time::{Duration, Instant};
 
@@ -32,7 +32,8 @@ pub(super) enum Watch {
     Stale,
 }
 
-/// Measures the floor `runs` times. The hosts take turns: one writes, and the next one reads.
+/// Measures the time from a write until a watch on another host wakes up, `runs` times. The roles
+/// of writer and reader rotate among the hosts.
 pub(super) fn measure(
     cluster: &Cluster,
     watch: Watch,

@@ -1,5 +1,5 @@
-//! Driver: `cargo lab bench --init`: measures the set-up that `vip-elector init` and `join` make, beside
-//! pairs of keepalived: under faults, or at rest.
+//! Driver: `cargo lab bench --init`, which compares a cluster created by `vip-elector init` and
+//! `join` with a keepalived pair, either under faults or while idle.
 
 mod contender;
 mod play;
@@ -28,7 +28,8 @@ use crate::table::milliseconds;
 
 const REPORT: &str = "report.txt";
 
-/// The time between the starts of a program's first sites. A start takes far more processor time than a run.
+/// The delay between starting a program's parallel clusters. Startup needs far more CPU time than a
+/// benchmark run.
 const STAGGER: Duration = Duration::from_secs(2);
 
 const NOTES: &str = "\
@@ -36,7 +37,8 @@ Two holders: how long two living hosts had the address, even one that no client 
 etcd: the peak of resident memory, of the largest member.
 vip-elector has the times of a new site, vip-elector-unset no lock-delay. keepalived advertises every second, keepalived-fast every 100 ms.";
 
-/// Plays the rows, or watches at rest. Returns whether everything was measured, and vip-elector has passed.
+/// Runs the fault scenarios, or the idle test with `--rest`. Returns `true` if all measurements
+/// succeeded and vip-elector passed.
 pub(super) fn run(
     arguments: &Arguments,
     programs: &Programs,
@@ -56,7 +58,8 @@ pub(super) fn run(
         let found = rest::run(&contenders, minutes, &logs, screen);
         (found, rest::NOTES, 1, PROBE_INTERVAL)
     } else {
-        // The steps of a fault must follow each other in time, however busy the other sites are.
+        // Raise the priority, so that the steps of a fault stay on schedule however busy the
+        // parallel clusters are.
         runner::take_priority_of_units();
         let found = play_all(arguments, &contenders, &logs, screen);
         (
@@ -106,7 +109,8 @@ fn contenders(
     ))
 }
 
-/// Gives each run a new site, so that an error spoils no other. Returns the table, and whether all have passed.
+/// Runs every scenario, each time on a new cluster so that one error cannot affect later runs.
+/// Returns the result table, and whether all runs passed.
 fn play_all(
     arguments: &Arguments,
     contenders: &[Contender],
@@ -161,12 +165,13 @@ fn play_all(
     (results.table(), good)
 }
 
-/// Returns the first run of every row, then the second, and so on: all rows then meet the same load.
+/// Returns the schedule of runs: the first run of every scenario, then the second, and so on, so
+/// that all scenarios see the same machine load.
 fn runs_of(contender: &Contender, arguments: &Arguments) -> Vec<(Row, usize)> {
     let mut rows = Row::value_variants().to_vec();
     rows.retain(|row| arguments.rows.is_empty() || arguments.rows.contains(row));
     rows.retain(|row| contender.is_ours() || row.applies_to_keepalived());
-    // The slow rows are the last ones, and would hold up the end.
+    // Start with the slow scenarios, which are declared last, so that they do not delay the end.
     rows.reverse();
     let round = |run| rows.iter().map(move |row| (*row, run));
     (1..=arguments.runs).flat_map(round).collect()

@@ -1,12 +1,15 @@
-//! Pure: keepalived's configuration for a virtual IP that stays on its host until that host fails.
+//! Pure: generates a keepalived configuration in which the VIP stays on its host until that host
+//! fails.
 
 use std::net::Ipv4Addr;
 
 use vip_lab::cluster::VIP;
 
-/// The hosts' priorities, around the default. They must differ: two backups of one priority take over in the
-/// same instant, and if the loser's gratuitous ARP comes last, clients send to it until the winner repeats
-/// its own after `garp_master_delay`, which is 5 s.
+/// The hosts' VRRP priorities, around the default of 100.
+///
+/// They must differ, because two backups with equal priority take over simultaneously. If the
+/// loser's gratuitous ARP arrives last, clients send to the loser until the winner repeats its own
+/// after `garp_master_delay`, which is 5 s.
 const PRIORITIES: [u8; 3] = [110, 100, 90];
 
 /// How often the VRRP master sends advertisements.
@@ -23,11 +26,11 @@ pub(super) struct Instance<'a> {
     pub(super) adverts: Adverts,
     /// The host names, by which each keepalived finds its priority.
     pub(super) hosts: &'a [String],
-    /// A command that runs every second, which is as often as keepalived can.
+    /// The health check command. It runs every second, which is keepalived's shortest interval.
     pub(super) check: &'a str,
     /// Whether a failed check only lowers the priority.
     pub(super) prefers: bool,
-    /// An address that moves with the virtual IP.
+    /// A second VIP that moves together with the first.
     pub(super) second: Option<Ipv4Addr>,
 }
 

@@ -1,5 +1,5 @@
-//! Driver: `cargo lab bench --patroni`: plays every scene with `vip-elector follow` and with
-//! vip-manager, and prints a table.
+//! Driver: `cargo lab bench --patroni`, which runs every Patroni scenario with `vip-elector follow`
+//! and with vip-manager, and prints a table.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::logs;
 use crate::screen::Screen;
 use crate::table::{align, milliseconds};
 
-/// How long after its death a follower is started again: systemd's default.
+/// The delay before a crashed daemon is restarted, which is systemd's default.
 const RESTART: Duration = Duration::from_millis(100);
 
 const HEADINGS: [&str; 7] = [
@@ -37,8 +37,8 @@ const NOTES: [&str; 6] = [
     "Failsafe: the store is killed, and a replica is cut off for 4 s between two of Patroni's rounds; loop_wait is 10 s.",
 ];
 
-/// Runs the benchmark. Returns whether everything was measured, and two of our followers never answered
-/// for the address at the same time.
+/// Runs the benchmark. Returns `true` if all measurements succeeded and `vip-elector follow` had no
+/// split brain.
 pub(super) fn run(
     programs: &Programs,
     plan: &Plan,

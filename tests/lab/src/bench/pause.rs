@@ -1,4 +1,4 @@
-//! Driver: finds the longest pause of the leader's host that moves nothing, by bisection.
+//! Driver: finds, by bisection, the longest pause of the leader's host that causes no failover.
 
 use std::time::{Duration, Instant};
 
@@ -10,16 +10,18 @@ use super::run::make_way;
 use super::stack::{Programs, Purpose, Stack};
 use crate::screen::Screen;
 
-/// No stack rides this out.
+/// The upper bound of the search: a pause that causes a failover with every benchmarked program.
 const TOO_LONG: Duration = Duration::from_millis(3_840);
 
-/// How exactly the longest pause is found.
+/// The resolution of the search.
 const STEP: Duration = Duration::from_millis(30);
 
-/// How often a pause must move nothing. It matters when it begins, between two heartbeats or advertisements.
+/// The number of pauses that must all cause no failover. The outcome depends on where between two
+/// heartbeats or advertisements a pause begins.
 const TRIES: u32 = 3;
 
-/// The time after each pause in which another host may still take the address, and the leader recovers.
+/// The wait after each pause, during which another host may still take the VIP, or the leader
+/// recovers.
 const REST: Duration = Duration::from_millis(2_300);
 
 pub(super) fn measure(

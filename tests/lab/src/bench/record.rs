@@ -1,5 +1,5 @@
-//! Pure: everything that was measured, in the form of `bench.json`. All times are in milliseconds;
-//! those of a run count from its fault.
+//! Pure: the benchmark's results, as serialized to `bench.json`. All times are in milliseconds, and
+//! those of a run are relative to its fault.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ pub(super) struct Report {
     pub(super) machine: Machine,
     /// The time between two requests of the client.
     pub(super) rhythm: f64,
-    /// The results of each stack.
+    /// The results of each benchmarked program and configuration.
     pub(super) stacks: Vec<StackReport>,
 }
 
@@ -43,20 +43,21 @@ pub(super) struct Machine {
     pub(super) versions: Vec<String>,
 }
 
-/// The results of one stack.
+/// The results of one benchmarked program and configuration.
 #[derive(Debug, Serialize)]
 pub(super) struct StackReport {
-    /// Its name.
+    /// The name of the benchmarked configuration, such as `ours-etcd`.
     pub(super) stack: String,
-    /// Each measurement of the floor in its cluster, with a watch through the Raft leader.
+    /// Samples of the time for one Consul commit plus the wake-up of a watch, with the watch served
+    /// by the Raft leader.
     pub(super) floor_led: Vec<f64>,
-    /// The same, with a watch at the reader's own server.
+    /// Like `floor_led`, but with the watch served by the reader's own server.
     pub(super) floor_stale: Vec<f64>,
     /// The results of each fault.
     pub(super) faults: Vec<FaultReport>,
-    /// The longest pause of the leader's host that moves nothing, if that was measured.
+    /// The longest pause of the leader's host that causes no failover, if that was measured.
     pub(super) longest_pause: Option<f64>,
-    /// The resources that it uses, for each role.
+    /// The idle resource usage on the leader and on a standby.
     pub(super) weight: Vec<Weight>,
     /// What was not measured, and why.
     pub(super) missing: Vec<String>,
@@ -76,8 +77,8 @@ impl StackReport {
         }
     }
 
-    /// Returns the floor, which no planned handover can beat: the median of the faster way to
-    /// watch.
+    /// Returns the lower bound for a planned handover: the median time for a commit plus a watch's
+    /// wake-up, for the faster kind of watch.
     pub(super) fn floor(&self) -> Option<f64> {
         let medians = [&self.floor_led, &self.floor_stale].map(|times| median(times));
         medians.into_iter().flatten().min_by(f64::total_cmp)
@@ -93,16 +94,17 @@ pub(super) struct FaultReport {
     pub(super) title: String,
     /// From the fault to the first answer of another host.
     pub(super) takeover: Option<Summary>,
-    /// From the store's first answer to that of another host, where the fault has hit the store's Raft leader.
+    /// The time from the store's recovery until another host answered. Only set if the fault hit
+    /// the store's Raft leader.
     pub(super) after_store: Option<Summary>,
     /// The longest time without an answer.
     pub(super) outage: Option<Summary>,
     /// From another host's first answer until all clients that keep a connection had reconnected to
     /// it.
     pub(super) clients_again: Option<Summary>,
-    /// How many of these clients never reconnected to it, in the worst run.
+    /// The number of TCP clients that never reconnected to the new leader, in the worst run.
     pub(super) hanging_max: usize,
-    /// How long more than one running host answered for the address, in the worst run.
+    /// How long more than one running host answered for the VIP, in the worst run.
     pub(super) overlap_max: f64,
     /// Every run.
     pub(super) runs: Vec<Run>,
@@ -119,42 +121,43 @@ pub(super) struct Run {
     pub(super) raft_leader: Option<String>,
     /// From the fault to the first answer of the next host; `None` if there was no answer.
     pub(super) takeover: Option<f64>,
-    /// From the fault until the store answered again, where it has lost its Raft leader.
+    /// The time from the fault until the store responded again, if it lost its Raft leader.
     pub(super) store_back: Option<f64>,
     /// The longest time without an answer, until the cluster was healthy again; `None` if it never
     /// was.
     pub(super) outage: Option<f64>,
-    /// How the clients that keep a connection followed the address; `None` if no host took over.
+    /// How the TCP clients reconnected after the VIP moved; `None` if no host took over.
     pub(super) clients: Option<Clients>,
-    /// How long more than one running host answered for the address, until the cluster was healthy
+    /// How long more than one running host answered for the VIP, until the cluster was healthy
     /// again.
     pub(super) overlap: f64,
-    /// How long more than one running host had the address, whether it answered or not.
+    /// How long more than one running host had the VIP on its interface, even if muted.
     pub(super) address_overlap: f64,
     /// When the fault was healed.
     pub(super) healed: f64,
     /// What was still wrong at the end.
     pub(super) trouble: Option<String>,
-    /// Which host had the address, and when. A host without power does not count.
+    /// The periods during which each host had the VIP, excluding times when the host was powered
+    /// off.
     pub(super) tenures: Vec<Stretch>,
-    /// Which host answered the client, and when: each from the first request of an unbroken series
-    /// to its last answer.
+    /// The periods during which each host answered the client, each from the first request of an
+    /// unbroken series to its last reply.
     pub(super) service: Vec<Stretch>,
     /// When the client's requests were not answered.
     pub(super) silences: Vec<Silence>,
 }
 
-/// The clients that were connected to the address when it moved.
+/// The outcome for the TCP clients that were connected to the VIP when it moved.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(super) struct Clients {
-    /// Their number.
+    /// The number of connected clients.
     pub(super) connected: usize,
-    /// From the next host's first answer until all of them had reconnected to it; `None` if some
+    /// The time from the new host's first reply until all clients had reconnected; `None` if some
     /// never did.
     pub(super) again: Option<f64>,
-    /// How many of them had not reconnected to it when the cluster was healthy again.
+    /// The number of clients that had still not reconnected when the cluster was healthy again.
     pub(super) hanging: usize,
-    /// How often a client connected to the old host after that host had lost the address.
+    /// How often a client connected to the old host after that host had lost the VIP.
     pub(super) misled: usize,
 }
 
@@ -169,7 +172,7 @@ impl From<Following> for Clients {
     }
 }
 
-/// A time span during which a host had the address, or answered.
+/// A period during which a host had the VIP, or answered for it.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(super) struct Stretch {
     /// The host.
@@ -183,20 +186,20 @@ pub(super) struct Stretch {
 /// Consecutive requests that were not answered.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(super) struct Silence {
-    /// When the first of them was sent.
+    /// When the first unanswered request was sent.
     pub(super) from: f64,
-    /// When the last of them was sent.
+    /// When the last unanswered request was sent.
     pub(super) until: f64,
-    /// Their number.
+    /// The number of unanswered requests.
     pub(super) lost: usize,
 }
 
-/// The resources that a stack uses on one host while nothing happens.
+/// The resources that the benchmarked software uses on one host while idle.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Weight {
-    /// Whether the host had the virtual IP: "leader" or "standby".
+    /// Whether the host had the VIP: "leader" or "standby".
     pub(super) role: &'static str,
-    /// How many processes the stack has there.
+    /// The number of its processes on that host.
     pub(super) processes: usize,
     /// Their resident memory at the end, in KiB.
     pub(super) resident_kib: u64,
@@ -207,7 +210,7 @@ pub(super) struct Weight {
     /// Their processor time per minute, in seconds, without that of child processes that have
     /// ended.
     pub(super) cpu_seconds: f64,
-    /// Processor time per minute of these ended child processes, in seconds. They are scripts.
+    /// CPU time per minute of child processes that have exited, such as check scripts, in seconds.
     pub(super) script_seconds: f64,
     /// Requests to the host's Consul agent per minute; `None` if the agent did not count them.
     pub(super) requests: Option<f64>,

@@ -11,13 +11,15 @@ use vip_lab::observer::{Answer, measure};
 use super::fault::{Fault, RaftLeader};
 use super::record::{LEAD, Run, Silence, Stretch, milliseconds};
 
-/// How long nothing happens before and after a run. Before, so that a program that has just started
-/// is completely ready; after, so that a late overlap is measured as well.
+/// The idle time before and after a run. It lets a newly started program become ready, and lets a
+/// late split brain be observed.
 const CALM: Duration = Duration::from_secs(1);
 
-/// Injects `fault` at the `leader` of a healthy cluster, waits until another host answers, heals
-/// the fault and waits until the cluster is healthy again. Meanwhile this many `clients` keep a
-/// connection. Returns the measurements, and who leads at the end if the cluster is healthy.
+/// Injects `fault` at the `leader` of a healthy cluster, waits for a takeover, heals the fault, and
+/// waits for the cluster to recover.
+///
+/// `clients` is the number of TCP clients that stay connected meanwhile. Returns the measurements,
+/// and the final leader if the cluster recovered.
 pub(super) fn run(
     cluster: &mut Cluster,
     fault: Fault,
@@ -78,8 +80,8 @@ pub(super) fn run(
     Ok((run, settled.ok()))
 }
 
-/// Moves the virtual IP to a host that suits the fault: it must be, or must not be, the store's Raft
-/// leader. Returns the host that has the address then.
+/// Moves the VIP onto or away from the host of the store's Raft leader, as `wanted` requires.
+/// Returns the host that then has the VIP.
 pub(super) fn make_way(
     cluster: &mut Cluster,
     wanted: RaftLeader,
@@ -89,8 +91,7 @@ pub(super) fn make_way(
     let stopped: Vec<String> = match wanted {
         RaftLeader::Elsewhere if raft_leader == leader => vec![leader.to_owned()],
         RaftLeader::Here if raft_leader != leader => {
-            // The leader is stopped last; otherwise the address would move to each of the others in
-            // turn.
+            // Stop the leader last, or the VIP would move to each of the other hosts in turn.
             let hosts = cluster.others(leader).map(|host| host.name().to_owned());
             hosts
                 .filter(|host| *host != raft_leader)
@@ -147,9 +148,10 @@ fn heal(cluster: &mut Cluster, fault: Fault, host: &str) -> Result<(), Error> {
     }
 }
 
-/// Returns which hosts had the address, and when, during `window` and shortly before it. `dead` is
-/// a host without power, and when its power came back: from the beginning of the window until then,
-/// its address does not count.
+/// Returns the periods during which each host had the VIP, within `window` and shortly before it.
+///
+/// `dead` is a crashed host and the time of its reboot. That host is treated as not having the VIP
+/// from the start of `window` until then.
 fn tenures(
     cluster: &Cluster,
     window: &Range<Instant>,
@@ -200,7 +202,7 @@ fn service(cluster: &Cluster, window: &Range<Instant>) -> (Vec<Stretch>, Vec<Sil
     });
     let (mut stretches, mut silences): (Vec<Stretch>, Vec<Silence>) = (Vec::new(), Vec::new());
     let mut silent = true;
-    // The answers to the last requests may still be under way.
+    // Ignore the last requests, whose replies may still be in flight.
     let over = questions.partition_point(|at| *at + measure::IN_FLIGHT < window.end);
     for (asked, answer) in questions.iter().zip(answers).take(over) {
         let asked = offset(window.start, *asked);

@@ -18,7 +18,7 @@ use super::stack::Programs;
 use super::table;
 use crate::screen::Screen;
 
-/// The numbers of groups and hosts that are measured if none are named. Two cores carry each of them.
+/// The default cluster sizes, as pairs of groups and hosts. Each fits on a machine with two cores.
 const SIZES: [(u16, u8); 9] = [
     (1, 3),
     (10, 3),
@@ -31,28 +31,28 @@ const SIZES: [(u16, u8); 9] = [
     (1, 30),
 ];
 
-/// The largest of them that one host leads alone. One that leads 10,000 needs a core of its own, and the lab has
-/// two for all hosts and Consul.
+/// The largest default size at which one host leads all groups. Leading 10,000 groups takes a whole
+/// core, and the lab has only two for all hosts and Consul.
 const MOST_ALONE: u16 = 3000;
 
 /// What to measure.
 pub(super) struct Plan<'a> {
-    /// The numbers of groups in one process, each of which is measured. If empty, [`SIZES`] are.
+    /// The numbers of groups per process to measure. If empty, [`SIZES`] is used.
     pub(super) groups: &'a [u16],
     /// The numbers of hosts, each of which is measured with each number of groups.
     pub(super) hosts: &'a [u8],
-    /// How many of them run a Consul server, if that is not to depend on their number.
+    /// The number of hosts that run a Consul server; `None` derives it from the number of hosts.
     pub(super) servers: Option<u8>,
-    /// Whether the hosts share the groups of the named sizes.
+    /// Whether leadership of the groups is spread over the hosts, instead of one host leading all.
     pub(super) shared: bool,
-    /// How long to measure the resource usage of each.
+    /// How long to measure the idle resource usage at each size.
     pub(super) time: Duration,
     /// Whether to measure a process for each group, and keepalived, as well.
     pub(super) peers: bool,
 }
 
-/// Measures everything, and writes `groups.json` and `groups.md` into `out`. Returns whether every
-/// verdict is good.
+/// Runs all measurements, and writes `groups.json` and `groups.md` into `out`. Returns whether all
+/// results are within their limits.
 pub(super) fn run(
     plan: &Plan<'_>,
     programs: &Programs,

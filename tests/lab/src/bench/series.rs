@@ -1,4 +1,4 @@
-//! Driver: runs all faults of one stack, one after the other in one cluster.
+//! Driver: runs all faults for one benchmarked configuration, sequentially in one cluster.
 
 use anyhow::{Context, ensure};
 use vip_lab::cluster::{Cluster, SETTLE_LIMIT, Setup, Store};
@@ -11,8 +11,8 @@ use super::stack::{Programs, Purpose, Stack};
 use super::table;
 use crate::screen::Screen;
 
-/// How often the floor is measured before each fault. It is measured again for each fault, so that
-/// both come from the same minutes.
+/// The number of samples of the store's commit and watch latency before each fault. Sampling per
+/// fault keeps this baseline close in time to the runs.
 const FLOOR_RUNS: usize = 20;
 /// After this many consecutive runs without a takeover, a fault is not repeated any more.
 const HOPELESS: usize = 2;
@@ -28,9 +28,9 @@ pub(super) struct Plan {
     pub(super) runs: usize,
     /// Runs of each slow fault.
     pub(super) slow_runs: usize,
-    /// How many clients keep a connection to the address.
+    /// The number of clients that keep a TCP connection to the VIP.
     pub(super) clients: usize,
-    /// Whether the address is an IPv6 address.
+    /// Whether the VIP is an IPv6 address.
     pub(super) ipv6: bool,
 }
 
@@ -112,8 +112,8 @@ impl Stage {
         })
     }
 
-    /// Repeats `fault` for this many runs, with this many clients. Returns a stage whose cluster is
-    /// healthy.
+    /// Injects `fault` `runs` times, with `clients` TCP clients, and appends the results to `seen`.
+    /// Returns a `Stage` with a healthy cluster.
     fn repeat(
         mut self,
         fault: Fault,

@@ -1,4 +1,5 @@
-//! Pure: the stacks that are compared, and how each is set up.
+//! Pure: the programs and configurations ("stacks") that the benchmark compares, and the cluster
+//! setup of each.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -37,12 +38,12 @@ pub(super) enum Stack {
     VipManager,
 }
 
-/// The programs that stacks consist of.
+/// The binaries that the benchmark runs, and the options that apply to all of them.
 #[derive(Clone, Debug)]
 pub(super) struct Programs {
-    /// The store of the stacks that do not name one.
+    /// The store to use, unless a benchmarked configuration requires a specific one.
     pub(super) store: Store,
-    /// Whether the clusters spare a slow machine.
+    /// Whether `--light` was given, which reduces the load for a slow machine.
     pub(super) light: bool,
     /// The daemon.
     pub(super) daemon: PathBuf,
@@ -61,17 +62,18 @@ pub(super) struct Programs {
 /// What a cluster is used for.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Purpose {
-    /// Faults; the service is also checked without Consul.
+    /// Injecting faults, with a daemon that also polls the service's health URL itself.
     FaultsWithLocalHealth,
-    /// Faults; only Consul checks the service, and on etcd nobody.
+    /// Injecting faults, with the service checked only by Consul. On etcd, it is not checked at
+    /// all.
     Faults,
-    /// Measuring resource usage while nothing happens. Consul counts requests, and uses TLS if the
-    /// stack can. etcd does neither.
+    /// Measuring idle resource usage. On Consul, this enables request counters, and TLS if the
+    /// software supports it.
     Weight,
 }
 
 impl Stack {
-    /// The stacks of vip-elector, which are always available.
+    /// The vip-elector configurations, which need no other program to be installed.
     pub(super) const OURS: [Self; 2] = [Self::Ours, Self::OursTuned];
 
     /// Returns its name on the command line.
@@ -80,7 +82,7 @@ impl Stack {
             .map_or_else(String::new, |value| value.get_name().to_owned())
     }
 
-    /// Returns the store that its cluster runs on, if `--store` is `chosen`.
+    /// Returns the store that this configuration runs on. `chosen` is the value of `--store`.
     pub(super) fn store(self, chosen: Store) -> Store {
         if self == Self::OursEtcd {
             Store::Etcd
@@ -101,8 +103,7 @@ impl Stack {
         }
     }
 
-    /// Returns whether it guarantees that two hosts never answer for the address at the same
-    /// time.
+    /// Returns whether this software guarantees that no split brain occurs.
     pub(super) fn promises(self) -> bool {
         Self::OURS.contains(&self) || matches!(self, Self::OursEtcd | Self::Other)
     }
@@ -143,10 +144,11 @@ impl Stack {
         }
     }
 
-    /// Returns the setup of its cluster.
+    /// Returns the cluster description for this configuration.
     ///
     /// # Errors
-    /// What is missing, and how to get it.
+    ///
+    /// Returns a message that names a missing program or flag.
     pub(super) fn setup(self, programs: &Programs, purpose: Purpose) -> Result<Setup, String> {
         let store = self.store(programs.store);
         let purpose = match (purpose, store) {

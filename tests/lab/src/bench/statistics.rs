@@ -1,4 +1,5 @@
-//! Pure: summaries of many times. A time that never came counts as longer than every other.
+//! Pure: summary statistics of durations. An event that never happened sorts as longer than any
+//! duration.
 
 use serde::Serialize;
 

@@ -16,8 +16,8 @@ const RESULTS: [&str; 10] = [
     "takeover",
     "outage",
 ];
-/// A second line of headings, below [`RESULTS`]. Times are in milliseconds; the last two columns
-/// are medians as multiples of the floor.
+/// The second line of headings, below [`RESULTS`]. Times are in milliseconds. The last two columns
+/// are medians, as multiples of the store's commit and watch latency.
 const UNITS: [&str; 10] = [
     "",
     "",
@@ -114,7 +114,8 @@ pub(super) fn weights(report: &Report) -> Vec<String> {
     align(&headings.into_iter().chain(rows).collect::<Vec<_>>(), 2)
 }
 
-/// Returns the notes below the tables: the floor of each stack, and what was not measured.
+/// Returns the notes below the tables: each configuration's commit and watch latency, further
+/// measurements, and what was not measured.
 pub(super) fn notes(report: &Report) -> Vec<String> {
     let note = |stack: &StackReport| {
         let floors = [

@@ -1,8 +1,8 @@
-//! Pure: one run as a picture: which host had the address, which host answered, and which requests
-//! were lost.
+//! Pure: draws one run as a timeline that shows which host had the VIP, which host answered, and
+//! which requests were lost.
 //!
-//! The picture is an SVG that needs no other file: no script, no font, and its own colours for
-//! light and for dark backgrounds.
+//! The SVG is self-contained: it needs no script or font, and has colours for both light and dark
+//! backgrounds.
 
 use std::fmt::Write;
 
@@ -96,7 +96,7 @@ impl Scale {
             Some(takeover) if run.overlap == 0.0 => takeover.max(run.outage.unwrap_or(takeover)),
             Some(_) | None => run.healed.max(run.takeover.unwrap_or(0.0)),
         };
-        // A shorter time could not be seen.
+        // Show at least 10 ms, so that the timeline stays legible.
         let shown = shown.max(10.0);
         let seen = run.service.last().and_then(|last| last.until);
         Self {
@@ -252,8 +252,8 @@ mod tests {
         Silence { from, until, lost }
     }
 
-    /// A run in which web1 has the address until 10 ms, and web2 from 20 ms. The client gets no
-    /// answer from 12 to 22 ms.
+    /// Returns a run in which web1 has the VIP until 10 ms, and web2 from 20 ms. The client gets no
+    /// reply from 12 to 22 ms.
     fn run() -> Run {
         Run {
             before: "web1".to_owned(),

@@ -1,4 +1,4 @@
-//! Driver: measures the resources that a stack uses while nothing happens.
+//! Driver: measures the idle resource usage of the benchmarked software.
 
 use std::time::{Duration, Instant};
 
@@ -9,8 +9,8 @@ use vip_lab::usage::{Usage, requests, usage};
 use super::record::Weight;
 use super::stack::{Programs, Purpose, Stack};
 
-/// How long to wait after the cluster is healthy, before anything is measured. The first renewals
-/// and the repeated announcements of the address happen in that time.
+/// The delay between the cluster becoming healthy and the measurement. It skips the first renewals
+/// and the repeated announcements of the VIP.
 const CALM: Duration = Duration::from_secs(10);
 
 /// Measures the leader and one standby of `stack` for `time`.

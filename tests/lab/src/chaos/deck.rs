@@ -7,9 +7,8 @@ use crate::random::Random;
 /// The probability that two faults come at the same time, in percent.
 const PAIRS: u8 = 25;
 
-/// A shuffled deck of cards with all kinds of faults, for the leader and for other hosts. It is
-/// shuffled again when all cards have been dealt, so each card comes up as often as any other, give
-/// or take one.
+/// A shuffled deck with one card per kind of fault and target (leader or non-leader). It is
+/// reshuffled only when empty, so all faults occur equally often, give or take one.
 #[derive(Clone, Debug)]
 pub struct Deck {
     random: Random,
@@ -20,7 +19,7 @@ pub struct Deck {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 struct Card {
     kind: Kind,
-    /// Whether it is for a host that does not lead.
+    /// Whether the fault targets a host other than the leader.
     aside: bool,
 }
 
@@ -33,8 +32,8 @@ pub struct Fault {
     pub target: Target,
     /// When it begins, in milliseconds after the beginning of the round.
     pub after: u64,
-    /// How long its [script](Kind::script) takes, in percent of the usual time. It varies, so that
-    /// a fault never meets the daemons at the same moment twice.
+    /// The duration of the fault's [script](Kind::script), in percent of the nominal duration. It
+    /// is randomized to vary the fault's timing relative to the daemons' timers.
     pub pace: u64,
 }
 
@@ -65,7 +64,7 @@ impl Deck {
         self
     }
 
-    /// Removes the kinds that `store` does not have.
+    /// Removes the kinds of faults that cannot be injected on `store`.
     pub fn on(mut self, store: Store) -> Self {
         self.kinds.retain(|kind| kind.left_out_on(store).is_none());
         self

@@ -15,7 +15,7 @@ pub enum FaultAction {
     Kill,
     /// Start the daemon.
     Start,
-    /// Start a second daemon beside the first.
+    /// Start a second daemon on the same host.
     StartSecond,
     /// Suspend the daemon (SIGSTOP).
     Freeze,
@@ -37,9 +37,9 @@ pub enum FaultAction {
     DiscardCheckOutput(bool),
     /// Deregister Consul's check from the agent.
     DeregisterCheck,
-    /// Make the Consul agent reload its configuration, which has the check.
+    /// Make the Consul agent reload its configuration, which registers the check again.
     ReloadConsul,
-    /// Fail the round if the host, whose service is dead, has a virtual IP.
+    /// Fail the round if the host, whose service is down, still has a VIP.
     ExpectNoAddress,
     /// Cut the host's power.
     Crash,
@@ -51,11 +51,11 @@ pub enum FaultAction {
     CutOff(Network),
     /// Take the carrier away from the host's interface in the clients' network.
     TakeCarrier,
-    /// Restore that carrier.
+    /// Restore the carrier of the host's interface in the clients' network.
     GiveCarrier,
-    /// Remove all addresses from that interface.
+    /// Remove all addresses from the host's interface in the clients' network.
     FlushAddresses,
-    /// Restore the host's own addresses on that interface.
+    /// Restore the host's own addresses in the clients' network.
     RestoreAddresses,
     /// Make the host's cables lose packets.
     Degrade(Losses),
@@ -73,7 +73,7 @@ pub enum FaultAction {
     TroubleForAll(Trouble),
     /// Fill the file system of the runtime directory.
     FillDisk,
-    /// Free space in it again.
+    /// Free the space in the runtime directory again.
     EmptyDisk,
     /// Shift the daemon's wall clock by this many seconds from the real time.
     StepClock(i64),
@@ -89,9 +89,9 @@ pub enum FaultAction {
     FailLocalHealth,
     /// Make the health endpoint that the daemon itself checks answer 200.
     HealLocalHealth,
-    /// Request a switchover to the host, with the key for that.
+    /// Request a switchover to the host, by writing the switchover key.
     Elect,
-    /// Request a switchover to a host that does not exist, with the key for that.
+    /// Request a switchover to a nonexistent host, by writing the switchover key.
     ElectNobody,
     /// Request a switchover to the host, with the operator's command.
     SwitchOver,

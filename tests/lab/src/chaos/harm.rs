@@ -1,9 +1,10 @@
-//! Pure: when a leader was healthy, so that clients had to get answers.
+//! Pure: determines when a fault excuses an outage, and when the leader was healthy and had to keep
+//! answering.
 //!
 //! A leader is healthy while no fault affects its host, its network, its Consul agent, the
-//! connection to that agent, the lock or all of Consul, nobody has requested another leader, and
-//! Consul answers it. So a fault of a standby must not cost clients an answer, and neither must a
-//! fault that a leader is designed to tolerate.
+//! connection to that agent, the lock or all of Consul, no switchover is requested, and Consul
+//! responds to it. So neither a standby's fault nor a fault that a leader is designed to tolerate
+//! may cause an outage.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,8 +12,8 @@ use std::time::{Duration, Instant};
 use super::kind::Kind;
 use crate::observer::measure::{IN_FLIGHT, Span};
 
-/// How long after a fault is healed an address may still be removed because of it: a leader
-/// continues for a lock-delay on the basis of what it knew before.
+/// How long after a fault is healed it may still cause a VIP's removal, because a leader acts on
+/// its earlier knowledge for up to one lock-delay.
 const AFTERMATH: Duration = Duration::from_secs(3);
 
 /// Which hosts a fault may keep from leading.
@@ -87,8 +88,8 @@ impl Kind {
         }
     }
 
-    /// Returns which of `hosts` could not be expected to lead, and when, because this fault
-    /// affected `victim` from the first instant to the second.
+    /// Returns the periods during which each of `hosts` is excused from serving the VIP, given that
+    /// this fault affected `victim` between `from` and `healed`.
     pub(super) fn hurt(
         self,
         victim: &str,

@@ -4,19 +4,19 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// A kind of fault. On etcd, the agent is all members, a session is a lease, and the health check is
-/// the daemon's own.
+/// A kind of fault. On etcd, read "agent" as all members, "session" as etcd lease, and "health
+/// check" as the daemon's own check.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 pub enum Kind {
     /// The daemon is killed, and its supervisor starts it again.
     KillSupervised,
-    /// The daemon is killed, and started again when its address is gone.
+    /// The daemon is killed, and started again after its VIP has expired.
     Kill,
-    /// Somebody starts a second daemon by hand, beside the service.
+    /// An operator manually starts a second daemon while the service is running.
     SecondDaemon,
     /// The leader's daemon is suspended for up to 0.2 s less than the default lock-delay.
     PauseBelowLockDelay,
-    /// The leader's daemon is suspended for about that lock-delay, or a little longer.
+    /// The leader's daemon is suspended for about the default lock-delay, or a little longer.
     PauseAboveLockDelay,
     /// The daemon is suspended for longer than its lease.
     FreezePastLease,
@@ -82,25 +82,25 @@ pub enum Kind {
     ClockSteps,
     /// The health check fails and recovers, twice.
     CheckFlaps,
-    /// The health check fails for longer than a leader may take to let go.
+    /// The health check fails for longer than a leader may take to give up the VIP.
     CheckFails,
-    /// The same without any output, so that it looks like a check that has not run yet.
+    /// The health check fails without output, so that it looks like a check that has not run yet.
     CheckFailsSilently,
-    /// The health check is deregistered for as long, as by a service that stops.
+    /// The health check is deregistered for several seconds, as when its service stops.
     CheckVanishes,
-    /// Somebody deletes the trigger key.
+    /// An operator deletes the trigger key.
     KeyDeleted,
-    /// Somebody overwrites the trigger key.
+    /// An operator overwrites the trigger key.
     KeyOverwritten,
-    /// Somebody destroys the session that holds the lock.
+    /// An operator destroys the session that holds the lock.
     SessionDestroyed,
-    /// The leader gets no more answers from its agent, and then somebody destroys its session.
+    /// The leader loses contact with its agent, and then an operator destroys its session.
     SessionDestroyedUnheard,
-    /// The leader gets no more answers from its agent, and then somebody deletes the whole lock.
+    /// The leader loses contact with its agent, and then an operator deletes all keys of the lock.
     KeyDeletedUnheard,
-    /// The leader is suspended, and then somebody destroys its session.
+    /// The leader is suspended, and then an operator destroys its session.
     SessionDestroyedFrozen,
-    /// The service behind the virtual IP fails, which the daemon itself detects, and recovers.
+    /// The service behind the VIP fails, which the daemon itself detects, and then recovers.
     LocalHealth,
     /// An operator requests a switchover to one of the other hosts.
     Switchover,
@@ -138,7 +138,7 @@ pub(super) enum Victim {
     Everybody,
 }
 
-/// What a fault changes. Two faults at the same time must not have any of these in common.
+/// A component that a fault modifies. Two simultaneous faults must not modify the same component.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Part {
     Daemon,
@@ -217,7 +217,8 @@ impl Kind {
         self.victim() != Victim::Everybody
     }
 
-    /// Returns whether it is the loss of one whole machine, which a verdict gives a time for.
+    /// Returns whether this fault is the loss of one whole machine, for which the daemon's
+    /// readiness verdict predicts a failover time.
     pub(super) fn is_loss_of_machine(self) -> bool {
         matches!(
             self,
@@ -297,7 +298,8 @@ impl Kind {
             | Self::DiskFull
             | Self::LogDiskStill
             | Self::TaskLimit => &[Part::Daemon],
-            // It is ridden out by a leader whose voters have answered for the last second.
+            // A leader only survives this pause if its voters have replied during the last second,
+            // so the network must be intact.
             Self::PauseBelowLockDelay => &[Part::Daemon, Part::Cable, Part::Heartbeats],
             Self::Crash => &[
                 Part::Daemon,
@@ -332,7 +334,7 @@ impl Kind {
             | Self::TooManyRequests => &[Part::Way],
             Self::ClockSteps => &[Part::Clock],
             Self::CheckFlaps => &[Part::Check],
-            // Only a daemon that runs and reaches its agent can know that it has to let go.
+            // The daemon can only notice the failed check if it is running and can reach its agent.
             Self::CheckFails | Self::CheckFailsSilently | Self::CheckVanishes => {
                 &[Part::Check, Part::Daemon, Part::Agent, Part::Way]
             }

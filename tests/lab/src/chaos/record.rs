@@ -1,4 +1,4 @@
-//! Pure: a round, in the form of the result file.
+//! Pure: the record of one round of random faults, as serialized to the result file.
 
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ pub struct Done {
     pub kind: Kind,
     /// Whether it affected a host that did not lead.
     pub of_standby: bool,
-    /// Why it could not be injected, if that is so.
+    /// Why the fault could not be injected; `None` if it was injected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub impossible: Option<String>,
 }
@@ -58,10 +58,10 @@ pub struct Record {
     pub hanging: Option<usize>,
     /// How long no host answered although the leader was healthy, in microseconds.
     unavailable: u64,
-    /// How long more than one running host answered for the address, in microseconds.
+    /// How long more than one running host answered for the VIP, in microseconds.
     overlap: u64,
-    /// How long more than one running host had the address, whether it answered or not, in
-    /// microseconds, if that is known.
+    /// How long more than one running host had the VIP, even if muted, in microseconds; `None` if
+    /// unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     address_overlap: Option<u64>,
     /// How many daemons died without being killed by the lab.
@@ -126,7 +126,7 @@ impl Record {
         Duration::from_micros(self.unavailable)
     }
 
-    /// Returns how long more than one running host answered for the address.
+    /// Returns how long more than one running host answered for the VIP.
     pub fn overlap(&self) -> Duration {
         Duration::from_micros(self.overlap)
     }

@@ -1,4 +1,5 @@
-//! Driver: one round: one or two faults in a healthy cluster, until the cluster is healthy again.
+//! Driver: runs one round of random faults: injects one or two into a healthy cluster, and waits
+//! for it to recover.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -22,12 +23,14 @@ pub const RETURN_LIMIT: Duration = Duration::from_secs(60);
 /// lost many packets may answer nothing for more than a minute.
 const READY_LIMIT: Duration = Duration::from_secs(150);
 
-/// Whether a round with a single fault checks the verdict on the selected group.
+/// Whether a round with a single fault checks the daemon's failover readiness verdict for the
+/// selected group.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Verdicts {
-    /// It has to be `ready` before the fault, and its time has to hold if a machine is lost.
+    /// The verdict must be `ready` before the fault. If a machine is lost, the failover must meet
+    /// the time that the verdict predicted.
     Checked,
-    /// It is not read: older versions have none.
+    /// The verdict is not read, because older versions of the daemon have none.
     Unread,
 }
 
@@ -44,9 +47,10 @@ pub struct Outcome {
     pub refused: Vec<String>,
     /// The longest time without an answer, until the cluster was healthy again.
     pub outage: Duration,
-    /// The limit of that time: the sum of what the faults may cost.
+    /// The maximum allowed `outage`: the sum of the limits of the round's faults.
     pub limit: Duration,
-    /// The time that the verdict gave, if the only fault was the loss of a machine.
+    /// The failover time that the daemon's verdict predicted, if the only fault was the loss of a
+    /// machine.
     pub promised: Option<Duration>,
     /// What was wrong with the verdict.
     pub wrong_verdict: Option<String>,
@@ -56,18 +60,18 @@ pub struct Outcome {
     /// How long no host answered although the leader was healthy, until the cluster was healthy
     /// again.
     pub unavailable: Duration,
-    /// How long no host answered because the store had not answered an otherwise healthy leader for
-    /// longer than a leader can tolerate.
+    /// The outage time that is excused because the store was unavailable to an otherwise healthy
+    /// leader for longer than a leader can tolerate.
     pub store_silent: Duration,
-    /// How long more than one running host answered for the address, until the cluster was healthy
+    /// How long more than one running host answered for the VIP, until the cluster was healthy
     /// again: see [`Cluster::breach`].
     pub overlap: Duration,
-    /// How long more than one running host had the address, whether it answered or not.
+    /// How long more than one running host had the VIP on its interface, even if muted.
     pub address_overlap: Duration,
-    /// Whether an address left its host although all faults were such that a leader must tolerate
-    /// them.
+    /// Whether a VIP left its host although the leader should have tolerated all of the round's
+    /// faults.
     pub moved: bool,
-    /// Whether an address stayed on a host whose service was dead.
+    /// Whether a VIP stayed on a host whose service was down.
     pub stayed: bool,
     /// What was wrong with the hosts' own addresses, which no daemon may change.
     pub damage: Vec<String>,
@@ -80,17 +84,17 @@ pub struct Outcome {
 }
 
 impl Outcome {
-    /// Returns whether the round passed:
+    /// Returns whether the round passed, which requires that:
     ///
-    /// - two hosts never answered for the address at the same time,
-    /// - a host answered in time, and always while the leader was healthy,
-    /// - the address stayed on its host if no fault could keep that host from leading,
-    /// - no address stayed on a dead service,
-    /// - the verdict was right,
-    /// - no daemon died by itself,
+    /// - there was no split brain,
+    /// - outages were within their limit, and none occurred while the leader was healthy,
+    /// - the VIP stayed on its host if the leader should have tolerated all faults,
+    /// - no VIP stayed on a host whose service was down,
+    /// - the daemon's readiness verdict was right,
+    /// - no daemon crashed,
     /// - hosts kept their own addresses,
     /// - the cluster was healthy at the end, and
-    /// - the operators' commands succeeded, unless there was a second fault.
+    /// - the operator commands succeeded, unless there was a second fault.
     pub fn is_good(&self) -> bool {
         let followed = self.refused.is_empty() || self.faults.len() > 1;
         self.overlap.is_zero()
@@ -198,7 +202,7 @@ fn timetable(faults: &[Fault]) -> Timetable {
     table
 }
 
-/// What was done.
+/// What happened while a round's faults were being injected.
 #[derive(Debug, Default)]
 struct Done {
     /// The faults that could not be injected, and why.
@@ -207,7 +211,7 @@ struct Done {
     hurt: Vec<Span>,
     /// How many daemons were killed so that their supervisor starts them again.
     strikes: usize,
-    /// Whether an address stayed on a host whose service was dead.
+    /// Whether a VIP stayed on a host whose service was down.
     stayed: bool,
 }
 
@@ -236,7 +240,8 @@ fn carry_out(
         }
         done.stayed |= *deed == FaultAction::ExpectNoAddress && has_a_vip(cluster, host);
         done.strikes += usize::from(*deed == FaultAction::Strike);
-        // The fault has affected its host until now, whatever its next actions are.
+        // Record the host as affected from the start of the fault until now. Later actions extend
+        // this period.
         done.hurt
             .extend(kind.hurt(host, &hosts, (from, Instant::now())));
     }

@@ -8,11 +8,11 @@ use super::kind::Kind;
 use crate::cluster::{Network, Trouble};
 use crate::netns::Losses;
 
-/// Limit for an outage in which nothing moves, or the lock is handed over: the lock-delay of 3 s
-/// does not have to pass.
+/// The outage limit for faults that cause no move or only a handover, so that no host has to wait
+/// for the lock-delay of 3 s.
 const AT_ONCE: Duration = Duration::from_secs(3);
-/// Limit for an outage in which the lock-delay has to pass, after a failure that everybody sees at
-/// once.
+/// The outage limit for failures that all hosts notice immediately, and after which the lock-delay
+/// has to pass.
 const LOST: Duration = Duration::from_secs(8);
 /// Limit for an outage in which a failure has to be detected first: by the other hosts, or by the
 /// liveness check, in 3 s.
@@ -45,7 +45,8 @@ impl Kind {
             Self::KillSupervised => vec![(0, FaultAction::Strike), (3_000, FaultAction::Wait)],
             Self::Kill => vec![(0, FaultAction::Kill), (6_000, FaultAction::Start)],
             Self::SecondDaemon => vec![(0, FaultAction::StartSecond), (3_000, FaultAction::Wait)],
-            // At the slowest pace, a pause lasts for 0.65 s. A leader has a direct list a second after each.
+            // With the largest time scaling, each pause lasts 0.65 s. The leader has re-enabled the
+            // fast takeover one second after each.
             Self::PauseBelowLockDelay => (1..=3)
                 .flat_map(|time| {
                     [
@@ -66,8 +67,8 @@ impl Kind {
             Self::FreezePastSession => vec![(0, FaultAction::Freeze), (32_000, FaultAction::Thaw)],
             Self::Crash => vec![(0, FaultAction::Crash), (12_000, FaultAction::Reboot)],
             Self::Partition | Self::PartitionOfBothLeaders => cable(FaultAction::Partition),
-            // The first interruption is as long as it takes to miss a silent leader, the second is
-            // longer than it takes to replace it.
+            // The first interruption is just long enough for the standbys to miss the leader's
+            // heartbeats. The second is long enough for a takeover.
             Self::CutOffFromClients => vec![
                 (0, FaultAction::CutOff(Network::Clients)),
                 (1_000, FaultAction::Reconnect),
@@ -115,7 +116,7 @@ impl Kind {
             // longest.
             Self::LateRequests => way(Trouble::LateRequests(Duration::from_millis(1_400))),
             Self::LateAnswers => way(Trouble::LateAnswers(Duration::from_millis(2_600))),
-            // Shorter than the silence of Consul that a leader tolerates.
+            // This delay is shorter than the store outage that a leader tolerates.
             Self::SlowAnswers => {
                 let late = Trouble::LateAnswers(Duration::from_millis(400));
                 vec![
@@ -139,8 +140,7 @@ impl Kind {
                 (500, FaultAction::Reload),
                 (8_000, FaultAction::Wait),
             ],
-            // Threads of a pool end when they have been idle for 10 s. From then on they are
-            // missing.
+            // Idle pool threads exit after 10 s, so the second reload runs without them.
             Self::TaskLimit => vec![
                 (0, FaultAction::ForbidTasks),
                 (500, FaultAction::Reload),
@@ -158,7 +158,8 @@ impl Kind {
                 (2_600, FaultAction::FailCheck),
                 (3_900, FaultAction::HealCheck),
             ],
-            // Even at the fastest pace, the check has 1 s to run and the leader 5 s to let go.
+            // Even with the smallest time scaling, the check has 1 s to run, and the leader 5 s to
+            // give up the VIP.
             Self::CheckFails => vec![
                 (0, FaultAction::FailCheck),
                 (7_500, FaultAction::ExpectNoAddress),
@@ -206,7 +207,7 @@ impl Kind {
             Self::ServiceForgotten => {
                 vec![(0, FaultAction::ForgetService), (3_000, FaultAction::Wait)]
             }
-            // Longer than any silence that is tolerated, and the lock-delay after it.
+            // The heartbeats are cut for longer than the heartbeat timeout plus the lock-delay.
             Self::HeartbeatsOneWay => vec![
                 (0, FaultAction::Deafen),
                 (8_000, FaultAction::HealHeartbeats),
@@ -222,8 +223,8 @@ impl Kind {
         }
     }
 
-    /// Returns how long clients may be without an answer because of the fault, with the same times
-    /// and a liveness TTL of 3 s, on a machine that has other work as well.
+    /// Returns the longest outage that this fault may cause. It assumes a lock-delay of 3 s, a
+    /// session TTL of 10 s, a liveness TTL of 3 s, and a busy machine.
     pub fn limit(self) -> Duration {
         match self {
             Self::SecondDaemon

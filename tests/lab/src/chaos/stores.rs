@@ -1,9 +1,9 @@
-//! Pure: the kinds of faults that a store does not have.
+//! Pure: the kinds of faults that cannot be injected on etcd.
 
 use super::kind::Kind;
 use crate::cluster::Store;
 
-/// What only Consul has, and why etcd does not.
+/// The faults that only apply to Consul, each with the reason why it does not apply to etcd.
 const ONLY_CONSUL: [(&[Kind], &str); 3] = [
     (
         &[Kind::CheckFailsSilently, Kind::CheckVanishes],
@@ -20,7 +20,7 @@ const ONLY_CONSUL: [(&[Kind], &str); 3] = [
 ];
 
 impl Kind {
-    /// Returns the reason if it cannot be injected on a store.
+    /// Returns why this fault cannot be injected on `store`, or `None` if it can.
     pub fn left_out_on(self, store: Store) -> Option<&'static str> {
         let found = ONLY_CONSUL.iter().find(|(kinds, _)| kinds.contains(&self));
         match store {

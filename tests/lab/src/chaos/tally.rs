@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::kind::Kind;
 use super::record::{Done, Record};
 
-/// The results of one kind. The overlap, the unavailability and the failure of a round count for
-/// each of its faults.
+/// The results for one kind of fault. The split brain, unavailability and failure of a round are
+/// attributed to each of its faults.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Row {
     /// The kind.
@@ -20,7 +20,8 @@ pub struct Row {
     pub hanging: usize,
     /// How long no host answered although the leader was healthy, in all its rounds.
     pub unavailable: Duration,
-    /// How long more than one running host answered for the address, in all its rounds.
+    /// How long more than one running host answered for the VIP, summed over all rounds with this
+    /// fault.
     pub overlap: Duration,
     /// How many of its rounds failed.
     pub failed: usize,
@@ -33,12 +34,12 @@ pub struct Row {
 pub struct Cost {
     /// The number of rounds.
     pub times: usize,
-    /// The longest outage of the rounds in which it was the only fault, or of all rounds if it
-    /// never was; `None` if there were no rounds.
+    /// The longest outage among the rounds with only this fault, or among all rounds if it never
+    /// occurred alone; `None` if there were no rounds.
     pub longest: Option<Duration>,
     /// The median of the same outages.
     pub median: Option<Duration>,
-    /// Whether it was the only fault in these rounds.
+    /// Whether `longest` and `median` come from rounds with only this fault.
     pub alone: bool,
 }
 

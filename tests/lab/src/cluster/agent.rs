@@ -12,11 +12,11 @@ use serde::de::DeserializeOwned;
 use super::{AGENT_PORT, Error};
 use crate::netns::Namespace;
 
-/// Timeout of a request. It is short, because a request to a server that lost its leader hangs for
-/// half a minute.
+/// The timeout of a request. It is short because a Consul server without a Raft leader blocks
+/// requests for half a minute.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Timeout of a request for all keys of thousands of groups, and the longest answer, in bytes.
+/// The timeout for listing the keys of thousands of groups, and the maximum response size in bytes.
 pub(super) const LISTING_TIMEOUT: Duration = Duration::from_secs(20);
 const LONGEST_ANSWER: u64 = 100_000_000;
 
@@ -26,8 +26,8 @@ pub struct Agent {
     namespace: Namespace,
 }
 
-/// A key, as Consul's API returns it. One of etcd has its lease as the session, its revision as the
-/// index, and no flags.
+/// A KV entry in the format of Consul's API. For an etcd key, the session is its lease, the index
+/// is its revision, and the flags are 0.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq)]
 #[serde(rename_all = "PascalCase")]
 pub struct Key {
@@ -36,7 +36,7 @@ pub struct Key {
     /// The value; `None` if the API returns null.
     #[serde(deserialize_with = "base64_text")]
     pub value: Option<String>,
-    /// A number that the writing client has set. Consul's own lock tools mark their keys with it.
+    /// An opaque number set by the writer. Consul's lock tools use it to identify their keys.
     pub flags: u64,
     /// The session that holds the lock.
     pub session: Option<String>,
@@ -87,7 +87,7 @@ struct Server {
     voter: bool,
 }
 
-/// The answer to a request.
+/// An HTTP response from the store.
 pub(super) struct Reply {
     pub(super) status: u16,
     pub(super) body: String,
@@ -143,14 +143,13 @@ impl Agent {
         })
     }
 
-    /// Returns whether the agent answers a consistent read within `limit`. Such a read needs the
-    /// raft leader.
+    /// Returns whether a consistent read, which needs the Raft leader, succeeds within `limit`.
     pub(super) fn has_leader(&self, limit: Duration) -> bool {
         let path = "/v1/kv/vip-lab?consistent";
         let reply = self
             .namespace
             .enter(|| exchange(AGENT_PORT, "GET", path, "", limit));
-        // This key does not exist, and only the leader can confirm that.
+        // The key does not exist, so a 404 from the Raft leader is the successful outcome.
         matches!(reply, Ok(Ok(Reply { status: 404, .. })))
     }
 
@@ -189,12 +188,12 @@ impl Agent {
         self.put("/v1/txn", &delete.to_string()).map(drop)
     }
 
-    /// Checks that this agent sees a whole cluster of `hosts`, with so many servers. The error says what is
-    /// missing.
+    /// Checks that this agent sees all `hosts` as healthy, and `expected` voting servers. The error
+    /// describes what is missing.
     pub(super) fn is_whole(&self, hosts: &[&str], expected: usize) -> Result<(), String> {
         let name = self.namespace.name();
-        // This agent's own view comes first: the next two requests are answered by the leader, for
-        // all agents alike.
+        // Check this agent's local view first. The next two requests are forwarded to the Raft
+        // leader, so they give the same result on every agent.
         let leader: String = self
             .get("/v1/status/leader")
             .map_err(|error| crate::chain(&error))?;

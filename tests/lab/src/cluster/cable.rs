@@ -1,15 +1,16 @@
-//! Applier: a host's cable into a network, and the configuration of its interface.
+//! Applier: a host's virtual cable to a switch, and the configuration of its interface.
 
 use std::net::Ipv4Addr;
 
 use crate::netns::{self, Bridge, Error, Losses, LossyLine, Namespace, Port, Switch};
 use crate::observer;
 
-/// A network of a cluster. Unless [`Setup::store_apart`](super::Setup::store_apart) was set, both
-/// are the same one.
+/// One of a cluster's two networks. They are the same network unless
+/// [`Setup::store_apart`](super::Setup::store_apart) was set.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Network {
-    /// The network in which clients use virtual IPs and hosts send each other heartbeats: `eth0`.
+    /// The network on `eth0`, which carries the clients' traffic to the VIPs and the hosts'
+    /// heartbeats.
     Clients,
     /// The network in which the store's servers and their clients reach each other: `eth1`.
     Store,
@@ -96,12 +97,12 @@ impl Cable {
         Ok(())
     }
 
-    /// Takes the host's carrier away.
+    /// Brings the switch port down, so that the host loses its carrier.
     pub(super) fn take_carrier(&self) -> Result<(), Error> {
         self.port.down()
     }
 
-    /// Gives the host its carrier back.
+    /// Brings the switch port up, so that the host regains its carrier.
     pub(super) fn give_carrier(&self) -> Result<(), Error> {
         self.port.up()
     }
@@ -147,8 +148,8 @@ impl Cable {
                 "is gone"
             }
             Some(line) if line.contains(" secondary ") => {
-                // The primary addresses before it are removed. With this setting, the host's own
-                // address stays, and becomes the primary one.
+                // Delete the primary addresses. With `promote_secondaries`, the host's own address
+                // survives that and becomes the primary one.
                 let keep = format!("net/ipv4/conf/{}/promote_secondaries", self.interface);
                 self.host.sysctl(&keep, "1")?;
                 for line in shown.lines().filter(|line| !line.contains(" secondary ")) {

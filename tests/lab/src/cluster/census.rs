@@ -1,4 +1,5 @@
-//! Driver: finds out who leads each group, and whether the store and the kernels agree on it.
+//! Driver: finds the leader of each group, and checks that the lock holder is the host with the
+//! VIP.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,16 +10,16 @@ use vip_core::election::lock::VACANT;
 use super::{Cluster, Error, Host, Key};
 use crate::time::{Timeout, until};
 
-/// How long each look at all groups waits first, for each of them: at the kernels' addresses, and at the keys. The
-/// hosts need the machine more.
+/// The delay per group before each poll of the hosts' addresses or of the store's keys. It leaves
+/// the CPU to the daemons when there are many groups.
 const BEFORE_ADDRESSES: Duration = Duration::from_micros(20);
 const BEFORE_KEYS: Duration = Duration::from_micros(100);
 
-/// The host that has the address of each group, by the group's trigger key.
+/// Maps each group's trigger key to the host that has the group's VIP.
 type Holders<'a> = BTreeMap<&'a str, Arc<str>>;
 
 impl Cluster {
-    /// Returns in how many groups the list of voters is direct.
+    /// Returns the number of groups whose voter list allows a fast takeover (`"direct":true`).
     pub fn direct_lists(&self) -> Result<usize, Error> {
         let store = self.hosts()[0].store_client();
         let mut quick = 0;
@@ -30,10 +31,12 @@ impl Cluster {
         Ok(quick)
     }
 
-    /// Waits until everything is in order: the store is whole, every daemon has a session, and for
-    /// each group exactly one host has the address, holds the lock, and answers the group's client.
-    /// Returns the leader of [the selected group](Cluster::group). Sessions and locks are not
-    /// checked if the cluster's programs do not use them.
+    /// Waits until the cluster is in a steady state, and returns the leader of [the selected
+    /// group](Cluster::group).
+    ///
+    /// The store must be healthy, and every daemon must have a session. In each group, exactly one
+    /// host must have the VIP, hold the lock, and reply to the group's client. Sessions and locks
+    /// are not checked if the cluster's programs do not use them.
     pub fn settle(&self, limit: Duration) -> Result<String, Timeout> {
         let start = Instant::now();
         self.wait_for_store(limit)?;
@@ -43,8 +46,10 @@ impl Cluster {
         })
     }
 
-    /// Releases a new lock once all hosts wait for it, which spares a test the wait of a key's first leader. The
-    /// write checks the index, so it never frees a lock that somebody has had.
+    /// Marks a new lock as released once all hosts are candidates, so that the first leader need
+    /// not wait before it adds the VIP.
+    ///
+    /// The write is a compare-and-set, so it never frees a lock that a host has acquired.
     pub fn skip_first_wait(&self, limit: Duration) -> Result<(), Timeout> {
         if !self.elects || self.groups.len() > 1 {
             return Ok(());
@@ -86,8 +91,7 @@ impl Cluster {
     }
 
     fn settled(&self) -> Result<String, String> {
-        // The kernels are checked first, because that puts no load on the programs that are being
-        // waited for.
+        // Check the addresses first, because that puts no load on the daemons or the store.
         let holders = self.holders()?;
         if self.locks {
             self.hold_locks(&holders)?;
@@ -119,8 +123,8 @@ impl Cluster {
             .collect()
     }
 
-    /// Checks that every daemon has a session, and that each host with an address also holds the
-    /// lock. The error says what is wrong.
+    /// Checks that every daemon has a session, and that each host with a VIP also holds that
+    /// group's lock. The error describes what is wrong.
     fn hold_locks(&self, holders: &Holders<'_>) -> Result<(), String> {
         let keys = self.keys().map_err(said)?;
         let sessions = self.hosts[0].store_client().sessions(&keys).map_err(said)?;

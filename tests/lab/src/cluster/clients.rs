@@ -1,4 +1,4 @@
-//! Driver: clients that are connected to the virtual IP while something happens to its host.
+//! Driver: TCP clients that stay connected to the VIP while its host suffers a fault.
 
 use std::time::{Duration, Instant};
 
@@ -9,24 +9,22 @@ use crate::observer::{Answer, Clients};
 /// Timeout for connecting all clients, even thousands.
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);
 
-/// After this delay, every client has sent its first question, and the host has acknowledged it.
-/// Data that is not acknowledged is sent again, and that alone would tell the client about a move.
+/// The time after which every client has sent its first request, and the host has acknowledged it.
+/// Unacknowledged data would be retransmitted, which alone would reveal a VIP move to the client.
 const ASKED: Duration = Duration::from_millis(250);
 
 impl Cluster {
-    /// How long clients have to follow the address to another host that answers there, before the
-    /// next step begins.
+    /// How long clients get to reconnect to the VIP's new host before the test continues.
     pub const FOLLOW_LIMIT: Duration = Duration::from_secs(1);
 
-    /// After this delay, the other hosts know the leader's connected clients, even if the leader
-    /// can no longer send them a list.
+    /// The time after which the standbys have received the leader's list of connected clients, so
+    /// that they know the clients even if the leader dies.
     pub const LISTED: Duration = Duration::from_secs(2);
 
-    /// Connects `number` clients to the virtual IP, which the `leader` has.
+    /// Connects `number` clients to the VIP, which must be on `leader`.
     pub fn connect_clients(&mut self, number: usize, leader: &str) -> Result<Clients, Error> {
-        // A host that had the address before may still have connections of clients that are gone.
-        // If a new client used the same port, such a connection would accept the new client's data
-        // as its own.
+        // A previous leader may still have stale connections from earlier clients. If a new client
+        // reused such a port, the stale connection would accept its data.
         for host in &mut self.hosts {
             host.lose_clients()?;
         }
@@ -36,8 +34,8 @@ impl Cluster {
         Ok(clients)
     }
 
-    /// Returns how the clients followed the virtual IP from the `old` host to the host that gave
-    /// the first `answer` after the `fault`.
+    /// Measures how the clients reconnected after the VIP moved from `old` to the host that sent
+    /// `answer`, the first probe reply after the time `fault`.
     pub fn following(
         &self,
         clients: &Clients,

@@ -1,5 +1,6 @@
-//! Applier: a host's etcd member: how it is started, and a client for its JSON gateway, which sends
-//! its requests from inside the host's namespace.
+//! Applier: the command line of a host's etcd member, and a client for its JSON gateway.
+//!
+//! The client sends its requests from inside the host's network namespace.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -15,11 +16,11 @@ use crate::netns::Namespace;
 
 /// The port for clients, on 127.0.0.1 and on the member's address.
 pub(super) const PORT: u16 = 2379;
-/// The port for the other members.
+/// The port on which etcd members talk to each other.
 const PEER_PORT: u16 = 2380;
 
-/// Below a trigger key: the key that exists while the lock is held, and the one that names its last
-/// holder.
+/// Suffixes of the trigger key. The `LOCK` key exists while the lock is held, and the `HOLDER` key
+/// names the last lock holder.
 const LOCK: &str = "/lock";
 const HOLDER: &str = "/holder";
 
@@ -29,8 +30,8 @@ pub(super) struct Member {
     namespace: Namespace,
 }
 
-/// Returns the program of the member at `own`, with etcd's default timing. `members` has the name
-/// and the address of each one.
+/// Returns the command for the etcd member at the address `own`, with etcd's default timing.
+/// `members` lists the name and address of every member.
 pub(super) fn program(path: &Path, own: Ipv4Addr, members: &[(String, Ipv4Addr)]) -> Program {
     let peer = |(name, address): &(String, Ipv4Addr)| format!("{name}={}", peer_url(*address));
     let peers: Vec<String> = members.iter().map(peer).collect();
@@ -85,7 +86,7 @@ impl Member {
     }
 
     pub(super) fn keys_below(&self, prefix: &str) -> Result<Vec<Key>, Error> {
-        // No text has this byte.
+        // UTF-8 never contains 0xff, so this range covers every key with the prefix.
         let end = encode([prefix.as_bytes(), &[0xff]].concat());
         let request = json!({ "key": encode(prefix), "range_end": end });
         self.range(LISTING_TIMEOUT, &request)
@@ -119,14 +120,15 @@ impl Member {
         self.call(TIMEOUT, "/v3/lease/revoke", &request).map(drop)
     }
 
-    /// Raises the alarm of a member whose database has reached its quota.
+    /// Raises etcd's `NOSPACE` alarm, as if the database had reached its quota.
     pub(super) fn run_out_of_space(&self) -> Result<(), Error> {
         let alarm = json!({ "action": "ACTIVATE", "memberID": self.leader()?, "alarm": "NOSPACE" });
         self.call(TIMEOUT, "/v3/maintenance/alarm", &alarm)
             .map(drop)
     }
 
-    /// Returns the key of the last holder, with only its name as the value.
+    /// Returns the key that records the last lock holder, with its JSON value reduced to the host
+    /// name.
     pub(super) fn last_holder(&self, key: &str) -> Result<Option<Key>, Error> {
         let name = |text: String| {
             let holder: Value = serde_json::from_str(&text).ok()?;
@@ -147,19 +149,19 @@ impl Member {
         }))
     }
 
-    /// Reads a key that does not exist, which only a leader with a majority can confirm.
+    /// Performs a linearizable read of a nonexistent key, which succeeds only if etcd has a quorum.
     pub(super) fn read_through_leader(&self, limit: Duration) -> Result<(), Error> {
         let request = json!({ "key": encode("vip-lab") });
         self.range(limit, &request).map(drop)
     }
 
-    /// Checks that this member follows a leader, and has applied all that is committed.
+    /// Checks that this member has a Raft leader, and has applied all committed entries.
     pub(super) fn is_whole(&self) -> Result<(), String> {
         let read = self.read_through_leader(TIMEOUT);
         read.map_err(|error| crate::chain(&error))
     }
 
-    /// Returns the id of the member that this one follows, or null.
+    /// Returns the ID of the Raft leader that this member knows, or null.
     fn leader(&self) -> Result<Value, Error> {
         let mut status = self.call(TIMEOUT, "/v3/maintenance/status", &json!({}))?;
         Ok(status["leader"].take())
@@ -208,7 +210,8 @@ fn put(key: &str, value: &str) -> Value {
     json!({ "request_put": { "key": encode(key), "value": encode(value) } })
 }
 
-/// Reads a key of an answer. The gateway gives numbers as text, and leaves out what is 0 or empty.
+/// Parses a key-value pair from a response. etcd's JSON gateway encodes numbers as strings, and
+/// omits fields that are 0 or empty.
 fn key(entry: &Value) -> Option<Key> {
     let text = |field: &Value| {
         let bytes = STANDARD.decode(field.as_str()?).ok()?;
@@ -249,7 +252,7 @@ mod tests {
             key("a/lock", "", Some("1")),
             key("a/candidates/web2", "", Some("2")),
             key("a/candidates/web3", "", None),
-            // The trigger key alone is no lock.
+            // A trigger key without a `/lock` key is not a held lock.
             key("b", "web3", Some("3")),
         ]);
         let found: Vec<_> = found.iter().map(|it| (&*it.id, &*it.node)).collect();

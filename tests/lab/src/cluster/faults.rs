@@ -23,7 +23,7 @@ pub enum Fault {
     Stop,
     /// An operator asks for a switchover.
     Switchover,
-    /// The service behind the virtual IP fails, and the daemon detects that itself, at
+    /// The service behind the VIP fails, which the daemon detects by polling
     /// [`LOCAL_URL`](super::LOCAL_URL).
     LocalHealth,
     /// The host's health check in Consul fails.
@@ -34,12 +34,12 @@ pub enum Fault {
     Crash,
     /// The host is cut off from the network.
     Partition,
-    /// The daemon is suspended, and later goes on without noticing it.
+    /// The daemon is suspended with SIGSTOP, and later resumed.
     Freeze,
 }
 
 impl Fault {
-    /// All faults, in an order that does not have two long waits in a row.
+    /// All faults, ordered so that two slow recoveries do not follow each other.
     pub const ALL: [Self; 8] = [
         Self::Stop,
         Self::Switchover,
@@ -51,7 +51,7 @@ impl Fault {
         Self::Freeze,
     ];
 
-    /// Returns the reason if a store does not have this fault.
+    /// Returns why this fault cannot be injected on `store`, or `None` if it can.
     pub fn left_out_on(self, store: Store) -> Option<&'static str> {
         (self == Self::CheckFailure && store == Store::Etcd).then_some("etcd runs no health checks")
     }

@@ -1,17 +1,18 @@
-//! Pure: the groups of a cluster, each with a trigger key and the virtual IP that follows it.
+//! Pure: the groups of a cluster, each with a trigger key and a VIP.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use super::{AGENT_PORT, Store};
 
-/// The directory with the configuration files of many groups, inside a host's directory.
+/// The subdirectory of a host's directory that has one config file per group, in a cluster with
+/// several groups.
 pub(super) const GROUPS: &str = "groups";
 
-/// The folder in the store with the trigger keys of many groups.
+/// The common prefix of the trigger keys in a cluster with several groups.
 const FOLDER: &str = "service/vip/";
 
-/// A trigger key and the virtual IP that follows it, the same on every host.
+/// A trigger key and the VIP that its leader holds. A group is the same on every host.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Group {
     key: String,
@@ -31,9 +32,11 @@ impl Group {
         }
     }
 
-    /// Returns one of many groups, by its number, which starts at 1. Odd numbers have an IPv4
-    /// address, even numbers up to 1000 an IPv6 address, and all keys are in one folder. A kernel that all
-    /// hosts share cannot prolong thousands of IPv6 addresses in time.
+    /// Returns group `number` (starting at 1) of a cluster with several groups.
+    ///
+    /// Even numbers up to 1000 get an IPv6 VIP, and all others an IPv4 VIP. The limit exists
+    /// because the kernel, which all hosts share, cannot refresh the lifetimes of thousands of IPv6
+    /// addresses in time.
     pub fn numbered(number: u16) -> Self {
         let [high, low] = number.to_be_bytes();
         let v4 = Ipv4Addr::new(10, 77, 0x80 | high, low);
@@ -56,7 +59,7 @@ impl Group {
         &self.key
     }
 
-    /// Returns the group's virtual IP.
+    /// Returns the group's VIP.
     pub fn address(&self) -> IpAddr {
         self.address
     }
@@ -66,14 +69,14 @@ impl Group {
         &self.file
     }
 
-    /// Returns the content of that file on a host with a Consul agent. The daemon reads it, and so
-    /// does vip-manager from 1.0 on.
+    /// Returns the group's config file for a host with a Consul agent. Both the daemon and
+    /// vip-manager 1.0 or later can read it.
     pub fn yaml(&self, host: &str) -> String {
         let agent = SocketAddr::from((Ipv4Addr::LOCALHOST, AGENT_PORT));
         self.yaml_on(Store::Consul, &[agent], host)
     }
 
-    /// Returns that content for any store, with these endpoints.
+    /// Returns the group's config file for the given store and endpoints.
     pub(super) fn yaml_on(&self, store: Store, endpoints: &[SocketAddr], host: &str) -> String {
         let line = |endpoint| format!("  - http://{endpoint}\n");
         let (store, endpoints) = (store.name(), endpoints.iter().map(line).collect::<String>());
@@ -97,8 +100,8 @@ impl fmt::Display for Group {
     }
 }
 
-/// Returns the indexes of the groups that get a client: at most `limit` of the `groups`, spread
-/// over all of them, with IPv4 and IPv6 in turn.
+/// Returns the indexes of the groups that get a probing client: at most `limit` of `groups`, evenly
+/// spread, and alternating between IPv4 and IPv6.
 pub(super) fn asked(groups: usize, limit: usize) -> Vec<usize> {
     let asked = groups.min(limit);
     let spread = |number: usize| number * groups / asked;

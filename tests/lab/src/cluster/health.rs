@@ -1,6 +1,7 @@
-//! Driver: a health endpoint of a host, which the lab can make fail. Each host has two: one for
-//! Consul's check, and one for programs that check the host without Consul. etcd runs no checks,
-//! so there the second one reports the failures of both.
+//! Driver: an HTTP health endpoint of a host, which the lab can make fail.
+//!
+//! Each host has two: one for Consul's check, and one that the daemon polls directly. etcd runs no
+//! checks, so on etcd the second endpoint also fails when the first does.
 
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
@@ -17,10 +18,10 @@ pub(super) const PORT: u16 = 9000;
 /// The port of [`LOCAL_URL`].
 pub(super) const LOCAL_PORT: u16 = 9001;
 
-/// The URL at which every host reports its health without Consul.
+/// The health URL that a daemon can poll directly on its own host, without Consul.
 pub const LOCAL_URL: &str = "http://127.0.0.1:9001/healthz";
 
-/// The health endpoint of the service that the virtual IP is for.
+/// The health endpoint of the simulated service behind the VIP.
 #[derive(Debug)]
 pub(super) struct Endpoint {
     healthy: Arc<AtomicBool>,
@@ -28,7 +29,7 @@ pub(super) struct Endpoint {
     _worker: Worker,
 }
 
-/// A request of a check. It is answered when this is dropped.
+/// A pending health check request. Dropping it sends the response.
 #[derive(Debug)]
 pub(super) struct Request {
     client: TcpStream,
@@ -43,7 +44,8 @@ impl Drop for Request {
 }
 
 impl Endpoint {
-    /// Starts the endpoint, which answers 200 at first. It also fails while `also` does.
+    /// Starts the endpoint, which initially responds with 200. If `also` is given, this endpoint
+    /// fails whenever that one does.
     pub(super) fn start(
         host: &Namespace,
         port: u16,

@@ -92,8 +92,8 @@ impl Host {
         self.place.namespace()
     }
 
-    /// Returns the directory with the host's configurations and logs. Its `run` is the host's
-    /// runtime directory.
+    /// Returns the directory with the host's config files and logs. Its subdirectory `run` is the
+    /// host's runtime directory.
     pub fn directory(&self) -> &Path {
         self.place.directory()
     }
@@ -103,7 +103,7 @@ impl Host {
         Agent::new(self.namespace().clone())
     }
 
-    /// Returns a client for the host's part of the store, whichever that is.
+    /// Returns a client for the host's Consul agent or etcd member.
     pub fn store_client(&self) -> StoreClient {
         StoreClient::new(self.place.store(), self.namespace().clone())
     }
@@ -129,7 +129,7 @@ impl Host {
         &self.store
     }
 
-    /// Returns the program that runs beside the daemon: a vip-manager, or Patroni.
+    /// Returns the program that runs alongside the daemon: vip-manager or Patroni.
     pub fn companion(&self) -> &Unit {
         &self.companion
     }
@@ -205,7 +205,8 @@ impl Host {
         Ok(())
     }
 
-    /// Resets the host's connections with clients. Without a carrier, the clients do not notice it.
+    /// Resets the host's TCP connections with clients. If the host has no carrier, the clients do
+    /// not notice.
     pub(super) fn lose_clients(&mut self) -> Result<(), Error> {
         // The old greeter must release the port before the new one can bind it.
         self.greeter = None;

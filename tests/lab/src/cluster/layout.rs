@@ -12,7 +12,7 @@ const CLIENT: u8 = 100;
 /// Describes which networks a cluster has.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Layout {
-    /// Clients and virtual IPs have addresses of both families.
+    /// Whether clients and VIPs use both IPv4 and IPv6.
     pub(super) both_families: bool,
     /// The store has a network of its own.
     pub(super) store_apart: bool,
@@ -27,7 +27,7 @@ pub(super) struct Switches {
 }
 
 impl Layout {
-    /// Returns the address of a host's part of the store, by the host's number.
+    /// Returns the IP address of the Consul agent or etcd member on host `number`.
     pub(super) fn store(self, number: u8) -> Ipv4Addr {
         if self.store_apart {
             Ipv4Addr::new(10, 88, 0, 10 + number)

@@ -1,4 +1,4 @@
-//! Applier: commands of the daemon's program, which operators run on a host.
+//! Applier: runs vip-elector's operator commands, such as `drain`, on a host.
 
 use std::process::ExitStatus;
 use std::time::Duration;
@@ -22,8 +22,8 @@ pub(super) struct OperatorCommand {
 }
 
 impl Host {
-    /// Runs the daemon's program with only these arguments, so that it takes the running daemon's settings.
-    /// Returns how it has ended, and all that it has printed.
+    /// Runs the daemon's binary with only these arguments, so that the command uses the running
+    /// daemon's settings. Returns its exit status and output.
     pub fn output(&self, words: &[&str]) -> Result<(ExitStatus, String), Error> {
         let log = Log::default();
         let mut process = self
@@ -46,7 +46,7 @@ impl Cluster {
         self.run_with(host, words, &config)
     }
 
-    /// Does the same for all of many groups.
+    /// Like `run_command`, but runs the command for all groups of the cluster.
     pub fn run_command_for_all(&mut self, host: &str, words: &[&str]) -> Result<(), Error> {
         self.run_with(host, words, MANY_GROUPS)
     }

@@ -1,6 +1,7 @@
-//! Applier: Patroni and PostgreSQL on every host of a cluster, whose daemons follow Patroni's leader.
+//! Applier: runs Patroni and PostgreSQL on every host, with daemons that keep the VIP on Patroni's
+//! primary.
 //!
-//! Patroni is the host's companion, so it dies and boots with the host.
+//! Patroni runs as the host's `companion` program, so it crashes and boots with the host.
 
 use std::path::Path;
 use std::time::Duration;
@@ -30,10 +31,10 @@ const PORT: u16 = 8008;
 /// How long Patroni may take for a switchover, or to stop.
 const ORDER_LIMIT: Duration = Duration::from_secs(60);
 
-/// How long the address may stay away from the primary of a whole Patroni cluster.
+/// How long the VIP may take to reach the primary once the Patroni cluster is healthy.
 const RETURN_LIMIT: Duration = Duration::from_secs(20);
 
-/// The time between two looks at Patroni, whose answers cost much of the machine.
+/// The interval between polls of Patroni's API, which needs much CPU time per request.
 const LOOK: Duration = Duration::from_millis(250);
 
 impl Program {
@@ -44,15 +45,16 @@ impl Program {
 }
 
 impl Setup {
-    /// Returns a cluster of three hosts with Patroni, in `failsafe_mode`, and with `follower` as their
-    /// daemon. The first call fetches programs, so it must come before the sandbox.
+    /// Describes a cluster of three hosts that run Patroni in `failsafe_mode`, and `follower` as
+    /// their daemon. The first call downloads programs, so it must be made before entering the
+    /// sandbox.
     pub fn patroni(store: Store, follower: Program) -> Result<Self, parts::Error> {
         store.program()?;
         let (patroni, postgres) = (parts::patroni()?, parts::postgres()?);
         let libraries = postgres.ancestors().nth(4).unwrap_or(&postgres);
         let libraries = libraries.join("x86_64-linux-gnu");
-        // PostgreSQL refuses to run as root, and a sandbox may have no other user. With a namespace
-        // for it, a killed PostgreSQL leaves no shared memory behind.
+        // PostgreSQL refuses to run as root, and the sandbox may have no other user, so map one. A
+        // separate IPC namespace keeps a killed PostgreSQL from leaking shared memory.
         let patroni = Program::new("unshare")
             .args(["--map-user=65534", "--map-group=65534", "--ipc"])
             .args([&*patroni.to_string_lossy(), "{directory}/patroni.yml"])
@@ -74,7 +76,7 @@ impl Setup {
 
 impl Cluster {
     /// Waits until Patroni has a primary with two replicas, and then until only the primary has the
-    /// address and answers for it. Returns the primary.
+    /// VIP and answers for it. Returns the primary.
     pub fn settle_on_primary(&self) -> Result<String, Timeout> {
         self.wait_for_store(SETTLE_LIMIT)?;
         until("Patroni to be whole", SETTLE_LIMIT, || self.primary())?;
@@ -94,8 +96,8 @@ impl Cluster {
         order_patroni(self.host(from)?, "POST", "/switchover", &order)
     }
 
-    /// Changes the configuration that all Patronis share, such as `pause`, and waits until they have
-    /// had the time to read it.
+    /// Changes Patroni's dynamic configuration, such as `pause`, and waits until all members have
+    /// had time to read it.
     pub fn configure_patroni(&self, change: &Value) -> Result<(), Error> {
         // A store that has just come back may refuse the first attempts.
         until("Patroni to take a change", ORDER_LIMIT, || {
@@ -106,7 +108,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Ends a host's Patroni with a signal, and waits for that. After SIGKILL, PostgreSQL goes on.
+    /// Sends `signal` to a host's Patroni, and waits for it to exit. After SIGKILL, PostgreSQL
+    /// keeps running.
     pub fn end_patroni(&mut self, host: &str, signal: Signal) -> Result<(), Error> {
         let patroni = self.host(host)?.companion();
         patroni.stop(signal, ORDER_LIMIT).map(drop)
@@ -117,8 +120,8 @@ impl Cluster {
         self.host(host)?.companion().start()
     }
 
-    /// Returns the primary, if all other hosts replicate from it, and the store says so as well.
-    /// Before that, Patroni would refuse a switchover.
+    /// Returns the primary, provided that both the store and the members report that all other
+    /// hosts replicate from it. Until then, Patroni would refuse a switchover.
     fn primary(&self) -> Result<String, String> {
         std::thread::sleep(LOOK);
         let listed = ask_patroni(&self.hosts[0], "/cluster")?;
@@ -134,7 +137,7 @@ impl Cluster {
         }
         let name = leader["name"].as_str().unwrap_or_default();
         let host = self.host(name).map_err(|error| chain(&error))?;
-        // The store's list may be older than the last fault.
+        // The member list in the store may predate the last fault, so ask the primary itself.
         let own = ask_patroni(host, "/primary")?;
         if own["replication"].as_array().map(Vec::len) != Some(replicas) {
             return Err(format!("a replica is missing in {own}"));
@@ -146,7 +149,8 @@ impl Cluster {
     }
 }
 
-/// Returns the answer of a host's Patroni, if that has the status 200.
+/// Sends a GET request to a host's Patroni, and returns the JSON body. Any status but 200 is an
+/// error.
 fn ask_patroni(host: &Host, path: &str) -> Result<Value, String> {
     let answer = call(host, "GET", path, "", TIMEOUT).map_err(|error| chain(&error))?;
     serde_json::from_str(&answer).map_err(|error| error.to_string())
@@ -178,7 +182,8 @@ fn call(
     })
 }
 
-/// Returns Patroni's file, with the placeholders of [`Program`]. JSON is YAML.
+/// Returns Patroni's config file, with the placeholders of [`Program`]. It is JSON, which is valid
+/// YAML.
 fn configuration(store: Store, postgres: &Path) -> Value {
     let psql = postgres.with_file_name("psql");
     let mut configuration = json!({
@@ -218,9 +223,9 @@ fn configuration(store: Store, postgres: &Path) -> Value {
                 "shared_buffers": "16MB",
                 "dynamic_shared_memory_type": "mmap",
                 "fsync": "off",
-                // The lab's PostgreSQL comes without LLVM, and `pg_rewind` would fail for that.
+                // The lab's PostgreSQL has no LLVM, so `pg_rewind` would fail with JIT enabled.
                 "jit": "off",
-                // Every write that a replica refuses would be a line.
+                // Otherwise PostgreSQL would log an error for every write that a replica rejects.
                 "log_min_messages": "log"
             }
         }

@@ -1,5 +1,4 @@
-//! Applier: a certificate authority for the store of one cluster, and their certificates, made by
-//! `consul tls`.
+//! Applier: creates a CA and TLS certificates for a cluster's store, with `consul tls`.
 
 use std::io;
 use std::path::Path;
@@ -48,7 +47,7 @@ pub(super) fn configuration(host: &Path, port: u16) -> Value {
     configuration
 }
 
-/// Makes an etcd member speak TLS as well, at this port of 127.0.0.1. Clients need no certificate.
+/// Adds a TLS listener on `127.0.0.1:port` to an etcd member. Clients need no certificate.
 pub(super) fn encrypt_member(mut member: Program, port: u16) -> Program {
     for argument in &mut member.arguments {
         if argument.starts_with("--listen-client-urls=") {
@@ -61,8 +60,11 @@ pub(super) fn encrypt_member(mut member: Program, port: u16) -> Program {
     ])
 }
 
-/// Has the authority in `directory` sign a client's certificate. `dates` are flags of `openssl ca`: `consul tls`
-/// cannot make one that is old. Returns the paths of the certificate and its key.
+/// Signs a client certificate with the CA in `directory`, and returns the paths of the certificate
+/// and its key.
+///
+/// `dates` are the validity flags for `openssl ca`, which is used because `consul tls` cannot
+/// backdate a certificate.
 pub(crate) fn client(directory: &Path, dates: &str) -> io::Result<[String; 2]> {
     let settings = "[it]\ndatabase=index\nnew_certs_dir=.\nrand_serial=yes\npolicy=any\nx509_extensions=client\n\
                     [any]\ncommonName=supplied\n[client]\nextendedKeyUsage=clientAuth\n";

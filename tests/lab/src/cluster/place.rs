@@ -1,5 +1,5 @@
-//! Applier: the place where a host's programs run: its namespace, its files, and a runtime
-//! directory that is small enough to be filled.
+//! Applier: the environment of a host's programs: its network namespace, its files, and a runtime
+//! directory that is small enough for a test to fill.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -17,7 +17,7 @@ use crate::netns::{Namespace, before_exec};
 /// The path at which every host finds its own runtime directory.
 const RUNTIME_DIRECTORY: &str = "/run/vip-elector";
 
-/// The size of the runtime directory, and what each group beyond the first adds to it, in KiB.
+/// The base size of the runtime directory, and the extra size per additional group, in KiB.
 const ROOM: (usize, usize) = (64, 16);
 
 /// The file that takes up the space in a full runtime directory.
@@ -36,9 +36,11 @@ pub(super) struct Place {
 }
 
 impl Place {
-    /// Creates the directory with what every host has: `run`, a file system of its own with 64 KiB,
-    /// or more if there are many groups; `clock`, the offset of the host's wall clock; and the
-    /// configuration files of the groups.
+    /// Creates the host's directory, which contains:
+    ///
+    /// - `run`, a tmpfs of 64 KiB, or more if there are several groups;
+    /// - `clock`, the offset of the host's wall clock;
+    /// - the config files of the groups.
     pub(super) fn new(
         namespace: Namespace,
         address: Ipv4Addr,

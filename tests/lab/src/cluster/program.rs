@@ -46,7 +46,8 @@ impl Program {
         self
     }
 
-    /// Gives the daemon the times that `init` writes, which bear a busy machine. Later arguments override them.
+    /// Gives the daemon the timing settings that `vip-elector init` writes, which tolerate a busy
+    /// machine. Later arguments override them.
     pub fn with_site_times(self) -> Self {
         self.args([
             "--lock-delay=2s",
@@ -64,7 +65,8 @@ impl Program {
 
     /// Puts the host's [`Proxy`](super::Proxy) between the program and the store.
     pub fn proxied(mut self) -> Self {
-        // A follower has the address only in its file.
+        // In Patroni mode, the agent's address is only in the config file, so add a flag that can
+        // be rewritten below.
         if self
             .arguments
             .first()
@@ -89,8 +91,8 @@ impl Program {
             .env("ETCDCTL_CACERT", authority)
     }
 
-    /// Returns the daemon as an elector beside a vip-manager: it does not change any address
-    /// itself. On Consul, it depends on the check [`CHECK_ID`].
+    /// Returns the daemon's command for running alongside vip-manager: it only elects, and does not
+    /// manage the VIP. On Consul, it depends on the check [`CHECK_ID`].
     pub fn elector(path: impl Into<PathBuf>) -> Self {
         let check = format!("--check-id={CHECK_ID}");
         Self::new(path).args([
@@ -100,7 +102,7 @@ impl Program {
         ])
     }
 
-    /// Returns the daemon as the program that manages the virtual IP itself.
+    /// Returns the daemon's command for managing the VIP itself.
     pub fn manager(path: impl Into<PathBuf>) -> Self {
         Self::elector(path).args(["--manage-vip"])
     }
@@ -122,8 +124,8 @@ impl Program {
     }
 }
 
-/// Returns what an argument becomes on the host's store. etcd has no checks, and its endpoints
-/// stand in the configuration file, unless they are those of the proxy or of TLS.
+/// Adapts a Consul argument to the host's store, or returns `None` to drop it. etcd has no checks,
+/// and its endpoints come from the config file unless the proxy or TLS is used.
 fn for_store(argument: String, place: &Place) -> Option<String> {
     match place.store() {
         Store::Consul => Some(argument),

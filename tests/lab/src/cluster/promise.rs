@@ -1,4 +1,4 @@
-//! Driver: finds out whether the promise was kept that at most one host answers for a virtual IP.
+//! Driver: detects split brain, that is, more than one host answering for the same VIP.
 
 use std::net::IpAddr;
 use std::ops::Range;
@@ -9,14 +9,16 @@ use crate::observer::RollCall;
 use crate::observer::measure::{self, Span};
 use crate::time::since_start;
 
-/// How many questions in each round are about groups without a client. More would disturb what is measured.
+/// The number of pings per round for the VIPs of groups without a probing client. More would
+/// disturb the measurement.
 const QUESTIONS: usize = 48;
 
-/// In a process with more groups, no address is mute before it is removed.
+/// The largest number of groups for which a daemon mutes an expired VIP. With more groups, a VIP
+/// answers until it is removed.
 const MOST_MUTED: usize = 100;
 
-/// Starts asking each host whether it answers for the virtual IPs that clients ask for, and for those
-/// of the first groups.
+/// Starts pinging each host separately, for the VIPs that have a probing client and for those of
+/// the first few groups.
 pub(super) fn call(
     hosts: &[Host],
     groups: &[Group],
@@ -31,40 +33,43 @@ pub(super) fn call(
 }
 
 impl Cluster {
-    /// Returns the observer that asks each host whether it answers for the virtual IPs.
+    /// Returns the observer that pings the VIPs on each host separately.
     pub fn roll_call(&self) -> &RollCall {
         &self.roll_call
     }
 
-    /// Asks a host from now on for every address that its kernel may mute. Call it before the host's
-    /// daemon dies or hangs: an address that nobody asks for counts as answering.
+    /// Starts pinging `host` for every VIP that its kernel may mute.
+    ///
+    /// Call this before the host's daemon dies or hangs, because a VIP that is not pinged is
+    /// assumed to answer.
     pub fn ask_for_all(&self, host: &str) {
         if self.groups.len() <= MOST_MUTED {
             self.roll_call
                 .ask_also(host, self.groups.iter().map(Group::address));
-            // Only who has answered can fall mute.
+            // A host is only recognized as muted if it has replied before, so wait for some
+            // replies.
             std::thread::sleep(10 * RollCall::INTERVAL);
         }
     }
 
-    /// Returns the longest time, within `window`, during which a virtual IP was on no host.
+    /// Returns the longest time within `window` for which a VIP was on no host.
     pub fn gap(&self, window: Range<Instant>) -> Result<Duration, Error> {
         let gaps = self.for_each_group(|_, tenures| measure::gap(tenures, window.clone()))?;
         Ok(longest(&gaps))
     }
 
-    /// Returns for how long, within `window`, the promise was broken: more than one living host had
-    /// the same virtual IP and answered for it. Of all groups, the longest time counts.
+    /// Returns the duration of split brain within `window`: the time for which more than one
+    /// running host answered for the same VIP. With several groups, the result is the maximum.
     ///
-    /// A host that has the virtual IP counts as answering, unless it was asked and is known to have
-    /// been [mute](RollCall::mute). So nothing is excused that was too short to be asked for, nor an
-    /// address that no host is asked for, because there are too many. A host that answers without
-    /// having the address counts, too.
+    /// A host that has the VIP is assumed to answer, unless pings show that it was
+    /// [mute](RollCall::mute). So the result includes overlaps that are shorter than the ping
+    /// interval, and VIPs that are not pinged because there are too many. It also includes a host
+    /// that answers without having the VIP.
     pub fn breach(&self, window: Range<Instant>) -> Result<Duration, Error> {
         Ok(longest(&self.breaches(window)?))
     }
 
-    /// Returns that time for each virtual IP for which the promise was broken.
+    /// Returns each VIP that had a split brain within `window`, with the duration.
     pub fn breaches(&self, window: Range<Instant>) -> Result<Vec<(IpAddr, Duration)>, Error> {
         self.for_each_group(|address, tenures| {
             let provoked = self.provoked.iter().filter(|(its, _)| *its == address);
@@ -75,8 +80,11 @@ impl Cluster {
         })
     }
 
-    /// Says that the test itself gives or leaves `host` the address of [the selected group](Self::group), beside
-    /// its leader. From now on, that host is no [breach](Self::breach) for that address. Any other two still are.
+    /// Declares that the test deliberately puts or leaves the VIP of [the selected
+    /// group](Self::group) on `host`, in addition to the leader.
+    ///
+    /// From now on, [breach](Self::breach) ignores `host` for that VIP. It still detects a split
+    /// brain between any other two hosts.
     pub fn provoke_overlap(&mut self, host: &str) {
         let span = Span {
             host: host.into(),
@@ -86,7 +94,8 @@ impl Cluster {
         self.provoked.push((self.vip(), span));
     }
 
-    /// Fails if there was a [breach](Self::breach) within `window`, or if an observer cannot tell.
+    /// Fails if there was a [split brain](Self::breach) within `window`, or if an observer has
+    /// missed events.
     pub(super) fn check_promise(&self, window: Range<Instant>) -> Result<(), Error> {
         let Some(&(address, time)) = self.breaches(window)?.first() else {
             return Ok(());
@@ -95,9 +104,9 @@ impl Cluster {
         Err(Error::two_holders(address, time, &tenures))
     }
 
-    /// Returns for how long, within `window`, more than one living host answered for the same
-    /// virtual IP at the same time, as far as the answers prove it: see [`RollCall::answering`]. Of
-    /// all groups whose address the hosts are asked for, the longest time counts.
+    /// Returns how long, within `window`, ping replies prove that more than one running host
+    /// answered for the same VIP: see [`RollCall::answering`]. The result is the maximum over all
+    /// pinged VIPs.
     pub fn answering_overlap(&self, window: Range<Instant>) -> Duration {
         let addresses = self.groups.iter().map(Group::address);
         let overlaps = addresses.map(|address| {
@@ -110,24 +119,24 @@ impl Cluster {
         overlaps.max().unwrap_or_default()
     }
 
-    /// Returns for how long, within `window`, more than one living host had the same virtual IP,
-    /// whether they answered for it or not. Of all groups, the longest time counts.
+    /// Returns how long, within `window`, more than one running host had the same VIP on its
+    /// interface, even if muted. The result is the maximum over all groups.
     pub fn overlap(&self, window: Range<Instant>) -> Result<Duration, Error> {
         let overlaps = self
             .for_each_group(|_, tenures| measure::overlap(tenures, &self.dead, window.clone()))?;
         Ok(longest(&overlaps))
     }
 
-    /// Returns for how long, within `window`, more than one living host had the same virtual IP or
-    /// answered for it. Unlike [`breach`](Self::breach), this does not excuse a muted address.
+    /// Returns how long, within `window`, more than one running host had the same VIP or answered
+    /// for it. Unlike [`breach`](Self::breach), this includes a muted VIP.
     pub fn two_holders(&self, window: Range<Instant>) -> Result<Duration, Error> {
         Ok(self
             .overlap(window.clone())?
             .max(self.answering_overlap(window)))
     }
 
-    /// Calls `judge` for each virtual IP, with the times during which each host had it. Returns the
-    /// results that are not 0.
+    /// Calls `judge` for each VIP, with the periods during which each host had it. Returns the
+    /// nonzero results.
     fn for_each_group(
         &self,
         judge: impl Fn(IpAddr, &[Span]) -> Duration,

@@ -13,7 +13,7 @@ use super::setup::failed;
 use crate::netns::Namespace;
 use crate::worker::{Stop, Wake, Worker};
 
-/// What the proxy does to each request and its answer.
+/// The fault that the proxy injects into each request and its response.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Trouble {
     /// Requests and answers are forwarded without a change.
@@ -28,8 +28,8 @@ pub enum Trouble {
     LostAnswers,
     /// The request is processed, but only half of the answer arrives.
     CutAnswers,
-    /// No new request arrives, and no answer, not even to an earlier request. A request that is
-    /// being delayed still reaches the agent.
+    /// Drops new requests and all responses, including those to earlier requests. A request that is
+    /// already being delayed still reaches the agent.
     Silence,
     /// The connection is reset as soon as a request arrives.
     Reset,
@@ -38,7 +38,7 @@ pub enum Trouble {
     Refused(u16),
 }
 
-/// A proxy to an agent, or to the members of etcd. It ends when this is dropped.
+/// A fault-injecting proxy to a Consul agent or to the etcd members. Dropping it stops the proxy.
 #[derive(Debug)]
 pub struct Proxy {
     trouble: Shared,
@@ -54,8 +54,10 @@ impl Proxy {
         Self::listen(host, from, std::iter::once(Target::Requests(agent)))
     }
 
-    /// Starts a proxy for `servers` that speak HTTP/2, with a port for each from `from` upwards. It
-    /// tells one request from another only to count them, and its trouble is the same for all servers.
+    /// Starts a proxy for HTTP/2 `servers`, with one local port per server, starting at `from`.
+    ///
+    /// It forwards byte streams, and parses frames only to count requests. The same fault applies
+    /// to all servers.
     pub fn of_streams(host: &Namespace, from: u16, servers: &[SocketAddr]) -> Result<Self, Error> {
         Self::listen(host, from, servers.iter().copied().map(Target::Stream))
     }
@@ -99,7 +101,7 @@ impl Proxy {
     }
 }
 
-/// Where connections are forwarded to, and as what.
+/// The server that connections are forwarded to, either as HTTP/1.1 requests or as a byte stream.
 #[derive(Clone, Copy, Debug)]
 enum Target {
     Requests(SocketAddr),
@@ -139,5 +141,6 @@ fn serve_until(
     }
 }
 
-/// The current trouble. The lab sets it, and the proxy reads it at every request.
+/// The fault that the proxy currently injects. The lab sets it, and the proxy reads it for every
+/// request.
 type Shared = Arc<Mutex<Trouble>>;

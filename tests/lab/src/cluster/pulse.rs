@@ -1,5 +1,5 @@
-//! Driver: records whether the store answers a host. The host's agent or member is repeatedly asked
-//! for a consistent read, which needs the raft leader.
+//! Driver: records when the store is available to each host, by repeating a consistent read, which
+//! needs the Raft leader.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,14 +15,15 @@ use crate::worker::Worker;
 const RHYTHM: Duration = Duration::from_millis(200);
 const LIMIT: Duration = Duration::from_millis(500);
 
-/// The same while the end of a silence is waited for. A request that was sent into it hangs for long after it.
+/// The request interval and timeout while waiting for a store outage to end. It is short because a
+/// request sent during the outage hangs long after the outage has ended.
 const EAGER: Duration = Duration::from_millis(30);
 
-/// The longest silence of the store during which a leader is certain to keep its address, with a
-/// lock-delay of 3 s.
+/// The longest store outage through which a leader is certain to keep its VIP, with a lock-delay of
+/// 3 s.
 const TOLERATED_SILENCE: Duration = Duration::from_millis(1_300);
 
-/// How long a leader may need to get its address back after such a silence.
+/// How long a leader may need to restore its VIP after a longer store outage.
 const RETURN: Duration = Duration::from_secs(1);
 
 /// A record of when the store answered a host. Recording ends when this is dropped.
@@ -55,7 +56,7 @@ impl StoreMonitor {
 }
 
 impl Cluster {
-    /// Starts sending requests from every host, unless that is already done.
+    /// Starts monitoring the store's availability from every host, unless that is already running.
     pub fn watch_store(&mut self) -> Result<(), Error> {
         if self.pulses.is_empty() {
             let pulses = self.hosts.iter().map(StoreMonitor::start);
@@ -64,7 +65,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until the store answers one of the hosts other than `dead`, for at most `limit`. Returns when it was asked.
+    /// Waits up to `limit` until a consistent read succeeds on a host other than `dead`. Returns
+    /// when that read was sent.
     pub fn wait_for_raft_leader(&self, dead: &str, limit: Duration) -> Option<Instant> {
         let end = Instant::now() + limit;
         let wait = |client: StoreClient| {
@@ -84,9 +86,8 @@ impl Cluster {
         })
     }
 
-    /// Returns when, within `window`, a leader may have been without its address because the store was
-    /// silent for too long. Each host is covered from the time at which it is
-    /// [watched](Self::watch_store).
+    /// Returns the periods within `window` in which a store outage was long enough that a leader
+    /// may have lost its VIP. Recording starts with [`watch_store`](Self::watch_store).
     pub fn store_silences(&self, window: Range<Instant>) -> Vec<Span> {
         let silences = |pulse: &StoreMonitor| {
             let beats = &pulse.beats;

@@ -14,7 +14,7 @@ use super::{Cluster, Error, Group, GroupClient, Store, etcd, group, health, pki,
 use crate::netns::Namespace;
 use crate::observer::{Addresses, Probe};
 
-/// The id of the check with which every host's Consul agent asks the host's health endpoint.
+/// The ID of the Consul check that polls each host's health endpoint.
 pub const CHECK_ID: &str = "vip-http";
 
 /// The port of every agent, on 127.0.0.1.
@@ -24,11 +24,11 @@ pub(super) const PROXY_PORT: u16 = 8501;
 /// The port on which agents speak TLS if [`Setup::tls`] was set, on 127.0.0.1.
 pub(super) const TLS_PORT: u16 = 8443;
 
-/// The virtual IP, unless [`Setup::ipv6`] or [`Setup::groups`] was set.
+/// The VIP, unless [`Setup::ipv6`] or [`Setup::groups`] was set.
 pub const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 200);
-/// The virtual IP if it is an IPv6 address.
+/// The VIP of an IPv6 cluster.
 const VIP6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0x77, 0, 0, 0, 0, 0, 0x200);
-/// The largest number of groups that get a client.
+/// The maximum number of groups that get a probing client.
 const ASKED: usize = 10;
 const START_LIMIT: Duration = Duration::from_secs(60);
 
@@ -86,23 +86,26 @@ impl Setup {
         self
     }
 
-    /// Sets how many hosts run a server, from the first one on. On Consul, the others run a client agent.
-    /// Without this, all hosts run a server, but only three of more than five on Consul.
+    /// Sets how many hosts run a store server, starting with the first. On Consul, the others run a
+    /// client agent.
+    ///
+    /// By default every host runs a server, except that a Consul cluster of more than five hosts
+    /// has three servers.
     pub fn servers(mut self, number: u8) -> Self {
         self.servers = Some(number);
         self
     }
 
-    /// Sets the number of groups, with IPv4 and IPv6 in turn. They replace the single group with
-    /// [`VIP`]. At most ten of them get a client.
+    /// Replaces the single group of [`VIP`] with `number` groups, alternating between IPv4 and
+    /// IPv6. At most ten of them get a probing client.
     pub fn groups(mut self, number: u16) -> Self {
         self.groups = (1..=number.max(1)).map(Group::numbered).collect();
         self.layout.both_families = true;
         self
     }
 
-    /// Gives the store a network of its own, on `eth1` of each host. Clients, virtual IPs and
-    /// heartbeats stay on `eth0`, where the client is the hosts' gateway.
+    /// Gives the store a separate network, on `eth1` of each host. Clients, VIPs and heartbeats
+    /// stay on `eth0`, where the client is the hosts' gateway.
     pub fn store_apart(mut self) -> Self {
         self.layout.store_apart = true;
         self
@@ -114,7 +117,7 @@ impl Setup {
         self
     }
 
-    /// Sets the program that runs beside the daemon on every host: a vip-manager, or Patroni.
+    /// Sets the program that runs alongside the daemon on every host: vip-manager or Patroni.
     pub fn companion(mut self, program: Program) -> Self {
         self.companion = Some(program);
         self
@@ -132,7 +135,7 @@ impl Setup {
         self
     }
 
-    /// Makes the virtual IP an IPv6 address instead of [`VIP`].
+    /// Uses an IPv6 VIP instead of [`VIP`].
     pub fn ipv6(mut self) -> Self {
         self.groups = vec![Group::only(VIP6.into(), self.groups[0].key())];
         self.layout.both_families = true;
@@ -146,8 +149,8 @@ impl Setup {
         self
     }
 
-    /// Declares that the cluster's programs elect a leader without the store's lock. The leader is
-    /// then the host that has the address.
+    /// Declares that the cluster's programs elect a leader without the store's lock. The lab then
+    /// treats the host with the VIP as the leader.
     pub fn lockless(mut self) -> Self {
         self.locks = false;
         self
@@ -160,14 +163,14 @@ impl Setup {
         self
     }
 
-    /// Sets the time between two questions of a client, instead of [`Probe::INTERVAL`].
+    /// Sets the interval between a client's probes, instead of [`Probe::INTERVAL`].
     pub fn probe_every(mut self, interval: Duration) -> Self {
         self.rhythm = interval;
         self
     }
 
-    /// Asks no host whether it answers, which leaves the machine to the daemons. A host then counts as answering
-    /// for as long as it has an address.
+    /// Disables the per-host pings of the VIPs, to leave more CPU time to the daemons. A host is
+    /// then assumed to answer for as long as it has a VIP.
     pub fn without_roll_call(mut self) -> Self {
         self.has_roll_call = false;
         self
@@ -179,8 +182,8 @@ impl Setup {
         self
     }
 
-    /// Builds the cluster, and waits until the store is whole and the daemons run. It does not wait
-    /// for a leader: [`Cluster::settle`] does that.
+    /// Builds the cluster, and waits until the store is healthy and the daemons have started. Use
+    /// [`Cluster::settle`] to wait for a leader.
     pub fn start(&self) -> Result<Cluster, Error> {
         if self.consul != json!({}) && self.store != Store::Consul {
             let reason = format!("Consul's settings on {}", self.store);
@@ -295,7 +298,8 @@ impl Setup {
         Host::new(place, cables, programs)
     }
 
-    /// Returns a host's etcd member, if it has one, and the endpoints of all members from that one on.
+    /// Returns the etcd command of host `number`, if it runs a member, and the endpoints of all
+    /// members, starting with the host's own.
     fn member(&self, server: &Path, number: u8) -> (Option<Program>, Vec<SocketAddr>) {
         let servers = self.number_of_servers();
         let numbers = (number..=self.hosts)
@@ -339,7 +343,7 @@ impl Setup {
             "data_dir": directory.join("consul"),
             "log_level": "INFO",
             "disable_update_check": true,
-            // A stopped server counts as failed, not as one that has left the cluster.
+            // Make Consul treat a stopped server as failed, not as having left the cluster.
             "leave_on_terminate": false,
             "skip_leave_on_interrupt": true,
             "ports": { "dns": -1 },
@@ -353,8 +357,8 @@ impl Setup {
                     "name": CHECK_ID,
                     "http": format!("http://127.0.0.1:{}/healthz", health::PORT),
                     "interval": "1s",
-                    // Consul's default. An agent that is suspended during a check for longer than this
-                    // calls the service critical.
+                    // This is Consul's default. If an agent is suspended for longer during a check,
+                    // it reports the service as critical.
                     "timeout": "10s"
                 }
             }

@@ -1,4 +1,4 @@
-//! Applier: the stores that a cluster can run on, and the lab's questions to either of them.
+//! Applier: the stores that a cluster can run on, and a client that works with both.
 
 use std::fmt;
 use std::net::Ipv4Addr;
@@ -23,8 +23,7 @@ pub enum Store {
     Etcd,
 }
 
-/// A client for a host's own part of the store: its Consul agent, or its etcd member. On etcd, a
-/// session is a lease.
+/// A client for a host's Consul agent or etcd member. On etcd, "session" means an etcd lease.
 #[derive(Clone, Debug)]
 pub struct StoreClient(Client);
 
@@ -35,7 +34,7 @@ enum Client {
 }
 
 impl Store {
-    /// Returns its name in `dcs-type`, on the command line and in the names of files.
+    /// Returns the store's name as used in `dcs-type`, on the command line and in file names.
     pub fn name(self) -> &'static str {
         match self {
             Self::Consul => "consul",
@@ -43,7 +42,7 @@ impl Store {
         }
     }
 
-    /// Returns what each of three hosts runs of it, for a sentence.
+    /// Returns a phrase for one server of this store, for use in reports.
     pub fn server(self) -> &'static str {
         match self {
             Self::Consul => "a Consul server",
@@ -51,7 +50,8 @@ impl Store {
         }
     }
 
-    /// Finds or fetches its program. The first call must come before the sandbox.
+    /// Finds or downloads the store's binary. The first call must be made before entering the
+    /// sandbox.
     pub fn program(self) -> Result<PathBuf, parts::Error> {
         match self {
             Self::Consul => Part::Consul.path(),
@@ -110,8 +110,8 @@ impl StoreClient {
         }
     }
 
-    /// Returns the sessions, each with its host. etcd does not know whose a lease is: there, these
-    /// are the leases that hold a lock or a candidate's entry among `keys`.
+    /// Returns the sessions, each with its host. etcd does not record who owns a lease, so on etcd
+    /// they are derived from the locks and candidate entries among `keys`.
     pub(super) fn sessions(&self, keys: &[Key]) -> Result<Vec<Session>, Error> {
         match &self.0 {
             Client::Consul(agent) => agent.sessions(),
@@ -123,7 +123,7 @@ impl StoreClient {
     pub(super) fn watches_daemon(&self) -> Result<bool, Error> {
         match &self.0 {
             Client::Consul(agent) => Ok(agent.liveness_service()?.is_some()),
-            // The lease is the liveness check.
+            // On etcd, the lease expires if the daemon dies, so no separate check is needed.
             Client::Etcd(_) => Ok(true),
         }
     }
@@ -152,7 +152,7 @@ impl StoreClient {
         }
     }
 
-    /// Makes the store refuse whatever needs space.
+    /// Makes the store reject writes as if it were full. Only etcd supports this.
     pub(super) fn fill(&self) -> Result<(), Error> {
         match &self.0 {
             Client::Consul(_) => Err(Error::Impossible("Consul has no quota".to_owned())),
@@ -171,7 +171,7 @@ impl StoreClient {
         }
     }
 
-    /// Returns the key that says who has had the lock of a trigger key last, if there is one.
+    /// Returns the key that records the last holder of the lock at `key`, if it exists.
     pub(super) fn last_holder(&self, key: &str) -> Result<Option<Key>, Error> {
         match &self.0 {
             Client::Consul(agent) => agent.key(key),
@@ -179,7 +179,8 @@ impl StoreClient {
         }
     }
 
-    /// Marks a lock as released, unless [that key](Self::last_holder) has changed.
+    /// Marks a lock as released, unless `holder`, as read by [`last_holder`](Self::last_holder),
+    /// has changed since.
     pub(super) fn release(&self, holder: &Key) -> Result<(), Error> {
         match &self.0 {
             Client::Consul(agent) => {
@@ -199,8 +200,8 @@ impl StoreClient {
         }
     }
 
-    /// Checks that this host sees a whole cluster of `hosts`, with so many servers. The error says
-    /// what is missing.
+    /// Checks that this host sees a healthy cluster with all `hosts` and `servers` voting servers.
+    /// The error describes what is missing.
     pub(super) fn is_whole(&self, hosts: &[&str], servers: usize) -> Result<(), String> {
         match &self.0 {
             Client::Consul(agent) => agent.is_whole(hosts, servers),
@@ -208,7 +209,7 @@ impl StoreClient {
         }
     }
 
-    /// Makes this host find the others at once, after it was cut off from them.
+    /// Makes this host's agent rejoin the `others` immediately after a partition.
     pub(super) fn rejoin(&self, others: impl Iterator<Item = Ipv4Addr>) {
         match &self.0 {
             Client::Consul(agent) => {
@@ -217,7 +218,7 @@ impl StoreClient {
                     let _ = agent.put(&format!("/v1/agent/join/{other}"), "");
                 }
             }
-            // A member never stops dialling the others.
+            // etcd members reconnect to each other by themselves.
             Client::Etcd(_) => {}
         }
     }

@@ -1,11 +1,11 @@
-//! Applier: limits the tasks of a process with a cgroup of its own, as for a service or a
-//! container.
+//! Applier: stops a process from creating threads, using the cgroup `pids` controller as systemd or
+//! a container runtime would.
 
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Where the kernel limits tasks: in cgroups of version 1, and of version 2.
+/// The mount points of the `pids` controller in cgroup v1 and cgroup v2.
 const TOPS: [&str; 2] = ["/sys/fs/cgroup/pids", "/sys/fs/cgroup"];
 
 /// The prefix of the names of the lab's cgroups.

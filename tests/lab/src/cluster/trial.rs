@@ -1,11 +1,11 @@
-//! Driver: runs a test on a cluster, and says what went wrong.
+//! Driver: runs a test on a new cluster, and reports its failure with the daemons' logs.
 //!
-//! Whatever the test itself says, it fails if two hosts have answered for one address.
+//! A split brain always fails the test, whatever the test itself returns.
 //!
-//! A leader rightly loses its address if the machine stands still for longer than its lease lasts. So a
-//! failure beside such a stall says nothing about the daemon, and the test runs again on a new cluster.
-//! Only the lab's own observer can tell of a stall: a daemon whose thread is blocked logs a pause, too.
-//! No stall excuses two hosts that answer for one address.
+//! If the test machine stalls for longer than the lease, a leader correctly loses its VIP. So a
+//! test that fails during such a stall is retried on a new cluster, unless it had a split brain.
+//! Stalls are detected by the lab's own observer, because the daemon also logs a pause when its
+//! thread is merely blocked.
 
 use std::any::Any;
 use std::error::Error;
@@ -16,13 +16,13 @@ use super::{Cluster, SETTLE_LIMIT, Setup};
 use crate::chain;
 use crate::observer::Stalls;
 
-/// How the line begins that says that a test runs again.
+/// The prefix of the output line that announces a retry of a test.
 pub(crate) const AGAIN: &str = "runs again: ";
 
-/// How often a test runs at most.
+/// The maximum number of attempts per test.
 const RUNS: usize = 3;
 
-/// Why a run has failed, and what the observers saw beside it.
+/// The error of a failed attempt, and whether the observers saw a machine stall or a split brain.
 struct Failure {
     message: String,
     stall: Option<Duration>,
@@ -30,9 +30,10 @@ struct Failure {
 }
 
 impl Setup {
-    /// Builds the cluster, waits until it is settled, and runs `test` on it with the leader's name.
-    /// Fails if the promise was broken meanwhile, unless the test has [provoked](Cluster::provoke_overlap) that.
-    /// An error message includes the last lines of every daemon's log, also after a failed assertion.
+    /// Builds the cluster, waits for a steady state, and calls `test` with the leader's name.
+    ///
+    /// Also fails on a split brain that the test has not [provoked](Cluster::provoke_overlap). The
+    /// error includes the end of every daemon's log, even after a failed assertion.
     pub fn run(
         &self,
         mut test: impl FnMut(&mut Cluster, &str) -> Result<(), Box<dyn Error>>,
@@ -44,7 +45,8 @@ impl Setup {
         })
     }
 
-    /// Does the same without waiting for a leader, for a test that starts the daemons itself.
+    /// Like `run`, but does not wait for a leader. This is for tests that start the daemons
+    /// themselves.
     pub fn run_unsettled(
         &self,
         mut test: impl FnMut(&mut Cluster) -> Result<(), Box<dyn Error>>,
@@ -123,7 +125,8 @@ mod tests {
         }
     }
 
-    /// Returns the result of a test that fails in these ways and then passes, and how often it ran.
+    /// Simulates a test that fails with each of `failures` and then passes. Returns the final
+    /// result and the number of attempts.
     fn result_after(failures: impl IntoIterator<Item = Failure>) -> (Result<(), String>, usize) {
         let (mut failures, mut runs) = (failures.into_iter(), 0);
         let result = repeat_if_stalled(|| {

@@ -1,5 +1,5 @@
-//! Applier: a program of a host, which can be started and stopped, with its output over all runs
-//! and a supervisor that restarts it after it has died.
+//! Applier: a program on a host, managed like a systemd unit: it can be started, stopped and
+//! restarted automatically, and its output is kept across runs.
 
 use std::io;
 use std::process::ExitStatus;
@@ -61,7 +61,7 @@ impl Unit {
         &self.0.log
     }
 
-    /// Returns the process id, if the program was started and its end was not yet waited for.
+    /// Returns the process ID, or `None` if the program has not been started or has been reaped.
     pub fn id(&self) -> Option<u32> {
         self.0.lock().process.as_ref().map(Process::id)
     }
@@ -95,8 +95,8 @@ impl Unit {
         self.0.lock().disk.clone()
     }
 
-    /// Restarts the program `after` each death that was not ordered, as by [`Unit::stop`]. `None`
-    /// turns this off. The setting takes effect at the next start.
+    /// Sets the delay after which the program is restarted if it exits other than by
+    /// [`Unit::stop`]. `None` disables restarts. The setting takes effect at the next start.
     pub(super) fn supervise(&self, after: Option<Duration>) {
         self.0.lock().supervised = after;
     }
@@ -144,8 +144,8 @@ impl Unit {
         ended.ok_or_else(|| self.not_running())
     }
 
-    /// Runs the same program once more, with other arguments, beside the supervised process. Its
-    /// output goes into `log`, and to the end of `file` in the host's directory.
+    /// Runs the same binary with other arguments, alongside the supervised process. Its output goes
+    /// to `log`, and is appended to `file` in the host's directory.
     pub(super) fn run_aside<'a>(
         &self,
         arguments: impl IntoIterator<Item = &'a str>,

@@ -1,4 +1,4 @@
-//! Driver: sockets for whole frames at a network device (packet(7)).
+//! Driver: raw Ethernet sockets on a network device (packet(7)).
 
 use std::io;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
@@ -6,8 +6,8 @@ use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 use nix::errno::Errno;
 use nix::net::if_::if_nametoindex;
 
-/// The frames that a socket receives. None of them receives what other programs send through the
-/// device.
+/// Selects which incoming frames a socket receives. Outgoing frames of other programs are never
+/// received.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Received {
     /// Every frame that arrives. Sent and received frames begin with the kernel's metadata
@@ -39,16 +39,16 @@ pub(super) fn open(device: &str, received: Received) -> io::Result<OwnedFd> {
                 len: program.len() as libc::c_ushort,
                 filter: program.as_mut_ptr(),
             };
-            // The kernel copies the steps during the call.
+            // The kernel copies the BPF program during the call, so it need not outlive this block.
             set(&socket, libc::SOL_SOCKET, libc::SO_ATTACH_FILTER, &program)?;
         }
     }
-    // SAFETY: a plain structure of numbers, for which zeros are a value.
+    // SAFETY: `sockaddr_ll` contains only integers, so all zeros is a valid value.
     let mut address: libc::sockaddr_ll = unsafe { std::mem::zeroed() };
     address.sll_family = libc::AF_PACKET as u16;
     address.sll_protocol = (libc::ETH_P_ALL as u16).to_be();
     address.sll_ifindex = index.cast_signed();
-    // SAFETY: the address is one of this family, and the length passed is its own.
+    // SAFETY: `address` is a valid `sockaddr_ll`, and the length passed is its size.
     Errno::result(unsafe {
         libc::bind(
             socket.as_raw_fd(),
@@ -62,8 +62,8 @@ pub(super) fn open(device: &str, received: Received) -> io::Result<OwnedFd> {
 /// Sets an option whose value the kernel expects in the form of `T`.
 #[expect(unsafe_code, reason = "nix does not have these options")]
 fn set<T>(socket: &OwnedFd, level: i32, option: i32, value: &T) -> io::Result<()> {
-    // SAFETY: the kernel only reads the value, the length passed is the value's own, and the kernel
-    // checks every address inside it.
+    // SAFETY: the kernel only reads `value`, the length passed is its size, and the kernel
+    // validates any pointer inside it.
     let result = unsafe {
         libc::setsockopt(
             socket.as_raw_fd(),
@@ -86,7 +86,8 @@ fn only_to(address: [u8; 6]) -> [libc::sock_filter; 6] {
         k,
     };
     let load = |size, offset| step(libc::BPF_LD | libc::BPF_ABS | size, 0, 0, offset);
-    // The last number says how many steps to skip if the value is another one.
+    // `skip` is the number of BPF instructions to jump over if the loaded value differs from
+    // `value`.
     let expect = |value, skip| step(libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K, 0, skip, value);
     let accept = |length| step(libc::BPF_RET | libc::BPF_K, 0, 0, length);
     [

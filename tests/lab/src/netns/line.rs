@@ -36,7 +36,7 @@ impl Losses {
         incoming: 0,
         outgoing: 100,
     };
-    /// Three in ten packets are lost each way, so that half of all questions get no answer.
+    /// Drops 30 % of packets in each direction, so that about half of all round trips fail.
     pub const HEAVY: Self = Self {
         incoming: 30,
         outgoing: 30,
@@ -70,7 +70,8 @@ impl FrameCopiers {
 
 fn carry_until(stop: &Stop, from: &OwnedFd, to: &OwnedFd, lost: u8) {
     raise_priority();
-    // A fixed seed is random enough: the hosts' traffic decides which frame meets which number.
+    // A fixed seed is random enough, because the timing of the traffic decides which frame gets
+    // which random number.
     let mut random = Random::new(u64::from(lost));
     let mut frame = vec![0; 1 << 17];
     while stop.wait(from, None) == Wake::Readable {

@@ -49,7 +49,7 @@ impl Switch {
         Ok(Self { namespace })
     }
 
-    /// Returns the switch's namespace. No host can see a filter that is put there.
+    /// Returns the switch's namespace. A packet filter installed there is invisible to the hosts.
     pub fn namespace(&self) -> &Namespace {
         &self.namespace
     }
@@ -155,9 +155,11 @@ impl Port {
         Ok(line)
     }
 
-    /// Opens a socket at the switch's end of the cable. The host receives what it sends, whichever
-    /// bridge the port belongs to and whatever the cable loses, unless the host has no carrier. It
-    /// receives what the host sends to the hardware address `to`.
+    /// Opens a raw socket at the switch's end of the cable, which receives the frames that the host
+    /// sends to the MAC address `to`.
+    ///
+    /// Frames sent through the socket reach the host despite any partition or packet loss, as long
+    /// as the host has a carrier.
     pub(crate) fn tap(&self, to: [u8; 6]) -> Result<OwnedFd, Error> {
         self.switch
             .enter(|| frames::open(&self.name, Received::To(to)))?

@@ -57,17 +57,17 @@ pub struct Addresses {
 /// The hosts that have each address now.
 type Present = BTreeMap<IpAddr, Vec<Arc<str>>>;
 
-/// A host, with the number that the listening namespace has for it.
+/// A watched host, with the ID (nsid) of its network namespace.
 struct Source {
     id: i32,
     name: Arc<str>,
 }
 
 impl Addresses {
-    /// Starts listening. Addresses that the hosts already have count as added now.
+    /// Starts recording. Addresses that the hosts already have are recorded as added now.
     pub fn watch(hosts: &[Namespace]) -> Result<Self, Error> {
         let sources = hosts.iter().map(number).collect::<Result<Vec<_>, _>>()?;
-        // Listening starts before the inventory, so that no change between the two is missed.
+        // Subscribe before listing the existing addresses, so that no change in between is missed.
         let socket = listen().map_err(|cause| Error::Socket("open", cause))?;
         let (events, lost) = (History::default(), Arc::new(AtomicBool::new(false)));
         let mut present = Present::new();
@@ -138,7 +138,8 @@ pub(crate) fn holders(events: &[AddressEvent], address: IpAddr) -> Vec<Arc<str>>
     holders
 }
 
-/// The kernel passes on events only of namespaces that have a number in the listening namespace.
+/// Assigns an ID (nsid) to the host's namespace. The kernel forwards events only from namespaces
+/// that have one.
 fn number(host: &Namespace) -> Result<Source, Error> {
     Ok(Source {
         id: host.number()?,
@@ -214,7 +215,7 @@ fn listen_until(
 
 /// The content of one datagram.
 struct Heard {
-    /// The number of the namespace that the datagram is about.
+    /// The ID (nsid) of the namespace that the datagram is about.
     source: Option<i32>,
     changes: Vec<(Change, IpAddr)>,
 }

@@ -1,9 +1,8 @@
-//! Driver: clients that keep a TCP connection to an address, and connect again whenever they lose
-//! it.
+//! Driver: clients that keep a TCP connection to an address, and reconnect whenever they lose it.
 //!
-//! A third of them is idle, a third waits for an answer that never comes, and a third is busy. The
-//! first two send nothing more, so they notice a move only if a host resets or closes their
-//! connection.
+//! A third of the clients are idle, a third wait for a response that never comes, and a third send
+//! requests continually. The first two kinds send nothing more, so they notice a VIP move only if a
+//! host resets or closes their connection.
 
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpStream};
@@ -27,19 +26,19 @@ use crate::netns::Namespace;
 use crate::time::{Timeout, until};
 use crate::worker::{Stop, Wake, Worker, raise_priority};
 
-/// How long a client waits for a connection before it tries another one.
+/// The connect timeout, after which a client tries a new connection.
 const PATIENCE: Duration = Duration::from_millis(50);
-/// How long a client pauses after each answer. The greeting is the first answer.
+/// How long a client pauses after each response, including the server's initial greeting.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// A client that got a connection, or lost it.
+/// An event in which a client connected or was disconnected.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Contact {
     /// When it happened.
     pub at: Instant,
     /// Which client, counted from 0.
     pub client: usize,
-    /// The host that greeted the client; `None` if the connection ended.
+    /// The host that accepted the connection; `None` if the connection ended.
     pub by: Option<Arc<str>>,
 }
 
@@ -121,7 +120,7 @@ struct Client {
     habit: Habit,
     connection: Option<TcpStream>,
     greeted: bool,
-    /// When the client next acts on its own: to connect, or to ask.
+    /// When the client will next connect or send a request; `None` if it only waits.
     due: Option<Instant>,
 }
 
@@ -138,8 +137,8 @@ impl ClientLoop {
         raise_priority();
         let mut events = [EpollEvent::empty(); 64];
         loop {
-            // Greetings are read first, so that a client that has one does not give up because the
-            // others took long.
+            // Read pending greetings first, so that a connected client does not time out because
+            // handling the others took long.
             self.hear_all(&mut events);
             let now = Instant::now();
             for client in &mut self.clients {

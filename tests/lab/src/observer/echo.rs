@@ -1,31 +1,33 @@
-//! Pure: the frames with which one host is asked for an address, and the host's answers.
+//! Pure: builds the Ethernet frames that ping a VIP on one specific host, and parses the replies.
 //!
-//! They are echo requests and replies (RFC 792, RFC 4443), which the kernel answers itself: a host
-//! whose programs are stopped answers, too.
+//! They are ICMP echo requests and replies (RFC 792, RFC 4443). The kernel handles them, so a host
+//! replies even while its programs are suspended.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// The hardware address that answers are sent to. Bridges never forward frames to it (IEEE 802.1Q,
-/// table 8-1), so an answer does not leave the cable of the host that it comes from.
+/// The MAC address that hosts send their replies to. Bridges never forward frames to it (IEEE
+/// 802.1Q, table 8-1), so a reply stays on the cable of the host that sent it.
 pub(super) const RECEIVER: [u8; 6] = [0x01, 0x80, 0xc2, 0x00, 0x00, 0x0e];
 
-/// The hardware address that questions come from.
+/// The source MAC address of the echo requests.
 const SENDER: [u8; 6] = [0x02, 0x77, 0x00, 0x00, 0x00, 0x99];
 
-/// The addresses that questions come from. No machine has them.
+/// The source IP addresses of the echo requests. No machine has them.
 pub(super) const SENDER_V4: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 99);
 pub(super) const SENDER_V6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0x77, 0, 0, 0, 0, 0, 0x99);
 
 const ETHERNET: usize = 14;
 const IPV4: usize = 20;
 const IPV6: usize = 40;
-/// A host that forwards packets must not pass a question on to the host that has the address.
+/// The TTL of the echo requests, which keeps a forwarding host from routing them to the VIP's real
+/// holder.
 const ONE_HOP: u8 = 1;
 /// The protocol number of ICMP, and the types of a request and a reply.
 const ICMP: (u8, u8, u8) = (1, 8, 0);
 const ICMPV6: (u8, u8, u8) = (58, 128, 129);
 
-/// Returns the frame that asks the host with the hardware address `host` for `address`.
+/// Builds an echo request for `address` with the sequence `number`, in a frame to the MAC address
+/// `host`.
 pub(super) fn question(host: [u8; 6], address: IpAddr, number: u64) -> Vec<u8> {
     let (kind, packet) = match address {
         IpAddr::V4(address) => (libc::ETH_P_IP, question_v4(address, number)),
@@ -34,7 +36,8 @@ pub(super) fn question(host: [u8; 6], address: IpAddr, number: u64) -> Vec<u8> {
     [&host[..], &SENDER, &(kind as u16).to_be_bytes(), &packet].concat()
 }
 
-/// Returns the address that a frame answers for, and the number of the question.
+/// Parses an echo reply into its source address and sequence number. Returns `None` for other
+/// frames.
 pub(super) fn answer(frame: &[u8]) -> Option<(IpAddr, u64)> {
     let packet = frame.get(ETHERNET..)?;
     let (source, length, (protocol, _, reply)): (IpAddr, _, _) = match packet.first()? >> 4 {
@@ -109,7 +112,7 @@ mod tests {
     const V4: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 77, 0, 200));
     const V6: IpAddr = IpAddr::V6(Ipv6Addr::new(0xfd00, 0x77, 0, 0, 0, 0, 0, 0x200));
 
-    /// Makes a question the answer that the asked host gives.
+    /// Converts an echo request into the reply that a host would send.
     fn answered(mut frame: Vec<u8>, address: IpAddr) -> Vec<u8> {
         let (source, length, message, reply) = match address {
             IpAddr::V4(_) => (ETHERNET + 12, 4, ETHERNET + IPV4, ICMP.2),
@@ -136,7 +139,7 @@ mod tests {
 
     #[test]
     fn checksums_are_those_that_a_receiver_expects() {
-        // The sum over everything, with the checksum in it, is 0.
+        // The checksum over data that includes a correct checksum is 0.
         let v4 = question(HOST, V4, 1);
         assert_eq!(checksum(&v4[ETHERNET..ETHERNET + IPV4]), [0, 0]);
         assert_eq!(checksum(&v4[ETHERNET + IPV4..]), [0, 0]);

@@ -13,7 +13,7 @@ use super::responder::PORT;
 use crate::netns::Namespace;
 use crate::worker::{Stop, Wake, Worker, raise_priority};
 
-/// The byte that asks for an answer. All other data is read and ignored.
+/// The byte with which a client requests a response. All other data is read and ignored.
 pub(super) const ANSWERED: u8 = b'?';
 
 /// Greets each connection with the host's name. Dropping this resets all connections.
@@ -92,7 +92,8 @@ impl Service {
     }
 }
 
-/// Reads a client's data, and answers a question in it. Fails if the connection has ended.
+/// Reads a client's data, and responds if it contains the request byte. Fails if the connection has
+/// ended.
 fn answer(mut connection: &TcpStream) -> io::Result<()> {
     let mut question = [0; 64];
     match connection.read(&mut question) {

@@ -1,4 +1,4 @@
-//! Pure: computes takeovers, overlaps and silences from the observers' records.
+//! Pure: computes takeover times, overlaps and outages from the observers' records.
 
 mod answering;
 mod following;
@@ -88,8 +88,8 @@ pub fn moved(events: &[AddressEvent], host: &str, start: Instant) -> Option<Move
     })
 }
 
-/// Returns for how long, within `window`, more than one living host had the address. A host counts
-/// as dead during its spans in `dead`.
+/// Returns how long, within `window`, more than one running host had the VIP. `tenures` are the
+/// periods in which each host had it, and `dead` those in which a host was down.
 pub fn overlap(tenures: &[Span], dead: &[Span], window: Range<Instant>) -> Duration {
     let ends = tenures
         .iter()
@@ -117,8 +117,8 @@ pub fn overlap(tenures: &[Span], dead: &[Span], window: Range<Instant>) -> Durat
     pairs.map(|pair| pair[1] - pair[0]).sum()
 }
 
-/// Returns the longest time, within `window`, during which no host had the address. `tenures` are in
-/// the order in which they began.
+/// Returns the longest time within `window` for which no host had the VIP. `tenures`, the periods
+/// in which each host had it, must be sorted by start time.
 pub fn gap(tenures: &[Span], window: Range<Instant>) -> Duration {
     let (mut longest, mut held_until) = (Duration::ZERO, window.start);
     for tenure in tenures.iter().filter(|tenure| tenure.from < window.end) {
@@ -128,7 +128,7 @@ pub fn gap(tenures: &[Span], window: Range<Instant>) -> Duration {
     longest.max(window.end.saturating_duration_since(held_until))
 }
 
-/// Returns the first answer after `fault` from a host other than `old`.
+/// Returns the first probe reply after the time `fault` from a host other than `old`.
 pub fn successor<'a>(answers: &'a [Answer], fault: Instant, old: &str) -> Option<&'a Answer> {
     answers
         .iter()

@@ -1,7 +1,8 @@
-//! Driver: a client that asks an address every few milliseconds which host has it.
+//! Driver: a client that sends a request to the VIP every few milliseconds, and records which host
+//! replies.
 //!
-//! It is an ordinary host with an ordinary neighbour table: after a move, it continues to send to
-//! the old host's hardware address until it learns the new one, for example from a gratuitous ARP.
+//! The client has an ordinary neighbour table. After the VIP moves, it keeps sending to the old
+//! host's MAC address until it learns the new one, for example from a gratuitous ARP.
 
 use std::io::Read;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpStream, UdpSocket};
@@ -17,17 +18,17 @@ use crate::history::History;
 use crate::netns::Namespace;
 use crate::worker::{Stop, Wake, Worker, raise_priority};
 
-/// The largest age at which the last answer still says which host answers now.
+/// The maximum age of the last reply for its sender to be reported as the VIP's current holder.
 const FRESH_ANSWER: Duration = Duration::from_millis(100);
 
-/// An answer that reached the client.
+/// A probe reply that reached the client.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Answer {
     /// When it arrived.
     pub at: Instant,
     /// The name of the host that answered.
     pub by: Arc<str>,
-    /// The number of the question that it answers, counted from 0.
+    /// The sequence number of the probe that this reply answers, starting at 0.
     pub to: u64,
 }
 
@@ -40,14 +41,13 @@ pub struct Probe {
 }
 
 impl Probe {
-    /// The usual time between two questions. An outage that is shorter cannot be distinguished from
-    /// this interval.
+    /// The default interval between probes. Shorter outages cannot be detected.
     pub const INTERVAL: Duration = Duration::from_millis(4);
 
-    /// The time between two connections, and for how long each is tried.
+    /// The interval between TCP probes, which is also their connect timeout.
     pub const CONNECT_INTERVAL: Duration = Duration::from_millis(40);
 
-    /// Starts asking `address` from `client`, every `interval`.
+    /// Starts sending UDP probes from `client` to `address`, every `interval`.
     pub fn start(
         client: &Namespace,
         address: impl Into<IpAddr>,
@@ -61,7 +61,7 @@ impl Probe {
         let socket = client
             .enter(|| UdpSocket::bind((any, 0)))?
             .and_then(|socket| {
-                // The socket is connected, so that only answers from this very address count.
+                // Connect the socket, so that it only receives replies from the probed address.
                 socket.connect((address, responder::PORT))?;
                 socket.set_nonblocking(true)?;
                 Ok(socket)
@@ -80,8 +80,8 @@ impl Probe {
         })
     }
 
-    /// Starts connecting from `client` to the [`Greeter`](super::Greeter) at `address`. Each question is
-    /// a new connection, which a firewall cannot take for an established one.
+    /// Starts sending TCP probes from `client` to the [`Greeter`](super::Greeter) at `address`.
+    /// Each probe is a new connection, so a stateful firewall cannot accept it as established.
     pub fn connecting(client: &Namespace, address: impl Into<IpAddr>) -> Result<Self, Error> {
         let address = address.into();
         let (questions, answers) = (History::default(), History::default());
@@ -98,8 +98,8 @@ impl Probe {
         })
     }
 
-    /// Returns when each question was asked. Only a question without an answer is lost: while the
-    /// client itself had to wait for the CPU, it asked nothing and missed nothing.
+    /// Returns the send time of each probe. No probes are sent while the client waits for the CPU,
+    /// so such a delay does not appear as lost probes.
     pub fn questions(&self) -> &History<Instant> {
         &self.questions
     }
@@ -148,8 +148,8 @@ fn probe_until(
                 // An error needs no handling: if no host is there, or the network is unreachable,
                 // the missing answer shows it.
                 let _ = socket.send(&number.to_be_bytes());
-                // If this thread was delayed, it continues with the usual interval, and does not
-                // make up for the missed questions.
+                // After a delay of this thread, continue at the usual interval instead of catching
+                // up on missed probes.
                 next = Instant::now().max(next + interval);
             }
             Wake::Readable => {

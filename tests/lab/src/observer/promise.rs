@@ -1,4 +1,4 @@
-//! Driver: finds out whether two hosts have answered for one address, where the addresses are not known in advance.
+//! Driver: detects split brain when the VIPs are not known in advance.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -10,7 +10,8 @@ use crate::cluster;
 use crate::netns::{Namespace, Port};
 use crate::worker::Worker;
 
-/// Watches every address that some hosts have or get, except those of the loopback and link-local ones of IPv6.
+/// A split-brain detector for every address of some hosts, except loopback and IPv6 link-local
+/// addresses.
 #[derive(Debug)]
 pub struct Promise {
     since: Instant,
@@ -20,7 +21,8 @@ pub struct Promise {
 }
 
 impl Promise {
-    /// Starts watching the `hosts`, which are connected to these ports. Each is asked for every address that it gets.
+    /// Starts watching `hosts`, each given with its switch port. Every address that a host gets is
+    /// pinged on that host.
     pub fn watch(hosts: &[(Namespace, Port)]) -> Result<Self, Error> {
         let since = Instant::now();
         let networks = Vec::from_iter(hosts.iter().map(|(host, _)| host.clone()));
@@ -45,8 +47,9 @@ impl Promise {
         })
     }
 
-    /// Fails if there was a [breach](RollCall::breach) so far, or if an observer cannot tell. `left_out` returns the
-    /// times during which a host does not count for an address.
+    /// Fails if there has been a [split brain](RollCall::breach), or if an observer has missed
+    /// events. `left_out` returns, for an address, the periods during which a host is to be
+    /// ignored.
     pub fn check(&self, left_out: impl Fn(IpAddr) -> Vec<Span>) -> Result<(), cluster::Error> {
         let events = measure::by_address(&self.addresses.events()?);
         for (address, events) in events.into_iter().filter(|(it, _)| is_watched(*it)) {
@@ -63,8 +66,10 @@ impl Promise {
     }
 }
 
-/// The way back is shown each time, since a test may have flushed the interface. A host without one is not asked, and so
-/// counts as answering.
+/// Starts pinging a newly added address on its host.
+///
+/// The route for the replies is installed each time, since a test may have flushed the interface.
+/// If that fails, the host is not pinged, and is therefore assumed to answer.
 fn ask_after(event: &AddressEvent, hosts: &[Namespace], asking: &RollCall) {
     if event.change == Change::Appeared
         && is_watched(event.address)

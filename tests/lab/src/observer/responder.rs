@@ -1,4 +1,4 @@
-//! Driver: each host's UDP service, which answers the question "who are you?".
+//! Driver: each host's UDP service, which replies to probes with the host's name.
 
 use std::io::{self, IoSlice, IoSliceMut};
 use std::net::{Ipv6Addr, UdpSocket};
@@ -16,8 +16,8 @@ use crate::worker::{Stop, Wake, Worker, raise_priority};
 /// The port on which hosts answer, at all of their addresses.
 pub(super) const PORT: u16 = 7700;
 
-/// Answers each datagram with its content and the host's name. The answer comes from the address
-/// that was asked.
+/// Replies to each datagram with its content and the host's name. The reply's source is the address
+/// that the datagram was sent to.
 #[derive(Debug)]
 pub struct Responder {
     _worker: Worker,
@@ -45,8 +45,7 @@ impl Responder {
 fn answer_until(stop: &Stop, socket: &UdpSocket, name: &str) {
     raise_priority();
     while stop.wait(socket, None) == Wake::Readable {
-        // There is no answer if the client is no longer reachable, or if the address that it asked
-        // is gone.
+        // The reply fails if the client is unreachable, or if the probed address has been removed.
         let _ = answer(socket, name);
     }
 }
@@ -62,7 +61,7 @@ fn answer(socket: &UdpSocket, name: &str) -> io::Result<()> {
     let Some(ControlMessageOwned::Ipv6PacketInfo(asked)) = received.cmsgs()?.next() else {
         return Ok(());
     };
-    // Routing chooses the interface. The source is the address that was asked.
+    // Reply from the probed address, and let routing choose the interface.
     let source = libc::in6_pktinfo {
         ipi6_addr: asked.ipi6_addr,
         ipi6_ifindex: 0,

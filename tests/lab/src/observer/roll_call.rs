@@ -1,9 +1,10 @@
-//! Driver: asks each host separately, every few milliseconds, whether it answers for an address.
+//! Driver: pings the VIPs on each host separately, every few milliseconds, to see which hosts
+//! answer.
 //!
-//! A client only hears the host whose hardware address it knows, and the kernel's list of addresses
-//! says nothing about a host that has an address and must not answer for it. So each question is
-//! sent into the cable of one host, to that host's hardware address. A host that is cut off from the
-//! network is asked as well.
+//! A normal client only reaches the host whose MAC address it has cached, and the kernel's address
+//! list does not show whether a VIP is muted. So each ping is injected into one host's cable,
+//! addressed to that host's MAC address. This also reaches a host that is partitioned from the
+//! network.
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
@@ -23,11 +24,11 @@ use crate::worker::{Stop, Worker, raise_priority};
 /// The interface that connects every host with its clients.
 const INTERFACE: &str = "eth0";
 
-/// After so many questions the answers are read. One that the socket had no room for would make its
-/// host seem mute.
+/// The number of pings to send before reading the replies. A reply dropped by a full socket buffer
+/// would make its host appear muted.
 const AT_ONCE: usize = 32;
 
-/// The hosts that answer for some addresses, since the beginning.
+/// An observer that pings VIPs on each host separately, and records which hosts reply.
 #[derive(Debug)]
 pub struct RollCall {
     questions: History<Instant>,
@@ -36,25 +37,26 @@ pub struct RollCall {
     _worker: Worker,
 }
 
-/// The answers for each address that is asked for.
+/// The runs of consecutive replies for each pinged address.
 type Answers = HashMap<IpAddr, Vec<Series>>;
 
-/// A host that is asked.
+/// A host that is being pinged.
 #[derive(Debug)]
 struct Asked {
     name: Arc<str>,
     hardware: [u8; 6],
     cable: OwnedFd,
-    /// None is ever taken out: a host that is no longer asked would seem mute.
+    /// The addresses to ping on this host. None is ever removed, because the host would then appear
+    /// muted.
     addresses: Mutex<BTreeSet<IpAddr>>,
 }
 
 impl RollCall {
-    /// The time between two questions to a host for the same address.
+    /// The interval between pings of the same address on the same host.
     pub const INTERVAL: Duration = Duration::from_millis(10);
 
-    /// Starts asking each of the `hosts`, which are connected to these ports, for each of the
-    /// `addresses`.
+    /// Starts pinging all `addresses` on each of the `hosts`, which are given with their switch
+    /// ports.
     pub fn start(
         hosts: &[(Namespace, Port)],
         addresses: impl IntoIterator<Item = IpAddr>,
@@ -87,33 +89,39 @@ impl RollCall {
         })
     }
 
-    /// Asks one of the hosts for these addresses as well, from now on.
+    /// Adds `addresses` to those that are pinged on `host`.
     pub fn ask_also(&self, host: &str, addresses: impl IntoIterator<Item = IpAddr>) {
         if let Some(host) = self.hosts.iter().find(|asked| *asked.name == *host) {
             lock(&host.addresses).extend(addresses);
         }
     }
 
-    /// Returns the times during which each host certainly answered for `address`: each from the
-    /// arrival of an answer to the sending of a later question that was answered, without a lost
-    /// question between them. So if two of these times overlap, both hosts did answer during the
-    /// overlap. An answer that only arrives then, to a question from before, is none; and an overlap
-    /// that is shorter than two [intervals](Self::INTERVAL) can be missed.
+    /// Returns the periods during which each host certainly answered for `address`.
+    ///
+    /// A period lasts from the arrival of a reply to the sending of a later answered ping, with no
+    /// lost ping in between. So overlapping periods prove a split brain, and a late reply to an
+    /// earlier ping cannot fake one. An overlap shorter than two [intervals](Self::INTERVAL) can be
+    /// missed.
     pub fn answering(&self, address: IpAddr) -> Vec<Span> {
         self.read(address, measure::answering)
     }
 
-    /// Returns the times during which a host had `address`, but had stopped answering for it. A host
-    /// without a carrier cannot be asked, and stays what it was before. `tenures` are the times
-    /// during which each host had `address`.
+    /// Returns the periods during which a host had `address`, but had stopped replying to pings for
+    /// it.
+    ///
+    /// `tenures` are the periods during which each host had `address`. A host without a carrier
+    /// cannot be pinged, and keeps its previous state.
     pub fn mute(&self, address: IpAddr, tenures: &[Span]) -> Vec<Span> {
         self.read(address, |series, questions| {
             measure::mute(tenures, series, questions)
         })
     }
 
-    /// Returns for how long, within `window`, more than one host answered for `address`. A host counts as answering during
-    /// its `tenures`, unless it is known to have been [mute](Self::mute), and never during its spans in `left_out`.
+    /// Returns the duration of split brain for `address` within `window`.
+    ///
+    /// A host is assumed to answer during its `tenures`, the periods in which it had the address,
+    /// unless pings show that it was [mute](Self::mute). A host is ignored during its periods in
+    /// `left_out`.
     pub fn breach(
         &self,
         address: IpAddr,
@@ -123,7 +131,8 @@ impl RollCall {
     ) -> Duration {
         let answered = measure::overlap(&self.answering(address), &left_out, window.clone());
         left_out.extend(self.mute(address, tenures));
-        // The two times are not added up, because most of the time both observers see the same.
+        // Take the maximum, not the sum: the ping replies and the address events usually show the
+        // same overlap.
         answered.max(measure::overlap(tenures, &left_out, window))
     }
 
@@ -134,12 +143,12 @@ impl RollCall {
     }
 }
 
-/// Tells a host the hardware address that its answers go to. Must be repeated when the host has
-/// forgotten it, which happens when it loses its last IPv4 address or takes the interface down.
+/// Adds static neighbour entries through which a host replies to the lab's pings. Call this again
+/// after the host loses its last IPv4 address or takes the interface down, which clears them.
 ///
-/// Otherwise, the host would ask everyone for it in the name of the virtual IP, and the clients
-/// would learn from that which host has the virtual IP. The entry is a permanent one, so the program
-/// under test does not take it for a machine that has answered.
+/// Without the entries, the host would broadcast ARP requests from the VIP, which would update the
+/// clients' ARP caches. The entries are permanent, so the daemon does not mistake them for a
+/// machine that has replied.
 pub(crate) fn introduce(host: &Namespace, interface: &str) -> Result<(), netns::Error> {
     let receiver = printed(echo::RECEIVER);
     for address in [echo::SENDER_V4.to_string(), echo::SENDER_V6.to_string()] {
@@ -149,8 +158,9 @@ pub(crate) fn introduce(host: &Namespace, interface: &str) -> Result<(), netns::
     Ok(())
 }
 
-/// Does the same for a host in another network than the questions' sender, which would answer through its gateway. The
-/// routes stay out of the main table, which tests compare.
+/// Adds the neighbour entries and routes through which a host in another subnet replies to the
+/// lab's pings directly, instead of through its gateway. The routes stay out of the main table,
+/// which tests compare.
 pub(super) fn show_way_back(host: &Namespace) -> Result<(), netns::Error> {
     introduce(host, INTERFACE)?;
     for address in [echo::SENDER_V4.to_string(), echo::SENDER_V6.to_string()] {
@@ -170,7 +180,7 @@ fn call_until(
     raise_priority();
     let mut next = Instant::now();
     while stop.pause(next.saturating_duration_since(Instant::now())) {
-        // If this thread was delayed, it does not make up for the missed questions.
+        // After a delay of this thread, do not catch up on missed pings.
         next = Instant::now().max(next + RollCall::INTERVAL);
         let number = questions.len();
         questions.push(Instant::now());
@@ -178,8 +188,8 @@ fn call_until(
             let addresses = Vec::from_iter(lock(&host.addresses).iter().copied());
             for some in addresses.chunks(AT_ONCE) {
                 host.ask(some, number, answers);
-                // The kernel usually delivers a question and its answer before `send` returns. An
-                // answer that takes longer is read after the next question.
+                // The kernel usually delivers a ping and its reply before `send` returns. A slower
+                // reply is read after the next ping.
                 host.listen(answers);
             }
         }
@@ -191,7 +201,7 @@ impl Asked {
         for address in addresses {
             let question = echo::question(self.hardware, *address, number as u64);
             let sent = send(self.cable.as_raw_fd(), &question, MsgFlags::MSG_DONTWAIT);
-            // The host has no carrier.
+            // Sending fails while the host has no carrier.
             if sent.is_err()
                 && let Some(series) = lock(answers).get_mut(address)
             {

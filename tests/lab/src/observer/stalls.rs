@@ -1,4 +1,4 @@
-//! Driver: notices when the machine stands still, as a virtual one does while its hypervisor serves others.
+//! Driver: detects stalls of the test machine, such as when a hypervisor deschedules a VM.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -12,10 +12,12 @@ use crate::worker::{Stop, Worker, raise_priority};
 /// How often the thread of each processor wakes up.
 const RHYTHM: Duration = Duration::from_millis(50);
 
-/// The shortest pause that counts. After it, a leader misses its voters and writes another list.
+/// The shortest pause that is recorded. A pause this long makes a leader consider its voters
+/// missing and rewrite its voter list.
 const SHORTEST: Duration = Duration::from_millis(250);
 
-/// A record of the times for which a processor ran nothing of ours. Recording ends when this is dropped.
+/// A record of the pauses in which a CPU ran none of the lab's threads. Dropping it stops the
+/// recording.
 #[derive(Debug)]
 pub struct Stalls {
     lengths: History<Duration>,
@@ -23,7 +25,8 @@ pub struct Stalls {
 }
 
 impl Stalls {
-    /// Starts a thread on each processor that this process may use: one of them may stand still alone.
+    /// Starts one monitoring thread per available CPU, because a single CPU can stall while the
+    /// others run.
     pub fn watch() -> io::Result<Self> {
         let lengths = History::default();
         let allowed = sched_getaffinity(Pid::from_raw(0))?;
@@ -51,9 +54,9 @@ impl Stalls {
 }
 
 fn record(stop: &Stop, processor: &CpuSet, lengths: &History<Duration>) {
-    // With its priority, the thread waits for no program under test, however busy that is.
+    // With a raised priority, a busy daemon cannot delay this thread.
     raise_priority();
-    // A thread that may run anywhere still notices a stall of the whole machine.
+    // If pinning fails, the thread still detects a stall of the whole machine.
     let _ = sched_setaffinity(Pid::from_raw(0), processor);
     let mut last = Instant::now();
     while stop.pause(RHYTHM) {

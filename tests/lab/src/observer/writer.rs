@@ -1,7 +1,8 @@
-//! Driver: a client that keeps writing to the PostgreSQL at an address, and records who took each write.
+//! Driver: a client that keeps writing to PostgreSQL through an address, and records which host
+//! accepted each write.
 //!
-//! It speaks the protocol itself ("Frontend/Backend Protocol" in PostgreSQL's manual), because to
-//! start `psql` takes longer than what it has to measure.
+//! It implements the wire protocol itself ("Frontend/Backend Protocol" in PostgreSQL's manual),
+//! because starting `psql` takes longer than the times being measured.
 
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpStream};
@@ -14,18 +15,18 @@ use crate::netns::Namespace;
 use crate::time::Timeout;
 use crate::worker::{Stop, Worker, raise_priority};
 
-/// How long the client waits for a connection, and for an answer, before it connects again.
+/// The connect timeout and the response timeout. After either, the client reconnects.
 const CONNECT_PATIENCE: Duration = Duration::from_millis(20);
 const PATIENCE: Duration = Duration::from_millis(500);
 
-/// Version 3.0 of the protocol, and the user, who needs no password.
+/// PostgreSQL's startup message: protocol version 3.0, and the passwordless user `postgres`.
 const STARTUP: &[u8] = b"\0\x03\0\0user\0postgres\0\0";
 
-/// A write that is answered with the name of the server's host.
+/// An `INSERT` that returns the host name of the server.
 const WRITE: &[u8] =
     b"insert into writes default values returning pg_read_file('/proc/sys/kernel/hostname')\0";
 
-/// A running client. It keeps a connection on which its writes are refused, as a replica does.
+/// A running client. It stays connected even if the server rejects its writes, as a replica does.
 #[derive(Debug)]
 pub struct Writer {
     writes: History<Answer>,
@@ -54,7 +55,7 @@ impl Writer {
         })
     }
 
-    /// Returns the first write that `host` has taken after `from`, and waits for it if need be.
+    /// Waits for the first write that `host` accepted after `from`, and returns it.
     pub fn wait_for(&self, host: &str, from: Instant, limit: Duration) -> Result<Answer, Timeout> {
         let what = format!("{host} to take a write");
         self.writes.wait(&what, limit, |writes| {
@@ -90,8 +91,8 @@ fn connect(address: SocketAddr) -> io::Result<TcpStream> {
     Ok(connection)
 }
 
-/// Sends a message, and reads until the server is ready for the next. Returns the only column of the
-/// row in its answer, unless there was none, or an error.
+/// Sends a message, and reads until the server is ready for the next. Returns the single column of
+/// the result row, or `None` if there was no row or the server reported an error.
 fn exchange(connection: &mut TcpStream, kind: &[u8], body: &[u8]) -> io::Result<Option<String>> {
     let length = (body.len() as u32 + 4).to_be_bytes();
     connection.write_all(&[kind, &length, body].concat())?;

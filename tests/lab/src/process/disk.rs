@@ -1,8 +1,8 @@
-//! Applier: a file on its own disk, whose writes the lab can make hang.
+//! Applier: a file on a simulated disk, whose writes the lab can make hang.
 //!
-//! A real file system that is frozen would outlive a killed lab, and keep its device. So the lab
-//! itself implements the file system (FUSE, `linux/fuse.h`): a process that writes hangs in the
-//! kernel, as with any disk, and the disk disappears when the lab ends.
+//! A real frozen file system would outlive a killed lab, and keep its device busy. So the lab
+//! serves the file through FUSE (`linux/fuse.h`): a writer hangs in the kernel as with any disk,
+//! and the file system disappears when the lab exits.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -25,7 +25,7 @@ const MODE: u32 = 0o100_600;
 /// Flags of the opened file: writes are not cached, and there is no file position.
 const OPENED_AS_STREAM: u32 = 1 | 1 << 2 | 1 << 4;
 
-/// The disk below a single file. It disappears when every process has closed the file.
+/// A simulated disk that holds a single file. It disappears when every process has closed the file.
 #[derive(Clone, Debug)]
 pub struct Disk {
     still_until: Arc<Mutex<Instant>>,

@@ -1,4 +1,5 @@
-//! Applier: the two processes around the inner one: the outer process and init.
+//! Applier: the sandbox's two supervising processes: the outer one, which stays outside the
+//! namespaces, and PID 1 inside them.
 
 use std::io::{Read, Write};
 use std::os::fd::OwnedFd;

@@ -1,4 +1,4 @@
-//! Driver: starts a site of vip-elector or keepalived, with settings that mean the same to both.
+//! Driver: starts a test cluster of vip-elector or keepalived, with equivalent settings for both.
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,8 @@ use crate::bench::script;
 use crate::bench::stack::{Programs, Stack};
 use crate::private::{Host, Layout, Site, Software};
 
-/// The last byte of the group's second address, which the printer has as well.
+/// The last octet of the group's second VIP. The `Printer` scenario also gives this address to an
+/// unrelated machine.
 pub(super) const PRINTER: u8 = 101;
 
 /// A program that is measured.
@@ -26,7 +27,7 @@ pub(super) enum Contender {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum LockDelay {
     OfNewSite,
-    /// As on a site of 0.5.
+    /// No `lock-delay` is configured, as in a cluster set up by version 0.5.
     Unset,
 }
 
@@ -65,7 +66,7 @@ impl Contender {
         matches!(self, Self::Ours(..))
     }
 
-    /// Starts the site of this `number` for a `row`, or without one for a rest.
+    /// Starts cluster `number` for the scenario `row`, or for the idle test if `row` is `None`.
     pub(super) fn start(
         &self,
         number: usize,
@@ -123,7 +124,8 @@ impl Contender {
     }
 }
 
-/// The check that only prefers fails on all hosts of a site while this file exists.
+/// Returns the path of a file whose existence makes the `health-mode: prefer` check fail on all
+/// hosts of a cluster.
 pub(super) fn failure_file(site: usize) -> String {
     format!("/run/check-fails-{site}")
 }

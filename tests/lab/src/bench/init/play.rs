@@ -1,4 +1,4 @@
-//! Driver: does one fault to a new site, and measures what that costs the client.
+//! Driver: injects one fault into a new cluster, and measures the impact on clients.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -18,29 +18,32 @@ use super::results::Cost;
 use super::row::Row;
 use crate::private::{Host, Role, Site, WITNESS, drop_incoming, flush_firewall, patiently};
 
-/// How long a whole site is left alone before a fault.
+/// How long a healthy cluster runs undisturbed before the fault.
 const CALM: Duration = Duration::from_secs(2);
-/// How long a fault is watched at least: beyond etcd's election and the end of a daemon's lease.
+/// The minimum observation time after a fault. It is longer than an etcd election and than a
+/// daemon's lease.
 const SHORTEST_WATCH: Duration = Duration::from_secs(5);
-/// A client that is still not served after this time has got no failover.
+/// If the client gets no reply within this time, the run is recorded as having no failover.
 const FAILOVER_LIMIT: Duration = Duration::from_secs(20);
-/// How long the client must be served without a break for a fault to be over.
+/// How long the client must get uninterrupted replies before the cluster is considered recovered.
 const STEADY_SERVICE: Duration = Duration::from_secs(2);
-/// From the standby's death to the leader's restart.
+/// The delay between the standby's crash and the restart of the leader's daemon.
 const RESTART_GAP: Duration = Duration::from_millis(300);
-/// How long the witness has been off when the leader goes.
+/// How long the witness is powered off before the leader reboots or crashes.
 const WITNESS_OFF: Duration = Duration::from_secs(8);
 /// How long a machine is off when it reboots.
 const REBOOT_TIME: Duration = Duration::from_secs(10);
-/// The pause that a new site bears.
+/// The longest pause of the leader that the settings of `vip-elector init` tolerate without a
+/// failover.
 const STALL: Duration = Duration::from_millis(1500);
-/// How long each flush waits during a backup. A write then takes most of a second.
+/// The delay of each disk flush during a simulated backup. An etcd write then takes most of a
+/// second.
 const BUSY_FLUSH_MS: u32 = 250;
 /// How many clients stay connected.
 const CLIENTS: usize = 9;
 const POLL_PAUSE: Duration = Duration::from_millis(200);
 
-/// One run on a site of its own.
+/// One benchmark run, on its own cluster.
 pub(super) struct Play {
     site: Site,
     number: usize,
@@ -59,10 +62,12 @@ impl Play {
         }
     }
 
-    /// Plays the `row`. The runs differ in `phase`, so that faults are not in step with heartbeats or adverts.
+    /// Runs the scenario `row`. `phase` is a delay that differs per run, so that faults are not
+    /// synchronized with heartbeats or VRRP advertisements.
     pub(super) fn run(mut self, row: Row, phase: Duration) -> anyhow::Result<Cost> {
         if row == Row::Prefer {
-            // Hosts that were started together run their checks in step, which real ones do not.
+            // Restart one daemon to desynchronize the health checks. Hosts that start together run
+            // them simultaneously, unlike real hosts.
             sleep(phase);
             self.site.restart_daemon(1 - self.site.leader()?)?;
             self.site.settle()?;
@@ -143,7 +148,8 @@ impl Play {
         })
     }
 
-    /// Asks each host whether it answers, if the row pauses a leader: that cannot remove its address, which the kernel mutes.
+    /// Starts pinging the VIP on each host if the scenario pauses a leader. A paused leader keeps a
+    /// muted VIP, so address events alone would suggest a split brain.
     fn roll_call(&self, row: Row) -> anyhow::Result<Option<RollCall>> {
         let pauses = [Row::LeaderPauses, Row::AllPause, Row::PreferredStalls].contains(&row);
         let hosts = Vec::from_iter(self.site.hosts.iter().filter_map(Host::client_port));
@@ -151,7 +157,8 @@ impl Play {
         Ok(started.transpose()?)
     }
 
-    /// Puts etcd's leader in its place, waits, and returns the host with the address.
+    /// Moves etcd's Raft leader to the host with the role `raft_leader`, waits for the cluster to
+    /// be stable, and returns the index of the host with the VIP.
     fn aim(&self, raft_leader: Role, phase: Duration) -> anyhow::Result<usize> {
         let site = &self.site;
         for _ in 0..5 {
@@ -174,12 +181,14 @@ impl Play {
         bail!("the address or etcd's leader keeps moving by itself")
     }
 
-    /// Returns when the power came back.
+    /// Gives the group's second VIP to an unrelated machine, and power-cycles all hosts. Returns
+    /// when the power came back.
     fn cut_power_beside_printer(&mut self) -> anyhow::Result<Instant> {
         let printer = Namespace::new(&format!("printer-{:x}", self.number))?;
         self.site.networks[0].plug(self.printer.insert(printer), PRINTER)?;
         sleep(CALM);
-        // No machine may live long enough to take over from another.
+        // Unplug all hosts first, so that none can take over while the others are being powered
+        // off.
         for host in &self.site.hosts {
             host.unplug()?;
         }
@@ -193,7 +202,8 @@ impl Play {
     fn fail_checks(&self) -> anyhow::Result<()> {
         let file = failure_file(self.number);
         for round in 1..=4 {
-            // Each change meets the checks in another phase.
+            // Vary the timing, so that each change falls at a different point of the check
+            // interval.
             let shift = Duration::from_millis(200) * round;
             if round > 1 {
                 sleep(Duration::from_secs(5) + shift);
@@ -205,7 +215,8 @@ impl Play {
         Ok(())
     }
 
-    /// Slows the disks of etcd down if the row needs that, until the processes are dropped. keepalived uses no disk.
+    /// Slows down etcd's disks if the scenario simulates a backup, until the returned processes are
+    /// dropped. keepalived uses no disk.
     fn begin_backup(&self, row: Row) -> anyhow::Result<Vec<Process>> {
         if !matches!(row, Row::DiesDuringBackup | Row::StandbyPausesDuringBackup) {
             return Ok(Vec::new());
@@ -222,7 +233,8 @@ impl Play {
         self.site.networks[0].silence(&names, time)
     }
 
-    /// Stuns machines as a snapshot does: their programs stand still, and no packet gets through.
+    /// Pauses machines as a VM snapshot does: their programs are suspended, and no packet gets
+    /// through.
     fn pause(&self, hosts: &[usize], time: Duration) -> anyhow::Result<()> {
         let signal = |signal| {
             hosts
@@ -291,7 +303,8 @@ impl Play {
     }
 }
 
-/// Returns how many clients have lost their connection, or still have one to a host that is not the `holder`.
+/// Returns the number of clients that lost their connection, or are connected to a host other than
+/// `holder`, which has the VIP.
 fn broken(clients: &Clients, holder: Option<&str>) -> usize {
     let mut contacts = clients.contacts();
     contacts.retain(|contact| contact.by.as_deref() != holder);

@@ -1,4 +1,4 @@
-//! Driver: leaves a site of each program alone, and watches whether the address stays.
+//! Driver: leaves one cluster of each program idle, and checks that the VIP does not move.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -28,7 +28,8 @@ pub(super) const NOTES: &str =
     "Moves: how often a host lost the address, even if it got it back. No program checks a service.
 Processor time is the sum of all machines.";
 
-/// Returns the table, and whether all was measured and vip-elector's address has stayed.
+/// Runs the idle test. Returns the result table, and whether all measurements succeeded and
+/// vip-elector's VIP never moved.
 pub(super) fn run(
     contenders: &[Contender],
     minutes: u32,
@@ -54,7 +55,8 @@ pub(super) fn run(
     (align(&rows, 1), good)
 }
 
-/// Leaves the site alone. It must still be ready at the end.
+/// Observes an idle cluster for `minutes`, and checks that it is still healthy afterwards. Returns
+/// its table row, and whether it passed.
 fn watch(
     contender: &Contender,
     site: &Site,

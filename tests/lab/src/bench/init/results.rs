@@ -1,4 +1,4 @@
-//! Pure: what the runs of `bench --init` have cost, as a table.
+//! Pure: formats the results of `bench --init` as a table.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,21 +25,22 @@ pub(super) const NOTES: &str = "\
 Three numbers are the minimum, median and maximum. Without service: the sum of all times without an answer.
 No failover: the runs without service after 20 s. Broken: of 9 long connections. Errors: further runs, which could not be measured.";
 
-/// What one run has cost.
+/// The impact of one run's fault on the clients.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Cost {
-    /// `None` if the service did not return.
+    /// The total time without replies; `None` if the service never recovered.
     pub(super) without_service: Option<Duration>,
     /// How often the host that answered the client changed.
     pub(super) moves: usize,
-    /// How many connections that were there before are of no use afterwards.
+    /// The number of existing TCP connections that the fault broke.
     pub(super) broken: usize,
     pub(super) two_holders: Duration,
     pub(super) etcd_mib: Option<u64>,
 }
 
 impl Cost {
-    /// Returns whether vip-elector has done what it says. It promises no failover without a quorum.
+    /// Returns whether the run had no split brain and the service recovered. Recovery is not
+    /// required in the scenario in which etcd loses its quorum.
     pub(super) fn passes(&self, row: Row) -> bool {
         self.two_holders.is_zero()
             && (self.without_service.is_some() || row == Row::CrashWithoutWitness)
@@ -56,7 +57,8 @@ impl Cost {
     }
 }
 
-/// The runs of each row and program. `None` is one that ended with an error.
+/// The results of all runs, by scenario and program. `None` stands for a run that ended with an
+/// error.
 #[derive(Default)]
 pub(super) struct Results(BTreeMap<(Row, &'static str), Vec<Option<Cost>>>);
 

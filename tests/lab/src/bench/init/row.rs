@@ -1,4 +1,4 @@
-//! Pure: the faults of `bench --init`, and the site that each of them needs.
+//! Pure: the fault scenarios of `bench --init`, and the cluster layout that each needs.
 
 use clap::ValueEnum;
 
@@ -54,7 +54,7 @@ impl Row {
         !matches!(self, Self::BothLeadersDie | Self::WitnessDies)
     }
 
-    /// Returns the machine that has etcd's leader at first.
+    /// Returns the role of the machine that must host etcd's Raft leader before the fault.
     pub(super) fn raft_leader(self) -> Role {
         match self {
             Self::BothLeadersDie | Self::RebootWithoutWitness | Self::CrashWithoutWitness => {

@@ -1,9 +1,8 @@
-//! Driver: how long a bare Consul client needs to hand over the same number of locks. No handover
-//! can be faster.
+//! Driver: measures how long a minimal Consul client needs to transfer a number of locks, as a
+//! lower bound for the daemon's handover.
 //!
-//! The client uses a single connection and sends one transaction after the other. Each transaction
-//! takes locks from one session and gives them to another, as many at once as the daemon's
-//! transactions do.
+//! The client uses a single connection, and sends transactions sequentially. Each transaction moves
+//! as many locks from one session to another as one of the daemon's transactions does.
 
 use std::time::{Duration, Instant};
 
@@ -19,7 +18,7 @@ const OPERATIONS: usize = 64;
 const FOR_EACH: usize = 4;
 /// How many locks one transaction hands over.
 pub(super) const AT_ONCE: usize = OPERATIONS / FOR_EACH;
-/// How often all locks are handed over. The median counts.
+/// How often all locks are transferred. The median time is reported.
 const RUNS: usize = 5;
 /// Timeout of each request.
 const TIMEOUT: Duration = Duration::from_secs(10);

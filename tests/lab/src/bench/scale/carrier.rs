@@ -27,7 +27,7 @@ wait
 pub(super) enum Deployment {
     /// vip-elector: one process for all groups.
     One,
-    /// The same with the program of `--with`.
+    /// Like `One`, but with the other vip-elector version given by `--with`.
     Other,
     /// vip-elector: a process for each group.
     Each,
@@ -46,10 +46,11 @@ impl Deployment {
         }
     }
 
-    /// Returns the numbers of groups to measure it with; `None` if those of the plan apply.
+    /// Returns the numbers of groups to measure this deployment with, or `None` to use those of the
+    /// plan.
     ///
-    /// Fifty processes need more connections than an agent accepts (200 from one address). An
-    /// interface has 255 virtual router ids.
+    /// The lists end at hard limits: fifty processes need more than the 200 connections that a
+    /// Consul agent accepts from one address, and an interface has 255 VRRP router IDs.
     pub(super) fn groups(self) -> Option<&'static [u16]> {
         match self {
             Self::One | Self::Other => None,
@@ -58,7 +59,7 @@ impl Deployment {
         }
     }
 
-    /// Returns whether it guarantees that two hosts never have an address at the same time.
+    /// Returns whether this deployment guarantees that no split brain occurs.
     pub(super) fn promises(self) -> bool {
         match self {
             Self::One | Self::Other | Self::Each => true,
@@ -66,10 +67,11 @@ impl Deployment {
         }
     }
 
-    /// Returns the setup of its cluster.
+    /// Returns the cluster description for this deployment.
     ///
     /// # Errors
-    /// What is missing, and how to get it.
+    ///
+    /// Returns a message that names a missing program, and how to get it.
     pub(super) fn setup(self, groups: u16, programs: &Programs) -> Result<Setup, String> {
         let counters = serde_json::from_str(usage::COUNTERS).map_err(|error| error.to_string())?;
         let setup = Setup::new()

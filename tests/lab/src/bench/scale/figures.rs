@@ -11,12 +11,13 @@ use crate::bench::statistics::{median, typical};
 
 /// How much resident memory each additional group may use, in KiB.
 const MEMORY: f64 = 48.0;
-/// How many connections to its agent a process may have.
+/// The maximum number of connections that a daemon may have to its Consul agent.
 const CONNECTIONS: usize = 32;
-/// How long a handover may take, as a multiple of the time that a bare client needs.
+/// The maximum handover time, as a multiple of the time that a minimal Consul client needs for the
+/// same locks.
 const RATIO: f64 = 5.0;
-/// The smallest number of groups for which that is judged. With few groups, a bare client needs so
-/// little time that its noise is larger than what is judged.
+/// The smallest number of groups for which `RATIO` is enforced. With fewer, the minimal client is
+/// so fast that noise dominates the ratio.
 const MANY: u16 = 1000;
 
 /// The results of a whole benchmark.
@@ -24,20 +25,20 @@ const MANY: u16 = 1000;
 pub(super) struct Figures {
     /// The machine, the date and the program versions.
     pub(super) machine: Machine,
-    /// One row for each carrier and number of groups.
+    /// One row per deployment and number of groups.
     pub(super) rows: Vec<Row>,
 }
 
-/// The results of one carrier with one number of groups.
+/// The results of one deployment with one number of groups.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Row {
-    /// The name of the carrier.
+    /// The name of the deployment, such as `keepalived`.
     pub(super) carrier: &'static str,
     /// How many groups each host has.
     pub(super) groups: u16,
     /// How many hosts there are.
     pub(super) hosts: u8,
-    /// How many of them run a Consul server; `None` if that depends on their number as usual.
+    /// The number of hosts that run a Consul server; `None` for the default.
     pub(super) servers: Option<u8>,
     /// Whether each host leads its share of the groups. Otherwise, one leads them all.
     pub(super) is_shared: bool,
@@ -45,15 +46,15 @@ pub(super) struct Row {
     pub(super) leading: Option<Weight>,
     /// The resource usage of a host that leads none, if there is one.
     pub(super) standing_by: Option<Weight>,
-    /// How often a leader lost an address while nothing happened.
+    /// How often a leader lost a VIP while the cluster was idle.
     pub(super) dropped: Option<usize>,
     /// Requests to all agents together, per second.
     pub(super) requests: Option<f64>,
     /// Processor time of all agents together per minute, in seconds.
     pub(super) consul_seconds: Option<f64>,
-    /// The time that a bare client needs for the same number of locks.
+    /// The time that a minimal Consul client needs to transfer the same number of locks.
     pub(super) floor: Option<Floor>,
-    /// What happened each time when the leader was asked to stop.
+    /// The result of each graceful stop of the leader.
     pub(super) stops: Vec<Times>,
     /// What happened when the leader was killed.
     pub(super) kill: Option<Times>,
@@ -74,7 +75,7 @@ pub(super) struct Weight {
     pub(super) files: usize,
     /// Resident memory, in KiB. Memory that two processes share counts twice.
     pub(super) resident_kib: u64,
-    /// The same, but each process counts only its part of shared memory.
+    /// The proportional set size (PSS), in KiB, which divides shared memory among its processes.
     pub(super) proportional_kib: u64,
     /// Processor time per minute, in seconds.
     pub(super) cpu_seconds: f64,
@@ -82,7 +83,7 @@ pub(super) struct Weight {
     pub(super) connections: usize,
 }
 
-/// The time that a bare client needs to hand over the same number of locks.
+/// The time that a minimal Consul client needs to transfer one lock per group.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Floor {
     /// How many locks one transaction hands over.
@@ -96,17 +97,17 @@ pub(super) struct Floor {
 /// How long all groups took to move to another host.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Times {
-    /// From the stop, kill or crash until the last address was on another host.
+    /// The time from the stop, kill or crash until the last VIP was on another host.
     pub(super) took: Option<f64>,
-    /// From the removal of the first address until the last one was on another host.
+    /// The time from the removal of the first VIP until the last one was on another host.
     pub(super) between: Option<f64>,
-    /// The longest time during which an address was on no host.
+    /// The longest time for which a VIP was on no host.
     pub(super) gap: Option<f64>,
-    /// How many addresses have arrived.
+    /// The number of VIPs that reached another host.
     pub(super) moved: usize,
-    /// How many have not.
+    /// The number of VIPs that never reached another host.
     pub(super) lost: usize,
-    /// The longest time during which two running hosts had the same address.
+    /// The longest time for which two running hosts had the same VIP.
     pub(super) overlap: f64,
 }
 
@@ -139,7 +140,7 @@ impl Figures {
         slope(before.max_by_key(|other| other.groups)?, row, of)
     }
 
-    /// Judges the results of vip-elector.
+    /// Compares vip-elector's results with their limits.
     pub(super) fn verdicts(&self) -> Vec<Verdict> {
         let ours = self
             .rows
@@ -191,7 +192,7 @@ impl Row {
         }
     }
 
-    /// Adds the result of an ending.
+    /// Records how the groups moved after the leader was stopped, killed or crashed.
     pub(super) fn add(&mut self, ending: Ending, seen: &GroupMoves) {
         let times = Times {
             took: seen.took.map(milliseconds),
@@ -215,8 +216,8 @@ impl Row {
         self.stops.get(typical(&took)?)
     }
 
-    /// Returns the result of every ending with its name, planned handovers first; `None` for what
-    /// was not measured.
+    /// Returns the result of each stop, kill and crash of the leader, with its name. `None` stands
+    /// for one that was not measured.
     pub(super) fn endings(&self) -> impl Iterator<Item = (&'static str, Option<&Times>)> {
         let stops = self.stops.iter().map(Some);
         let none = self.stops.is_empty().then_some(None);
@@ -225,13 +226,14 @@ impl Row {
         stops.chain(unclean.map(|(name, times)| (name, times.as_ref())))
     }
 
-    /// Returns whether a planned handover is compared with what a bare client needs. Where a single server
-    /// agrees with itself, that is next to nothing.
+    /// Returns whether to compare a planned handover with a minimal Consul client. That is skipped
+    /// if the number of servers is set, because a single server commits almost instantly.
     pub(super) fn is_compared(&self) -> bool {
         self.servers.is_none()
     }
 
-    /// Returns the time of a planned handover as a multiple of the time that a bare client needs.
+    /// Returns the time of a planned handover as a multiple of the time that a minimal Consul
+    /// client needs.
     pub(super) fn ratio(&self) -> Option<f64> {
         Some(self.stop()?.arrived()? / self.floor.as_ref()?.median?)
     }
@@ -279,7 +281,7 @@ impl Row {
 }
 
 impl Times {
-    /// Returns how long it took until all addresses had arrived; `None` if some have not.
+    /// Returns the time until all VIPs had moved; `None` if some never did.
     pub(super) fn arrived(&self) -> Option<f64> {
         self.took.filter(|_| self.lost == 0)
     }

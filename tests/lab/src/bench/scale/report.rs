@@ -40,8 +40,8 @@ pub(super) fn markdown(figures: &Figures) -> String {
     lines.join("\n")
 }
 
-/// Returns the notes below the table: the times of bare clients, the details of each ending, and
-/// what was not measured.
+/// Returns the notes below the table: the minimal Consul client's times, the details of each stop,
+/// kill and crash, and what was not measured.
 pub(super) fn notes(figures: &Figures) -> Vec<String> {
     figures.rows.iter().flat_map(notes_of).collect()
 }

@@ -1,5 +1,5 @@
-//! Driver: measures one carrier with one number of groups: first its resource usage while nothing
-//! happens, then how the groups move when the leader is stopped, killed and crashed.
+//! Driver: measures one deployment with one number of groups: first its idle resource usage, then
+//! how the groups move when the leader is stopped, killed and crashed.
 
 use std::iter::repeat_n;
 use std::time::{Duration, Instant};
@@ -25,20 +25,21 @@ pub(super) const PROBE_INTERVAL: Duration = Duration::from_millis(20);
 /// and the repeated announcements of addresses happen in that time.
 const CALM: Duration = Duration::from_secs(10);
 
-/// How often the leader is asked to stop. The median counts.
+/// How often the leader is stopped gracefully. The median is reported.
 const STOPS: usize = 3;
 
-/// With more groups, it is asked once: to gather them again takes minutes.
+/// With more groups than this, the leader is stopped only once, because moving them all back takes
+/// minutes.
 const MOST_GROUPS_FOR_STOPS: u16 = 1000;
 
-/// With more groups, no leader has the short lock-delay.
+/// With more groups than this, the daemon does not offer the fast takeover.
 const MOST_QUICK_GROUPS: u16 = 100;
 
-/// How often connections are counted.
+/// The number of times that the connections are sampled during a measurement.
 const LOOKS: u32 = 10;
 
-/// Measures `carrier` with the groups and hosts of `row`. Writes the results into it, also those before an
-/// error.
+/// Measures the deployment `carrier` with the groups and hosts of `row`. Results are written into
+/// `row`, and are kept even if a later step fails.
 pub(super) fn measure(
     carrier: Deployment,
     time: Duration,
@@ -83,12 +84,12 @@ pub(super) fn measure(
     );
     for ending in stops.chain([Ending::Kill, Ending::Crash]) {
         if ending == Ending::Kill && !carrier.promises() {
-            // The address of a killed keepalived stays on its host for ever.
+            // Skip this case: a killed keepalived never removes its VIPs.
             continue;
         }
         let leader = arrange(&mut cluster, row, screen)?;
         if ending == Ending::Crash {
-            // A leader chooses its short lock-delay only some time after it has got the lock.
+            // A leader enables the fast takeover only some time after it has acquired the lock.
             std::thread::sleep(CALM);
             if cluster.elects() && groups <= MOST_QUICK_GROUPS {
                 let quick = cluster.direct_lists()?;
@@ -138,7 +139,7 @@ fn explained(error: &dyn std::error::Error, cluster: &Cluster) -> anyhow::Error 
     anyhow::anyhow!("{}\n{}", vip_lab::chain(error), cluster.logs())
 }
 
-/// Returns how far a cluster has come that does not become healthy.
+/// Describes the state of a cluster that failed to become healthy.
 fn half_way(cluster: &Cluster) -> anyhow::Result<String> {
     let present = cluster.addresses().present();
     let groups = cluster.groups();

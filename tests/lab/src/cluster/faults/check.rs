@@ -1,4 +1,4 @@
-//! Applier: faults of a host's check in Consul, and of what its agent keeps of it.
+//! Applier: faults of a host's Consul health check, and changes to its agent's configuration.
 
 use std::{fs, io};
 
@@ -15,7 +15,7 @@ impl Cluster {
         self.host(host)?.agent().put(&path, "").map(drop)
     }
 
-    /// Sets whether the host's agent discards what its checks print.
+    /// Sets Consul's `discard_check_output` on the host's agent, and reloads the agent.
     pub fn discard_check_output(&mut self, host: &str, discards: bool) -> Result<(), Error> {
         self.configure_consul(host, json!({ "discard_check_output": discards }))?;
         self.reload_consul(host)

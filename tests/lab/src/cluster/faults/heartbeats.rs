@@ -1,8 +1,9 @@
-//! Applier: faults of the heartbeats that the daemons send each other without Consul.
+//! Applier: drops the UDP heartbeats that the daemons send directly to each other.
 
 use crate::cluster::{Cluster, Error};
 
-/// The UDP ports of heartbeats. The second is that of a follower for replicas.
+/// The UDP ports of heartbeats. The second is used by a Patroni-mode daemon that manages a VIP for
+/// replicas.
 const PORTS: &str = "8547-8548";
 /// The priority of the routing rules that drop packets. They apply before the main routing table,
 /// and no other rule has this priority.

@@ -12,7 +12,7 @@ use crate::netns::Bridge;
 use crate::observer::measure::Span;
 use crate::process::Log;
 
-/// How long a second daemon may run.
+/// How long a duplicate daemon on the same host may run before the lab kills it.
 const SECOND_LIMIT: Duration = Duration::from_secs(4);
 
 impl Cluster {
@@ -48,18 +48,18 @@ impl Cluster {
         self.host(host)?.daemon().signal(Signal::SIGKILL)
     }
 
-    /// Starts a second daemon beside the first one, as somebody might do manually. Ends it after a
-    /// moment if it has not ended on its own.
+    /// Starts a second daemon on the host, as an operator might by mistake. Kills it after a few
+    /// seconds unless it has exited.
     pub fn start_second_daemon(&mut self, host: &str) -> Result<(), Error> {
         let mut second = self.host(host)?.daemon().run_twice(&Log::default())?;
-        // A second daemon that still runs is no error: the observers see what it does to the
-        // address.
+        // It is no error if the second daemon is still running: the observers record its effect on
+        // the VIP.
         let _ = second.wait(SECOND_LIMIT);
         Ok(())
     }
 
-    /// Installs another program as the daemon. The current process goes on, and the next start runs
-    /// the new program.
+    /// Replaces the daemon's binary and arguments. The current process keeps running, and the next
+    /// start uses `program`.
     pub fn install_daemon(&mut self, host: &str, program: Program) -> Result<(), Error> {
         self.host(host).map(|host| host.daemon().install(program))
     }
@@ -123,12 +123,12 @@ impl Cluster {
             .map_err(|cause| Error::Impossible(format!("tasks cannot be limited: {cause}")))
     }
 
-    /// Suspends the program that runs beside the daemon (SIGSTOP).
+    /// Suspends the host's vip-manager or Patroni (SIGSTOP).
     pub fn freeze_companion(&mut self, host: &str) -> Result<(), Error> {
         self.host(host)?.companion().signal(Signal::SIGSTOP)
     }
 
-    /// Resumes the program that runs beside the daemon (SIGCONT).
+    /// Resumes the host's vip-manager or Patroni (SIGCONT).
     pub fn thaw_companion(&mut self, host: &str) -> Result<(), Error> {
         self.host(host)?.companion().signal(Signal::SIGCONT)
     }
@@ -153,8 +153,8 @@ impl Cluster {
         self.host(host).map(|host| host.set_locally_healthy(true))
     }
 
-    /// Sets the trouble between the daemon and the store. This works only for a daemon that is
-    /// [proxied](crate::cluster::Program::proxied).
+    /// Sets the fault that the proxy injects between the daemon and the store. It only affects a
+    /// daemon that is [proxied](crate::cluster::Program::proxied).
     pub fn trouble(&mut self, host: &str, trouble: Trouble) -> Result<(), Error> {
         self.host(host).map(|host| host.proxy().set(trouble))
     }
@@ -184,12 +184,14 @@ impl Cluster {
         host.place().step_clock(seconds)
     }
 
-    /// Stuns a host for `time`, as a snapshot does to a virtual machine: its daemon stands still, and no packet gets through.
+    /// Pauses a host for `time`, as a snapshot pauses a virtual machine: its daemon is suspended,
+    /// and no packet gets through.
     pub fn stun(&mut self, host: &str, time: Duration) -> Result<(), Error> {
         let start = Instant::now();
         self.freeze_daemon(host)?;
         self.partition(host)?;
-        // To plug the cables back takes as long again.
+        // Reconnecting the cables takes as long as disconnecting them did, so subtract that time
+        // twice.
         std::thread::sleep(time.saturating_sub(start.elapsed() * 2));
         for cable in self.host_mut(host)?.cables() {
             cable.plug_into(Bridge::Network)?;
@@ -197,8 +199,8 @@ impl Cluster {
         self.thaw_daemon(host)
     }
 
-    /// Simulates a power failure: the host loses its carrier and every process. Until it is
-    /// rebooted, its addresses do not count as held.
+    /// Simulates a power failure: the host loses its carrier and every process. Until the host is
+    /// rebooted, the split-brain check ignores its addresses.
     pub fn crash(&mut self, host: &str) -> Result<(), Error> {
         let (name, host) = (host.into(), self.host_mut(host)?);
         for cable in host.cables() {

@@ -31,8 +31,8 @@ impl Cluster {
         Ok(self.host_mut(host)?.cable(network)?.degrade(losses)?)
     }
 
-    /// Takes away the carrier of the host's port in one of two networks for `off`, and gives it
-    /// back for `on`. Repeats this `times` times, and returns when that is over.
+    /// Makes the host's link to `network` flap `times` times: down for `off`, then up for `on`.
+    /// Blocks until the last cycle has ended.
     pub fn flap(
         &mut self,
         host: &str,
@@ -60,7 +60,7 @@ impl Cluster {
         Ok(self.host_mut(host)?.cables()[0].give_carrier()?)
     }
 
-    /// Makes the host's cables lose packets, if need be all of them in one direction.
+    /// Makes the host's links drop packets, at the rate that `losses` gives for each direction.
     pub fn degrade(&mut self, host: &str, losses: Losses) -> Result<(), Error> {
         for cable in self.host_mut(host)?.cables() {
             cable.degrade(losses)?;
@@ -80,8 +80,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Removes all addresses, including the virtual IP, from the host's interface in the client
-    /// network, as dhclient, ifup and netplan do before they configure it again.
+    /// Removes all addresses, including the VIP, from the host's interface in the client network,
+    /// as dhclient, ifup and netplan do before they reconfigure it.
     pub fn flush_addresses(&mut self, host: &str) -> Result<(), Error> {
         Ok(self.host_mut(host)?.cables()[0].flush()?)
     }

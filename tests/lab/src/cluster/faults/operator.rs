@@ -1,5 +1,7 @@
-//! Applier: actions of an operator. Those on the lock and the keys around it go through any server
-//! that answers, those on a host through the host's own Consul agent.
+//! Applier: changes that an operator might make in the store.
+//!
+//! Changes to keys go through any server that responds. Changes to a host go through that host's
+//! Consul agent.
 
 use crate::cluster::{Cluster, Error, StoreClient};
 
@@ -9,7 +11,8 @@ impl Cluster {
         self.ask(|store| store.delete(self.key()))
     }
 
-    /// Deletes the whole lock. On etcd, that is more than the trigger key.
+    /// Deletes all keys of the lock. On etcd, these are the trigger key and its `/lock` and
+    /// `/holder` keys.
     pub fn delete_lock(&mut self) -> Result<(), Error> {
         self.ask(|store| store.delete_lock(self.key()))
     }
@@ -27,7 +30,7 @@ impl Cluster {
         self.ask(|store| store.write(&key, successor))
     }
 
-    /// Overwrites the trigger key, as somebody might who does not know what it is for.
+    /// Overwrites the trigger key with a value that names no host, as an operator might by mistake.
     pub fn overwrite_key(&mut self) -> Result<(), Error> {
         self.ask(|store| store.write(self.key(), "vandal"))
     }
@@ -65,7 +68,7 @@ impl Cluster {
         })
     }
 
-    /// Returns the first successful answer of any server, or the last one's error.
+    /// Tries a request on each host's server in turn. Returns the first success, or the last error.
     pub(super) fn ask<T>(
         &self,
         question: impl Fn(&StoreClient) -> Result<T, Error>,

@@ -1,7 +1,8 @@
-//! Applier: faults of a replica and the store together, which Patroni rides out.
+//! Applier: simultaneous faults of a replica and the store, which Patroni survives without demoting
+//! its primary.
 //!
-//! It does not with the lab's short times. So each fault gets the one time that it needs, as near to Patroni's default as the
-//! lab's `ttl` allows.
+//! Patroni would not survive them with the lab's short timeouts. Each fault therefore raises the
+//! one setting that it needs, as close to Patroni's default as the lab's `ttl` allows.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -13,26 +14,29 @@ use crate::cluster::patroni::{PATRONI_LOOP, PATRONI_RETRY};
 use crate::cluster::{Cluster, Error, SETTLE_LIMIT};
 use crate::process::Line;
 
-/// The shortest election of an etcd with the timers that Autobase gives it.
+/// The shortest Raft election of an etcd that uses the timeouts which Autobase, a Patroni
+/// installer, configures.
 const ELECTION: Duration = Duration::from_secs(5);
 
-/// A `retry_timeout` that outlasts it.
+/// A value for Patroni's `retry_timeout` that is longer than an etcd election (`ELECTION`).
 const LONG_RETRY: Duration = Duration::from_secs(9);
 
-/// For how long a replica is out of reach.
+/// How long a replica is cut off from the network.
 const BLINK: Duration = Duration::from_secs(4);
 
-/// A `loop_wait` with room for that between two rounds.
+/// A value for Patroni's `loop_wait` that lets a replica's outage (`BLINK`) fit between two of
+/// Patroni's cycles.
 const LONG_LOOP: Duration = Duration::from_secs(10);
 
-/// How long after Patroni the followers have read a new `loop_wait`.
+/// How much later than Patroni the daemons notice a changed `loop_wait`.
 const FOLLOWERS_LOOK: Duration = Duration::from_secs(4);
 
 impl Cluster {
-    /// Crashes a replica's host, and suspends the store as if its leader had been there. Returns when the store runs again.
+    /// Crashes a replica's host, and suspends the store as if its Raft leader had run on that host.
+    /// Returns after resuming the store.
     pub fn crash_with_store(&mut self, replica: &str) -> Result<(), Error> {
         self.configure_patroni(&json!({ "retry_timeout": LONG_RETRY.as_secs() }))?;
-        // A request that is under way still has the old limit.
+        // A request in flight still uses the old `retry_timeout`.
         sleep(PATRONI_LOOP);
         let end = Instant::now() + ELECTION;
         self.signal_every_store(Signal::SIGSTOP)?;
@@ -49,7 +53,8 @@ impl Cluster {
         self.configure_patroni(&json!({ "retry_timeout": PATRONI_RETRY.as_secs() }))
     }
 
-    /// Kills the store, and cuts a replica off between two rounds of `failsafe_mode`. Returns when the replica is back.
+    /// Kills the store, and briefly disconnects a replica between two checks of Patroni's
+    /// `failsafe_mode`. Returns after reconnecting the replica.
     pub fn blink_in_failsafe(&mut self, primary: &str, replica: &str) -> Result<(), Error> {
         self.configure_patroni(&json!({ "loop_wait": LONG_LOOP.as_secs() }))?;
         sleep(FOLLOWERS_LOOK);
@@ -78,7 +83,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns a replica whose server does not lead the store, so that no real election prolongs the faults above.
+    /// Returns a replica that does not host the store's Raft leader, so that a fault of the replica
+    /// causes no real Raft election.
     pub fn plain_replica(&self, primary: &str) -> Result<String, Error> {
         let leader = self.raft_leader()?;
         let replica = self.others(primary).find(|host| host.name() != leader);

@@ -6,8 +6,8 @@ use super::STOP_LIMIT;
 use crate::cluster::{Cluster, Error, StoreClient};
 
 impl Cluster {
-    /// Stops the host's server with SIGTERM, and waits for its end. One that hangs is killed,
-    /// as a supervisor would do. It does not leave the cluster.
+    /// Stops the host's store server with SIGTERM, and waits for it to exit. A server that hangs is
+    /// killed, as a supervisor would do. The server remains a cluster member.
     pub fn stop_store(&mut self, host: &str) -> Result<(), Error> {
         let server = self.host(host)?.store();
         server
@@ -27,8 +27,8 @@ impl Cluster {
     /// Makes the Consul agent leave the cluster, and waits for its end.
     pub fn make_consul_leave(&mut self, host: &str) -> Result<(), Error> {
         let host = self.host(host)?;
-        // Leaving takes longer than the timeout of this request. Only the end of the process
-        // counts.
+        // Leaving takes longer than the request's timeout, so ignore the result and wait for the
+        // process to exit.
         let _ = host.agent().put("/v1/agent/leave", "");
         host.store().wait(STOP_LIMIT).map(drop)
     }
@@ -38,7 +38,7 @@ impl Cluster {
         self.host(host)?.store().start()
     }
 
-    /// Makes etcd refuse whatever needs space, as it does when its database is full.
+    /// Makes etcd reject writes, as it does when its database is full.
     pub fn fill_store(&mut self) -> Result<(), Error> {
         self.ask(StoreClient::fill)
     }

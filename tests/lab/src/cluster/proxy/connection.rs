@@ -1,8 +1,8 @@
-//! Driver: one connection through a proxy, in HTTP/1.1.
+//! Driver: proxies one HTTP/1.1 connection.
 //!
-//! Requests are separated (head, and `content-length` bytes), because the trouble is chosen for
-//! each of them. Answers are forwarded as they arrive: a client that waits for an answer sends no
-//! other request.
+//! The proxy splits the client's data into requests (headers plus `content-length` bytes), because
+//! it chooses a fault per request. Responses are forwarded as they arrive, since clients do not
+//! pipeline requests.
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
@@ -66,7 +66,7 @@ struct Connection<'a> {
     agent: TcpStream,
     /// Data that the client has sent and the agent has not yet received.
     asked: Vec<u8>,
-    /// What happens to the next answer.
+    /// The fault to apply to the next response.
     fate: Trouble,
 }
 

@@ -1,8 +1,8 @@
-//! Driver: one connection through a proxy, as two streams of bytes.
+//! Driver: proxies one HTTP/2 connection as two byte streams.
 //!
-//! HTTP/2 has many requests under way in one connection, and cannot go on after a gap. So a
-//! direction that has lost bytes passes nothing any more, and the connection is reset when the
-//! trouble is over, as by a firewall that has forgotten it.
+//! HTTP/2 multiplexes requests, and cannot recover from missing bytes. So once a direction has
+//! dropped bytes, it forwards nothing more, and the connection is reset when the fault ends, as by
+//! a firewall that has lost its state.
 
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
@@ -18,7 +18,7 @@ use crate::worker::{Ready, Stop};
 /// How long the server may take to accept a connection. Its host may be gone.
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
 
-/// How often a connection with a gap looks whether the trouble is over.
+/// How often a connection that has dropped bytes checks whether the fault has ended.
 const LOOK: Duration = Duration::from_millis(20);
 
 /// Forwards data in both directions until one side closes the connection, or until `stop`.
@@ -76,9 +76,9 @@ pub(super) fn serve(
     }
 }
 
-/// Follows the frames that a client sends without TLS.
+/// An incremental parser of a client's cleartext HTTP/2 frames, used to count requests.
 struct Frames {
-    /// How many bytes come before the head of the next frame.
+    /// The number of bytes to skip before the next frame header.
     skips: usize,
     head: Vec<u8>,
 }
@@ -94,7 +94,7 @@ impl Default for Frames {
 }
 
 impl Frames {
-    /// Returns how many requests begin in the next bytes.
+    /// Consumes `bytes`, and returns the number of requests (HEADERS frames) that begin in them.
     fn requests(&mut self, bytes: &[u8]) -> u64 {
         const HEADERS: u8 = 1;
         let mut requests = 0;
@@ -122,7 +122,7 @@ enum Fate {
     Reset,
 }
 
-/// Returns what happens to requests, and what to answers.
+/// Returns the effect of a fault on the request stream and on the response stream.
 fn fates(trouble: Trouble) -> (Fate, Fate) {
     let pass = Fate::After(Duration::ZERO);
     match trouble {
@@ -137,7 +137,7 @@ fn fates(trouble: Trouble) -> (Fate, Fate) {
     }
 }
 
-/// The bytes that are under way in one direction, each piece with the time at which it is due.
+/// The bytes queued in one direction, each chunk with its delivery time.
 #[derive(Debug, Default)]
 struct Direction {
     queue: VecDeque<(Instant, Vec<u8>)>,
@@ -152,7 +152,7 @@ impl Direction {
         }
     }
 
-    /// Returns how long it has nothing to do, if that has an end.
+    /// Returns the time until this direction next needs attention, or `None` if it is idle.
     fn rest(&self) -> Option<Duration> {
         let next = self.queue.front();
         let next = next.map(|(due, _)| due.saturating_duration_since(Instant::now()));
@@ -169,7 +169,7 @@ impl Direction {
         Ok(())
     }
 
-    /// Delivers what is under way, although its sender is gone.
+    /// Delivers the queued bytes after the sender has closed the connection.
     fn finish(&mut self, stop: &Stop, to: &mut TcpStream) -> io::Result<()> {
         for (due, bytes) in self.queue.drain(..) {
             if !stop.pause(due.saturating_duration_since(Instant::now())) {

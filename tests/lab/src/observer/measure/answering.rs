@@ -1,31 +1,31 @@
-//! Pure: finds out from the answers of each host when it answered for an address, and when it was
-//! mute.
+//! Pure: derives from each host's ping replies when it answered for a VIP, and when it had the VIP
+//! but was muted.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::Span;
 
-/// How long a host that has an address must leave questions unanswered before it counts as mute. The
-/// kernel's report that an address is gone may be recorded late, and until then the host seems to
-/// have an address that it no longer answers for.
+/// How long a host that has a VIP must ignore pings before it is considered muted. A shorter gap
+/// may only mean that the VIP's removal was recorded late.
 const MUTE: Duration = Duration::from_millis(30);
 
-/// Questions in a row that a host answered. A single lost one ends the series: the address may have
-/// been on another host for that moment.
+/// A run of consecutive pings that a host replied to. One lost ping ends the run, because the VIP
+/// may have been on another host at that moment.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(in crate::observer) struct Series {
     host: Arc<str>,
-    /// When the first answer arrived.
+    /// When the first reply arrived.
     heard: Instant,
-    /// The number of the last question that was answered.
+    /// The sequence number of the last ping that got a reply.
     last: usize,
-    /// The number of the last question in a row after it that could not be asked; otherwise the same
-    /// as `last`.
+    /// The sequence number of the last of the unsendable pings that directly follow `last`, or
+    /// `last` itself if there are none.
     unasked: usize,
 }
 
-/// Adds the answer to a question, by its number, to the series of one address.
+/// Records a host's reply to ping `number`, by extending its latest run of replies or starting a
+/// new one.
 pub(in crate::observer) fn note(
     series: &mut Vec<Series>,
     host: &Arc<str>,
@@ -46,7 +46,8 @@ pub(in crate::observer) fn note(
     }
 }
 
-/// Notes that a question could not be asked, so that its missing answer says nothing.
+/// Records that ping `number` could not be sent, so that the missing reply is not taken as evidence
+/// of muting.
 pub(in crate::observer) fn note_unasked(series: &mut [Series], host: &Arc<str>, number: usize) {
     if let Some(series) = latest(series, host)
         && number == series.unasked + 1
@@ -59,9 +60,10 @@ fn latest<'a>(series: &'a mut [Series], host: &Arc<str>) -> Option<&'a mut Serie
     series.iter_mut().rfind(|series| series.host == *host)
 }
 
-/// Returns the times during which each host certainly answered: from the arrival of the first answer
-/// of a series to the sending of the last question that was answered. `questions` says when each
-/// question was sent.
+/// Returns the periods during which each host certainly answered for the VIP.
+///
+/// Each period lasts from the arrival of the first reply in a run to the sending of the last
+/// answered ping. `questions` has the send time of each ping.
 pub(in crate::observer) fn answering(series: &[Series], questions: &[Instant]) -> Vec<Span> {
     let span = |series: &Series| Span {
         host: Arc::clone(&series.host),
@@ -71,12 +73,12 @@ pub(in crate::observer) fn answering(series: &[Series], questions: &[Instant]) -
     series.iter().map(span).collect()
 }
 
-/// Returns the times during which a host had the address, but no longer answered for it: from the
-/// first question without an answer until it answers again. `tenures` are the times during which
-/// each host had the address.
+/// Returns the periods during which a host had the VIP but was muted, each from the first
+/// unanswered ping until the next reply. `tenures` are the periods during which each host had the
+/// VIP.
 ///
-/// Nobody is mute without a proof. A host that could not be asked stays what it was before, and one
-/// that has not answered since it has the address may be out of reach for another reason.
+/// Muting needs evidence. A host that could not be pinged keeps its previous state, and a host that
+/// has never replied since it got the VIP may be unreachable for another reason.
 pub(in crate::observer) fn mute(
     tenures: &[Span],
     series: &[Series],
@@ -105,8 +107,8 @@ pub(in crate::observer) fn mute(
 }
 
 impl Series {
-    /// Returns when the last question was sent that was answered; for a single answer, when that
-    /// arrived.
+    /// Returns when the last answered ping was sent, or when the first reply arrived if that is
+    /// later.
     fn end(&self, questions: &[Instant]) -> Instant {
         let sent = questions.get(self.last).copied();
         sent.map_or(self.heard, |sent| sent.max(self.heard))
@@ -119,12 +121,12 @@ mod tests {
     use super::super::tests::{Clock, milliseconds};
     use super::*;
 
-    /// Returns the time of each question: one every 10 ms, from 0 on.
+    /// Returns the send times of `number` pings, 10 ms apart and starting at 0.
     fn questions(clock: &Clock, number: u64) -> Vec<Instant> {
         (0..number).map(|number| clock.at(10 * number)).collect()
     }
 
-    /// Returns the series of a host that answered these questions, each after 1 ms.
+    /// Returns the runs of replies of a host that replied to the `answered` pings, each after 1 ms.
     fn series(clock: &Clock, host: &str, answered: impl IntoIterator<Item = u64>) -> Vec<Series> {
         let (mut series, host) = (Vec::new(), host.into());
         for number in answered {
@@ -144,7 +146,7 @@ mod tests {
         assert_eq!(found(&[2, 3, 4]), [clock.span("a", 21, Some(40))]);
         let apart = [clock.span("a", 21, Some(30)), clock.span("a", 51, Some(60))];
         assert_eq!(found(&[2, 3, 5, 6]), apart);
-        // A single answer says nothing about any other time.
+        // A single reply yields a period of zero length.
         assert_eq!(found(&[2]), [clock.span("a", 21, Some(21))]);
     }
 
@@ -156,7 +158,7 @@ mod tests {
         for number in 0..10 {
             note(&mut all, &a, number, clock.at(10 * number as u64 + 1));
         }
-        // The answer to the question of 100 ms arrives while the other host answers already.
+        // The reply of host a to the ping sent at 100 ms arrives after host b has begun to reply.
         note(&mut all, &b, 11, clock.at(111));
         note(&mut all, &a, 10, clock.at(115));
         note(&mut all, &b, 12, clock.at(121));
@@ -178,9 +180,9 @@ mod tests {
         let last = clock.span("a", 220, None);
         assert_eq!(mute(0, None), [clock.span("a", 60, Some(201)), last]);
         assert_eq!(mute(0, Some(130)), [clock.span("a", 60, Some(130))]);
-        // The address was gone, and that was recorded late.
+        // The VIP was already gone, but its removal was recorded late.
         assert_eq!(mute(0, Some(85)), []);
-        // It has not answered since it got the address.
+        // The host has not replied since it got the VIP.
         assert_eq!(mute(70, Some(190)), []);
     }
 
@@ -207,7 +209,7 @@ mod tests {
         assert_eq!(mute(&tenures, &answered, &questions[..20]), []);
         let since = [clock.span("a", 200, None)];
         assert_eq!(mute(&tenures, &answered, &questions), since);
-        // It was mute already when it could no longer be asked.
+        // The host was already muted when it became impossible to ping it.
         let mut answered = series(&clock, "a", 0..=4);
         note_unasked(&mut answered, &"a".into(), 10);
         let since = [clock.span("a", 50, None)];

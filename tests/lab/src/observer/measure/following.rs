@@ -1,4 +1,4 @@
-//! Pure: how TCP clients followed an address to another host.
+//! Pure: measures how TCP clients reconnected after the VIP moved to another host.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -6,17 +6,17 @@ use std::time::{Duration, Instant};
 use super::Span;
 use crate::observer::{Answer, Contact};
 
-/// What happened to the clients that were connected to an address when it moved.
+/// The outcome for the clients that were connected to the VIP when it moved.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Following {
-    /// The number of these clients.
+    /// The number of clients that were connected to the old host.
     pub clients: usize,
-    /// How many of them the new host never greeted.
+    /// The number of clients that never reconnected to the new host.
     pub hanging: usize,
-    /// The time from the new host's first answer until it had greeted the last client; `None` if
-    /// some clients hang.
+    /// The time from the new host's first probe reply until the last client had reconnected; `None`
+    /// if some never did.
     pub took: Option<Duration>,
-    /// How many greetings the old host sent when it no longer had the address.
+    /// The number of connections that the old host accepted after it had lost the VIP.
     pub misled: usize,
 }
 
@@ -29,9 +29,11 @@ pub fn connected(contacts: &[Contact], host: &str) -> Vec<usize> {
     with_host.map(|last| last.client).collect()
 }
 
-/// Returns how the clients that were connected to `old` at the time of the `fault` followed the
-/// address to the host that gave the first `answer` afterwards. The `tenures` say which host had
-/// the address when.
+/// Measures how the clients that were connected to `old` at the time `fault` reconnected to the new
+/// host.
+///
+/// `answer` is the new host's first probe reply, and `tenures` are the periods during which each
+/// host had the VIP.
 pub fn following(
     contacts: &[Contact],
     tenures: &[Span],
@@ -40,7 +42,7 @@ pub fn following(
     answer: &Answer,
 ) -> Following {
     let (before, after) = contacts.split_at(contacts.partition_point(|one| one.at < fault));
-    // In reverse order, so that the first greeting of each client is kept.
+    // Iterate in reverse, so that the map keeps each client's earliest connection to the new host.
     let new: HashMap<usize, Instant> = greeted(after, &answer.by)
         .rev()
         .map(|one| (one.client, one.at))

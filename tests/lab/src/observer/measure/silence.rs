@@ -1,4 +1,5 @@
-//! Pure: finds out when clients got no answer, and whether that was the leader's fault.
+//! Pure: finds the outages that a probing client saw, and the part of them during which the leader
+//! was healthy.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -8,30 +9,32 @@ use std::time::{Duration, Instant};
 use super::Span;
 use crate::observer::Answer;
 
-/// How long an answer may take.
+/// How long a probe reply may take before the probe is considered lost.
 pub const IN_FLIGHT: Duration = Duration::from_millis(100);
 
-/// The shortest silence that counts. On a busy machine, answers of a healthy host may be lost for a
-/// moment.
+/// The shortest outage that is reported as unavailability. On a busy machine, even a healthy host's
+/// replies may be lost briefly.
 pub const NOTICED: Duration = Duration::from_millis(200);
 
-/// A time during which no host answered a client.
+/// An outage: a period during which no host replied to a client's probes.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Silence {
     /// The host that had answered last; `None` if no host ever had.
     pub after: Option<Arc<str>>,
-    /// When the silence began.
+    /// When the outage began.
     pub from: Instant,
-    /// How long the silence was.
+    /// How long the outage lasted.
     pub length: Duration,
 }
 
-/// Returns the times during which no host answered. Only questions that were asked within `window`
-/// count. A silence lasts from the first lost question to the next answered one, or to the window's
-/// end. The last questions still have [`IN_FLIGHT`] to be answered.
+/// Returns the outages among the probes sent within `window`. `questions` has the send time of each
+/// probe.
 ///
-/// If the client itself had to wait for the CPU, it asked nothing and lost nothing. But if another
-/// host answers afterwards, all of that time counts.
+/// An outage lasts from the first lost probe to the next answered one, or to the end of the window.
+/// The last probes are given [`IN_FLIGHT`] to be answered.
+///
+/// A period in which the client sent no probes, because it was waiting for the CPU, is an outage
+/// only if a different host replies afterwards.
 pub fn silences(questions: &[Instant], answers: &[Answer], window: Range<Instant>) -> Vec<Silence> {
     let recent = answers.partition_point(|answer| answer.at < window.start);
     let (before, answers) = answers.split_at(recent);
@@ -66,16 +69,16 @@ pub fn silences(questions: &[Instant], answers: &[Answer], window: Range<Instant
     silences
 }
 
-/// Returns the length of the longest silence.
+/// Returns the length of the longest outage.
 pub fn longest(silences: &[Silence]) -> Duration {
     let lengths = silences.iter().map(|silence| silence.length);
     lengths.max().unwrap_or_default()
 }
 
-/// Returns for how long no host answered although the leader was healthy. The leader is the host
-/// that had answered last. The result is the sum of the `silences`, each of which ends at the first
-/// span of that host in `hurt`, and excludes its spans in `excused`. What is then shorter than
-/// [`NOTICED`] does not count.
+/// Returns the total outage time during which the leader, the host that replied last, was healthy.
+///
+/// Each outage in `silences` is cut off where that host's first fault in `hurt` begins, and that
+/// host's periods in `excused` are subtracted. A remainder shorter than [`NOTICED`] is ignored.
 pub fn unavailable(silences: &[Silence], hurt: &[Span], excused: &[Span]) -> Duration {
     let blamed = |silence: &Silence| {
         let own = |span: &&Span| Some(&span.host) == silence.after.as_ref();
@@ -100,8 +103,8 @@ mod tests {
     use super::*;
     use crate::observer::measure::tests::{Clock, milliseconds};
 
-    /// Builds questions and answers from the time of each question and the host that answered it,
-    /// if any.
+    /// Builds probes and replies from the send time of each probe and the host that replied, if
+    /// any.
     fn asked(clock: &Clock, questions: &[(u64, Option<&str>)]) -> (Vec<Instant>, Vec<Answer>) {
         let answers = (0..).zip(questions).filter_map(|(to, (at, by))| {
             Some(Answer {
