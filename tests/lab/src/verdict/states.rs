@@ -287,9 +287,11 @@ pub const STATES: &[State] = &[
         is_hurried: true,
         ..THREE
     },
-    // The standby is no voter, and starts after the leader's session has expired.
+    // The standby is no voter, and starts after the leader's session has expired. On Consul, the
+    // proxy would also hide the leader's check, and the leader would step down.
     State {
         name: "newcomer-without-lock",
+        only: Some(Store::Etcd),
         prepare: |site| site.use_proxy(),
         change: |site| {
             site.cluster.stop_daemon(&site.standby)?;
