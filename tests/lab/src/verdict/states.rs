@@ -280,7 +280,13 @@ pub const STATES: &[State] = &[
     // Consul shows the leader's lock for another 15 to 20 s.
     State {
         name: "leader-without-store",
-        prepare: |site| site.use_proxy(),
+        prepare: |site| {
+            // A liveness check would end the session at once, which a cut-off agent cannot do.
+            if site.cluster.store() == Store::Consul {
+                site.flags(&["--liveness-ttl=0s"])?;
+            }
+            site.use_proxy()
+        },
         change: |site| Ok(site.cluster.trouble(&site.leader, Trouble::Silence)?),
         expected: AtRisk(&["store-silent"]),
         notice_limit: Some(Duration::from_secs(13)),
