@@ -63,15 +63,12 @@ impl Vip {
     /// the address.
     pub const fn new(address: IpAddr, prefix: u8) -> Option<Self> {
         if prefix > address_bits(address) {
-            None
-        } else {
-            Some(Self {
-                address,
-                prefix,
-                label: None,
-                manner: Ipv6Options::NONE,
-            })
+            return None;
         }
+        Some(Self {
+            prefix,
+            ..Self::host(address)
+        })
     }
 
     /// Pairs an address with the prefix length of a single host: 32 or 128.

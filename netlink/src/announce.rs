@@ -7,6 +7,7 @@ use std::os::fd::{AsRawFd, OwnedFd};
 use nix::sys::socket::{
     AddressFamily, LinkAddr, MsgFlags, SockFlag, SockType, SockaddrLike, sendto, socket,
 };
+use pnet::packet::ethernet::EthernetPacket;
 
 use crate::error::{Error, Operation};
 use crate::link::{Link, Mac};
@@ -44,13 +45,14 @@ impl Announcer {
     /// may be temporary: [`Error::InterfaceDown`], [`Error::NoInterface`], and [`Error::Refused`],
     /// for example when the device's queue is full.
     pub fn announce(&self, link: &Link, address: IpAddr, kind: NodeKind) -> Result<(), Error> {
-        let operation = || Operation::Announce(address, link.name.clone());
-        let mac = ethernet_address(link, operation)?;
-        let sent = match address {
-            IpAddr::V4(address) => self.gratuitous_arp(link.index, mac, address),
-            IpAddr::V6(address) => self.unsolicited_na(link.index, mac, address, kind),
-        };
-        sent.map_err(|source| Error::refused(operation(), source))
+        let advertise = |mac, vip, audience| wire::unsolicited_na(mac, vip, kind, audience);
+        self.send(link, Operation::Announce, address, |mac| match address {
+            IpAddr::V4(vip) => Some(wire::gratuitous_arp(mac, vip)?.map(Vec::from).into()),
+            IpAddr::V6(vip) => Some(vec![
+                advertise(mac, vip, Audience::Nodes)?.into(),
+                advertise(mac, vip, Audience::Routers)?.into(),
+            ]),
+        })
     }
 
     /// Asks on an interface whether any machine has an address. [`crate::Listener`] receives the
@@ -60,43 +62,31 @@ impl Announcer {
     ///
     /// The same as for [`Announcer::announce`].
     pub fn probe(&self, link: &Link, address: IpAddr) -> Result<(), Error> {
-        let operation = || Operation::Probe(address, link.name.clone());
-        let mac = ethernet_address(link, operation)?;
-        let sent = match address {
-            IpAddr::V4(address) => wire::arp_probe(mac, address)
-                .ok_or_else(too_small)
-                .and_then(|frame| self.send(link.index, &frame, libc::ETH_P_ARP)),
-            IpAddr::V6(address) => wire::solicitation(mac, address)
-                .ok_or_else(too_small)
-                .and_then(|frame| self.send(link.index, &frame, libc::ETH_P_IPV6)),
-        };
-        sent.map_err(|source| Error::refused(operation(), source))
+        match address {
+            IpAddr::V4(_) => self.solicit(link, Ipv4Addr::UNSPECIFIED.into(), address),
+            IpAddr::V6(_) => self.solicit(link, Ipv6Addr::UNSPECIFIED.into(), address),
+        }
     }
 
     /// Asks on an interface where an address is, in the name of this host's own address `source` of the same
     /// family. Unlike after [`Announcer::probe`], a machine whose kernel is still checking the address keeps
     /// it, and one answers that ignores strangers (`arp_ignore`). [`crate::Listener`] receives the answer.
     ///
-    /// For IPv4, `source` may be 0.0.0.0, as in [`Announcer::probe`].
+    /// With the unspecified address as `source`, this is the same as [`Announcer::probe`].
     ///
     /// # Errors
     ///
     /// The same as for [`Announcer::announce`], and [`Error::Refused`] if the families differ.
     pub fn solicit(&self, link: &Link, source: IpAddr, address: IpAddr) -> Result<(), Error> {
-        let operation = || Operation::Probe(address, link.name.clone());
-        let mac = ethernet_address(link, operation)?;
-        let sent = match (source, address) {
-            (IpAddr::V4(source), IpAddr::V4(address)) => wire::arp_request(mac, source, address)
-                .ok_or_else(too_small)
-                .and_then(|frame| self.send(link.index, &frame, libc::ETH_P_ARP)),
-            (IpAddr::V6(source), IpAddr::V6(address)) => {
-                wire::solicitation_from(mac, source, address)
-                    .ok_or_else(too_small)
-                    .and_then(|frame| self.send(link.index, &frame, libc::ETH_P_IPV6))
-            }
-            (_, _) => Err(io::ErrorKind::InvalidInput.into()),
-        };
-        sent.map_err(|source| Error::refused(operation(), source))
+        self.send(link, Operation::Probe, address, |mac| {
+            Some(vec![match (source, address) {
+                (IpAddr::V4(source), IpAddr::V4(vip)) => {
+                    wire::arp_request(mac, source, vip)?.into()
+                }
+                (IpAddr::V6(source), IpAddr::V6(vip)) => wire::solicitation(mac, source, vip)?,
+                (_, _) => return None,
+            }])
+        })
     }
 
     /// Pings an address on an interface, in a broadcast frame and in the name of this host's own address `source`. Only
@@ -106,35 +96,27 @@ impl Announcer {
     ///
     /// The same as for [`Announcer::solicit`].
     pub fn ping(&self, link: &Link, source: IpAddr, address: IpAddr) -> Result<(), Error> {
-        let operation = || Operation::Probe(address, link.name.clone());
-        ping::request(ethernet_address(link, operation)?, source, address)
-            .ok_or_else(|| io::ErrorKind::InvalidInput.into())
-            .and_then(|(frame, protocol)| self.send(link.index, &frame, protocol))
-            .map_err(|source| Error::refused(operation(), source))
+        self.send(link, Operation::Probe, address, |mac| {
+            Some(vec![ping::request(mac, source, address)?])
+        })
     }
 
-    fn gratuitous_arp(&self, index: u32, mac: Mac, address: Ipv4Addr) -> io::Result<()> {
-        let [request, reply] = wire::gratuitous_arp(mac, address).ok_or_else(too_small)?;
-        let first = self.send(index, &request, libc::ETH_P_ARP);
-        first.and(self.send(index, &reply, libc::ETH_P_ARP))
-    }
-
-    fn unsolicited_na(
+    /// Sends the frames that `encode` makes from the link's MAC address, each even if an earlier one
+    /// was refused. `encode` returns `None` if its arguments cannot be encoded.
+    fn send(
         &self,
-        index: u32,
-        mac: Mac,
-        address: Ipv6Addr,
-        kind: NodeKind,
-    ) -> io::Result<()> {
-        let [nodes, routers] = [Audience::Nodes, Audience::Routers].map(|audience| {
-            let frame = wire::unsolicited_na(mac, address, kind, audience);
-            self.send(index, &frame.ok_or_else(too_small)?, libc::ETH_P_IPV6)
-        });
-        nodes.and(routers)
-    }
-
-    fn send(&self, index: u32, frame: &[u8], protocol: i32) -> io::Result<()> {
-        send(&self.0, index, frame, protocol)
+        link: &Link,
+        operation: fn(IpAddr, String) -> Operation,
+        address: IpAddr,
+        encode: impl FnOnce(Mac) -> Option<Vec<Vec<u8>>>,
+    ) -> Result<(), Error> {
+        let operation = || operation(address, link.name.clone());
+        let refused = |source| Error::refused(operation(), source);
+        let mac = link.mac.filter(|_| link.arp);
+        let mac = mac.ok_or_else(|| Error::NotEthernet(operation()))?;
+        let frames = encode(mac).ok_or_else(|| refused(io::ErrorKind::InvalidInput.into()))?;
+        let results = frames.iter().map(|frame| send(&self.0, link.index, frame));
+        results.fold(Ok(()), Result::and).map_err(refused)
     }
 }
 
@@ -151,19 +133,12 @@ pub(crate) fn sending_socket() -> io::Result<OwnedFd> {
 }
 
 /// Sends a frame on an interface, without waiting.
-pub(crate) fn send(socket: &OwnedFd, index: u32, frame: &[u8], protocol: i32) -> io::Result<()> {
-    let to = link_address(index, protocol)?;
+pub(crate) fn send(socket: &OwnedFd, index: u32, frame: &[u8]) -> io::Result<()> {
+    let ethernet = EthernetPacket::new(frame).ok_or(io::ErrorKind::InvalidInput)?;
+    let to = link_address(index, ethernet.get_ethertype().0.into())?;
     // A datagram is sent whole or not at all.
     sendto(socket.as_raw_fd(), frame, &to, MsgFlags::MSG_DONTWAIT)?;
     Ok(())
-}
-
-fn ethernet_address(link: &Link, operation: impl Fn() -> Operation) -> Result<Mac, Error> {
-    link.mac
-        .filter(|_| link.arp)
-        .ok_or_else(|| Error::NotEthernet {
-            operation: operation(),
-        })
 }
 
 /// Returns the address for a packet socket: an interface, and the protocol of the frames
@@ -191,8 +166,4 @@ pub(crate) fn link_address(index: u32, protocol: i32) -> io::Result<LinkAddr> {
     // size, and its family says that it is one. The bytes are copied out.
     let copied = unsafe { LinkAddr::from_raw((&raw const address).cast(), Some(length)) };
     copied.ok_or_else(|| io::Error::from(io::ErrorKind::InvalidInput))
-}
-
-fn too_small() -> io::Error {
-    io::Error::other("the frame does not fit its buffer")
 }

@@ -41,9 +41,7 @@ impl Changes {
             self.0.notify.notified().await;
         }
         if self.0.closed.load(Ordering::Acquire) {
-            return Err(Error::Disconnected {
-                operation: Operation::Watch,
-            });
+            return Err(Error::Disconnected(Operation::Watch));
         }
         Ok(())
     }

@@ -177,8 +177,14 @@ mod tests {
             assert_eq!(Claim::read(&frame), claim(V4.into()));
         }
         assert_eq!(Claim::read(&advertised()), claim(V6.into()));
-        assert_eq!(Claim::read(&wire::arp_probe(MAC, V4).unwrap()), None);
-        assert_eq!(Claim::read(&wire::solicitation(MAC, V6).unwrap()), None);
+        assert_eq!(
+            Claim::read(&wire::arp_request(MAC, Ipv4Addr::UNSPECIFIED, V4).unwrap()),
+            None
+        );
+        assert_eq!(
+            Claim::read(&wire::solicitation(MAC, Ipv6Addr::UNSPECIFIED, V6).unwrap()),
+            None
+        );
     }
 
     #[test]

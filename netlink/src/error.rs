@@ -1,6 +1,5 @@
 //! The errors of this crate, with messages for the operator.
 
-use std::fmt;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 
@@ -20,47 +19,27 @@ pub enum Error {
         capability: &'static str,
     },
     /// The interface does not exist, or no longer exists.
-    #[error(
-        "{operation}: the interface does not exist any more; bring it back, or configure another"
-    )]
-    NoInterface {
-        /// What was being done.
-        operation: Operation,
-    },
+    #[error("{0}: the interface does not exist any more; bring it back, or configure another")]
+    NoInterface(Operation),
     /// The interface already has the address, whoever added it.
-    #[error("{operation}: the address is there already; remove it, or stop what adds it")]
-    AlreadyThere {
-        /// What was being done.
-        operation: Operation,
-    },
+    #[error("{0}: the address is there already; remove it, or stop what adds it")]
+    AlreadyThere(Operation),
     /// The address to refresh, or to add a route for, is not there: it has expired, or somebody has
     /// removed it.
-    #[error("{operation}: the address is not there any more")]
-    NotThere {
-        /// What was being done.
-        operation: Operation,
-    },
+    #[error("{0}: the address is not there any more")]
+    NotThere(Operation),
     /// The interface accepts no IPv6 addresses.
     #[error(
-        "{operation}: IPv6 is disabled there; set net.ipv6.conf.<interface>.disable_ipv6 to 0, \
+        "{0}: IPv6 is disabled there; set net.ipv6.conf.<interface>.disable_ipv6 to 0, \
          or take the IPv6 address out of the configuration"
     )]
-    Ipv6Disabled {
-        /// What was being done.
-        operation: Operation,
-    },
+    Ipv6Disabled(Operation),
     /// The interface is down, so nothing can be sent.
-    #[error("{operation}: the interface is down; set it up")]
-    InterfaceDown {
-        /// What was being done.
-        operation: Operation,
-    },
+    #[error("{0}: the interface is down; set it up")]
+    InterfaceDown(Operation),
     /// The interface has no Ethernet address, or does not use ARP.
-    #[error("{operation}: the interface does not use ARP or has no Ethernet address")]
-    NotEthernet {
-        /// What was being done.
-        operation: Operation,
-    },
+    #[error("{0}: the interface does not use ARP or has no Ethernet address")]
+    NotEthernet(Operation),
     /// The kernel was built without something that the fence needs, or is too old.
     #[error(
         "{operation}: the kernel has no {missing}; without it, an address may answer for up to 1.3 s \
@@ -73,11 +52,8 @@ pub enum Error {
         missing: KernelFeature,
     },
     /// Somebody has removed the nftables table of [`crate::Fence`], or changed it.
-    #[error("{operation}: somebody has removed or changed the nftables table vip-elector")]
-    NoFence {
-        /// What was being done.
-        operation: Operation,
-    },
+    #[error("{0}: somebody has removed or changed the nftables table vip-elector")]
+    NoFence(Operation),
     /// The kernel refused for another reason.
     #[error("{operation}")]
     Refused {
@@ -89,18 +65,12 @@ pub enum Error {
     },
     /// The kernel gave no readable answer. The step may have been carried out.
     #[error(
-        "{operation}: no answer from the kernel; see whether this machine is overloaded or out of memory, or is loading a large firewall"
+        "{0}: no answer from the kernel; see whether this machine is overloaded or out of memory, or is loading a large firewall"
     )]
-    NoAnswer {
-        /// What was being done.
-        operation: Operation,
-    },
+    NoAnswer(Operation),
     /// The netlink socket is closed for good. The step may have been carried out.
-    #[error("{operation}: the netlink connection is closed; open a new one")]
-    Disconnected {
-        /// What was being done.
-        operation: Operation,
-    },
+    #[error("{0}: the netlink connection is closed; open a new one")]
+    Disconnected(Operation),
 }
 
 impl Error {
@@ -109,17 +79,12 @@ impl Error {
         matches!(self, Self::Permission { .. })
     }
 
-    /// Returns whether the connection is gone, so that a new one has to be opened.
-    pub fn is_disconnected(&self) -> bool {
-        matches!(self, Self::Disconnected { .. })
-    }
-
     /// Converts the kernel's answer to `operation` into an error.
     pub(crate) fn refused(operation: Operation, source: io::Error) -> Self {
         match (source.raw_os_error(), operation.capability()) {
             // IPv6 is disabled on the interface (EACCES), or in the whole kernel (EOPNOTSUPP).
             (Some(libc::EACCES | libc::EOPNOTSUPP), _) if operation.adds_ipv6() => {
-                Self::Ipv6Disabled { operation }
+                Self::Ipv6Disabled(operation)
             }
             // A security module answers EACCES instead of EPERM.
             (Some(libc::EPERM | libc::EACCES), Some(capability)) => Self::Permission {
@@ -127,11 +92,11 @@ impl Error {
                 capability,
             },
             (Some(libc::EINVAL | libc::EOPNOTSUPP), _) if operation.needs_address() => {
-                Self::NotThere { operation }
+                Self::NotThere(operation)
             }
-            (Some(libc::ENODEV | libc::ENXIO), _) => Self::NoInterface { operation },
-            (Some(libc::EEXIST), _) => Self::AlreadyThere { operation },
-            (Some(libc::ENETDOWN), _) => Self::InterfaceDown { operation },
+            (Some(libc::ENODEV | libc::ENXIO), _) => Self::NoInterface(operation),
+            (Some(libc::EEXIST), _) => Self::AlreadyThere(operation),
+            (Some(libc::ENETDOWN), _) => Self::InterfaceDown(operation),
             _ => Self::Refused { operation, source },
         }
     }
@@ -152,53 +117,76 @@ pub enum KernelFeature {
 }
 
 /// The step that was being done. Interfaces are given by name.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Operation {
     /// Opening the sockets of [`crate::Netlink`].
+    #[error("opening a netlink socket")]
     Open,
     /// Waiting for changes.
+    #[error("watching links and addresses")]
     Watch,
     /// Listing links and addresses.
+    #[error("listing links and addresses")]
     Look,
     /// Adding an address to an interface.
+    #[error("adding {0} to {1}")]
     Add(Vip, String),
     /// Refreshing an address on an interface.
+    #[error("refreshing {0} on {1}")]
     Refresh(Vip, String),
     /// Removing an address from an interface.
+    #[error("removing {0} from {1}")]
     Remove(Vip, String),
     /// Adding a route to the network of an address, through an interface.
+    #[error("adding a route to the network of {0} through {1}")]
     AddRoute(Vip, String),
     /// Removing such a route.
+    #[error("removing the route to the network of {0} through {1}")]
     RemoveRoute(Vip, String),
     /// Opening the socket of [`crate::Announcer`].
+    #[error("opening a packet socket for announcements")]
     OpenAnnouncer,
     /// Announcing an address on an interface.
+    #[error("announcing {0} on {1}")]
     Announce(IpAddr, String),
     /// Asking on an interface whether another machine has an address.
+    #[error("asking on {1} whether somebody has {0}")]
     Probe(IpAddr, String),
     /// Opening or reading the socket of [`crate::Listener`].
+    #[error("hearing what others say of their addresses")]
     OpenListener,
     /// Opening the socket of [`crate::Connections`], and listing the connections.
+    #[error("listing the TCP connections of this host")]
     Connections,
     /// Ending the connection to this remote address.
+    #[error("ending the connection of {0}")]
     EndConnection(SocketAddr),
     /// Opening the socket of [`crate::Resets`].
+    #[error("opening a raw socket to reset clients")]
     OpenResets,
     /// Making a client (the second address) give up its connection to a server (the first).
+    #[error("having {1} give up its connection to {0}")]
     Reset(SocketAddr, SocketAddr),
     /// Opening [`crate::Fence`].
+    #[error("making the nftables table vip-elector")]
     OpenFence,
     /// Opening its socket for renewals.
+    #[error("opening a packet socket that renews leases")]
     OpenRenewals,
     /// Fencing an address on an interface.
+    #[error("fencing {0} on {1}")]
     Fence(IpAddr, String),
     /// Renewing the lease of a fenced address.
+    #[error("renewing the lease of {0} through lo")]
     Renew(IpAddr),
     /// Taking an address out of the fence.
+    #[error("taking {0} out of the fence")]
     Unfence(IpAddr),
     /// Checking whether the fence is as it was made.
+    #[error("checking the nftables table vip-elector, and renewals through lo")]
     CheckFence,
     /// Putting the fence back.
+    #[error("putting the nftables table vip-elector back")]
     RestoreFence,
 }
 
@@ -238,77 +226,7 @@ impl Operation {
     }
 
     fn adds_ipv6(&self) -> bool {
-        match self {
-            Self::Add(vip, _) | Self::Refresh(vip, _) => vip.address().is_ipv6(),
-            Self::Open
-            | Self::Watch
-            | Self::Look
-            | Self::Remove(..)
-            | Self::AddRoute(..)
-            | Self::RemoveRoute(..)
-            | Self::OpenAnnouncer
-            | Self::OpenListener
-            | Self::Connections
-            | Self::EndConnection(_)
-            | Self::OpenResets
-            | Self::Reset(..)
-            | Self::Probe(..)
-            | Self::Announce(..)
-            | Self::OpenFence
-            | Self::OpenRenewals
-            | Self::Fence(..)
-            | Self::Renew(_)
-            | Self::Unfence(_)
-            | Self::CheckFence
-            | Self::RestoreFence => false,
-        }
-    }
-}
-
-impl fmt::Display for Operation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Open => write!(f, "opening a netlink socket"),
-            Self::Watch => write!(f, "watching links and addresses"),
-            Self::Look => write!(f, "listing links and addresses"),
-            Self::Add(vip, interface) => write!(f, "adding {vip} to {interface}"),
-            Self::Refresh(vip, interface) => write!(f, "refreshing {vip} on {interface}"),
-            Self::Remove(vip, interface) => write!(f, "removing {vip} from {interface}"),
-            Self::AddRoute(vip, interface) => {
-                write!(
-                    f,
-                    "adding a route to the network of {vip} through {interface}"
-                )
-            }
-            Self::RemoveRoute(vip, interface) => {
-                write!(
-                    f,
-                    "removing the route to the network of {vip} through {interface}"
-                )
-            }
-            Self::OpenAnnouncer => write!(f, "opening a packet socket for announcements"),
-            Self::OpenListener => write!(f, "hearing what others say of their addresses"),
-            Self::Probe(address, interface) => {
-                write!(f, "asking on {interface} whether somebody has {address}")
-            }
-            Self::Announce(address, interface) => write!(f, "announcing {address} on {interface}"),
-            Self::Connections => write!(f, "listing the TCP connections of this host"),
-            Self::EndConnection(client) => write!(f, "ending the connection of {client}"),
-            Self::OpenResets => write!(f, "opening a raw socket to reset clients"),
-            Self::Reset(server, client) => {
-                write!(f, "having {client} give up its connection to {server}")
-            }
-            Self::OpenFence => write!(f, "making the nftables table vip-elector"),
-            Self::OpenRenewals => write!(f, "opening a packet socket that renews leases"),
-            Self::Fence(address, interface) => write!(f, "fencing {address} on {interface}"),
-            Self::Renew(address) => write!(f, "renewing the lease of {address} through lo"),
-            Self::Unfence(address) => write!(f, "taking {address} out of the fence"),
-            Self::CheckFence => write!(
-                f,
-                "checking the nftables table vip-elector, and renewals through lo"
-            ),
-            Self::RestoreFence => write!(f, "putting the nftables table vip-elector back"),
-        }
+        matches!(self, Self::Add(vip, _) | Self::Refresh(vip, _) if vip.address().is_ipv6())
     }
 }
 

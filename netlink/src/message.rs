@@ -19,6 +19,13 @@ use crate::tables::{AddressKey, TableChange};
 /// The kernel's value for a lifetime without end (`INFINITY_LIFE_TIME`).
 const FOREVER: u32 = u32::MAX;
 
+pub(crate) const fn family(address: IpAddr) -> AddressFamily {
+    match address {
+        IpAddr::V4(_) => AddressFamily::Inet,
+        IpAddr::V6(_) => AddressFamily::Inet6,
+    }
+}
+
 /// Returns a message that identifies one address exactly: by interface, address and prefix length.
 ///
 /// It contains both `IFA_LOCAL` and `IFA_ADDRESS`, because the kernel compares only what it is
@@ -26,18 +33,13 @@ const FOREVER: u32 = u32::MAX;
 /// length.
 pub(crate) fn exact(index: u32, vip: Vip) -> AddressMessage {
     let mut message = AddressMessage::default();
-    message.header.family = match vip.address() {
-        IpAddr::V4(_) => AddressFamily::Inet,
-        IpAddr::V6(_) => AddressFamily::Inet6,
-    };
+    message.header.family = family(vip.address());
     message.header.index = index;
     message.header.prefix_len = vip.prefix();
-    message
-        .attributes
-        .push(AddressAttribute::Local(vip.address()));
-    message
-        .attributes
-        .push(AddressAttribute::Address(vip.address()));
+    message.attributes = vec![
+        AddressAttribute::Local(vip.address()),
+        AddressAttribute::Address(vip.address()),
+    ];
     message
 }
 
@@ -185,8 +187,14 @@ fn asks_to_announce(message: &LinkMessage) -> bool {
 }
 
 fn place(message: &AddressMessage) -> Option<AddressKey> {
-    let mut local = None;
-    let mut peer = None;
+    let (own, peer) = ends(message)?;
+    let vip = Vip::new(own, message.header.prefix_len)?;
+    Some(AddressKey::new(message.header.index, vip, peer))
+}
+
+/// Returns this host's address and `IFA_ADDRESS`, which is the peer's on a point-to-point link.
+fn ends(message: &AddressMessage) -> Option<(IpAddr, IpAddr)> {
+    let (mut local, mut peer) = (None, None);
     for attribute in &message.attributes {
         if let AddressAttribute::Local(ip) = attribute {
             local = Some(*ip);
@@ -194,42 +202,26 @@ fn place(message: &AddressMessage) -> Option<AddressKey> {
             peer = Some(*ip);
         }
     }
-    let own = local.or(peer)?;
-    let vip = Vip::new(own, message.header.prefix_len)?;
-    Some(AddressKey::new(
-        message.header.index,
-        vip,
-        peer.unwrap_or(own),
-    ))
+    local.or(peer).zip(peer.or(local))
 }
 
 /// Reads an address; `None` for an entry without an address of its own (multicast, anycast).
 pub fn address(message: &AddressMessage) -> Option<Address> {
-    let mut local = None;
-    let mut other = None;
-    let flags = flags(message);
-    let mut valid = None;
-    let mut created = None;
+    let (flags, times) = (flags(message), times_of(message));
+    let valid = times
+        .map(|times| times.ifa_valid)
+        .filter(|valid| *valid != FOREVER);
     let mut protocol = None;
     for attribute in &message.attributes {
-        if let AddressAttribute::Local(ip) = attribute {
-            local = Some(*ip);
-        } else if let AddressAttribute::Address(ip) = attribute {
-            other = Some(*ip);
-        } else if let AddressAttribute::CacheInfo(times) = attribute {
-            valid =
-                (times.ifa_valid != FOREVER).then(|| Duration::from_secs(times.ifa_valid.into()));
-            created = Some(times.cstamp);
-        } else if let AddressAttribute::Protocol(by) = attribute {
+        if let AddressAttribute::Protocol(by) = attribute {
             protocol = Some(u8::from(*by));
         }
     }
     Some(Address {
-        // On a point-to-point link, `IFA_ADDRESS` is the peer's address.
-        address: local.or(other)?,
+        address: ends(message)?.0,
         prefix: message.header.prefix_len,
-        valid,
-        created,
+        valid: valid.map(|seconds| Duration::from_secs(seconds.into())),
+        created: times.map(|times| times.cstamp),
         protocol,
         tentative: flags.contains(AddressFlags::Tentative),
         dad_failed: flags.contains(AddressFlags::Dadfailed),

@@ -9,8 +9,10 @@ use netlink_packet_route::neighbour::{
 use netlink_packet_route::route::{RouteAddress, RouteAttribute, RouteMessage};
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
 
+use crate::address::address_bits;
 use crate::error::{Error, Operation};
 use crate::link::Link;
+use crate::message::family;
 use crate::netlink::Netlink;
 
 /// How long ago a neighbour may have answered and still be listed. One that answered earlier may
@@ -92,13 +94,8 @@ impl Netlink {
 
 fn way_to(destination: IpAddr, link: &Link) -> RouteNetlinkMessage {
     let mut message = RouteMessage::default();
-    (
-        message.header.address_family,
-        message.header.destination_prefix_length,
-    ) = match destination {
-        IpAddr::V4(_) => (AddressFamily::Inet, 32),
-        IpAddr::V6(_) => (AddressFamily::Inet6, 128),
-    };
+    message.header.address_family = family(destination);
+    message.header.destination_prefix_length = address_bits(destination);
     message.attributes = vec![
         RouteAttribute::Destination(RouteAddress::from(destination)),
         RouteAttribute::Oif(link.index),

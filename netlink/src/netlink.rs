@@ -18,7 +18,7 @@ use crate::link::Link;
 use crate::message;
 use crate::mirror::Mirror;
 use crate::orders::ChangeSocket;
-use crate::request::Requests;
+use crate::request::{Failure, Requests};
 use crate::route::{self, Route};
 use crate::tables::{AddressKey, Tables};
 
@@ -178,12 +178,8 @@ impl Netlink {
             IpAddr::V4(_) => NLM_F_CREATE | NLM_F_APPEND,
             IpAddr::V6(_) => NLM_F_CREATE,
         };
-        match self.orders.carry_out(request, flags) {
-            Err(failure) if failure.errno() != Some(libc::EEXIST) => {
-                Err(failure.during(Operation::AddRoute(network, link.name.clone())))
-            }
-            Ok(()) | Err(_) => Ok(()),
-        }
+        self.change_route(request, flags)
+            .map_err(|failure| failure.during(Operation::AddRoute(network, link.name.clone())))
     }
 
     /// Removes the route of [`Netlink::add_route`], if it is there.
@@ -193,12 +189,8 @@ impl Netlink {
     /// Returns [`Error::Permission`], [`Error::Refused`] or [`Error::NoAnswer`].
     pub fn remove_route(&self, link: &Link, network: Vip) -> Result<(), Error> {
         let request = RouteNetlinkMessage::DelRoute(route::to_network(link, network));
-        match self.orders.carry_out(request, 0) {
-            Err(failure) if failure.errno().is_none_or(|errno| !means_no_route(errno)) => {
-                Err(failure.during(Operation::RemoveRoute(network, link.name.clone())))
-            }
-            Ok(()) | Err(_) => Ok(()),
-        }
+        self.change_route(request, 0)
+            .map_err(|failure| failure.during(Operation::RemoveRoute(network, link.name.clone())))
     }
 
     /// Adds a route through `link` unless it is there, before others that are as good (`ip route prepend`). An IPv6 route goes
@@ -209,10 +201,7 @@ impl Netlink {
     /// Returns the kernel's answer.
     pub fn prepend_route(&self, route: &Route, link: Option<&Link>) -> io::Result<()> {
         let request = RouteNetlinkMessage::NewRoute(route.message(link));
-        match self.orders.carry_out(request, NLM_F_CREATE) {
-            Err(failure) if failure.errno() != Some(libc::EEXIST) => Err(failure.into()),
-            Ok(()) | Err(_) => Ok(()),
-        }
+        Ok(self.change_route(request, NLM_F_CREATE)?)
     }
 
     /// Removes a route of [`Netlink::prepend_route`], if it is there.
@@ -222,9 +211,18 @@ impl Netlink {
     /// Returns the kernel's answer.
     pub fn delete_route(&self, route: &Route, link: Option<&Link>) -> io::Result<()> {
         let request = RouteNetlinkMessage::DelRoute(route.message(link));
-        match self.orders.carry_out(request, 0) {
-            Err(failure) if !failure.errno().is_some_and(means_no_route) => Err(failure.into()),
-            Ok(()) | Err(_) => Ok(()),
+        Ok(self.change_route(request, 0)?)
+    }
+
+    /// Adds or deletes a route. It is no failure if the route is already there, or already gone with
+    /// its interface.
+    fn change_route(&self, request: RouteNetlinkMessage, flags: u16) -> Result<(), Failure> {
+        let adds = matches!(request, RouteNetlinkMessage::NewRoute(_));
+        let result = self.orders.carry_out(request, flags);
+        match result.as_ref().err().and_then(Failure::errno) {
+            Some(libc::EEXIST) if adds => Ok(()),
+            Some(libc::ESRCH | libc::ENODEV) if !adds => Ok(()),
+            _ => result,
         }
     }
 
@@ -299,11 +297,6 @@ pub enum Removed {
     Yes,
     /// The address, or its interface, was not there.
     WasAbsent,
-}
-
-/// Returns whether there is no such route or no such interface.
-fn means_no_route(errno: i32) -> bool {
-    matches!(errno, libc::ESRCH | libc::ENODEV)
 }
 
 /// Returns whether there is no such address, no such interface, or no address of the family on it.

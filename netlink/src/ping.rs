@@ -12,8 +12,8 @@ use crate::claim::Claim;
 use crate::link::Mac;
 use crate::wire::ARP_FRAME;
 
-/// Encodes the request, and returns it with its protocol (`ETH_P_*`); `None` if the families differ.
-pub(crate) fn request(mac: Mac, source: IpAddr, address: IpAddr) -> Option<(Vec<u8>, i32)> {
+/// Encodes the request as an Ethernet frame; `None` if the families differ.
+pub(crate) fn request(mac: Mac, source: IpAddr, address: IpAddr) -> Option<Vec<u8>> {
     // Type, code, checksum, identifier and sequence number.
     let echo = |kind, sum: u16| [[kind, 0], sum.to_be_bytes(), *b"ve", [0, 1]].concat();
     let (packet, protocol) = match (source, address) {
@@ -52,7 +52,7 @@ pub(crate) fn request(mac: Mac, source: IpAddr, address: IpAddr) -> Option<(Vec<
     ]
     .concat();
     frame.resize(frame.len().max(ARP_FRAME), 0);
-    Some((frame, protocol))
+    Some(frame)
 }
 
 impl Claim {

@@ -19,23 +19,7 @@ pub fn is_covered<'a>(address: IpAddr, mut others: impl Iterator<Item = &'a Addr
 
 /// Returns whether an address lies in the network of another one.
 pub fn covers(network: Vip, address: IpAddr) -> bool {
-    match (network.address(), address) {
-        (IpAddr::V4(own), IpAddr::V4(other)) => same_network(
-            own.to_bits().into(),
-            other.to_bits().into(),
-            network.prefix(),
-            32,
-        ),
-        (IpAddr::V6(own), IpAddr::V6(other)) => {
-            same_network(own.to_bits(), other.to_bits(), network.prefix(), 128)
-        }
-        (IpAddr::V4(_), IpAddr::V6(_)) | (IpAddr::V6(_), IpAddr::V4(_)) => false,
-    }
-}
-
-fn same_network(a: u128, b: u128, prefix: u8, bits: u8) -> bool {
-    let host_part = u32::from(bits.saturating_sub(prefix));
-    ((a ^ b).checked_shr(host_part).unwrap_or(0)) == 0
+    Vip::new(address, network.prefix()).map(network_of) == Some(network_of(network))
 }
 
 /// Returns the first address of the network that an address is in.

@@ -158,8 +158,8 @@ impl Failure {
     pub(crate) fn during(self, operation: Operation) -> Error {
         match self {
             Self::Refused(source) => Error::refused(operation, source),
-            Self::NoAnswer => Error::NoAnswer { operation },
-            Self::Disconnected => Error::Disconnected { operation },
+            Self::NoAnswer => Error::NoAnswer(operation),
+            Self::Disconnected => Error::Disconnected(operation),
         }
     }
 

@@ -6,15 +6,15 @@
 //! does exist is not harmed: for it, the client's answer is a packet like any other.
 
 use std::io::{self, IoSlice};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4, SocketAddrV6};
+use std::net::{IpAddr, SocketAddr};
 use std::os::fd::{AsRawFd, OwnedFd};
 
 use nix::sys::socket::{
-    AddressFamily, ControlMessage, MsgFlags, SockFlag, SockProtocol, SockType, SockaddrIn,
-    SockaddrIn6, sendmsg, setsockopt, socket, sockopt,
+    AddressFamily, ControlMessage, MsgFlags, SockFlag, SockProtocol, SockType, SockaddrStorage,
+    sendmsg, setsockopt, socket, sockopt,
 };
 use nix::sys::time::{TimeVal, TimeValLike};
-use pnet::packet::tcp::{self, MutableTcpPacket, TcpFlags};
+use pnet::packet::tcp::{MutableTcpPacket, TcpFlags, TcpPacket, ipv4_checksum, ipv6_checksum};
 
 use crate::error::{Error, Operation};
 use crate::listen::drop_all_packets;
@@ -73,61 +73,44 @@ impl Resets {
         server: SocketAddr,
         client: SocketAddr,
     ) -> Result<(), Error> {
-        let interface = interface.unwrap_or(0);
-        let sent = match (server.ip(), client.ip()) {
-            (IpAddr::V4(from), IpAddr::V4(to)) => self.send_v4(interface, from, to, server, client),
-            (IpAddr::V6(from), IpAddr::V6(to)) => self.send_v6(interface, from, to, server, client),
-            (_, _) => Err(io::ErrorKind::InvalidInput.into()),
-        };
+        let sent = self.send_packet(interface.unwrap_or(0), server, client);
         sent.map_err(|source| Error::refused(Operation::Reset(server, client), source))
     }
 
-    fn send_v4(
+    fn send_packet(
         &self,
         interface: u32,
-        from: Ipv4Addr,
-        to: Ipv4Addr,
         server: SocketAddr,
         client: SocketAddr,
     ) -> io::Result<()> {
-        let packet = packet(server, client, |packet| {
-            tcp::ipv4_checksum(&packet.to_immutable(), &from, &to)
-        })?;
-        let source = libc::in_pktinfo {
-            ipi_ifindex: interface.try_into().map_err(io::Error::other)?,
-            ipi_spec_dst: libc::in_addr {
-                s_addr: from.to_bits().to_be(),
-            },
-            ipi_addr: libc::in_addr { s_addr: 0 },
+        let (v4, v6);
+        let (packet, source) = match (server.ip(), client.ip()) {
+            (IpAddr::V4(from), IpAddr::V4(to)) => {
+                v4 = libc::in_pktinfo {
+                    ipi_ifindex: interface.try_into().map_err(io::Error::other)?,
+                    ipi_spec_dst: libc::in_addr {
+                        s_addr: from.to_bits().to_be(),
+                    },
+                    ipi_addr: libc::in_addr { s_addr: 0 },
+                };
+                let packet = packet(server, client, |tcp| ipv4_checksum(tcp, &from, &to))?;
+                (packet, ControlMessage::Ipv4PacketInfo(&v4))
+            }
+            (IpAddr::V6(from), IpAddr::V6(to)) => {
+                v6 = libc::in6_pktinfo {
+                    ipi6_addr: libc::in6_addr {
+                        s6_addr: from.octets(),
+                    },
+                    ipi6_ifindex: interface,
+                };
+                let packet = packet(server, client, |tcp| ipv6_checksum(tcp, &from, &to))?;
+                (packet, ControlMessage::Ipv6PacketInfo(&v6))
+            }
+            (_, _) => return Err(io::ErrorKind::InvalidInput.into()),
         };
-        let to = SockaddrIn::from(SocketAddrV4::new(to, 0));
-        let source = [ControlMessage::Ipv4PacketInfo(&source)];
+        let to = SockaddrStorage::from(SocketAddr::new(client.ip(), 0));
         let (socket, packet) = (self.0.as_raw_fd(), [IoSlice::new(&packet)]);
-        sendmsg(socket, &packet, &source, MsgFlags::empty(), Some(&to))?;
-        Ok(())
-    }
-
-    fn send_v6(
-        &self,
-        interface: u32,
-        from: Ipv6Addr,
-        to: Ipv6Addr,
-        server: SocketAddr,
-        client: SocketAddr,
-    ) -> io::Result<()> {
-        let packet = packet(server, client, |packet| {
-            tcp::ipv6_checksum(&packet.to_immutable(), &from, &to)
-        })?;
-        let source = libc::in6_pktinfo {
-            ipi6_addr: libc::in6_addr {
-                s6_addr: from.octets(),
-            },
-            ipi6_ifindex: interface,
-        };
-        let to = SockaddrIn6::from(SocketAddrV6::new(to, 0, 0, 0));
-        let source = [ControlMessage::Ipv6PacketInfo(&source)];
-        let (socket, packet) = (self.0.as_raw_fd(), [IoSlice::new(&packet)]);
-        sendmsg(socket, &packet, &source, MsgFlags::empty(), Some(&to))?;
+        sendmsg(socket, &packet, &[source], MsgFlags::empty(), Some(&to))?;
         Ok(())
     }
 }
@@ -135,7 +118,7 @@ impl Resets {
 fn packet(
     server: SocketAddr,
     client: SocketAddr,
-    checksum: impl FnOnce(&MutableTcpPacket<'_>) -> u16,
+    checksum: impl FnOnce(&TcpPacket<'_>) -> u16,
 ) -> io::Result<[u8; HEADER]> {
     let mut bytes = [0; HEADER];
     let too_small = || io::Error::from(io::ErrorKind::InvalidData);
@@ -145,7 +128,7 @@ fn packet(
     packet.set_data_offset((HEADER / 4) as u8);
     packet.set_flags(TcpFlags::SYN | TcpFlags::ACK);
     packet.set_window(1024);
-    let checksum = checksum(&packet);
+    let checksum = checksum(&packet.to_immutable());
     packet.set_checksum(checksum);
     Ok(bytes)
 }

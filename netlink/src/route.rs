@@ -14,7 +14,6 @@
 use std::fmt;
 use std::net::IpAddr;
 
-use netlink_packet_route::AddressFamily;
 use netlink_packet_route::route::{
     RouteAddress, RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteMetric,
     RouteProtocol, RouteScope, RouteType,
@@ -22,6 +21,7 @@ use netlink_packet_route::route::{
 
 use crate::address::{PROTOCOL_MARK, Vip};
 use crate::link::Link;
+use crate::message::family;
 use crate::prefix::network_of;
 
 /// The metric of a route to which all others are preferred.
@@ -46,11 +46,11 @@ const LOCK_MARK: u32 = 1;
 pub(crate) fn to_network(link: &Link, vip: Vip) -> RouteMessage {
     let mut message = RouteMessage::default();
     let (address, prefix) = (vip.address(), vip.prefix());
-    let (family, scope, own) = match address {
+    let (scope, own) = match address {
         IpAddr::V4(_) => {
             let source = RouteAttribute::PrefSource(address.into());
             let own = [RouteAttribute::Priority(LAST), source];
-            (AddressFamily::Inet, RouteScope::Link, own)
+            (RouteScope::Link, own)
         }
         IpAddr::V6(v6) => {
             let [.., high, low] = v6.octets();
@@ -59,10 +59,10 @@ pub(crate) fn to_network(link: &Link, vip: Vip) -> RouteMessage {
                 RouteAttribute::Priority(metric),
                 RouteAttribute::Expires(LASTS),
             ];
-            (AddressFamily::Inet6, RouteScope::Universe, own)
+            (RouteScope::Universe, own)
         }
     };
-    message.header.address_family = family;
+    message.header.address_family = family(address);
     message.header.destination_prefix_length = prefix;
     message.header.protocol = RouteProtocol::Other(PROTOCOL_MARK);
     message.header.scope = scope;
@@ -134,11 +134,7 @@ impl Route {
     pub(crate) fn message(&self, link: Option<&Link>) -> RouteMessage {
         let mut message = RouteMessage::default();
         let is_ipv6 = self.to.address().is_ipv6();
-        message.header.address_family = if is_ipv6 {
-            AddressFamily::Inet6
-        } else {
-            AddressFamily::Inet
-        };
+        message.header.address_family = family(self.to.address());
         message.header.destination_prefix_length = self.to.prefix();
         message.header.protocol = self.options.protocol.unwrap_or(PROTOCOL_MARK).into();
         message.header.scope = if let Some(scope) = self.options.scope {

@@ -11,7 +11,7 @@ use pnet::packet::arp::{Arp, ArpHardwareTypes, ArpOperation, ArpOperations, Muta
 use pnet::packet::ethernet::{EtherType, EtherTypes, Ethernet, MutableEthernetPacket};
 use pnet::packet::icmpv6::ndp::{
     Icmpv6Codes, MutableNeighborAdvertPacket, MutableNeighborSolicitPacket, NdpOption,
-    NdpOptionTypes, NeighborAdvert, NeighborAdvertFlags, NeighborSolicit,
+    NdpOptionType, NdpOptionTypes, NeighborAdvert, NeighborAdvertFlags, NeighborSolicit,
 };
 use pnet::packet::icmpv6::{self, Icmpv6Packet, Icmpv6Types};
 use pnet::packet::ip::IpNextHeaderProtocols;
@@ -37,9 +37,6 @@ pub(crate) const NA_FRAME: usize = ETHERNET + IPV6 + ADVERTISEMENT;
 const SOLICITATION: usize = 24;
 /// The length of a frame with a Neighbor Solicitation.
 pub(crate) const NS_FRAME: usize = ETHERNET + IPV6 + SOLICITATION;
-/// The length of the same with one link-layer address option.
-pub(crate) const NS_FRAME_WITH_SOURCE: usize = NS_FRAME + 8;
-
 const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
 const ALL_ROUTERS: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 2);
 
@@ -80,58 +77,28 @@ pub fn gratuitous_arp(mac: Mac, vip: Ipv4Addr) -> Option<[[u8; ARP_FRAME]; 2]> {
     Some([request, reply])
 }
 
-/// Encodes an ARP probe, which asks whether any machine has an address. It does not change where
-/// other machines think the address is (RFC 5227 section 2.1.1).
-pub(crate) fn arp_probe(mac: Mac, vip: Ipv4Addr) -> Option<[u8; ARP_FRAME]> {
-    arp_request(mac, Ipv4Addr::UNSPECIFIED, vip)
-}
-
-/// Encodes the same question for IPv6, a Neighbor Solicitation (RFC 4862 section 5.4.2).
-///
-/// A machine whose kernel is still checking the address would take this for another machine that wants
-/// it, and give the address up (section 5.4.3).
-pub(crate) fn solicitation(mac: Mac, vip: Ipv6Addr) -> Option<[u8; NS_FRAME]> {
-    let mut frame = [0; NS_FRAME];
-    solicit(&mut frame, mac, Ipv6Addr::UNSPECIFIED, vip, Vec::new())?;
-    Some(frame)
-}
-
 /// Encodes the question of a neighbour at `source` that has something to send to an address: an ordinary ARP
-/// request.
+/// request. From 0.0.0.0 it is a probe, which changes no neighbour's cache (RFC 5227 section 2.1.1).
 pub(crate) fn arp_request(mac: Mac, source: Ipv4Addr, vip: Ipv4Addr) -> Option<[u8; ARP_FRAME]> {
     arp(ArpOperations::Request, mac, source, MacAddr::zero(), vip)
 }
 
-/// Encodes the same question for IPv6. Nobody takes it for a claim to the address.
-pub(crate) fn solicitation_from(
-    mac: Mac,
-    source: Ipv6Addr,
-    vip: Ipv6Addr,
-) -> Option<[u8; NS_FRAME_WITH_SOURCE]> {
-    let mut frame = [0; NS_FRAME_WITH_SOURCE];
-    let option = NdpOption {
-        option_type: NdpOptionTypes::SourceLLAddr,
-        // In units of 8 bytes.
-        length: 1,
-        data: mac.0.to_vec(),
-    };
-    solicit(&mut frame, mac, source, vip, vec![option])?;
-    Some(frame)
-}
-
-fn solicit(
-    frame: &mut [u8],
-    mac: Mac,
-    source: Ipv6Addr,
-    vip: Ipv6Addr,
-    options: Vec<NdpOption>,
-) -> Option<()> {
+/// Encodes the same request for IPv6, a Neighbor Solicitation (RFC 4861 section 4.3).
+///
+/// With the unspecified address as `source` it is a probe, which must not name the sender's MAC
+/// address (RFC 4862 section 5.4.2). A machine whose kernel is still checking the address takes a
+/// probe for another machine that wants it, and gives the address up (section 5.4.3).
+pub(crate) fn solicitation(mac: Mac, source: Ipv6Addr, vip: Ipv6Addr) -> Option<Vec<u8>> {
+    let options = Vec::from_iter(
+        (!source.is_unspecified()).then(|| option(NdpOptionTypes::SourceLLAddr, mac)),
+    );
+    let mut frame = vec![0; NS_FRAME + 8 * options.len()];
     let [.., a, b, c] = vip.octets();
     let last = [u16::from(a) | 0xff00, u16::from_be_bytes([b, c])];
     // The solicited-node group, to which every machine that has the address listens (RFC 4291
     // section 2.7.1).
     let group = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 1, last[0], last[1]);
-    ipv6(frame, mac, source, group)?;
+    ipv6(&mut frame, mac, source, group)?;
     let message = frame.get_mut(ETHERNET + IPV6..)?;
     let mut solicitation = MutableNeighborSolicitPacket::new(message)?;
     solicitation.populate(&NeighborSolicit {
@@ -146,7 +113,17 @@ fn solicit(
     let message = Icmpv6Packet::new(solicitation.packet())?;
     let checksum = icmpv6::checksum(&message, &source, &group);
     solicitation.set_checksum(checksum);
-    Some(())
+    Some(frame)
+}
+
+/// Returns an option that contains a MAC address.
+fn option(option_type: NdpOptionType, mac: Mac) -> NdpOption {
+    NdpOption {
+        option_type,
+        // In units of 8 bytes.
+        length: 1,
+        data: mac.0.to_vec(),
+    }
 }
 
 /// Encodes an unsolicited Neighbor Advertisement.
@@ -176,12 +153,7 @@ pub fn unsolicited_na(
         },
         reserved: 0,
         target_addr: vip,
-        options: vec![NdpOption {
-            option_type: NdpOptionTypes::TargetLLAddr,
-            // In units of 8 bytes.
-            length: 1,
-            data: mac.0.to_vec(),
-        }],
+        options: vec![option(NdpOptionTypes::TargetLLAddr, mac)],
         payload: Vec::new(),
     });
     let message = Icmpv6Packet::new(advertisement.packet())?;

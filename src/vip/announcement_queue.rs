@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::Notify;
@@ -20,7 +20,7 @@ use vip_base::error_chain::Chain;
 use vip_base::lock::lock;
 use vip_core::election::time::Timestamp;
 use vip_core::vip::pace::RateLimit;
-use vip_netlink::{Announcer, Error, Link, Mac, Netlink, NodeKind, ipv6_forwarding};
+use vip_netlink::{Announcer, Error, Link, Netlink, NodeKind, ipv6_forwarding};
 
 use crate::clients::Clients;
 use crate::vip::ask::Asker;
@@ -129,7 +129,7 @@ impl AnnouncementQueue {
         urgency: Urgency,
     ) -> Result<(), Error> {
         let wanted = (interface, address);
-        if self.shared.queue().admits(clock::now(), wanted, urgency) {
+        if lock(&self.shared.queue).admits(clock::now(), wanted, urgency) {
             return self.shared.tell(wanted).await;
         }
         self.shared.filled.notify_one();
@@ -140,22 +140,6 @@ impl AnnouncementQueue {
     pub(super) fn announce_routinely(&self, interface: u32, address: IpAddr) {
         lock(&self.shared.routine).insert((interface, address));
         self.shared.routine_filled.notify_one();
-    }
-
-    /// Asks on an interface whether another machine has an address. Waits for an answer for
-    /// `within`, and returns the MAC of the machine that answers, if one does.
-    ///
-    /// # Errors
-    ///
-    /// Those of [`vip_netlink::Listener::open`] and of [`Announcer::probe`], in which case nobody was asked, and
-    /// those of reading the answer.
-    pub(crate) async fn ask(
-        &self,
-        link: &Link,
-        address: IpAddr,
-        within: Duration,
-    ) -> Result<Option<Mac>, Error> {
-        self.asker.first_answer(link, None, address, within).await
     }
 
     /// Asks who else has an address that this host has, in the name of `source`. Does not wait for an answer.
@@ -225,7 +209,7 @@ impl Shared {
     async fn run(&self) {
         loop {
             let now = clock::now();
-            let due = self.queue().due(now);
+            let due = lock(&self.queue).due(now);
             match due {
                 None => self.filled.notified().await,
                 Some(at) if at > now => tokio::time::sleep(at.since(now)).await,
@@ -252,7 +236,7 @@ impl Shared {
     }
 
     async fn tell_next(&self) {
-        let next = self.queue().pop(clock::now());
+        let next = lock(&self.queue).pop(clock::now());
         if let Some(wanted) = next {
             self.tell_or_warn(wanted).await;
         }
@@ -281,7 +265,7 @@ impl Shared {
         };
         let told = match self.announcer.announce(&link, address, kind) {
             // Loopback and tunnels have no neighbours that need to know.
-            Err(Error::NotEthernet { .. }) => Ok(()),
+            Err(Error::NotEthernet(_)) => Ok(()),
             told => told,
         };
         if let (Ok(()), Some(clients)) = (&told, &self.clients) {
@@ -295,10 +279,6 @@ impl Shared {
         self.fence
             .as_ref()
             .is_some_and(|fence| fence.has_ended(address))
-    }
-
-    fn queue(&self) -> MutexGuard<'_, Queue> {
-        lock(&self.queue)
     }
 }
 

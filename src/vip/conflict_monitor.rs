@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use tokio::sync::{Notify, mpsc};
@@ -98,7 +98,7 @@ impl ConflictMonitor {
     /// Starts watching an address that has come up on an interface.
     pub(crate) fn watch_address(&self, interface: u32, address: IpAddr, group: MonitoredGroup) {
         let guard = AddressDefence::new(clock::now());
-        let monitored = &mut self.shared.monitored();
+        let monitored = &mut lock(&self.shared.monitored);
         monitored.insert((interface, address), (group, guard));
         self.shared.bell(address.is_ipv4()).notify_one();
         self.shared.asking.notify_one();
@@ -106,7 +106,7 @@ impl ConflictMonitor {
 
     /// Stops watching an address on an interface.
     pub(crate) fn forget_address(&self, interface: u32, address: IpAddr) {
-        self.shared.monitored().remove(&(interface, address));
+        lock(&self.shared.monitored).remove(&(interface, address));
         lock(&self.shared.told).remove(&(interface, address));
         self.shared.bell(address.is_ipv4()).notify_one();
     }
@@ -172,7 +172,7 @@ impl Shared {
     /// Asks for the addresses that are up, round after round.
     async fn ask(&self) {
         loop {
-            let places: Vec<Place> = self.monitored().keys().copied().collect();
+            let places: Vec<Place> = lock(&self.monitored).keys().copied().collect();
             match places.is_empty() {
                 true => self.asking.notified().await,
                 false => self.questions.ask_for_all(&places).await,
@@ -183,8 +183,7 @@ impl Shared {
     /// Asks for the contested addresses in turn, and announces each when its guard says so.
     async fn follow_up(&self) {
         loop {
-            let places: Vec<Place> = self
-                .monitored()
+            let places: Vec<Place> = lock(&self.monitored)
                 .iter()
                 .filter_map(|(place, (_, guard))| guard.is_contested().then_some(*place))
                 .collect();
@@ -195,8 +194,7 @@ impl Shared {
                 let asked_at = clock::now();
                 self.questions.ask_for(place).await;
                 tokio::time::sleep(FOLLOW_UP).await;
-                let is_due = self
-                    .monitored()
+                let is_due = lock(&self.monitored)
                     .get_mut(&place)
                     .is_some_and(|(_, guard)| guard.follow_up(clock::now(), asked_at));
                 self.end_conflict(place);
@@ -209,7 +207,7 @@ impl Shared {
 
     /// Stops reporting a machine that has gone. The group may have a conflict about another address, too.
     fn end_conflict(&self, place: Place) {
-        let monitored = self.monitored();
+        let monitored = lock(&self.monitored);
         let mut told = lock(&self.told);
         if let Some((group, guard)) = monitored.get(&place)
             && guard.has_rival_gone(clock::now())
@@ -235,7 +233,7 @@ impl Shared {
         } = claim;
         let key = (interface, address);
         let is_control = self.questions.is_control(key);
-        if !is_control && !self.monitored().contains_key(&key) {
+        if !is_control && !lock(&self.monitored).contains_key(&key) {
             return;
         }
         // Some switches send our own frames back to us, and other interfaces of this host answer,
@@ -256,7 +254,7 @@ impl Shared {
             return;
         }
         let is_mute = self.announcements.is_mute(address);
-        let verdict = match self.monitored().get_mut(&key) {
+        let verdict = match lock(&self.monitored).get_mut(&key) {
             // An announcement would take the clients to an address that is about to go.
             Some((group, _)) if !is_answer && self.gives_way_to(&group.group, claim) => return,
             // A leader that wakes up from a pause hears its successor before it has removed its own, mute copy.
@@ -301,7 +299,7 @@ impl Shared {
     }
 
     fn has_any(&self, is_v4: bool) -> bool {
-        let monitored = self.monitored();
+        let monitored = lock(&self.monitored);
         monitored
             .keys()
             .any(|(_, address)| address.is_ipv4() == is_v4)
@@ -309,9 +307,5 @@ impl Shared {
 
     const fn bell(&self, is_v4: bool) -> &Notify {
         if is_v4 { &self.v4 } else { &self.v6 }
-    }
-
-    fn monitored(&self) -> MutexGuard<'_, BTreeMap<Place, (MonitoredGroup, AddressDefence)>> {
-        lock(&self.monitored)
     }
 }

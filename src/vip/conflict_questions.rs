@@ -11,7 +11,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::time::sleep;
@@ -72,12 +72,12 @@ impl ConflictQuestions {
 
     /// Returns whether this is an address of this host itself that was asked for.
     pub(crate) fn is_control(&self, place: Place) -> bool {
-        self.controls().contains_key(&place)
+        lock(&self.controls).contains_key(&place)
     }
 
     /// Records that another machine answers for an address of this host itself.
     pub(crate) fn control_answered(&self, place: Place, by: Mac) {
-        if let Some(control) = self.controls().get_mut(&place) {
+        if let Some(control) = lock(&self.controls).get_mut(&place) {
             control.answered_by = Some(by);
             if control.told.replace(by) != Some(by) {
                 warn!(
@@ -93,7 +93,7 @@ impl ConflictQuestions {
 
     /// Returns whether a machine answers for every address on an interface.
     pub(crate) fn answers_for_all(&self, interface: u32, mac: Mac) -> bool {
-        let controls = self.controls();
+        let controls = lock(&self.controls);
         let mut here = controls.iter().filter(|((at, _), _)| *at == interface);
         here.any(|(_, control)| control.answered_by == Some(mac))
     }
@@ -112,7 +112,7 @@ impl ConflictQuestions {
         };
         let own = self.netlink.look(own).await.unwrap_or_default();
         {
-            let mut controls = self.controls();
+            let mut controls = lock(&self.controls);
             let kept = |place: &Place| Control {
                 answered_by: None,
                 ..controls.get(place).copied().unwrap_or_default()
@@ -143,12 +143,8 @@ impl ConflictQuestions {
         };
         match asked {
             // Loopback and tunnels have no neighbours.
-            Ok(()) | Err(Error::NotEthernet { .. }) => {}
+            Ok(()) | Err(Error::NotEthernet(_)) => {}
             Err(error) => debug!(%address, error = %Chain(&error), "asking for the address failed"),
         }
-    }
-
-    fn controls(&self) -> MutexGuard<'_, BTreeMap<Place, Control>> {
-        lock(&self.controls)
     }
 }

@@ -10,7 +10,7 @@ mod leases;
 pub(crate) mod leftovers;
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
@@ -191,14 +191,14 @@ impl<K: KernelFence> AddressFence<K> {
 
     /// Returns whether an address is in the fence, and has no lease of this process that lasts.
     pub(super) fn has_ended(&self, address: IpAddr) -> bool {
-        let leases = self.leases();
+        let leases = lock(&self.leases);
         let lease = leases.fenced.get(&address);
         lease.is_some_and(|lease| lease.stage > Stage::Outside) && leases.left(address).is_zero()
     }
 
     /// Returns whether an address stays mute for longer than some seconds after its lease.
     pub(super) fn is_pinned(&self, address: IpAddr) -> bool {
-        self.leases()
+        lock(&self.leases)
             .fenced
             .get(&address)
             .is_some_and(|lease| lease.is_pinned)
@@ -206,7 +206,7 @@ impl<K: KernelFence> AddressFence<K> {
 
     /// Returns how often an address has stayed up from one lease to another. Another host may have had it in between.
     pub(super) fn revivals(&self, address: IpAddr) -> u32 {
-        self.leases()
+        lock(&self.leases)
             .fenced
             .get(&address)
             .map_or(0, |lease| lease.revivals)
@@ -222,16 +222,15 @@ impl<K: KernelFence> AddressFence<K> {
         } else {
             Stage::Outside
         };
-        self.leases().entry(link, address).reach(stage);
+        lock(&self.leases).entry(link, address).reach(stage);
     }
 
     /// Lets the lease of an address end at `end`, whatever the other methods are told from now on. Never waits.
     /// Returns whether that is all there is to do.
     pub(super) fn order(&self, address: IpAddr, end: Timestamp) -> bool {
-        self.leases().ordered.insert(address, end);
+        lock(&self.leases).ordered.insert(address, end);
         self.renew(address)
-            && self
-                .leases()
+            && lock(&self.leases)
                 .fenced
                 .get(&address)
                 .is_some_and(|lease| end < lease.covered_until)
@@ -239,14 +238,14 @@ impl<K: KernelFence> AddressFence<K> {
 
     /// Records that the lifetime of an address is enough for leases that end before `until`.
     pub(super) fn cover(&self, address: IpAddr, until: Timestamp) {
-        if let Some(lease) = self.leases().fenced.get_mut(&address) {
+        if let Some(lease) = lock(&self.leases).fenced.get_mut(&address) {
             lease.covered_until = until;
         }
     }
 
     /// Returns the end that was last [ordered](Self::order), unless the fence is known not to work.
     pub(super) fn ordered_end(&self, address: IpAddr) -> Option<Timestamp> {
-        let leases = self.leases();
+        let leases = lock(&self.leases);
         leases
             .ordered
             .get(&address)
@@ -267,7 +266,7 @@ impl<K: KernelFence> AddressFence<K> {
         end: Timestamp,
     ) -> Result<(), Error> {
         let is_confirmed = {
-            let mut leases = self.leases();
+            let mut leases = lock(&self.leases);
             let lease = leases.entry(link, address);
             lease.end = end;
             lease.reach(Stage::Requested);
@@ -282,10 +281,12 @@ impl<K: KernelFence> AddressFence<K> {
             .send(Change::Hold(link.clone(), address, Some(done_tx)));
         let Ok(Ok(held)) = timeout(end.since(clock::now()), done).await else {
             let operation = Operation::Fence(address, link.name.clone());
-            return Err(Error::NoAnswer { operation });
+            return Err(Error::NoAnswer(operation));
         };
         held?;
-        self.leases().entry(link, address).reach(Stage::Confirmed);
+        lock(&self.leases)
+            .entry(link, address)
+            .reach(Stage::Confirmed);
         // The lease may have run out during the wait, and have been prolonged.
         self.renew(address);
         Ok(())
@@ -306,7 +307,7 @@ impl<K: KernelFence> AddressFence<K> {
         end: Timestamp,
     ) -> Result<(), Error> {
         let is_given = {
-            let mut leases = self.leases();
+            let mut leases = lock(&self.leases);
             let lease = leases.entry(link, address);
             lease.end = end;
             let given = lease.given;
@@ -316,13 +317,13 @@ impl<K: KernelFence> AddressFence<K> {
             return Ok(());
         }
         let operation = Operation::Fence(address, link.name.clone());
-        Err(Error::NoAnswer { operation })
+        Err(Error::NoAnswer(operation))
     }
 
     /// Gives the kernel what is left of a lease, if the address is to be in the fence. Returns whether the address is live.
     fn renew(&self, address: IpAddr) -> bool {
         let end = {
-            let mut leases = self.leases();
+            let mut leases = lock(&self.leases);
             let Some(lease) = leases.fenced.get_mut(&address) else {
                 return false;
             };
@@ -333,7 +334,7 @@ impl<K: KernelFence> AddressFence<K> {
             }
             leases.end(address)
         };
-        let left = || self.leases().left(address);
+        let left = || lock(&self.leases).left(address);
         let was_live = matches!(self.kernel.renew(address, &left), Ok(true));
         let is_live = was_live || matches!(self.kernel.revive(address, &left), Ok(true));
         // The kernel tells of a flush only when all that came with it is done.
@@ -342,7 +343,7 @@ impl<K: KernelFence> AddressFence<K> {
         if !is_live && has_time && report_missing(&self.trouble) {
             let _ = self.changes.send(Change::Restore);
         }
-        if let Some(lease) = self.leases().fenced.get_mut(&address) {
+        if let Some(lease) = lock(&self.leases).fenced.get_mut(&address) {
             let is_revived = is_live && !was_live && lease.given.is_some();
             lease.revivals = lease.revivals.wrapping_add(is_revived.into());
             lease.given = if is_live {
@@ -357,7 +358,7 @@ impl<K: KernelFence> AddressFence<K> {
     /// Takes an address out that is gone, or that has to do without the fence, whichever process has put it there. It is kept
     /// out when somebody loads a saved ruleset that has it. Never waits.
     pub(super) fn exempt(&self, address: IpAddr) {
-        let mut leases = self.leases();
+        let mut leases = lock(&self.leases);
         leases.fenced.remove(&address);
         if leases.exempt.insert(address) {
             let _ = self.changes.send(Change::Release(address));
@@ -366,7 +367,7 @@ impl<K: KernelFence> AddressFence<K> {
 
     /// Does the same, but returns only when the kernel has taken the address out, so that a copy of it answers again.
     pub(crate) async fn unmute(&self, address: IpAddr) {
-        let is_exempt = self.leases().exempt.contains(&address);
+        let is_exempt = lock(&self.leases).exempt.contains(&address);
         self.exempt(address);
         if !is_exempt {
             self.until_made().await;
@@ -376,7 +377,7 @@ impl<K: KernelFence> AddressFence<K> {
     /// Leaves addresses to whichever process manages them next, once all changes are made. One that may be up stays mute.
     pub(crate) async fn hand_back(&self, addresses: &[IpAddr]) {
         for address in addresses {
-            let mut leases = self.leases();
+            let mut leases = lock(&self.leases);
             leases.exempt.remove(address);
             leases.ordered.remove(address);
             leases.fenced.remove(address);
@@ -389,10 +390,6 @@ impl<K: KernelFence> AddressFence<K> {
         let (done_tx, done) = oneshot::channel();
         let _ = self.changes.send(Change::Tell(done_tx));
         let _ = done.await;
-    }
-
-    fn leases(&self) -> MutexGuard<'_, Leases> {
-        lock(&self.leases)
     }
 }
 

@@ -449,7 +449,7 @@ impl LinkKernel {
         self.has_route = wanted;
         match done {
             // If the address is not there, the next look shows that.
-            Ok(()) | Err(Error::NotThere { .. }) => {}
+            Ok(()) | Err(Error::NotThere(_)) => {}
             Err(error) => warn!(
                 address = %self.vip.address,
                 error = %Chain(&error),
@@ -516,7 +516,7 @@ impl LinkKernel {
                 let request = request(lifetime);
                 let given = request.grant()?;
                 let added = netlink.add(link, vip(prefix)?, given.lifetime);
-                if let (Ok(()) | Err(Error::NoAnswer { .. }), Some(unmarked)) =
+                if let (Ok(()) | Err(Error::NoAnswer(_)), Some(unmarked)) =
                     (&added, &mut self.unmarked)
                 {
                     unmarked.added();
@@ -571,7 +571,11 @@ impl LinkKernel {
     /// impossible to ask, this host takes the address all the same.
     async fn ask(&self, link: &Link, within: Duration) -> Result<(), String> {
         let address = self.vip.address;
-        match self.shared.announcements.ask(link, address, within).await {
+        let asker = &self.shared.announcements.asker;
+        let claims = asker
+            .who_answers(link, None, address, within, |_| true)
+            .await;
+        match claims.map(|claims| claims.first().map(|claim| claim.mac)) {
             Ok(None) => Ok(()),
             Ok(Some(mac)) => Err(format!(
                 "another machine ({mac}) answers for {address} on {}; find it, and take the address off there",

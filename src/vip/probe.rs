@@ -86,7 +86,7 @@ impl Prober {
                 Ok(link) => kernel.announcements.asker.occupant(&link?, address, is_vip, manner).await,
                 Err(error) => Err(error),
             };
-            if let Err(error) = &found && !matches!(error, Error::NotEthernet { .. }) {
+            if let Err(error) = &found && !matches!(error, Error::NotEthernet(_)) {
                 warn!(%address, error = %Chain(error), "asking whether the address is in use failed, going on as if it were not");
             }
             let Mac(mac) = found.ok()??;

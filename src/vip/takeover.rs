@@ -137,7 +137,7 @@ pub(crate) async fn take_over(
     };
     match netlink.refresh(&link, address, lifetime) {
         Ok(()) => Ok(true),
-        Err(vip_netlink::Error::NotThere { .. }) => Ok(false),
+        Err(vip_netlink::Error::NotThere(_)) => Ok(false),
         Err(error) => Err(failed(error)),
     }
 }

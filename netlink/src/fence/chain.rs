@@ -5,9 +5,6 @@ use netlink_packet_core::{NLM_F_APPEND, NLM_F_CREATE};
 use super::attribute as at;
 use super::message::{Attribute, Message, are_shown, is_text, values};
 
-/// The name of the table in each family.
-pub(super) const TABLE: &str = "vip-elector";
-
 /// The expressions of a rule.
 pub(super) type Rule = Vec<Attribute>;
 
@@ -34,12 +31,9 @@ impl Chain {
         add.attributes.extend(self.hook().chain(hooked));
         let rules = self.rules.iter().map(|rule| {
             let expressions = Attribute::nested(at::RULE_EXPRESSIONS, rule.clone());
-            Message {
-                family: self.family,
-                kind: libc::NFT_MSG_NEWRULE,
-                flags: NLM_F_CREATE | NLM_F_APPEND,
-                attributes: [self.place(), vec![expressions]].concat(),
-            }
+            let more = vec![Attribute::text(at::RULE_CHAIN, self.name), expressions];
+            let flags = NLM_F_CREATE | NLM_F_APPEND;
+            Message::new(self.family, libc::NFT_MSG_NEWRULE, flags, more)
         });
         [add, self.flush()].into_iter().chain(rules).collect()
     }
@@ -58,24 +52,13 @@ impl Chain {
     }
 
     fn message(&self, kind: i32, flags: u16) -> Message {
-        Message {
-            family: self.family,
-            kind,
-            flags,
-            attributes: vec![
-                Attribute::text(at::CHAIN_TABLE, TABLE),
-                Attribute::text(at::CHAIN_NAME, self.name),
-            ],
-        }
+        let name = Attribute::text(at::CHAIN_NAME, self.name);
+        Message::new(self.family, kind, flags, vec![name])
     }
 
     fn flush(&self) -> Message {
-        Message {
-            family: self.family,
-            kind: libc::NFT_MSG_DELRULE,
-            flags: 0,
-            attributes: self.place(),
-        }
+        let name = Attribute::text(at::RULE_CHAIN, self.name);
+        Message::new(self.family, libc::NFT_MSG_DELRULE, 0, vec![name])
     }
 
     /// Returns whether the chain has exactly its rules, in a listing of all rules of the table.
@@ -100,21 +83,9 @@ impl Chain {
             Attribute::nested(at::CHAIN_HOOK, hook)
         })
     }
-
-    fn place(&self) -> Vec<Attribute> {
-        vec![
-            Attribute::text(at::RULE_TABLE, TABLE),
-            Attribute::text(at::RULE_CHAIN, self.name),
-        ]
-    }
 }
 
 /// Returns the request for a listing of all rules of the table.
 pub(super) fn listing(family: i32) -> Message {
-    Message {
-        family,
-        kind: libc::NFT_MSG_GETRULE,
-        flags: 0,
-        attributes: vec![Attribute::text(at::RULE_TABLE, TABLE)],
-    }
+    Message::new(family, libc::NFT_MSG_GETRULE, 0, Vec::new())
 }

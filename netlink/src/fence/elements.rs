@@ -6,7 +6,6 @@ use std::time::Duration;
 use netlink_packet_core::NLM_F_CREATE;
 
 use super::attribute as at;
-use super::chain::TABLE;
 use super::message::{Attribute, Message, values};
 use super::rules::{HELD, LIVE, Table};
 
@@ -108,19 +107,10 @@ pub(super) fn listed(shown: &[u8]) -> impl Iterator<Item = IpAddr> {
 }
 
 fn about_set(family: i32, kind: i32, set: &str) -> Message {
-    Message {
-        family,
-        kind,
-        flags: if kind == libc::NFT_MSG_NEWSETELEM {
-            NLM_F_CREATE
-        } else {
-            0
-        },
-        attributes: vec![
-            Attribute::text(at::SET_ELEM_LIST_TABLE, TABLE),
-            Attribute::text(at::SET_ELEM_LIST_SET, set),
-        ],
-    }
+    let creates = kind == libc::NFT_MSG_NEWSETELEM;
+    let flags = if creates { NLM_F_CREATE } else { 0 };
+    let name = Attribute::text(at::SET_ELEM_LIST_SET, set);
+    Message::new(family, kind, flags, vec![name])
 }
 
 /// Returns in how long the element of an answer expires; `None` if it never does.

@@ -5,6 +5,11 @@ use netlink_packet_core::{
     NetlinkBuffer, NlasIterator,
 };
 
+use super::attribute::TABLE_NAME;
+
+/// The name of the table of the fence in each family.
+pub(super) const TABLE: &str = "vip-elector";
+
 /// The length of `struct nfgenmsg`, which follows the netlink header.
 const FAMILY_HEADER: usize = 4;
 
@@ -118,6 +123,18 @@ pub(super) struct Message {
 }
 
 impl Message {
+    /// Returns a message about the fence's table, or about a chain, rule or set in it. In all of
+    /// these, the table's name has the same attribute number, and comes first.
+    pub(super) fn new(family: i32, kind: i32, flags: u16, more: Vec<Attribute>) -> Self {
+        let attributes = [vec![Attribute::text(TABLE_NAME, TABLE)], more].concat();
+        Self {
+            family,
+            kind,
+            flags,
+            attributes,
+        }
+    }
+
     pub(super) fn encode(&self, number: u32, flags: u16, into: &mut Vec<u8>) {
         let kind = (libc::NFNL_SUBSYS_NFTABLES << 8) | self.kind;
         let flags = NLM_F_REQUEST | self.flags | flags;

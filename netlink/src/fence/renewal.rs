@@ -107,12 +107,8 @@ impl Renewals {
             self.ends().insert(address, end);
         }
         if let (IpAddr::V4(address), true) = (address, is_live || step == MUTE.0) {
-            announce::send(
-                &self.arp,
-                LOOPBACK,
-                &steps::arp_frame(address, purpose, step),
-                libc::ETH_P_ARP,
-            )?;
+            let frame = steps::arp_frame(address, purpose, step);
+            announce::send(&self.arp, LOOPBACK, &frame)?;
         }
         Ok(is_live)
     }

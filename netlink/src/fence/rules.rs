@@ -30,7 +30,7 @@ use std::time::Duration;
 use netlink_packet_core::NLM_F_CREATE;
 
 use super::attribute as at;
-use super::chain::{Chain, Rule, TABLE};
+use super::chain::{Chain, Rule};
 use super::expression::{
     add, drop, equal, field, goto, has_tag, is_in, is_local, is_not_in, tag, update,
 };
@@ -103,14 +103,7 @@ impl Table {
     }
 
     fn message(self, kind: i32, flags: u16, more: Vec<Attribute>) -> Message {
-        // The table's name has the same number in the messages about its sets.
-        let attributes = [vec![Attribute::text(at::TABLE_NAME, TABLE)], more].concat();
-        Message {
-            family: self.family(),
-            kind,
-            flags,
-            attributes,
-        }
+        Message::new(self.family(), kind, flags, more)
     }
 
     pub(super) fn ask(self) -> Message {

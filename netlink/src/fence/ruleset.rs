@@ -90,7 +90,7 @@ impl Ruleset {
         match self.change_while(tables, is_there, Elements::remove, || {
             Operation::Unfence(address)
         }) {
-            Err(Error::NoFence { .. }) => Ok(()),
+            Err(Error::NoFence(_)) => Ok(()),
             done => done,
         }
     }
@@ -204,7 +204,7 @@ impl Ruleset {
                 tries += 1;
             } else if is_missing && !makes_table && !matches!(self.is_intact(), Ok(true)) {
                 let operation = operation();
-                return Err(Error::NoFence { operation });
+                return Err(Error::NoFence(operation));
             } else {
                 return Err(explain(messages, refusal, operation()));
             }

@@ -8,8 +8,7 @@ use nix::sys::socket::sockopt::{RcvBuf, RcvBufForce};
 use nix::sys::socket::{MsgFlags, recv, setsockopt};
 use tokio::io::unix::AsyncFd;
 
-use super::chain::TABLE;
-use super::message::{Answer, answers, is_text};
+use super::message::{Answer, TABLE, answers, is_text};
 use super::{attribute, commit};
 
 /// How many datagrams are read before other tasks get their turn: all that the kernel keeps, so that

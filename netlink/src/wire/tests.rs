@@ -88,7 +88,10 @@ fn questions_golden_bytes() {
         192, 0, 2, 9,
         0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0,
     ];
-    assert_eq!(arp_probe(MAC, V4).unwrap(), expected);
+    assert_eq!(
+        arp_request(MAC, Ipv4Addr::UNSPECIFIED, V4).unwrap(),
+        expected
+    );
     let mut expected = expected;
     expected[28..32].copy_from_slice(&[192, 0, 2, 1]);
     let asks = Ipv4Addr::new(192, 0, 2, 1);
@@ -110,7 +113,10 @@ fn questions_golden_bytes() {
     ];
     let checksum = checksum_by_hand(&expected);
     expected[56..58].copy_from_slice(&checksum.to_be_bytes());
-    assert_eq!(solicitation(MAC, asked).unwrap(), expected);
+    assert_eq!(
+        solicitation(MAC, Ipv6Addr::UNSPECIFIED, asked).unwrap(),
+        expected
+    );
 
     let source: Ipv6Addr = "fe80::7".parse().unwrap();
     let mut expected = expected.to_vec();
@@ -121,8 +127,8 @@ fn questions_golden_bytes() {
     expected[56..58].fill(0);
     let checksum = checksum_by_hand(&expected);
     expected[56..58].copy_from_slice(&checksum.to_be_bytes());
-    let frame = solicitation_from(MAC, source, asked).unwrap();
-    assert_eq!(frame.to_vec(), expected);
+    let frame = solicitation(MAC, source, asked).unwrap();
+    assert_eq!(frame, expected);
 }
 
 /// Computes the checksum of RFC 1071 with the pseudo header of RFC 8200 (section 8.1), without

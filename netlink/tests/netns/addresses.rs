@@ -99,10 +99,7 @@ pub(crate) async fn leaves_static_alone(world: World) -> Outcome {
         let before = world.there(vip)?;
         assert_eq!(before["valid_life_time"], FOREVER);
         let error = netlink.add(&eth0, vip, Lifetime::MAX);
-        assert!(
-            matches!(error, Err(Error::AlreadyThere { .. })),
-            "{error:?}"
-        );
+        assert!(matches!(error, Err(Error::AlreadyThere(_))), "{error:?}");
         assert_eq!(world.there(vip)?, before);
         // The kernel reports an address without detection a moment later, so a new connection lists
         // the addresses.
@@ -196,7 +193,7 @@ pub(crate) async fn stays_gone(world: World) -> Outcome {
         netlink.remove(&eth0, vip)?;
         let removed = netlink.refresh(&eth0, vip, seconds(9)?);
         for answer in [expired, removed] {
-            assert!(matches!(answer, Err(Error::NotThere { .. })), "{answer:?}");
+            assert!(matches!(answer, Err(Error::NotThere(_))), "{answer:?}");
         }
         assert_eq!(world.shown_address(vip)?, None);
         let seen = netlink.look(|tables| tables.at(eth0.index, vip.address()).count());

@@ -145,13 +145,13 @@ pub(crate) async fn refusals(world: World) -> Outcome {
     let announcer = Announcer::open()?;
     let lo = link(&netlink, "lo").await?;
     let lo = announcer.announce(&lo, "192.0.2.9".parse()?, NodeKind::Host);
-    assert!(matches!(lo, Err(Error::NotEthernet { .. })), "{lo:?}");
+    assert!(matches!(lo, Err(Error::NotEthernet(_))), "{lo:?}");
 
     let eth0 = link(&netlink, "eth0").await?;
     world.host.ip(&["link", "set", "eth0", "down"])?;
     for address in ["192.0.2.9", "2001:db8::9"] {
         let told = announcer.announce(&eth0, address.parse()?, NodeKind::Host);
-        assert!(matches!(told, Err(Error::InterfaceDown { .. })), "{told:?}");
+        assert!(matches!(told, Err(Error::InterfaceDown(_))), "{told:?}");
     }
     // The socket still works afterwards.
     world.host.ip(&["link", "set", "eth0", "up"])?;
@@ -160,9 +160,6 @@ pub(crate) async fn refusals(world: World) -> Outcome {
     world.host.ip(&["link", "set", "eth0", "arp", "off"])?;
     let silent = link(&netlink, "eth0").await?;
     let silent = announcer.announce(&silent, "192.0.2.9".parse()?, NodeKind::Host);
-    assert!(
-        matches!(silent, Err(Error::NotEthernet { .. })),
-        "{silent:?}"
-    );
+    assert!(matches!(silent, Err(Error::NotEthernet(_))), "{silent:?}");
     Ok(())
 }

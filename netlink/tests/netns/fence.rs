@@ -245,7 +245,7 @@ pub(crate) async fn put_back(world: World) -> Outcome {
     }
     nftables(&change(libc::NFT_MSG_DELTABLE, libc::NFPROTO_UNSPEC, &[]))?;
     let refused = fence.hold(&eth0, vip.address(), || millis(3000));
-    assert!(matches!(refused, Err(Error::NoFence { .. })), "{refused:?}");
+    assert!(matches!(refused, Err(Error::NoFence(_))), "{refused:?}");
     fence.release(vip.address())?;
     Ok(())
 }

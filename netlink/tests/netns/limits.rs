@@ -14,16 +14,16 @@ pub(crate) async fn vanished(world: World) -> Outcome {
     world.host.ip(&["link", "delete", "eth0"])?;
     for vip in [host("192.0.2.9")?, host("2001:db8::9")?] {
         let added = netlink.add(&eth0, vip, Lifetime::MAX);
-        assert!(matches!(added, Err(Error::NoInterface { .. })), "{added:?}");
+        assert!(matches!(added, Err(Error::NoInterface(_))), "{added:?}");
         let refreshed = netlink.refresh(&eth0, vip, Lifetime::MAX);
         assert!(
-            matches!(refreshed, Err(Error::NoInterface { .. })),
+            matches!(refreshed, Err(Error::NoInterface(_))),
             "{refreshed:?}"
         );
         assert_eq!(netlink.remove(&eth0, vip)?, Removed::WasAbsent);
         let announced = announcer.announce(&eth0, vip.address(), vip_netlink::NodeKind::Host);
         assert!(
-            matches!(announced, Err(Error::NoInterface { .. })),
+            matches!(announced, Err(Error::NoInterface(_))),
             "{announced:?}"
         );
     }
@@ -73,10 +73,7 @@ pub(crate) async fn ipv6_disabled(world: World) -> Outcome {
     let eth0 = link(&netlink, "eth0").await?;
     let v6 = host("2001:db8::9")?;
     let added = netlink.add(&eth0, v6, Lifetime::MAX);
-    assert!(
-        matches!(added, Err(Error::Ipv6Disabled { .. })),
-        "{added:?}"
-    );
+    assert!(matches!(added, Err(Error::Ipv6Disabled(_))), "{added:?}");
     netlink.add(&eth0, host("192.0.2.9")?, Lifetime::MAX)?;
     Ok(())
 }

@@ -46,7 +46,7 @@ pub(crate) async fn waiting_ends(_world: World) -> Outcome {
     let mut changes = netlink.changes("eth0", "192.0.2.9".parse()?);
     drop(netlink);
     let ended = timeout(PATIENCE, changes.next()).await?;
-    assert!(ended.is_err_and(|error| error.is_disconnected()));
+    assert!(ended.is_err_and(|error| matches!(error, vip_netlink::Error::Disconnected(_))));
     Ok(())
 }
 

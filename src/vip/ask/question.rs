@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use vip_base::lock::lock;
 use vip_core::vip::survey::MOST_MACHINES;
 use vip_netlink::listen::HeardClaim;
-use vip_netlink::{Announcer, Claim, Error, Interest, Link, Mac, Netlink};
+use vip_netlink::{Announcer, Claim, Error, Interest, Link, Netlink};
 
 use super::answers::{Answers, ExpectedAnswers};
 use super::pace::Paces;
@@ -113,18 +113,6 @@ impl Asker {
             }
         }
         Ok(claims)
-    }
-
-    /// Asks, and returns the first machine that claims the address.
-    pub(crate) async fn first_answer(
-        &self,
-        link: &Link,
-        source: Option<IpAddr>,
-        address: IpAddr,
-        within: Duration,
-    ) -> Result<Option<Mac>, Error> {
-        let claims = self.who_answers(link, source, address, within, |_| true);
-        Ok(claims.await?.first().map(|claim| claim.mac))
     }
 
     /// Returns the machines that have last spoken on an interface, as a client does that looks for an address by ARP.

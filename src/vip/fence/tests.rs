@@ -45,7 +45,7 @@ impl KernelFence for Kernel {
     fn hold(&self, _: &Link, address: IpAddr, left: &dyn Fn() -> Duration) -> Result<(), Error> {
         if self.0.is_forbidden.load(Ordering::Relaxed) {
             let operation = Operation::RestoreFence;
-            return Err(Error::NoFence { operation });
+            return Err(Error::NoFence(operation));
         }
         let change = if left().is_zero() { "mute" } else { "hold" };
         self.make(format!("{change} {address}"));
@@ -176,7 +176,7 @@ async fn an_address_is_not_muted_if_the_kernel_has_not_said_so_before_its_lease_
     for _ in 0..2 {
         let end = clock::now() + Duration::from_millis(20);
         let muted = fence.mute_at(&eth0(), address(), end).await;
-        assert!(matches!(muted, Err(Error::NoAnswer { .. })), "{muted:?}");
+        assert!(matches!(muted, Err(Error::NoAnswer(_))), "{muted:?}");
     }
     kernel.set_busy(false);
 }
