@@ -37,7 +37,7 @@ mod vouching;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::os::fd::AsRawFd;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use std::{fmt, io};
 
@@ -293,7 +293,7 @@ impl PeerSocket {
         let key = Key::new(secret);
         let own = key.clone();
         let inside = Arc::new(state);
-        let mut slots = self.inboxes();
+        let mut slots = lock(&self.inboxes);
         slots.retain(|_, slot| slot.open().next().is_some());
         let slot = slots
             .entry(key.id())
@@ -358,7 +358,7 @@ impl PeerSocket {
     /// Repeats the heartbeats that groups share, and tells them of silent leaders. Returns how long to wait before the
     /// next call, or `None` if each group does both itself.
     fn keep_time(&self) -> Option<Duration> {
-        let slots = self.inboxes();
+        let slots = lock(&self.inboxes);
         slots.values().find(|slot| slot.interval.is_some())?;
         let now = clock::now();
         lock(&self.reading).record(now);
@@ -385,7 +385,7 @@ impl PeerSocket {
             }
             return;
         }
-        let mut slots = self.inboxes();
+        let mut slots = lock(&self.inboxes);
         if let Some(sealed) = vouch::Unverified::parse(bytes) {
             return match self.vouching.open(&sealed) {
                 Some((by, said)) => {
@@ -477,14 +477,6 @@ impl PeerSocket {
                 trace!(%address, %error, "a datagram could not be sent");
             }
         }
-    }
-
-    fn inboxes(&self) -> MutexGuard<'_, BTreeMap<SecretId, SharedInboxes>> {
-        lock(&self.inboxes)
-    }
-
-    fn repeats(&self) -> MutexGuard<'_, BTreeMap<Route, Repeat>> {
-        lock(&self.repeats)
     }
 }
 

@@ -96,14 +96,9 @@ impl Key {
             Message::Heartbeat { patience, question } => (HEARTBEAT, question, patience),
             Message::Question => (QUESTION, 0, Duration::ZERO),
             Message::Heard { question, ago } => (HEARD, question, ago),
-            Message::Given {
-                group: GroupId(group),
-            } => (GIVEN, group, Duration::ZERO),
+            Message::Given { group } => (GIVEN, group.0, Duration::ZERO),
             Message::GivingWay { group } => (GIVING_WAY, group.0, Duration::ZERO),
-            Message::Asked {
-                group: GroupId(group),
-                silence,
-            } => (ASKED, group, silence),
+            Message::Asked { group, silence } => (ASKED, group.0, silence),
         };
         let mut bytes = [0; LENGTH];
         let mut rest = &mut bytes[..];
@@ -131,46 +126,30 @@ impl fmt::Debug for Key {
 
 /// Bytes that look like a datagram. The sender is not verified yet.
 #[derive(Clone, Copy, Debug)]
-pub struct Unverified<'a> {
-    kind: u8,
-    to: SecretId,
-    body: &'a [u8; SIGNED],
-    signature: &'a [u8; SIGNATURE],
-}
+pub struct Unverified<'a>(Signed<'a>);
 
 impl<'a> Unverified<'a> {
     /// Checks length, magic, version and kind.
     pub fn parse(bytes: &'a [u8]) -> Option<Self> {
-        let (body, signature) = bytes.split_first_chunk()?;
-        let mut rest = &body[..];
-        let known = take(&mut rest)? == MAGIC && take(&mut rest)? == [VERSION];
-        let [kind] = take(&mut rest)?;
-        let is_ours = matches!(kind, HEARTBEAT..=GIVEN | ASKED | GIVING_WAY);
-        (known && is_ours).then_some(Self {
-            kind,
-            to: SecretId(take(&mut rest)?),
-            body,
-            signature: signature.try_into().ok()?,
-        })
+        let signed = Signed::parse(bytes).filter(|_| bytes.len() == LENGTH)?;
+        matches!(signed.kind, HEARTBEAT..=GIVEN | ASKED | GIVING_WAY).then_some(Self(signed))
     }
 
     /// Returns the id of the receiver's secret, as stated in the datagram.
     pub const fn to(&self) -> SecretId {
-        self.to
+        self.0.id
     }
 
     /// Returns the datagram if it was signed with the secret of this key, and has not been changed
     /// since.
     pub fn open(&self, key: &Key) -> Option<Datagram> {
-        // Takes the same time wherever the signatures differ.
-        hmac::verify(&key.hmac, self.body, self.signature).ok()?;
-        let mut rest = &self.body[MAGIC.len() + 2 + ID..];
+        let mut rest = self.0.open(key)?;
         let mut session = || Some(SessionId::new(uuid::format(take(&mut rest)?)));
         let (from, leader) = (session()?, session()?);
         let sequence = u64::from_be_bytes(take(&mut rest)?);
         let number = u64::from_be_bytes(take(&mut rest)?);
         let time = Duration::from_millis(u32::from_be_bytes(take(&mut rest)?).into());
-        let message = match self.kind {
+        let message = match self.0.kind {
             HEARTBEAT => Message::Heartbeat {
                 patience: time,
                 question: number,
@@ -198,6 +177,39 @@ impl<'a> Unverified<'a> {
             sequence,
             message,
         })
+    }
+}
+
+/// The parts that all signed datagrams have.
+#[derive(Clone, Copy, Debug)]
+struct Signed<'a> {
+    kind: u8,
+    id: SecretId,
+    /// Everything before the signature.
+    body: &'a [u8],
+    signature: &'a [u8; SIGNATURE],
+}
+
+impl<'a> Signed<'a> {
+    /// Returns `None` if the datagram is too short, or has another magic or version.
+    fn parse(bytes: &'a [u8]) -> Option<Self> {
+        let (body, signature) = bytes.split_last_chunk()?;
+        let mut rest = body;
+        let is_known = take(&mut rest)? == MAGIC && take(&mut rest)? == [VERSION];
+        let ([kind], id) = (take(&mut rest)?, SecretId(take(&mut rest)?));
+        is_known.then_some(Self {
+            kind,
+            id,
+            body,
+            signature,
+        })
+    }
+
+    /// Verifies the signature, and returns what follows the ID of the secret.
+    fn open(&self, key: &Key) -> Option<&'a [u8]> {
+        // Takes the same time wherever the signatures differ.
+        hmac::verify(&key.hmac, self.body, self.signature).ok()?;
+        self.body.get(MAGIC.len() + 2 + ID..)
     }
 }
 

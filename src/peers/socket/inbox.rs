@@ -178,7 +178,7 @@ impl Inbox {
             true => now + interval * PROMPT_REPEATS,
             false => now + interval + (LONGEST_SPARSE_BEAT * 2).max(interval),
         };
-        let mut repeats = self.socket.repeats();
+        let mut repeats = lock(&self.socket.repeats);
         // A group whose lease has run out asks for no vouch, but the others of its session need one.
         let asks =
             |said: &Datagram| matches!(said.message, Message::Heartbeat { question: 1.., .. });
@@ -215,14 +215,14 @@ impl Inbox {
             if self.inside.misses_leader.swap(false, Ordering::Relaxed) {
                 return News::Silence;
             }
-            let heard = self.inside.queue().pop_front();
+            let heard = lock(&self.inside.queue).pop_front();
             if let Some(heard) = heard {
                 // A group that is asked how long a leader has been silent must not count from the
                 // heartbeat that it was last woken for, so it gets the newest one first.
                 if heard.said.message == Message::Question
                     && let Some(beat) = self.take_heartbeat(&heard.said.leader, true)
                 {
-                    self.inside.queue().push_front(heard);
+                    lock(&self.inside.queue).push_front(heard);
                     return News::Heard(beat);
                 }
                 return News::Heard(heard);

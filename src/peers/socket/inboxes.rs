@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use tokio::sync::Notify;
@@ -253,7 +253,7 @@ impl InboxState {
 
     /// Adds a datagram. Returns how many older ones were dropped to make room.
     pub(super) fn put(&self, heard: Heard) -> u64 {
-        let mut queue = self.queue();
+        let mut queue = lock(&self.queue);
         let full = queue.len() >= ROOM;
         if full {
             queue.pop_front();
@@ -274,10 +274,6 @@ impl InboxState {
         let mut own = heard.clone();
         own.said.message = Message::Heard { question, ago };
         self.put(own)
-    }
-
-    pub(super) fn queue(&self) -> MutexGuard<'_, VecDeque<Heard>> {
-        lock(&self.queue)
     }
 }
 

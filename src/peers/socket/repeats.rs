@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use vip_base::lock::lock;
 use vip_core::election::candidate::Contact;
 use vip_core::election::peer::{Datagram, Message};
 use vip_core::election::time::Timestamp;
@@ -44,7 +45,7 @@ impl Repeat {
 impl PeerSocket {
     /// Repeats the heartbeats that are due, and returns how long to wait before the next call.
     pub(super) fn repeat(&self, now: Timestamp) -> Duration {
-        let mut repeats = self.repeats();
+        let mut repeats = lock(&self.repeats);
         repeats.retain(|_, repeat| now < repeat.until);
         let mut next = now + PAUSE;
         for repeat in repeats.values_mut() {

@@ -20,7 +20,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use vip_core::election::peer::GroupId;
 use vip_core::election::session::SessionId;
 
-use super::{ID, Key, MAGIC, SIGNATURE, SecretId, VERSION, hmac, take, uuid};
+use super::{ID, Key, MAGIC, SIGNATURE, SecretId, Signed, VERSION, hmac, take, uuid};
 
 /// The maximum length of a part in bytes. Every network can carry it without fragmentation.
 pub const LONGEST: usize = 1200;
@@ -142,36 +142,25 @@ impl UnsignedPart {
 
 /// Bytes that look like a part. The sender is not verified yet.
 #[derive(Clone, Copy, Debug)]
-pub struct Unverified<'a> {
-    to: SecretId,
-    body: &'a [u8],
-    signature: &'a [u8; SIGNATURE],
-}
+pub struct Unverified<'a>(Signed<'a>);
 
 impl<'a> Unverified<'a> {
     /// Checks length, magic, version and kind.
     pub fn parse(bytes: &'a [u8]) -> Option<Self> {
-        let (body, signature) = bytes.split_last_chunk()?;
-        let mut rest = body;
-        let known = take(&mut rest)? == MAGIC && take(&mut rest)? == [VERSION, KIND];
-        let fits = bytes.len() <= LONGEST && body.len() >= HEAD;
-        (known && fits).then_some(Self {
-            to: SecretId(take(&mut rest)?),
-            body,
-            signature,
-        })
+        let signed = Signed::parse(bytes)?;
+        let fits = bytes.len() <= LONGEST && signed.body.len() >= HEAD;
+        (signed.kind == KIND && fits).then_some(Self(signed))
     }
 
     /// Returns the id of the receiver's secret, as stated in the part.
     pub(crate) const fn to(&self) -> SecretId {
-        self.to
+        self.0.id
     }
 
     /// Returns the part if it was signed with the secret of this key, and has not been changed
     /// since.
     pub fn open(&self, key: &Key) -> Option<Part> {
-        hmac::verify(&key.hmac, self.body, self.signature).ok()?;
-        let mut rest = self.body.get(MAGIC.len() + 2 + ID..)?;
+        let mut rest = self.0.open(key)?;
         let head = Head {
             from: SessionId::new(uuid::format(take(&mut rest)?)),
             sequence: u64::from_be_bytes(take(&mut rest)?),

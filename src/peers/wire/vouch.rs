@@ -14,7 +14,7 @@
 use vip_core::election::peer::GroupId;
 use vip_core::election::voters::VoterKind;
 
-use super::{ID, Key, MAGIC, SIGNATURE, SecretId, VERSION, hmac, take};
+use super::{ID, Key, MAGIC, SIGNATURE, SecretId, Signed, VERSION, hmac, take};
 
 /// How many groups a datagram can name. Every network can carry it without fragmentation.
 pub const MAX_GROUPS: usize = 128;
@@ -58,37 +58,26 @@ impl Vouch {
 
 /// Bytes that look like such a datagram. The sender is not verified yet.
 #[derive(Clone, Copy, Debug)]
-pub struct Unverified<'a> {
-    by: SecretId,
-    body: &'a [u8],
-    signature: &'a [u8; SIGNATURE],
-}
+pub struct Unverified<'a>(Signed<'a>);
 
 impl<'a> Unverified<'a> {
     /// Checks length, magic, version and kind.
     pub fn parse(bytes: &'a [u8]) -> Option<Self> {
-        let (body, signature) = bytes.split_last_chunk()?;
-        let mut rest = body;
-        let known = take(&mut rest)? == MAGIC && take(&mut rest)? == [VERSION, KIND];
-        let groups = body.len().checked_sub(HEAD)?;
+        let signed = Signed::parse(bytes)?;
+        let groups = signed.body.len().checked_sub(HEAD)?;
         let fits = groups % GROUP == 0 && groups <= GROUP * MAX_GROUPS;
-        (known && fits).then_some(Self {
-            by: SecretId(take(&mut rest)?),
-            body,
-            signature,
-        })
+        (signed.kind == KIND && fits).then_some(Self(signed))
     }
 
     /// Returns the id of the sender's secret, as stated in the datagram.
     pub const fn by(&self) -> SecretId {
-        self.by
+        self.0.id
     }
 
     /// Returns what it says if it was signed with the secret of this key, and has not been changed
     /// since.
     pub fn open(&self, key: &Key) -> Option<Vouch> {
-        hmac::verify(&key.hmac, self.body, self.signature).ok()?;
-        let mut rest = self.body.get(MAGIC.len() + 2 + ID..)?;
+        let mut rest = self.0.open(key)?;
         let voter = match take(&mut rest)? {
             [1] => VoterKind::BesideStoreLeader,
             [2] => VoterKind::Prompt,
