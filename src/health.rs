@@ -21,7 +21,6 @@ mod polled;
 mod probe;
 mod rise;
 pub(crate) mod script;
-mod store_checks;
 pub(crate) mod trial;
 mod unit;
 mod url;
@@ -33,8 +32,11 @@ use tokio::sync::watch;
 use tracing::{debug, info, warn};
 use vip_core::election::check::GRACE;
 use vip_core::election::health::Health;
-use vip_store::connection::Connection;
+use vip_store::any::{Any, AnyConnection};
+use vip_store::consul::Client;
+use vip_store::consul::own_agent::OwnAgent;
 
+use self::checks::Report;
 pub(crate) use self::checks::look_for_maintenance;
 use self::judge::Wanted;
 pub(crate) use self::judge::{Warning, is_of_check};
@@ -43,7 +45,6 @@ pub(crate) use self::poll::GroupCheck;
 pub use self::poll::GroupChecks;
 pub(crate) use self::probe::ProbeResult;
 use self::probe::report_change;
-use self::store_checks::{Report, StoreChecks};
 pub(crate) use self::unit::UNIT_ADVICE;
 use self::url::TlsSettings;
 use crate::config::{CheckMode, Config, HealthTls, Probe};
@@ -95,7 +96,7 @@ pub async fn run(
     sources: watch::Receiver<Sources>,
     tls: TlsSettings,
     groups: &GroupChecks,
-    store: impl Connection + StoreChecks,
+    store: AnyConnection,
     sender: watch::Sender<Health>,
 ) {
     let (probed, probe) = watch::channel(Health::Unknown);
@@ -104,13 +105,18 @@ pub async fn run(
     let (polled, checks) = watch::channel(BTreeMap::new());
     let parts = [probe, catalog.maintenance.subscribe(), drains];
     let wanted = || sources.borrow().wanted();
+    let consul = match &store {
+        Any::Consul(consul) => Some(consul.client()),
+        Any::Etcd(_) => None,
+    };
+    let agent = consul.cloned().map(OwnAgent::new);
     tokio::select! {
         // Each part runs before those that read it, so that no sum is published of half a change.
         biased;
         () = follow_probes(sources.clone(), tls, &probed) => {}
-        () = follow_checks(group, sources.clone(), &store, &catalog) => {}
+        () = follow_checks(group, sources.clone(), consul, &catalog) => {}
         () = follow_drains(group, sources.clone(), &store, &drained) => {}
-        () = poll::follow(wanted, groups, catalog.check.subscribe(), store.agent(), &polled) => {}
+        () = poll::follow(wanted, groups, catalog.check.subscribe(), agent, &polled) => {}
         () = publish_sums(group, sources.clone(), parts, checks, groups, &sender) => {}
         () = sender.closed() => {}
     }
@@ -164,13 +170,13 @@ async fn follow_probes(
 async fn follow_checks(
     group: &str,
     mut sources: watch::Receiver<Sources>,
-    store: &impl StoreChecks,
+    consul: Option<&Client>,
     report: &Report,
 ) {
     loop {
         let now = sources.borrow_and_update().wanted();
         tokio::select! {
-            () = store.follow_catalog(group, &now, report) => {}
+            () = checks::follow(group, &now, consul, report) => {}
             () = until(&mut sources, |sources| sources.wanted() != now) => {}
         }
     }
@@ -179,7 +185,7 @@ async fn follow_checks(
 async fn follow_drains(
     group: &str,
     mut sources: watch::Receiver<Sources>,
-    store: &impl Connection,
+    store: &AnyConnection,
     report: &watch::Sender<Health>,
 ) {
     loop {

@@ -68,10 +68,8 @@ fn elect(agent: &Agent, call: Call, heard: &[u8]) {
 fn look(agent: &Agent, choice: u8) {
     let client = agent.client();
     match choice {
-        b'A' => match agent.run(client.agent(TIMEOUT)).0 {
-            Ok(agent) => {
-                assert_name(&agent.node);
-            }
+        b'A' => match agent.run(client.agent_node(TIMEOUT)).0 {
+            Ok(node) => assert_name(&node),
             Err(failure) => assert_failure(&failure),
         },
         b'B' => match agent.run(client.node_of_checks(TIMEOUT)).0 {

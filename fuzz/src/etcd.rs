@@ -86,7 +86,7 @@ async fn ask(client: Client, choice: u8) -> Result<(), Failure> {
             let published = Published {
                 addresses: None,
                 vips: Arc::new([]),
-                reason: Box::new(|| None),
+                reason: Arc::new(|| None),
                 since: Box::new(SystemTime::now),
             };
             let group =

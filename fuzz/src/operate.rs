@@ -14,6 +14,7 @@ use vip_elector::cli::style::Style;
 use vip_elector::config::{Group, Session};
 use vip_elector::operate::{GroupView, Inspector, Survey, report_in, show, survey};
 use vip_elector::runtime::RuntimeDirectory;
+use vip_store::admin::{Admin, Note};
 
 use crate::consul::agent::{self, Agent, TIMEOUT};
 use crate::text::{assert_line, assert_name};
@@ -124,8 +125,8 @@ fn assert_harmless(text: &str) {
 fn order(agent: &Agent, choice: u8) {
     let client = agent.client();
     let (done, took) = match choice {
-        b'd' => agent.run(client.drain(KEY, "web2", b"{}", &[], TIMEOUT)),
-        b'r' => agent.run(client.resume(KEY, "web2", TIMEOUT)),
+        b'd' => agent.run(client.drain(KEY, "web2", &Note::default(), &[], TIMEOUT)),
+        b'r' => agent.run(client.resume_each(&[KEY], "web2", TIMEOUT)),
         b'w' => agent.run(client.withdraw_switchover(KEY, 7, TIMEOUT)),
         _ => {
             let asked = client.ask_for_switchover(KEY, Some("web2"), "ada@web1", TIMEOUT);

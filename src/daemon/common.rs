@@ -136,7 +136,7 @@ impl ProcessContext {
         let published = Published {
             addresses: plan.options.addresses,
             vips: Arc::clone(&plan.options.vips),
-            reason: Box::new(move || seen.borrow().public_reason()),
+            reason: Arc::new(move || seen.borrow().public_reason()),
             since: Box::new(move || role.borrow().since),
         };
         let health = match &plan.polled_check {

@@ -193,7 +193,7 @@ fn start_store_tasks(services: &mut Services, common: &ProcessContext, is_large:
         tasks.spawn(threads::trim_heap());
     } else {
         // A large process would double the keys that every host reads.
-        tasks.spawn(enrol::run(board.clone(), store.clone()));
+        tasks.spawn(enrol::run(board.clone(), store.admin()));
     }
     if common.config.manage_vip {
         let has_machine_file = settings.has_machine_file.subscribe();
@@ -207,11 +207,11 @@ fn start_store_tasks(services: &mut Services, common: &ProcessContext, is_large:
     tasks.spawn(store.clone().follow_credentials());
     tasks.spawn(moves::run(
         board.clone(),
-        store.clone(),
+        store.admin(),
         settings.reclaim_after.subscribe(),
         settings.spread.subscribe(),
     ));
-    tasks.spawn(words::run(board.words(), store.clone()));
+    tasks.spawn(words::run(board.words(), store.admin()));
 }
 
 /// Starts, restarts and stops groups until all have stopped, and returns the error, if any, that

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 use tracing::debug;
 use vip_base::clock::tick;
-use vip_store::connection::Connection;
+use vip_store::admin::Admin;
 
 use crate::status::Role;
 use crate::status::board::Board;
@@ -18,12 +18,12 @@ pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_secs(10);
 
 /// Runs for as long as it is polled.
-pub(super) async fn run(board: Board, store: impl Connection) {
+pub(super) async fn run(board: Board, store: impl Admin) {
     loop {
         tick(PACE).await;
         for (host, groups) in new_hosts(&board) {
             let groups: Vec<&str> = groups.iter().map(String::as_str).collect();
-            if let Err(error) = store.enrol_host(&groups, &host, CALL_TIMEOUT).await {
+            if let Err(error) = store.enrol(&groups, &host, CALL_TIMEOUT).await {
                 debug!(
                     host,
                     error = error.message,

@@ -8,7 +8,7 @@ use tracing::{debug, info, warn};
 use vip_base::clock;
 use vip_core::election::balance::Move;
 use vip_core::election::moves::{Balancer, Reclaim, Standing};
-use vip_store::connection::Connection;
+use vip_store::admin::Admin;
 
 use crate::status::board::Board;
 use crate::status::snapshot::Snapshot;
@@ -19,7 +19,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Runs for as long as it is polled.
 pub(super) async fn run(
     board: Board,
-    store: impl Connection,
+    store: impl Admin,
     reclaim_after: watch::Receiver<Option<Duration>>,
     spreads: watch::Receiver<bool>,
 ) {
@@ -34,10 +34,10 @@ pub(super) async fn run(
         for Standing { group, own, .. } in reclaim.due(now, after, &groups) {
             let by = format!("reclaim-after on {own}");
             match store
-                .request_switchover(group, own, &by, CALL_TIMEOUT)
+                .ask_for_switchover(group, Some(own), &by, CALL_TIMEOUT)
                 .await
             {
-                Ok(()) => info!(
+                Ok(_) => info!(
                     group,
                     "asked for a switchover, because this host has a higher priority and reclaim-after"
                 ),
@@ -55,7 +55,7 @@ pub(super) async fn run(
             );
             let by = format!("spread on {from}");
             if let Err(error) = store
-                .request_switchover(&group, &to, &by, CALL_TIMEOUT)
+                .ask_for_switchover(&group, Some(&to), &by, CALL_TIMEOUT)
                 .await
             {
                 debug!(group, error = error.message, "cannot ask for the handover");

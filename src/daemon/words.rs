@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use tracing::debug;
-use vip_store::connection::Connection;
+use vip_store::admin::{Admin, Instance};
 
 use crate::status::words::HostReasons;
 
@@ -16,15 +16,20 @@ const PACE_PER_RECORD: Duration = Duration::from_millis(10);
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Reads for as long as it is polled.
-pub(super) async fn run(words: HostReasons, store: impl Connection) {
+pub(super) async fn run(words: HostReasons, store: impl Admin) {
     loop {
         words.wanted().await;
         let mut records = 0;
-        let read = store.list_hosts(CALL_TIMEOUT).await;
+        let read = store.list_daemons(CALL_TIMEOUT).await;
         words.hear(match read {
-            Ok(listed) => {
-                records = u32::try_from(listed.records).unwrap_or(u32::MAX);
-                Some(listed.words.into_iter().collect())
+            Ok(daemons) => {
+                records = u32::try_from(daemons.len()).unwrap_or(u32::MAX);
+                Some(
+                    daemons
+                        .into_iter()
+                        .filter_map(Instance::into_reason)
+                        .collect(),
+                )
             }
             Err(error) => {
                 debug!(error = error.message, "cannot read what other hosts say");

@@ -5,18 +5,16 @@
 
 use std::time::Duration;
 
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, warn};
 use vip_core::election::call::{Failure, FailureKind};
 use vip_core::election::health::Health;
 use vip_store::admin::Check;
-use vip_store::any::AnyConnection;
-use vip_store::consul::own_agent::OwnAgent;
-use vip_store::consul::{Client, ConsulConnection};
+use vip_store::consul::Client;
 
-use super::judge::{self, Listed, Shown, Wanted};
+use super::judge::{self, Listed, Wanted};
 use super::probe::report_change;
-use super::store_checks::{Agent, Answer, Report, StoreChecks};
 use crate::config::CheckMode;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -71,63 +69,12 @@ pub(super) async fn look_at(id: &str, client: &Client) -> Result<Health, Failure
     Ok(judge::checks(check.as_slice(), &wanted))
 }
 
-impl StoreChecks for ConsulConnection {
-    async fn follow_catalog(&self, group: &str, wanted: &Wanted, report: &Report) {
-        follow(group, wanted, self.client(), report).await;
-    }
-
-    fn agent(&self) -> impl Agent {
-        OwnAgent::new(self.client().clone())
-    }
-}
-
-/// etcd runs no checks.
-impl StoreChecks for AnyConnection {
-    async fn follow_catalog(&self, group: &str, wanted: &Wanted, report: &Report) {
-        match self {
-            Self::Consul(consul) => consul.follow_catalog(group, wanted, report).await,
-            Self::Etcd(_) => {
-                report.hidden(wanted);
-                std::future::pending().await
-            }
-        }
-    }
-
-    fn agent(&self) -> impl Agent {
-        match self {
-            Self::Consul(consul) => Some(consul.agent()),
-            Self::Etcd(_) => None,
-        }
-    }
-}
-
-impl<A: Agent> Agent for Option<A> {
-    fn ask(&mut self) {
-        self.iter_mut().for_each(A::ask);
-    }
-
-    async fn answer(&mut self) -> Answer {
-        match self {
-            Some(agent) => agent.answer().await,
-            None => std::future::pending().await,
-        }
-    }
-}
-
-impl Agent for OwnAgent {
-    fn ask(&mut self) {
-        Self::ask(self);
-    }
-
-    async fn answer(&mut self) -> Answer {
-        let answer = Self::answer(self).await;
-        Answer {
-            shown: answer
-                .shown
-                .map(|checks| Shown::of(&checks, self.scripts())),
-            was_interrupted: answer.was_interrupted,
-        }
-    }
+/// What the servers' catalog says.
+#[derive(Default)]
+pub(super) struct Report {
+    /// This host's health by the maintenance of its node and of the check's service.
+    pub(super) maintenance: watch::Sender<Health>,
+    pub(super) check: watch::Sender<Listed>,
 }
 
 impl Report {
@@ -145,45 +92,34 @@ impl Report {
     }
 }
 
-/// Follows the checks for ever. If it is aborted, nothing is lost.
-async fn follow(group: &str, wanted: &Wanted, client: &Client, report: &Report) {
+/// Follows the checks for ever. If it is aborted, nothing is lost. `client` is `None` for etcd, which
+/// runs no checks.
+pub(super) async fn follow(group: &str, wanted: &Wanted, client: Option<&Client>, report: &Report) {
+    let Some(client) = client else {
+        report.hidden(wanted);
+        return std::future::pending().await;
+    };
     let mut known = Known::default();
     let mut tries = 0;
     loop {
-        let read = read_on(group, wanted, client, report, &mut known).await;
-        let Failure { kind, message, .. } = read;
-        match kind {
-            FailureKind::Denied | FailureKind::Refused => {
-                if !known.warned {
-                    warn_hidden(group, &message);
-                }
-                known.warned = true;
-                report.hidden(wanted);
-                sleep(LONG_PAUSE).await;
+        let failure = read_on(group, wanted, client, report, &mut known).await;
+        let error = failure.message.as_str();
+        if failure.is_final() {
+            if !std::mem::replace(&mut known.warned, true) {
+                warn_hidden(group, error);
             }
-            FailureKind::SessionGone
-            | FailureKind::CheckMissing
-            | FailureKind::CheckCritical
-            | FailureKind::CheckRemoved
-            | FailureKind::CheckPending
-            | FailureKind::Held
-            | FailureKind::LockDelayed
-            | FailureKind::Changed
-            | FailureKind::Unavailable => {
-                debug!(
-                    group,
-                    error = message,
-                    "cannot look at the checks of this host"
-                );
-                tries += 1;
-                let unknown = *report.maintenance.borrow() == Health::Unknown;
-                if unknown && tries >= TRIES && wanted.mode == CheckMode::Session {
-                    warn_hidden(group, &message);
-                    report.hidden(wanted);
-                }
-                sleep(PAUSE).await;
-            }
+            report.hidden(wanted);
+            sleep(LONG_PAUSE).await;
+            continue;
         }
+        debug!(group, error, "cannot look at the checks of this host");
+        tries += 1;
+        let unknown = *report.maintenance.borrow() == Health::Unknown;
+        if unknown && tries >= TRIES && wanted.mode == CheckMode::Session {
+            warn_hidden(group, error);
+            report.hidden(wanted);
+        }
+        sleep(PAUSE).await;
     }
 }
 
@@ -256,8 +192,8 @@ async fn own_node(wanted: &Wanted, client: &Client, report: &Report) -> Result<S
     if let Some(node) = client.node_of_checks(CALL_TIMEOUT).await? {
         return Ok(node);
     }
-    let failure = match client.agent(CALL_TIMEOUT).await {
-        Ok(agent) => return Ok(agent.node),
+    let failure = match client.agent_node(CALL_TIMEOUT).await {
+        Ok(node) => return Ok(node),
         Err(failure) => failure,
     };
     if failure.kind == FailureKind::Denied {

@@ -15,7 +15,7 @@ use crate::config::{CheckMode, duration};
 
 /// Which checks matter.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Wanted {
+pub(super) struct Wanted {
     pub(super) check_id: Option<String>,
     pub(super) mode: CheckMode,
 }

@@ -9,11 +9,11 @@ use tokio::time::{MissedTickBehavior, interval};
 use vip_base::clock;
 use vip_core::election::check::POLL_INTERVAL;
 use vip_core::election::health::Health;
+use vip_store::consul::own_agent::{Answer, OwnAgent};
 
-use super::judge::{Listed, Wanted};
+use super::judge::{Listed, Shown, Wanted};
 use super::polled::PolledCheck;
 use super::probe::report_change;
-use super::store_checks::{Agent, Answer};
 use crate::config::CheckMode;
 
 /// A check that some groups depend on.
@@ -88,7 +88,7 @@ pub(super) async fn follow(
     wanted: impl Fn() -> Wanted,
     groups: &GroupChecks,
     mut catalog: watch::Receiver<Listed>,
-    mut agent: impl Agent,
+    mut agent: Option<OwnAgent>,
     report: &watch::Sender<BTreeMap<String, Health>>,
 ) {
     let mut subscriptions = groups.healths.subscribe();
@@ -107,14 +107,17 @@ pub(super) async fn follow(
                 .entry(id)
                 .or_insert_with_key(|id| PolledCheck::new(id, now));
         }
-        if let Some(answer) = answer {
+        if let Some((answer, agent)) = answer.zip(agent.as_ref()) {
+            let shown = answer
+                .shown
+                .map(|checks| Shown::of(&checks, agent.scripts()));
             for check in checks.values_mut() {
                 if answer.was_interrupted {
                     check.interrupted(now);
                 }
-                check.take(now, answer.shown.as_ref(), mode, &listed);
+                check.take(now, shown.as_ref(), mode, &listed);
             }
-        } else if !checks.is_empty() {
+        } else if let Some(agent) = agent.as_mut().filter(|_| !checks.is_empty()) {
             agent.ask();
         }
         let healths = checks
@@ -128,10 +131,11 @@ pub(super) async fn follow(
         let hidden = checks.iter().filter(|(_, check)| check.is_hidden);
         report_change(&groups.hidden, hidden.map(|(id, _)| id.clone()).collect());
         answer = tokio::select! {
-            answer = agent.answer() => Some(answer),
+            Some(answer) = async { Some(agent.as_mut()?.answer().await) } => Some(answer),
             _ = polls.tick(), if !checks.is_empty() => None,
             Ok(()) = catalog.changed() => None,
             Ok(()) = subscriptions.changed() => None,
+            else => std::future::pending().await,
         };
     }
 }

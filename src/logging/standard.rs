@@ -4,7 +4,6 @@
 //! for that. Lines go into a queue, and when it is full they are lost and counted. The next line
 //! that finds room reports how many were lost.
 
-use std::fmt;
 use std::io;
 use std::os::fd::AsFd;
 use std::sync::Arc;
@@ -50,12 +49,6 @@ enum Job {
     },
     /// Answered when all earlier jobs are done.
     Settle(Sender<()>),
-}
-
-impl fmt::Debug for Job {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Job")
-    }
 }
 
 impl Writer {

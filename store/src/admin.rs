@@ -3,6 +3,7 @@
 //!
 //! A command only writes a request. The daemons, which watch their groups anyway, carry it out.
 
+mod edit;
 mod group;
 mod hosts;
 
@@ -10,14 +11,21 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use vip_core::election::call::{Failure, FailureKind};
+use vip_core::election::call::Failure;
 use vip_core::election::lock::{LockRead, LockState};
 
+pub use self::edit::Edit;
 pub use self::group::{GroupEntries, GroupState, Note, Ownership, RegularKey, TriggerKey};
 pub(crate) use self::hosts::service_id;
 pub use self::hosts::{Check, CheckState, Instance, LIVENESS_SERVICE, READ_SESSIONS, Session};
-use crate::entries::held_key;
+use crate::entries::{
+    HOST_DRAINS, describe_known, drain_key, held_key, host_drain_key, known_key, report_key,
+    request_key, requester_key,
+};
+use crate::explanation::unavailable;
 use crate::servers::{Servers, StoreHealth};
+
+const SWITCHOVER: &str = "ask for a switchover";
 
 /// How old a read may be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +51,9 @@ pub trait Admin {
     ) -> Result<TriggerKey, Failure>;
 
     /// Reads the candidates, drains and requests of a group.
-    async fn read_entries(&self, group: &str, timeout: Duration) -> Result<GroupEntries, Failure>;
+    async fn read_entries(&self, group: &str, timeout: Duration) -> Result<GroupEntries, Failure> {
+        self.watch_entries(group, 0, Duration::ZERO, timeout).await
+    }
 
     /// Reads several groups with few requests, and returns them in the same order. The lock and the entries of
     /// one group are from the same moment, and [confirmed](Freshness::Confirmed).
@@ -107,13 +117,26 @@ pub trait Admin {
         timeout: Duration,
     ) -> Result<StoreHealth, Failure>;
 
+    /// Carries out each edit on its own, with few requests. Returns for each the index of what it
+    /// wrote, or `Changed` if its conditions do not hold. `doing` describes them in messages.
+    async fn edit(
+        &self,
+        doing: &str,
+        edits: &[Edit<'_>],
+        timeout: Duration,
+    ) -> Vec<Result<u64, Failure>>;
+
     /// Writes what a host adds to the verdict of each of these groups.
     async fn write_reports(
         &self,
         reports: &[(&str, &[u8])],
         host: &str,
         timeout: Duration,
-    ) -> Result<(), Failure>;
+    ) -> Result<(), Failure> {
+        let write = |&(group, report)| Edit::put(group, report_key(group, host), report);
+        let edits = Vec::from_iter(reports.iter().map(write));
+        edit_all(self, "write this host's report", &edits, timeout).await
+    }
 
     /// Returns the store's name for this host, if it has one and shows it.
     async fn own_node(&self, timeout: Duration) -> Option<String>;
@@ -143,7 +166,7 @@ pub trait Admin {
             .ask_for_switchovers(&[(group, to)], by, timeout)
             .await
             .pop();
-        asked.unwrap_or_else(|| Err(unsupported("ask for a switchover")))
+        asked.unwrap_or_else(|| Err(unavailable(SWITCHOVER, "the store returned no result")))
     }
 
     /// Does the same for several groups, each with its next leader, with few requests. Returns a result for each.
@@ -152,7 +175,14 @@ pub trait Admin {
         orders: &[(&str, Option<&str>)],
         by: &str,
         timeout: Duration,
-    ) -> Vec<Result<u64, Failure>>;
+    ) -> Vec<Result<u64, Failure>> {
+        let note = Note::now(by).to_bytes();
+        let edits = Vec::from_iter(orders.iter().map(|(group, to)| Edit {
+            annotation: Some((requester_key(group), note.clone())),
+            ..Edit::put(group, request_key(group), to.unwrap_or_default()).if_at(0)
+        }));
+        self.edit(SWITCHOVER, &edits, timeout).await
+    }
 
     /// Withdraws the request with this index. Fails with `Changed` if it is gone.
     async fn withdraw_switchover(
@@ -160,7 +190,10 @@ pub trait Admin {
         group: &str,
         index: u64,
         timeout: Duration,
-    ) -> Result<(), Failure>;
+    ) -> Result<(), Failure> {
+        let edit = Edit::delete(group, request_key(group)).if_at(index);
+        edit_all(self, "withdraw the switchover request", &[edit], timeout).await
+    }
 
     /// Drains a host in one group. Fails with `Changed`, and writes nothing, if one of the hosts that are to
     /// stand in for it is drained in this group.
@@ -171,7 +204,10 @@ pub trait Admin {
         note: &Note,
         stand_ins: &[&str],
         timeout: Duration,
-    ) -> Result<(), Failure>;
+    ) -> Result<(), Failure> {
+        let edit = Edit::drain(group, |host| drain_key(group, host), host, note, stand_ins);
+        edit_all(self, &format!("drain {host}"), &[edit], timeout).await
+    }
 
     /// Drains a host in each of these groups. After a failure, it may be drained in some of them.
     async fn drain_each(
@@ -180,7 +216,11 @@ pub trait Admin {
         host: &str,
         note: &Note,
         timeout: Duration,
-    ) -> Result<(), Failure>;
+    ) -> Result<(), Failure> {
+        let drain = |&group| Edit::put(group, drain_key(group, host), note.to_bytes());
+        let edits = Vec::from_iter(groups.iter().map(drain));
+        edit_all(self, &format!("drain {host}"), &edits, timeout).await
+    }
 
     /// Drains a host in all its groups, whichever they are. Fails with `Changed`, and writes nothing, if one of the
     /// hosts that are to stand in for it is drained in the same way.
@@ -190,11 +230,10 @@ pub trait Admin {
         note: &Note,
         stand_ins: &[&str],
         timeout: Duration,
-    ) -> Result<(), Failure>;
-
-    /// Ends the drain of a host in one group, if there is one.
-    async fn resume(&self, group: &str, host: &str, timeout: Duration) -> Result<(), Failure> {
-        self.resume_each(&[group], host, timeout).await
+    ) -> Result<(), Failure> {
+        let edit = Edit::drain(all_groups(), host_drain_key, host, note, stand_ins);
+        let doing = format!("drain {host} in all its groups");
+        edit_all(self, &doing, &[edit], timeout).await
     }
 
     /// Ends the drains of a host in each of these groups. After a failure, some of them may have ended.
@@ -203,16 +242,36 @@ pub trait Admin {
         groups: &[&str],
         host: &str,
         timeout: Duration,
-    ) -> Result<(), Failure>;
+    ) -> Result<(), Failure> {
+        let resume = |&group| Edit::delete(group, drain_key(group, host));
+        let edits = Vec::from_iter(groups.iter().map(resume));
+        edit_all(self, &format!("resume {host}"), &edits, timeout).await
+    }
 
     /// Ends what [`drain_everywhere`](Self::drain_everywhere) did, if that was done.
-    async fn resume_everywhere(&self, host: &str, timeout: Duration) -> Result<(), Failure>;
+    async fn resume_everywhere(&self, host: &str, timeout: Duration) -> Result<(), Failure> {
+        let edit = Edit::delete(all_groups(), host_drain_key(host));
+        let doing = format!("resume {host} in all its groups");
+        edit_all(self, &doing, &[edit], timeout).await
+    }
 
     /// Writes in each of these groups that a host belongs to it. If that was known, it ends the host's pause after setbacks.
-    async fn enrol(&self, groups: &[&str], host: &str, timeout: Duration) -> Result<(), Failure>;
+    async fn enrol(&self, groups: &[&str], host: &str, timeout: Duration) -> Result<(), Failure> {
+        let enrol = |&group| Edit::put(group, known_key(group, host), describe_known());
+        let edits = Vec::from_iter(groups.iter().map(enrol));
+        let doing = format!("write that {host} belongs to the group");
+        edit_all(self, &doing, &edits, timeout).await
+    }
 
     /// Deletes that again, and the host's report. After a failure, it may be deleted in some of the groups.
-    async fn retire(&self, groups: &[&str], host: &str, timeout: Duration) -> Result<(), Failure>;
+    async fn retire(&self, groups: &[&str], host: &str, timeout: Duration) -> Result<(), Failure> {
+        for key_of in [report_key, known_key] {
+            let delete = |&group| Edit::delete(group, key_of(group, host));
+            let edits = Vec::from_iter(groups.iter().map(delete));
+            edit_all(self, &format!("retire {host}"), &edits, timeout).await?;
+        }
+        Ok(())
+    }
 
     /// Writes `content` to `key`, which is below the trigger key `group`. `None` deletes the key.
     async fn set_mark(
@@ -221,7 +280,11 @@ pub trait Admin {
         key: &str,
         content: Option<&[u8]>,
         timeout: Duration,
-    ) -> Result<(), Failure>;
+    ) -> Result<(), Failure> {
+        let mut edit = Edit::delete(group, key.to_owned());
+        edit.content = content.map(<[u8]>::to_vec);
+        edit_all(self, &format!("change {key}"), &[edit], timeout).await
+    }
 
     /// Records whether a group serves a VIP.
     async fn set_held(
@@ -247,7 +310,18 @@ pub trait Admin {
     ) -> Vec<Result<(), Failure>>;
 }
 
-/// The answer of a store that was written before [`Admin`] had this method.
-fn unsupported(what: &str) -> Failure {
-    Failure::new(FailureKind::Refused, format!("this store cannot {what}"))
+/// Carries out the edits, and returns the first failure. The other edits may have succeeded.
+async fn edit_all(
+    store: &(impl Admin + ?Sized),
+    doing: &str,
+    edits: &[Edit<'_>],
+    timeout: Duration,
+) -> Result<(), Failure> {
+    let results = store.edit(doing, edits, timeout).await;
+    results.into_iter().try_for_each(|result| result.map(drop))
+}
+
+/// Returns the scope of the keys that drain a host in all its groups.
+fn all_groups() -> &'static str {
+    HOST_DRAINS.trim_end_matches('/')
 }

@@ -13,14 +13,13 @@ use vip_core::election::lock::{LockRead, LockState};
 use vip_core::election::note::PreviousSession;
 
 use crate::admin::{
-    Admin, Check, Freshness, GroupEntries, GroupState, Instance, Note, Ownership, Session,
+    Admin, Check, Edit, Freshness, GroupEntries, GroupState, Instance, Note, Ownership, Session,
     TriggerKey,
 };
 use crate::connection::{
     BindingSettings, Connection, GuardedStore, HostDrains, ProvenLock, Published,
 };
 use crate::follow::{Key, Reader};
-use crate::reason::ListedHosts;
 use crate::servers::{Servers, StoreHealth};
 use crate::{Outcome, Store, consul, etcd};
 
@@ -103,9 +102,6 @@ impl<C: Connection, E: Connection> Connection for Any<C, E> {
     pass_on! {
         prove_abandoned(locks: &[ProvenLock]) -> ();
         watch_host_drains(index: u64, wait: Duration, timeout: Duration) -> Result<HostDrains, Failure>;
-        list_hosts(timeout: Duration) -> Result<ListedHosts, Failure>;
-        request_switchover(key: &str, to: &str, by: &str, timeout: Duration) -> Result<(), Failure>;
-        enrol_host(keys: &[&str], value: &str, timeout: Duration) -> Result<(), Failure>;
         store_leader(timeout: Duration) -> Result<Option<IpAddr>, Failure>;
     }
 
@@ -161,7 +157,6 @@ impl<C: Reader, E: Reader> Reader for Any<C, E> {
 impl<C: Admin, E: Admin> Admin for Any<C, E> {
     pass_on! {
         read_lock(group: &str, freshness: Freshness, timeout: Duration) -> Result<TriggerKey, Failure>;
-        read_entries(group: &str, timeout: Duration) -> Result<GroupEntries, Failure>;
         read_groups(groups: &[&str], timeout: Duration) -> Result<Vec<GroupState>, Failure>;
         watch_lock(group: &str, index: u64, wait: Duration, timeout: Duration) -> Result<LockRead, Failure>;
         watch_entries(group: &str, index: u64, wait: Duration, timeout: Duration) -> Result<GroupEntries, Failure>;
@@ -172,22 +167,10 @@ impl<C: Admin, E: Admin> Admin for Any<C, E> {
         list_daemons(timeout: Duration) -> Result<Vec<Instance>, Failure>;
         servers(timeout: Duration) -> Result<Servers, Failure>;
         store_health(commit_limit: Duration, timeout: Duration) -> Result<StoreHealth, Failure>;
-        write_reports(reports: &[(&str, &[u8])], host: &str, timeout: Duration) -> Result<(), Failure>;
         own_node(timeout: Duration) -> Option<String>;
         read_check(node: &str, id: &str, timeout: Duration) -> Result<Option<Check>, Failure>;
         list_checks(node: &str, timeout: Duration) -> Result<Vec<Check>, Failure>;
-        ask_for_switchover(group: &str, to: Option<&str>, by: &str, timeout: Duration) -> Result<u64, Failure>;
-        ask_for_switchovers(orders: &[(&str, Option<&str>)], by: &str, timeout: Duration) -> Vec<Result<u64, Failure>>;
-        withdraw_switchover(group: &str, index: u64, timeout: Duration) -> Result<(), Failure>;
-        drain(group: &str, host: &str, note: &Note, stand_ins: &[&str], timeout: Duration) -> Result<(), Failure>;
-        drain_each(groups: &[&str], host: &str, note: &Note, timeout: Duration) -> Result<(), Failure>;
-        drain_everywhere(host: &str, note: &Note, stand_ins: &[&str], timeout: Duration) -> Result<(), Failure>;
-        resume(group: &str, host: &str, timeout: Duration) -> Result<(), Failure>;
-        resume_each(groups: &[&str], host: &str, timeout: Duration) -> Result<(), Failure>;
-        resume_everywhere(host: &str, timeout: Duration) -> Result<(), Failure>;
-        enrol(groups: &[&str], host: &str, timeout: Duration) -> Result<(), Failure>;
-        retire(groups: &[&str], host: &str, timeout: Duration) -> Result<(), Failure>;
-        set_mark(group: &str, key: &str, content: Option<&[u8]>, timeout: Duration) -> Result<(), Failure>;
+        edit(doing: &str, edits: &[Edit<'_>], timeout: Duration) -> Vec<Result<u64, Failure>>;
         force_failovers(locks: &[(&str, Option<u64>)], timeout: Duration) -> Vec<Result<(), Failure>>;
     }
 }

@@ -14,20 +14,6 @@ pub enum BuildError {
     /// The URL has no host to connect to.
     #[error("consul endpoint {0} names no host")]
     NoHost(String),
-    /// A CA certificate is not usable.
-    #[error("cannot read the CA certificates (CONSUL_CACERT, CONSUL_CAPATH) as PEM")]
-    Roots(#[source] reqwest::Error),
-    /// CA certificates are configured, but the files contain none. To trust no CA at all is never
-    /// intended.
-    #[error(
-        "the CA certificates (CONSUL_CACERT, CONSUL_CAPATH) contain no PEM block \"CERTIFICATE\""
-    )]
-    NoRoots,
-    /// The client certificate or its key is not usable.
-    #[error(
-        "cannot read the client certificate and its key (CONSUL_CLIENT_CERT, CONSUL_CLIENT_KEY) as PEM"
-    )]
-    Identity(#[source] reqwest::Error),
     /// The name to verify cannot replace the host in the URL.
     #[error("'{0}' is no host name that TLS can verify (CONSUL_TLS_SERVER_NAME)")]
     ServerName(String),

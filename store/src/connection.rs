@@ -15,7 +15,7 @@ use vip_core::election::note::PreviousSession;
 use vip_core::election::voters::MachineId;
 
 use crate::Store;
-use crate::reason::{ListedHosts, NotLeadingReason};
+use crate::reason::NotLeadingReason;
 
 /// A daemon's connection to its store. Clones share it.
 pub trait Connection: Clone + Send + Sync + 'static {
@@ -53,30 +53,6 @@ pub trait Connection: Clone + Send + Sync + 'static {
         wait: Duration,
         timeout: Duration,
     ) -> impl Future<Output = Result<HostDrains, Failure>> + Send;
-
-    /// Lists the hosts whose daemons have registered, and why they would not lead.
-    fn list_hosts(
-        &self,
-        timeout: Duration,
-    ) -> impl Future<Output = Result<ListedHosts, Failure>> + Send;
-
-    /// Asks the leader of `key` to hand over to the host with the trigger value `to`. Fails with `Changed`
-    /// if there is a request already. The history will name `by` as the requester.
-    fn request_switchover(
-        &self,
-        key: &str,
-        to: &str,
-        by: &str,
-        timeout: Duration,
-    ) -> impl Future<Output = Result<(), Failure>> + Send;
-
-    /// Writes in each of these groups that the host with this trigger value belongs to it.
-    fn enrol_host(
-        &self,
-        keys: &[&str],
-        value: &str,
-        timeout: Duration,
-    ) -> impl Future<Output = Result<(), Failure>> + Send;
 
     /// Returns the address of the store's own leader; `None` if it has none, or does not name it by an address.
     /// It is the unspecified address if all that is known is that no endpoint says that it leads.
@@ -161,6 +137,9 @@ impl BindingSettings {
     }
 }
 
+/// Returns why a host would not lead at present.
+pub type ReasonSource = Arc<dyn Fn() -> Option<NotLeadingReason> + Send + Sync>;
+
 /// What a group tells the other hosts beside its [`BindingSettings`].
 pub struct Published {
     /// The checksum of the virtual IPs that this host would hold, if it manages any.
@@ -168,7 +147,7 @@ pub struct Published {
     /// These addresses themselves.
     pub vips: Arc<[IpAddr]>,
     /// Returns why this host would not lead at present.
-    pub reason: Box<dyn Fn() -> Option<NotLeadingReason> + Send + Sync>,
+    pub reason: ReasonSource,
     /// Returns since when this host has had its present role.
     pub since: Box<dyn Fn() -> SystemTime + Send + Sync>,
 }
@@ -179,7 +158,7 @@ impl Default for Published {
         Self {
             addresses: None,
             vips: Arc::default(),
-            reason: Box::new(|| None),
+            reason: Arc::new(|| None),
             since: Box::new(SystemTime::now),
         }
     }

@@ -34,6 +34,7 @@ use vip_core::election::machine::removed::REMOVED;
 use vip_core::election::session::SessionId;
 use vip_core::election::voters::{Host, ListNumber, MachineId, UNLISTED_WAIT, Voters, VotersRead};
 
+use crate::text::json;
 use crate::text::{is_name, shorten};
 
 /// How many candidates of a group are read at most. If there are more, those that come later by name
@@ -153,13 +154,9 @@ pub struct Entry {
 }
 
 /// Returns the content of a candidate's entry. `since` is when the host became a candidate.
-pub(crate) fn describe(
-    candidate: &Candidate,
-    vips: &[IpAddr],
-    since: SystemTime,
-) -> serde_json::Result<Vec<u8>> {
+pub(crate) fn describe(candidate: &Candidate, vips: &[IpAddr], since: SystemTime) -> Vec<u8> {
     let contact = candidate.contact;
-    serde_json::to_vec(&WireCandidate {
+    json(&WireCandidate {
         session: candidate.session.as_str(),
         priority: candidate.priority,
         lock_delay_ms: milliseconds(candidate.lock_delay),
@@ -175,16 +172,13 @@ pub(crate) fn describe(
 
 /// Returns all these addresses if there is room, or else none: by some of them, hosts might seem to differ.
 fn named(vips: &[IpAddr]) -> &[IpAddr] {
-    let fits = serde_json::to_vec(vips).is_ok_and(|text| text.len() <= MAX_VIPS);
+    let fits = json(&vips).len() <= MAX_VIPS;
     if fits { vips } else { &[] }
 }
 
 /// Returns the content of a member's entry.
-pub(crate) fn describe_member(
-    contact: Contact,
-    machine: Option<MachineId>,
-) -> serde_json::Result<Vec<u8>> {
-    serde_json::to_vec(&WireMember {
+pub(crate) fn describe_member(contact: Contact, machine: Option<MachineId>) -> Vec<u8> {
+    json(&WireMember {
         peer: contact.address,
         secret: hex(&contact.secret),
         machine: machine.map(|id| id.to_string()),
@@ -196,9 +190,9 @@ pub(crate) fn describe_voters(
     voters: &Voters,
     vips: &[IpAddr],
     since: Option<SystemTime>,
-) -> serde_json::Result<Vec<u8>> {
+) -> Vec<u8> {
     let hosts = voters.hosts.iter();
-    serde_json::to_vec(&WireVoters {
+    json(&WireVoters {
         number: voters.number.0.get(),
         lock_delay_ms: milliseconds(voters.lock_delay),
         direct: voters.is_direct,
@@ -240,89 +234,76 @@ pub fn read(
         let Some(name) = key.strip_prefix(&prefix(trigger_key)) else {
             continue;
         };
-        let outcome = if name == SWITCHOVER {
-            request(&entry).map(|request| group.request = Some(request))
-        } else if name == VOTERS {
-            let (read, vips, problem) = voters(&entry);
-            group.vips.of_list = named(&vips).into();
-            group.voters = Some(read);
-            problem.map_or(Ok(()), Err)
-        } else if let Some(value) = name.strip_prefix(CANDIDATES) {
-            match entry.session.clone() {
-                // The session is gone, or there never was one: this host is not a candidate.
-                None => Ok(()),
-                Some(_) if group.candidates.len() == MAX_CANDIDATES => {
-                    Err(format!("there are {MAX_CANDIDATES} others"))
-                }
-                Some(session) => candidate(value, session, &entry).map(|read| {
-                    let CandidateRead {
-                        candidate,
-                        vips,
-                        version,
-                    } = read;
-                    group.versions.extend(version);
-                    if !vips.is_empty() {
-                        group
-                            .vips
-                            .of_candidates
-                            .push((candidate.session.clone(), vips.into()));
-                    }
-                    group.candidates.push(candidate);
-                }),
-            }
-        } else if let Some(value) = name.strip_prefix(WITNESSES) {
-            match entry.session.clone() {
-                Some(session) if group.witnesses.len() < MAX_CANDIDATES => {
-                    candidate(value, session, &entry).map(|read| {
-                        group.versions.extend(read.version);
-                        group.witnesses.push(read.candidate);
-                    })
-                }
-                Some(_) => Err(format!("there are {MAX_CANDIDATES} others")),
-                None => Ok(()),
-            }
-        } else if let Some(value) = name.strip_prefix(MEMBERS) {
-            match group.members.len() {
-                MAX_CANDIDATES => Err(format!("there are {MAX_CANDIDATES} others")),
-                _ => member(value, &entry).map(|member| group.members.push(member)),
-            }
-        } else if let Some(value) = name.strip_prefix(HOSTS) {
-            let index = entry.index;
-            match group.known.len() {
-                MAX_KNOWN => Err(format!("there are {MAX_KNOWN} others")),
-                _ => trigger_value(value).map(|value| {
-                    group.known.push(KnownHost {
-                        value: value.to_owned(),
-                        index,
-                    })
-                }),
-            }
-        } else if let Some(value) = name.strip_prefix(REPORTS) {
-            // The verdict names a host whose report it lacks.
-            if is_trigger_value(value)
-                && entry.value.len() <= MAX_REPORT
-                && group.reports.len() < MAX_KNOWN
-            {
-                group.reports.push((value.to_owned(), entry.value.into()));
-            }
-            Ok(())
-        } else if let Some(address) = name.strip_prefix(REMOVED).or(name.strip_prefix(HELD)) {
-            // As for drains, only the length of the answer limits their number: none may be overlooked.
-            let address = address.parse::<IpAddr>().map_err(|why| why.to_string());
-            // Of the content, it only counts whether there is any.
-            let content = entry.value.iter().take(1).copied().collect();
-            address.map(|_| marks.push((name.to_owned(), content)))
-        } else if let Some(value) = name.strip_prefix(DRAIN) {
-            trigger_value(value).map(|value| group.drained.push(value.to_owned()))
-        } else {
-            Ok(())
-        };
-        if let Err(why) = outcome {
+        if let Err(why) = add(&mut group, &mut marks, name, entry) {
             ignored.push(format!("'{}': {why}", shorten(key.as_bytes())));
         }
     }
     group.reports.extend(marks);
     (group, ignored)
+}
+
+/// Adds the key with this name below the trigger key to `group`. Keys about VIPs go into `marks`.
+/// Returns why the key is ignored if it is malformed, or one too many.
+fn add(
+    group: &mut GroupRead,
+    marks: &mut Vec<(String, Arc<[u8]>)>,
+    name: &str,
+    entry: Entry,
+) -> Result<(), String> {
+    if name == SWITCHOVER {
+        group.request = Some(request(&entry)?);
+    } else if name == VOTERS {
+        let (read, vips, problem) = voters(&entry);
+        group.vips.of_list = named(&vips).into();
+        group.voters = Some(read);
+        return problem.map_or(Ok(()), Err);
+    } else if let Some((value, session)) = name.strip_prefix(CANDIDATES).zip(entry.session.clone())
+    {
+        // A host whose entry has no session is neither a candidate nor a witness.
+        check_capacity(&group.candidates, MAX_CANDIDATES)?;
+        let read = candidate(value, session.clone(), &entry)?;
+        group.versions.extend(read.version);
+        if !read.vips.is_empty() {
+            group.vips.of_candidates.push((session, read.vips.into()));
+        }
+        group.candidates.push(read.candidate);
+    } else if let Some((value, session)) = name.strip_prefix(WITNESSES).zip(entry.session.clone()) {
+        check_capacity(&group.witnesses, MAX_CANDIDATES)?;
+        let read = candidate(value, session, &entry)?;
+        group.versions.extend(read.version);
+        group.witnesses.push(read.candidate);
+    } else if let Some(value) = name.strip_prefix(MEMBERS) {
+        check_capacity(&group.members, MAX_CANDIDATES)?;
+        group.members.push(member(value, &entry)?);
+    } else if let Some(value) = name.strip_prefix(HOSTS) {
+        check_capacity(&group.known, MAX_KNOWN)?;
+        let (value, index) = (trigger_value(value)?.to_owned(), entry.index);
+        group.known.push(KnownHost { value, index });
+    } else if let Some(value) = name.strip_prefix(REPORTS) {
+        // The verdict names a host whose report it lacks.
+        if is_trigger_value(value)
+            && entry.value.len() <= MAX_REPORT
+            && group.reports.len() < MAX_KNOWN
+        {
+            group.reports.push((value.to_owned(), entry.value.into()));
+        }
+    } else if let Some(address) = name.strip_prefix(REMOVED).or(name.strip_prefix(HELD)) {
+        // As for drains, only the length of the answer limits their number: none may be overlooked.
+        address.parse::<IpAddr>().map_err(|why| why.to_string())?;
+        // Of the content, it only counts whether there is any.
+        let content = entry.value.iter().take(1).copied().collect();
+        marks.push((name.to_owned(), content));
+    } else if let Some(value) = name.strip_prefix(DRAIN) {
+        group.drained.push(trigger_value(value)?.to_owned());
+    }
+    Ok(())
+}
+
+fn check_capacity<T>(entries: &[T], capacity: usize) -> Result<(), String> {
+    match entries.len() < capacity {
+        true => Ok(()),
+        false => Err(format!("there are {capacity} others")),
+    }
 }
 
 /// Returns whether a text is a valid trigger value.

@@ -40,12 +40,3 @@ pub struct HostReason {
     /// See [`NotLeadingReason::codes`].
     pub codes: Vec<String>,
 }
-
-/// What a store lists about all hosts.
-#[derive(Clone, Debug)]
-pub struct ListedHosts {
-    /// What each host says.
-    pub words: Vec<HostReason>,
-    /// How many records were read for that, including those that name no host.
-    pub records: usize,
-}

@@ -1,6 +1,8 @@
 //! Pure: checks text from outside, such as names in the store's answers, before it goes into log
 //! lines, paths and files.
 
+use std::error::Error;
+
 use vip_core::election::session::SessionId;
 
 /// The longest session id that is accepted, in bytes. A real one is a UUID, which is shorter.
@@ -87,14 +89,23 @@ pub fn cut(line: &str, most: usize) -> String {
     }
 }
 
-/// Returns the innermost cause of an error, which says the most.
-pub fn innermost(mut error: &(dyn std::error::Error + 'static)) -> String {
+/// Serializes a value that consists of strings and numbers, which cannot fail.
+pub(crate) fn json(value: &impl serde::Serialize) -> Vec<u8> {
+    serde_json::to_vec(value).unwrap_or_default()
+}
+
+/// Returns the text of an error's innermost cause, which says the most.
+pub fn innermost(error: &(dyn Error + 'static)) -> String {
+    shorten(root_cause(error).to_string().as_bytes())
+}
+
+pub(crate) fn root_cause<'a>(mut error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) {
     loop {
         // `source` skips the error that an `io::Error` wraps.
         let wrapped = error.downcast_ref().and_then(std::io::Error::get_ref);
-        match wrapped.map(|it| it as _).or(error.source()) {
+        match wrapped.map(|inner| inner as _).or(error.source()) {
             Some(cause) => error = cause,
-            None => return shorten(error.to_string().as_bytes()),
+            None => return error,
         }
     }
 }

@@ -3,14 +3,15 @@
 use std::net::IpAddr;
 use std::time::{Duration, SystemTime};
 
-use vip_core::election::call::{Change, Failure, FailureKind};
+use vip_core::election::call::{Change, Failure};
 use vip_core::election::candidate::{AddressesId, Candidate, Contact, DEMOTION};
 use vip_core::election::lock::LEAVING;
 use vip_core::election::session::SessionId;
 use vip_core::election::voters::MachineId;
 
-use crate::connection::BindingSettings;
+use crate::connection::{BindingSettings, Published};
 use crate::entries;
+use crate::explanation::unavailable;
 
 /// The host that makes a change to a group: what it writes about itself, and where.
 #[derive(Clone, Copy, Debug)]
@@ -38,12 +39,10 @@ pub struct Writer<'a> {
 }
 
 impl<'a> Writer<'a> {
-    /// Returns what this host says about itself at this moment. `since` returns since when it has had its present role.
+    /// Returns what this host says about itself at this moment.
     pub(crate) fn of(
         settings: &'a BindingSettings,
-        addresses: Option<AddressesId>,
-        vips: &'a [IpAddr],
-        since: &dyn Fn() -> SystemTime,
+        published: &'a Published,
         change: &Change,
     ) -> Self {
         let writes_list = matches!(change, Change::SetVoters { voters, .. } if voters.is_some());
@@ -57,9 +56,25 @@ impl<'a> Writer<'a> {
             contact,
             machine: settings.machine,
             witness: settings.witness,
-            addresses,
-            vips,
-            leads_since: writes_list.then(since),
+            addresses: published.addresses,
+            vips: &published.vips,
+            leads_since: writes_list.then(&published.since),
+        }
+    }
+
+    /// Returns this host's candidate entry. A demoted host announces a lower priority.
+    fn candidate(&self, session: &SessionId, is_demoted: bool) -> Candidate {
+        Candidate {
+            value: self.value.to_owned(),
+            session: session.clone(),
+            priority: match is_demoted {
+                true => self.priority.saturating_sub(DEMOTION),
+                false => self.priority,
+            },
+            lock_delay: self.lock_delay,
+            contact: self.contact,
+            machine: self.machine,
+            addresses: self.addresses,
         }
     }
 }
@@ -103,14 +118,10 @@ impl Texts {
             Change::SetVoters {
                 session, voters, ..
             } => {
-                let doing = locking("change the voters beside the lock", session);
                 if let Some(voters) = voters {
-                    content = entries::describe_voters(voters, writer.vips, writer.leads_since)
-                        .map_err(|why| {
-                            unwritable(&doing, &format!("the list cannot be written: {why}"))
-                        })?;
+                    content = entries::describe_voters(voters, writer.vips, writer.leads_since);
                 }
-                doing
+                locking("change the voters beside the lock", session)
             }
             Change::Free { .. } => format!("free the lock of key '{key}'"),
             Change::Restore(session) => locking("restore the value", session),
@@ -131,24 +142,10 @@ impl Texts {
                 )
             }
             Change::RegisterCandidate(session) | Change::RegisterDemoted(session) => {
-                let doing = format!("register as a standby with session {session}");
-                let candidate = Candidate {
-                    value: writer.value.to_owned(),
-                    session: session.clone(),
-                    priority: match matches!(change, Change::RegisterDemoted(_)) {
-                        true => writer.priority.saturating_sub(DEMOTION),
-                        false => writer.priority,
-                    },
-                    lock_delay: writer.lock_delay,
-                    contact: writer.contact,
-                    machine: writer.machine,
-                    addresses: writer.addresses,
-                };
-                content = entries::describe(&candidate, writer.vips, now).map_err(
-                    // Cannot happen: strings and numbers can always be serialized.
-                    |why| unwritable(&doing, &format!("the entry cannot be written: {why}")),
-                )?;
-                doing
+                let is_demoted = matches!(change, Change::RegisterDemoted(_));
+                content =
+                    entries::describe(&writer.candidate(session, is_demoted), writer.vips, now);
+                format!("register as a standby with session {session}")
             }
             Change::UnregisterCandidate(session) => {
                 format!("leave the standbys with session {session}")
@@ -156,10 +153,9 @@ impl Texts {
             Change::RegisterMember => {
                 let doing = "register as a member";
                 other_key = entries::member_key(key, writer.value);
-                content = writer
-                    .contact
-                    .and_then(|contact| entries::describe_member(contact, writer.machine).ok())
-                    .ok_or_else(|| unwritable(doing, "this host has lost its address"))?;
+                let lost = || unavailable(doing, "this host has lost its address");
+                content =
+                    entries::describe_member(writer.contact.ok_or_else(lost)?, writer.machine);
                 doing.to_owned()
             }
             Change::UnregisterMember { value, .. } => {
@@ -183,11 +179,4 @@ impl Texts {
             content,
         })
     }
-}
-
-fn unwritable(doing: &str, why: &str) -> Failure {
-    Failure::new(
-        FailureKind::Unavailable,
-        crate::text::printable(&format!("cannot {doing}: {why}")),
-    )
 }

@@ -19,7 +19,8 @@ pub(crate) fn trials() -> Vec<Trial> {
 async fn the_agent_says_who_it_is() {
     let agent = Agent::server();
     let client = Client::new(&access(&[agent.url()])).unwrap();
-    let said = client.agent(GENEROUS).await.unwrap();
+    assert_eq!(client.agent_node(GENEROUS).await.unwrap(), "n1");
+    let said = client.agent_settings(GENEROUS).await.unwrap();
     assert_eq!(said.node, "n1");
     let printed = agent.cli("", &["version"]).unwrap();
     assert!(
@@ -27,7 +28,6 @@ async fn the_agent_says_who_it_is() {
         "{} in {printed}",
         said.version
     );
-    assert_eq!(said.session_ttl_min.as_deref(), Some("0s"));
 
     // The checks of the agent also show its node: first there is no check, then there is one.
     assert_eq!(client.node_of_checks(GENEROUS).await, Ok(None));

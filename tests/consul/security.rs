@@ -64,7 +64,7 @@ async fn an_acl_denies() {
         }
         let client = Client::new(&access).unwrap();
         assert_eq!(
-            client.agent(GENEROUS).await.unwrap_err().kind,
+            client.agent_node(GENEROUS).await.unwrap_err().kind,
             FailureKind::Denied
         );
     }

@@ -15,6 +15,7 @@ use tokio::task::JoinHandle;
 use vip_core::election::health::Health;
 use vip_elector::config::{CheckMode, HealthTls, Probe, ProbeTarget};
 use vip_elector::health::{self, GroupChecks, Sources};
+use vip_store::any::Any;
 use vip_store::consul::{Client, ConsulConnection};
 
 use self::server::{Server, check};
@@ -46,7 +47,7 @@ impl Host {
                 watch::channel(HealthTls::default()).1,
                 GroupChecks::default(),
             );
-            let store = ConsulConnection::new(client);
+            let store = Any::Consul(ConsulConnection::new(client));
             health::run("g", followed, tls, &groups, store, sender).await;
         });
         Self {

@@ -122,7 +122,7 @@ impl<C: Connection> Host<C> {
         let published = Published {
             addresses: None,
             vips: Arc::new([]),
-            reason: Box::new(|| None),
+            reason: Arc::new(|| None),
             since: Box::new(SystemTime::now),
         };
         self.connection

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use tokio::time::Instant;
 use vip_core::election::lock::LockRead;
-use vip_store::admin::{Freshness, GroupEntries, GroupState, Ownership, TriggerKey};
+use vip_store::admin::{Edit, Freshness, GroupEntries, GroupState, Ownership, TriggerKey};
 use vip_store::servers::{Servers, StoreHealth};
 
 use super::*;
@@ -103,6 +103,10 @@ impl Store {
 }
 
 impl Admin for Store {
+    async fn edit(&self, _: &str, _: &[Edit<'_>], _: Duration) -> Vec<Result<u64, Failure>> {
+        unreachable!("this store replaces each method that edits keys")
+    }
+
     async fn read_lock(
         &self,
         group: &str,

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use vip_core::election::session::SessionId;
 
 use crate::entries::is_trigger_value;
-use crate::reason::{HostReason, ListedHosts, NotLeadingReason};
+use crate::reason::{HostReason, NotLeadingReason};
 
 /// The name under which daemons register their liveness checks.
 pub const LIVENESS_SERVICE: &str = "vip-elector";
@@ -90,6 +90,19 @@ pub(crate) fn service_id(key: &str, value: &str, number: usize) -> String {
 }
 
 impl Instance {
+    /// Returns what the host says about itself; `None` if the ID is not one of ours.
+    pub fn into_reason(self) -> Option<HostReason> {
+        let (group, host) = place(&self.id)?;
+        let (why, codes) = self.not_leading.map(|said| (said.why, said.codes)).unzip();
+        Some(HostReason {
+            host: host.to_owned(),
+            group: group.to_owned(),
+            is_alive: self.alive,
+            why,
+            codes: codes.unwrap_or_default(),
+        })
+    }
+
     /// Returns the trigger value of the host that it belongs to, if it is a liveness check of this
     /// group, and its number.
     pub fn host_of(&self, key: &str) -> Option<(&str, usize)> {
@@ -109,30 +122,6 @@ impl Instance {
     pub fn host(&self) -> Option<&str> {
         self.id.rsplit_once('/').map(|(_, value)| value)
     }
-}
-
-impl ListedHosts {
-    pub(crate) fn of(instances: Vec<Instance>) -> Self {
-        Self {
-            records: instances.len(),
-            words: instances.into_iter().filter_map(word).collect(),
-        }
-    }
-}
-
-fn word(instance: Instance) -> Option<HostReason> {
-    let (group, host) = place(&instance.id)?;
-    let (why, codes) = instance
-        .not_leading
-        .map(|said| (said.why, said.codes))
-        .unzip();
-    Some(HostReason {
-        host: host.to_owned(),
-        group: group.to_owned(),
-        is_alive: instance.alive,
-        why,
-        codes: codes.unwrap_or_default(),
-    })
 }
 
 /// Returns the group and the host that the id of a service names.

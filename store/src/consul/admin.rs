@@ -1,7 +1,6 @@
 //! Driver: Consul as the store of the operators' commands.
 //!
-//! The transactions of the orders are in `orders.rs`. Where a method of [`Client`] has the name of one of
-//! [`Admin`], `Client::name` means the former.
+//! The transactions that write are in `edits.rs`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,17 +9,21 @@ use vip_core::election::call::{Failure, FailureKind};
 use vip_core::election::lock::{LockRead, LockState};
 
 use crate::admin::{
-    Admin, Check, Freshness, GroupEntries, GroupState, Instance, LIVENESS_SERVICE, Note, Ownership,
-    RegularKey, Session, TriggerKey,
+    Admin, Check, Edit, Freshness, GroupEntries, GroupState, Instance, LIVENESS_SERVICE, Note,
+    Ownership, RegularKey, Session, TriggerKey,
 };
 use crate::consul::client::Client;
+use crate::consul::edits::forced_failover;
 use crate::consul::kv::{Consistency, Entry, PrefixRead};
 use crate::consul::lock::{self, LOCK_FLAG};
 use crate::consul::rule::Rule;
 use crate::consul::txn::GroupKeys;
 use crate::entries::{self, HOST_DRAINS};
+use crate::explanation::unavailable;
 use crate::owner::patroni_siblings;
 use crate::servers::{Servers, StoreHealth};
+
+const UNSHOWN: &str = "consul's answer does not show the request";
 
 impl Admin for Client {
     async fn read_lock(
@@ -35,10 +38,6 @@ impl Admin for Client {
         };
         let read = self.read(group, consistency, timeout).await?;
         Ok(trigger_key(group, read.entry.as_ref()))
-    }
-
-    async fn read_entries(&self, group: &str, timeout: Duration) -> Result<GroupEntries, Failure> {
-        self.watch_entries(group, 0, Duration::ZERO, timeout).await
     }
 
     async fn read_groups(
@@ -125,7 +124,14 @@ impl Admin for Client {
         locks: Vec<(&str, &mut LockState)>,
         timeout: Duration,
     ) -> Result<(), Failure> {
-        Client::mark_foreign(self, locks, timeout).await
+        let seen: Vec<_> = locks.iter().map(|(key, state)| (*key, &**state)).collect();
+        let owners = self.owners(&seen, timeout).await?;
+        for ((key, state), owner) in locks.into_iter().zip(owners) {
+            if let Some(owner) = owner {
+                *state = owner.lock_state(key, state, lock::delete_command(key));
+            }
+        }
+        Ok(())
     }
 
     async fn list_sessions(&self, timeout: Duration) -> Result<Vec<Session>, Failure> {
@@ -158,70 +164,24 @@ impl Admin for Client {
         Ok(read.await?.checks)
     }
 
-    async fn ask_for_switchovers(
+    async fn edit(
         &self,
-        orders: &[(&str, Option<&str>)],
-        by: &str,
+        doing: &str,
+        edits: &[Edit<'_>],
         timeout: Duration,
     ) -> Vec<Result<u64, Failure>> {
-        Client::ask_for_switchovers(self, orders, by, timeout).await
-    }
-
-    async fn withdraw_switchover(
-        &self,
-        group: &str,
-        index: u64,
-        timeout: Duration,
-    ) -> Result<(), Failure> {
-        Client::withdraw_switchover(self, group, index, timeout).await
-    }
-
-    async fn drain(
-        &self,
-        group: &str,
-        host: &str,
-        note: &Note,
-        stand_ins: &[&str],
-        timeout: Duration,
-    ) -> Result<(), Failure> {
-        Client::drain(self, group, host, &note.to_bytes(), stand_ins, timeout).await
-    }
-
-    async fn drain_each(
-        &self,
-        groups: &[&str],
-        host: &str,
-        note: &Note,
-        timeout: Duration,
-    ) -> Result<(), Failure> {
-        Client::drain_each(self, groups, host, &note.to_bytes(), timeout).await
-    }
-
-    async fn drain_everywhere(
-        &self,
-        host: &str,
-        note: &Note,
-        stand_ins: &[&str],
-        timeout: Duration,
-    ) -> Result<(), Failure> {
-        Client::drain_everywhere(self, host, &note.to_bytes(), stand_ins, timeout).await
-    }
-
-    async fn resume_each(
-        &self,
-        groups: &[&str],
-        host: &str,
-        timeout: Duration,
-    ) -> Result<(), Failure> {
-        Client::resume_each(self, groups, host, timeout).await
-    }
-
-    async fn resume_everywhere(&self, host: &str, timeout: Duration) -> Result<(), Failure> {
-        Client::resume_everywhere(self, host, timeout).await
-    }
-
-    async fn enrol(&self, groups: &[&str], host: &str, timeout: Duration) -> Result<(), Failure> {
-        Client::enrol(self, groups, host, timeout).await
+        let results = self
+            .send_edits(doing, edits, timeout)
+            .await
+            .into_iter()
+            .zip(edits);
+        let indexes = results.map(|(keys, edit)| match keys?.last() {
+            Some((_, entry)) => Ok(entry.modify_index),
+            // Only the index of a new switchover request is used.
+            None if edit.index == Some(0) => Err(unavailable(doing, UNSHOWN)),
+            None => Ok(0),
+        });
+        indexes.collect()
     }
 
     async fn servers(&self, timeout: Duration) -> Result<Servers, Failure> {
@@ -237,35 +197,22 @@ impl Admin for Client {
         })
     }
 
-    async fn write_reports(
-        &self,
-        reports: &[(&str, &[u8])],
-        host: &str,
-        timeout: Duration,
-    ) -> Result<(), Failure> {
-        Client::write_reports(self, reports, host, timeout).await
-    }
-
-    async fn retire(&self, groups: &[&str], host: &str, timeout: Duration) -> Result<(), Failure> {
-        Client::retire(self, groups, host, timeout).await
-    }
-
-    async fn set_mark(
-        &self,
-        group: &str,
-        key: &str,
-        content: Option<&[u8]>,
-        timeout: Duration,
-    ) -> Result<(), Failure> {
-        Client::set_mark(self, group, key, content, timeout).await
-    }
-
     async fn force_failovers(
         &self,
         locks: &[(&str, Option<u64>)],
         timeout: Duration,
     ) -> Vec<Result<(), Failure>> {
-        Client::force_failovers(self, locks, timeout).await
+        let lists: Vec<String> = locks
+            .iter()
+            .map(|(key, _)| entries::voters_key(key))
+            .collect();
+        let parts = locks
+            .iter()
+            .zip(&lists)
+            .map(|(&(key, index), list)| forced_failover(key, index, list));
+        let parts = Vec::from_iter(parts);
+        let results = self.transact_in_batches(&parts, timeout).await;
+        results.into_iter().map(|done| done.map(drop)).collect()
     }
 }
 

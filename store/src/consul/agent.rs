@@ -24,18 +24,6 @@ const SCRIPTS: [&str; 2] = ["script", "docker"];
 /// Consul before 1.11 may report none; the text is empty then.
 pub type Scripts = BTreeMap<String, String>;
 
-/// What a Consul agent says about itself.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Agent {
-    /// The name of its node.
-    pub node: String,
-    /// The version of Consul.
-    pub version: String,
-    /// The servers' `session_ttl_min`, formatted as Go formats durations; `None` if this agent does
-    /// not know it. `0s` means that it is not set, and that Consul's default of 10 s applies.
-    pub session_ttl_min: Option<String>,
-}
-
 /// The answer to one read of a node's checks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeChecks {
@@ -46,23 +34,16 @@ pub struct NodeChecks {
 }
 
 impl Client {
-    /// Asks the agent about itself. Needs `agent:read`, which most tokens do not have.
+    /// Returns the name of the agent's node.
     ///
     /// # Errors
-    /// See [`Failure`].
-    pub async fn agent(&self, timeout: Duration) -> Result<Agent, Failure> {
-        let request = Request::get(
-            Operation::ReadAgent,
-            "agent/self",
-            "ask the agent its name".to_owned(),
-        );
+    /// See [`Failure`]; `Denied` unless the token may read the agent.
+    pub async fn agent_node(&self, timeout: Duration) -> Result<String, Failure> {
+        let doing = "ask the agent its name".to_owned();
+        let request = Request::get(Operation::ReadAgent, "agent/self", doing);
         let reply = self.send(&request, Deadline::within(timeout)).await?;
         let wire: WireAgent = reply.json()?;
-        Ok(Agent {
-            node: name::node(wire.config.node_name).map_err(|why| reply.invalid_answer(&why))?,
-            version: wire.config.version,
-            session_ttl_min: wire.debug_config.and_then(|config| config.session_ttl_min),
-        })
+        name::node(wire.config.node_name).map_err(|why| reply.invalid_answer(&why))
     }
 
     /// Returns the name of the agent's node, taken from the checks that the agent runs; `None` if
@@ -186,20 +167,12 @@ impl Client {
 #[serde(rename_all = "PascalCase")]
 struct WireAgent {
     config: WireConfig,
-    debug_config: Option<WireDebugConfig>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct WireConfig {
     node_name: String,
-    version: String,
-}
-
-#[derive(Deserialize)]
-struct WireDebugConfig {
-    #[serde(rename = "SessionTTLMin")]
-    session_ttl_min: Option<String>,
 }
 
 #[derive(Deserialize)]

@@ -8,8 +8,6 @@ use vip_core::election::call::{Answer, Call, Change};
 
 use crate::consul::binding::{ConsulGroup, change};
 use crate::consul::client::Client;
-use crate::consul::kv::KeyRead;
-use crate::consul::txn::KeyLookup;
 use crate::consul::watches::FolderWatches;
 use crate::{Backend, Group, Outcome};
 
@@ -62,25 +60,10 @@ impl Backend for ConsulBackend {
         };
         let mut results = Vec::new();
         for (group, shown) in groups.iter().zip(found) {
-            let read = match shown {
-                // A read of this key alone returns the same index.
-                KeyLookup::Key(entry) => KeyRead {
-                    index: entry.modify_index,
-                    entry: Some(entry),
-                },
-                // The transaction does not return the index of a missing key. With index 1, the
-                // next watch returns once without a change, which does no harm.
-                KeyLookup::Missing => KeyRead {
-                    index: 1,
-                    entry: None,
-                },
-                // A read of this key alone fails with Consul's reason.
-                KeyLookup::Hidden => {
-                    results.push(group.call(Call::Read, timeout).await);
-                    continue;
-                }
-            };
-            results.push(Ok(Answer::Lock(read.lock(group.key()))));
+            results.push(match shown.into_read() {
+                Some(read) => Ok(Answer::Lock(read.lock(group.key()))),
+                None => group.call(Call::Read, timeout).await,
+            });
         }
         results
     }

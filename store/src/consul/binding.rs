@@ -5,35 +5,31 @@ mod liveness;
 mod membership;
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use tokio::time::Instant;
 use tracing::debug;
+use vip_base::lock::lock;
 use vip_core::election::call::{Answer, Call, Failure, FailureKind};
-use vip_core::election::candidate::{AddressesId, GroupRead};
+use vip_core::election::candidate::GroupRead;
 use vip_core::election::session::SessionId;
 
-use self::liveness::{Liveness, ReasonSource};
+use self::liveness::Liveness;
 use crate::connection::{BindingSettings, Published};
 use crate::consul::blocking::WATCH_WAIT;
 use crate::consul::client::Client;
-use crate::consul::error;
 use crate::consul::kv::{Consistency, PrefixRead};
 use crate::deadline::Deadline;
 use crate::entries;
+use crate::explanation::unavailable;
 
 /// Carries out the calls of one group in Consul.
 pub struct ConsulGroup {
     client: Client,
     settings: BindingSettings,
     liveness: Option<Liveness>,
-    reason_source: ReasonSource,
-    since_source: SinceSource,
-    /// The virtual IPs that this host's candidate entry says.
-    addresses: Option<AddressesId>,
-    vips: Arc<[IpAddr]>,
+    published: Published,
     /// The node that the sessions belong to; known as soon as a session or our liveness check was
     /// found there. It is kept, so that another endpoint does not tie a session to another host's
     /// health. It is only forgotten when the agent of that node is gone and no session is left
@@ -45,25 +41,18 @@ pub struct ConsulGroup {
     sessions: Mutex<BTreeSet<SessionId>>,
 }
 
-/// Returns since when this host has had its present role.
-type SinceSource = Box<dyn Fn() -> SystemTime + Send + Sync>;
-
 impl ConsulGroup {
     /// Returns a binding that sends the calls of a group through `client`.
     pub fn new(client: Client, settings: BindingSettings, published: Published) -> Self {
-        let reason_source: ReasonSource = published.reason.into();
         let liveness = Liveness::of(&settings);
         if let Some(liveness) = &liveness {
-            liveness.add_reason_source(Arc::clone(&reason_source));
+            liveness.add_reason_source(Arc::clone(&published.reason));
         }
         Self {
             client,
             settings,
             liveness,
-            reason_source,
-            since_source: published.since,
-            addresses: published.addresses,
-            vips: published.vips,
+            published,
             session_node: Mutex::new(None),
             node_lost_at: Mutex::default(),
             sessions: Mutex::default(),
@@ -108,12 +97,12 @@ impl ConsulGroup {
                 let renewed = self.client.renew_session(&id, timeout).await;
                 let is_gone = |failure: &Failure| failure.kind == FailureKind::SessionGone;
                 if renewed.as_ref().is_err_and(is_gone) {
-                    self.sessions().remove(&id);
+                    lock(&self.sessions).remove(&id);
                 }
                 renewed.map(done)
             }
             Call::DestroySession(id) => {
-                self.sessions().remove(&id);
+                lock(&self.sessions).remove(&id);
                 self.client.destroy_session(&id, timeout).await.map(done)
             }
             Call::SessionLockDelay(id) => {
@@ -134,7 +123,7 @@ impl ConsulGroup {
                 let mut results = change::carry_out(&self.client, &changes, timeout).await;
                 let lost = || {
                     let what = change.to_string();
-                    Err(error::unavailable(&what, "it was never settled"))
+                    Err(unavailable(&what, "it was never settled"))
                 };
                 results.pop().unwrap_or_else(lost)
             }
@@ -146,7 +135,9 @@ impl ConsulGroup {
                 match registered {
                     Ok(node) => self.set_session_node(home.or(node)),
                     Err(failure) => {
-                        if failure.kind == FailureKind::Unavailable && self.sessions().is_empty() {
+                        if failure.kind == FailureKind::Unavailable
+                            && lock(&self.sessions).is_empty()
+                        {
                             self.forget_session_node();
                         }
                         return Err(failure);
@@ -236,13 +227,13 @@ impl crate::Group for ConsulGroup {
 
     fn add_to_class(&self, other: &Self) {
         if let Some(liveness) = &self.liveness {
-            liveness.add_reason_source(Arc::clone(&other.reason_source));
+            liveness.add_reason_source(Arc::clone(&other.published.reason));
         }
     }
 
     fn remove_from_class(&self, other: &Self) {
         if let Some(liveness) = &self.liveness {
-            liveness.remove_reason_source(&other.reason_source);
+            liveness.remove_reason_source(&other.published.reason);
         }
     }
 }

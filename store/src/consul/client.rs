@@ -19,15 +19,15 @@ use vip_core::election::call::{Failure, FailureKind};
 
 use self::borrowed_token::{MayElect, Trials};
 use crate::access::Access;
+use crate::consul::cluster;
 use crate::consul::endpoint::{BuildError, Endpoint};
 use crate::consul::exchange::{AttemptError, Reply, send_to_endpoint};
 use crate::consul::reload::ReloadRequests;
 use crate::consul::request::Request;
 use crate::consul::tenancy::Tenancy;
 use crate::consul::transport::Transport;
-use crate::consul::{cluster, error};
 use crate::deadline::Deadline;
-use crate::explanation;
+use crate::explanation::{self, unavailable};
 use crate::renewal::Renewal;
 
 /// A client for Consul. Clones share connections, secrets and the choice of endpoint.
@@ -154,8 +154,7 @@ impl Client {
     /// with a majority was behind this address. `None` before the first such read, and if the
     /// answer came through a Unix socket.
     pub(crate) fn answered_from(&self) -> Option<SocketAddr> {
-        let from = &self.shared.answered_from;
-        *lock(from)
+        *lock(&self.shared.answered_from)
     }
 
     /// Returns when a connection to an endpoint that this client may ask was last refused or broke, for
@@ -206,10 +205,7 @@ impl Client {
         one.spawn_on(send, thread.runtime());
         match one.join_next().await {
             Some(Ok(answer)) => answer,
-            _ => Err(error::unavailable(
-                &request.doing,
-                "the daemon is about to end",
-            )),
+            _ => Err(unavailable(&request.doing, "the daemon is about to end")),
         }
     }
 
@@ -268,7 +264,7 @@ impl Client {
         let endpoints = way.endpoints();
         let Some((first, count)) = self.span(way) else {
             let why = "the agent that was asked before is not configured any more";
-            return Err(error::unavailable(&request.doing, why));
+            return Err(unavailable(&request.doing, why));
         };
         let mut unreached = Vec::new();
         for tried in 0..count {
@@ -294,8 +290,7 @@ impl Client {
                 Ok(reply) => {
                     way.prefer(first, at);
                     if request.is_consistent() {
-                        let from = &self.shared.answered_from;
-                        *lock(from) = reply.from;
+                        *lock(&self.shared.answered_from) = reply.from;
                     }
                     return Ok(reply);
                 }
@@ -303,19 +298,7 @@ impl Client {
                     unreached.push(why.map(|why| format!("{}: {why}", endpoints[at])));
                 }
                 Err(AttemptError::Failed(failure) | AttemptError::Broken(failure)) => {
-                    let next = match failure.kind {
-                        FailureKind::Unavailable => at + 1,
-                        FailureKind::SessionGone
-                        | FailureKind::CheckMissing
-                        | FailureKind::CheckCritical
-                        | FailureKind::CheckRemoved
-                        | FailureKind::CheckPending
-                        | FailureKind::Held
-                        | FailureKind::LockDelayed
-                        | FailureKind::Changed
-                        | FailureKind::Denied
-                        | FailureKind::Refused => at,
-                    };
+                    let next = at + usize::from(failure.kind == FailureKind::Unavailable);
                     way.prefer(first, next % endpoints.len());
                     return Err(failure);
                 }
@@ -323,7 +306,7 @@ impl Client {
         }
         let why =
             explanation::join(unreached).map(|why| format!("no connection to consul ({why})"));
-        Err(explanation::unavailable(&request.doing, why))
+        Err(unavailable(&request.doing, why))
     }
 
     /// Returns the index of the first endpoint to try, and how many to try. `None` if this client
@@ -340,13 +323,8 @@ impl Client {
     }
 
     fn transport(&self) -> Arc<Transport> {
-        Arc::clone(
-            &self
-                .shared
-                .transport
-                .read()
-                .unwrap_or_else(PoisonError::into_inner),
-        )
+        let transport = self.shared.transport.read();
+        Arc::clone(&transport.unwrap_or_else(PoisonError::into_inner))
     }
 
     fn writing(&self) -> RwLockWriteGuard<'_, Arc<Transport>> {

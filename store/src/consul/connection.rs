@@ -8,7 +8,6 @@ use std::time::Duration;
 use vip_core::election::call::Failure;
 use vip_core::election::note::PreviousSession;
 
-use crate::admin::LIVENESS_SERVICE;
 use crate::connection::{BindingSettings, Connection, HostDrains, ProvenLock, Published};
 use crate::consul::backend::ConsulBackend;
 use crate::consul::binding::ConsulGroup;
@@ -20,7 +19,6 @@ use crate::consul::{head_start, token};
 use crate::entries::HOST_DRAINS;
 use crate::hub::{GroupClient, Hub};
 use crate::owner::Guarded;
-use crate::reason::ListedHosts;
 
 /// A client, and the requests that the groups of a process share through it.
 #[derive(Clone)]
@@ -83,31 +81,6 @@ impl Connection for ConsulConnection {
             hosts: hosts.map(str::to_owned).collect(),
             index: read.index,
         })
-    }
-
-    async fn list_hosts(&self, timeout: Duration) -> Result<ListedHosts, Failure> {
-        let instances = self.client.instances(LIVENESS_SERVICE, timeout).await?;
-        Ok(ListedHosts::of(instances))
-    }
-
-    async fn request_switchover(
-        &self,
-        key: &str,
-        to: &str,
-        by: &str,
-        timeout: Duration,
-    ) -> Result<(), Failure> {
-        let asked = self.client.ask_for_switchover(key, Some(to), by, timeout);
-        asked.await.map(drop)
-    }
-
-    async fn enrol_host(
-        &self,
-        keys: &[&str],
-        value: &str,
-        timeout: Duration,
-    ) -> Result<(), Failure> {
-        self.client.enrol(keys, value, timeout).await
     }
 
     async fn store_leader(&self, timeout: Duration) -> Result<Option<IpAddr>, Failure> {

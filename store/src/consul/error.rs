@@ -15,7 +15,7 @@ use vip_core::election::cause::Cause;
 use crate::consul::refused_check::{SERF_HEALTH, refused_check, summary};
 use crate::consul::request::{Operation, Request};
 use crate::explanation::{self, Explanation};
-use crate::text::shorten;
+use crate::text::{innermost, root_cause, shorten};
 
 /// Accepts an answer, or returns the failure that its status and text mean for the request.
 pub(super) fn classify(
@@ -257,11 +257,6 @@ fn kind_of_rollback(said: &str) -> FailureKind {
     }
 }
 
-/// Returns the failure for a request without a usable answer.
-pub(super) fn unavailable(doing: &str, why: &str) -> Failure {
-    explanation::unavailable(doing, why)
-}
-
 /// Returns the failure for a request that the ACL refuses although the status does not say so.
 pub(super) fn denied(request: &Request, why: &str) -> Failure {
     let why = format!("{why}; the token needs {}", request.right());
@@ -271,27 +266,10 @@ pub(super) fn denied(request: &Request, why: &str) -> Failure {
 /// Explains why a connection failed, as far as the chain of causes shows it, and what to do about
 /// it.
 pub(super) fn explain(error: &(dyn Error + 'static)) -> String {
-    let mut innermost = error;
-    loop {
-        // `source` skips the error that an `io::Error` wraps.
-        let wrapped = innermost
-            .downcast_ref::<std::io::Error>()
-            .and_then(std::io::Error::get_ref);
-        let next = match wrapped {
-            Some(wrapped) => Some(wrapped as &(dyn Error + 'static)),
-            None => innermost.source(),
-        };
-        match next {
-            Some(cause) => innermost = cause,
-            None => {
-                let said = shorten(innermost.to_string().as_bytes());
-                let advice = innermost.downcast_ref().and_then(about_socket);
-                return match advice {
-                    Some(advice) => format!("{said}; {advice}"),
-                    None => said,
-                };
-            }
-        }
+    let said = innermost(error);
+    match root_cause(error).downcast_ref().and_then(about_socket) {
+        Some(advice) => format!("{said}; {advice}"),
+        None => said,
     }
 }
 

@@ -15,7 +15,7 @@ use crate::consul::error;
 use crate::consul::request::{Method, Request};
 use crate::consul::transport::Transport;
 use crate::deadline::Deadline;
-use crate::explanation::{self, Explanation};
+use crate::explanation::{self, Explanation, unavailable};
 use crate::text::shorten;
 
 /// The maximum size of an answer, in bytes. The largest one contains the value of a key: at most
@@ -43,7 +43,7 @@ impl Reply {
         serde_json::from_slice(&self.body).map_err(|error| {
             let body = shorten(&self.body);
             let why = format!("consul's answer cannot be read ({error}): {body}");
-            error::unavailable(&self.doing, &why)
+            unavailable(&self.doing, why)
         })
     }
 
@@ -62,7 +62,7 @@ impl Reply {
 
     /// Returns the failure for an answer that was parsed but cannot be right.
     pub(super) fn invalid_answer(&self, why: &str) -> Failure {
-        error::unavailable(&self.doing, why)
+        unavailable(&self.doing, why)
     }
 }
 
@@ -85,7 +85,7 @@ impl AttemptError {
     }
 
     fn of_connection(error: &reqwest::Error, request: &Request, why: Explanation) -> Self {
-        let failure = explanation::unavailable(&request.doing, why);
+        let failure = unavailable(&request.doing, why);
         match error.is_timeout() {
             true => Self::Failed(failure),
             false => Self::Broken(failure),
@@ -149,9 +149,9 @@ async fn attempt(
     let exchange = connect::with_share(share, exchange(way, endpoint, request));
     match tokio::time::timeout_at(deadline.at, exchange).await {
         Ok(result) => result,
-        Err(_) => Err(AttemptError::Failed(error::unavailable(
+        Err(_) => Err(AttemptError::Failed(unavailable(
             &request.doing,
-            &format!(
+            format!(
                 "no answer from {endpoint} within {} ms",
                 deadline.given.as_millis()
             ),
@@ -206,10 +206,7 @@ async fn exchange(
         let room = MAX_BODY + request.extra_bytes;
         if body.len() + chunk.len() > room {
             let why = format!("the answer of {endpoint} is longer than {room} bytes");
-            return Err(AttemptError::Failed(error::unavailable(
-                &request.doing,
-                &why,
-            )));
+            return Err(AttemptError::Failed(unavailable(&request.doing, why)));
         }
         body.extend_from_slice(&chunk);
     }

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use vip_core::election::call::Failure;
 
+use crate::admin::Edit;
 use crate::consul::client::Client;
 use crate::consul::follow::named;
-use crate::consul::orders::plain;
-use crate::consul::txn::{KeyLookup, Op};
+use crate::consul::txn::KeyLookup;
 use crate::follow::{Key, Reader};
 
 impl Client {
@@ -40,15 +40,11 @@ impl Client {
         writes: &[(&str, Key)],
         timeout: Duration,
     ) -> Vec<Result<(), Failure>> {
-        let groups = Vec::from_iter(writes.iter().map(|(group, _)| *group));
-        let writes = Vec::from_iter(
-            writes
-                .iter()
-                .map(|(_, key)| Op::Cas(plain(&key.name, &key.value), key.index)),
-        );
-        let done = self
-            .order_each(&groups, writes.into_iter(), "write the history", timeout)
-            .await;
+        let edits =
+            Vec::from_iter(writes.iter().map(|(group, key)| {
+                Edit::put(group, key.name.clone(), &*key.value).if_at(key.index)
+            }));
+        let done = self.send_edits("write the history", &edits, timeout).await;
         done.into_iter().map(|done| done.map(drop)).collect()
     }
 }

@@ -13,7 +13,7 @@ use vip_core::sharing::OPERATIONS;
 pub(crate) use self::looks::SharedLooks;
 use crate::consul::client::Client;
 use crate::consul::kv::Consistency;
-use crate::consul::lock::{delete_command, is_lock};
+use crate::consul::lock::is_lock;
 use crate::consul::txn::KeyLookup;
 use crate::deadline::Deadline;
 use crate::entries;
@@ -42,22 +42,6 @@ impl Client {
             });
         }
         Ok(owners)
-    }
-
-    /// Replaces the state of each key that belongs to another program by one that says so.
-    pub(crate) async fn mark_foreign(
-        &self,
-        locks: Vec<(&str, &mut LockState)>,
-        timeout: Duration,
-    ) -> Result<(), Failure> {
-        let seen: Vec<_> = locks.iter().map(|(key, state)| (*key, &**state)).collect();
-        let owners = self.owners(&seen, timeout).await?;
-        for ((key, state), owner) in locks.into_iter().zip(owners) {
-            if let Some(owner) = owner {
-                *state = owner.lock_state(key, state, delete_command(key));
-            }
-        }
-        Ok(())
     }
 
     /// Returns those of the keys that are Patroni's, as far as the token may see. Keys with another name cost no

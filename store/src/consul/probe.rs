@@ -87,8 +87,9 @@ impl Client {
     /// # Errors
     /// See [`Failure`].
     pub async fn raft_leader(&self, timeout: Duration) -> Result<Option<String>, Failure> {
-        let doing = "ask for the raft leader".to_owned();
-        let leader: String = self.status("status/leader", doing, timeout).await?;
+        let leader: String = self
+            .status("status/leader", "ask for the raft leader", timeout)
+            .await?;
         Ok(Some(leader).filter(|leader| !leader.is_empty()))
     }
 
@@ -97,8 +98,9 @@ impl Client {
     /// # Errors
     /// See [`Failure`].
     pub async fn raft_peers(&self, timeout: Duration) -> Result<usize, Failure> {
-        let doing = "ask for the servers".to_owned();
-        let peers: Vec<String> = self.status("status/peers", doing, timeout).await?;
+        let peers: Vec<String> = self
+            .status("status/peers", "ask for the servers", timeout)
+            .await?;
         Ok(peers.len())
     }
 
@@ -108,8 +110,10 @@ impl Client {
     /// # Errors
     /// See [`Failure`].
     pub async fn own_token(&self, timeout: Duration) -> Result<Option<Token>, Failure> {
-        let doing = "look at the token".to_owned();
-        match self.status("acl/token/self", doing, timeout).await {
+        match self
+            .status("acl/token/self", "look at the token", timeout)
+            .await
+        {
             Err(failure) if failure.has(&Cause::AclDisabled) => Ok(None),
             answer => answer.map(Some),
         }
@@ -124,7 +128,7 @@ impl Client {
         operations.extend(keys.iter().map(|key| Op::DeleteCas(key, 1)));
         let doing = "ask whether keys may be written";
         let answer = self.transact(&operations, doing, timeout).await;
-        verdict(answer.map(drop), FailureKind::Changed)
+        verdict(answer.map(drop), &[FailureKind::Changed])
     }
 
     /// Returns whether the token may create sessions of a node, and the lowest and highest TTL that
@@ -164,20 +168,8 @@ impl Client {
                     };
                     Some((least.clone(), most.clone()))
                 });
-                let verdict = match failure.kind {
-                    FailureKind::CheckMissing => Verdict::Allowed,
-                    FailureKind::Refused
-                    | FailureKind::SessionGone
-                    | FailureKind::CheckCritical
-                    | FailureKind::CheckRemoved
-                    | FailureKind::CheckPending
-                    | FailureKind::Held
-                    | FailureKind::LockDelayed
-                    | FailureKind::Changed
-                    | FailureKind::Denied
-                    | FailureKind::Unavailable => verdict(Err(failure), FailureKind::Refused),
-                };
-                (verdict, bounds)
+                let hoped = [FailureKind::CheckMissing, FailureKind::Refused];
+                (verdict(Err(failure), &hoped), bounds)
             }
         }
     }
@@ -224,8 +216,9 @@ impl Client {
     /// # Errors
     /// See [`Failure`].
     pub async fn services_seen(&self, timeout: Duration) -> Result<usize, Failure> {
-        let doing = "list services".to_owned();
-        let seen: BTreeMap<String, Value> = self.status("catalog/services", doing, timeout).await?;
+        let seen: BTreeMap<String, Value> = self
+            .status("catalog/services", "list services", timeout)
+            .await?;
         Ok(seen.len())
     }
 
@@ -234,8 +227,7 @@ impl Client {
     /// # Errors
     /// See [`Failure`].
     pub async fn nodes_seen(&self, timeout: Duration) -> Result<usize, Failure> {
-        let doing = "list nodes".to_owned();
-        let seen: Vec<Value> = self.status("catalog/nodes", doing, timeout).await?;
+        let seen: Vec<Value> = self.status("catalog/nodes", "list nodes", timeout).await?;
         Ok(seen.len())
     }
 
@@ -262,10 +254,10 @@ impl Client {
     async fn status<T: serde::de::DeserializeOwned>(
         &self,
         path: &str,
-        doing: String,
+        doing: &str,
         timeout: Duration,
     ) -> Result<T, Failure> {
-        let request = Request::get(Operation::ReadChecks, path, doing);
+        let request = Request::get(Operation::ReadChecks, path, doing.to_owned());
         let reply = self.send(&request, Deadline::within(timeout)).await?;
         reply.json()
     }
@@ -273,10 +265,10 @@ impl Client {
 
 /// Returns the verdict for an answer. `hoped` is the kind of failure that is expected if the ACL
 /// has allowed the request.
-fn verdict(answer: Result<(), Failure>, hoped: FailureKind) -> Verdict {
+fn verdict(answer: Result<(), Failure>, hoped: &[FailureKind]) -> Verdict {
     match answer {
         Ok(()) => Verdict::Allowed,
-        Err(failure) if failure.kind == hoped => Verdict::Allowed,
+        Err(failure) if hoped.contains(&failure.kind) => Verdict::Allowed,
         Err(failure) => Verdict::of(failure),
     }
 }

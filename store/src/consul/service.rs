@@ -8,12 +8,12 @@ use vip_core::election::call::Failure;
 
 use crate::admin::{CheckState, Instance};
 use crate::consul::client::Client;
-use crate::consul::error;
 use crate::consul::refused_check::SERF_HEALTH;
 use crate::consul::request::{Operation, Request};
 use crate::deadline::Deadline;
 use crate::reason::NotLeadingReason;
 use crate::text as name;
+use crate::text::json;
 use crate::text::shorten;
 
 /// The service's tag while its host leads.
@@ -84,10 +84,7 @@ impl Client {
         timeout: Duration,
     ) -> Result<(), Failure> {
         let doing = format!("register service '{}'", new.id);
-        let body = body(new).map_err(|error| {
-            // Cannot happen: strings can always be serialized.
-            error::unavailable(&doing, &format!("the request cannot be written: {error}"))
-        })?;
+        let body = body(new);
         let request = Request::put(
             Operation::WriteService,
             "agent/service/register",
@@ -184,8 +181,8 @@ impl WireInstance {
     }
 }
 
-fn body(new: NewService<'_>) -> serde_json::Result<Vec<u8>> {
-    serde_json::to_vec(&WireService {
+fn body(new: NewService<'_>) -> Vec<u8> {
+    json(&WireService {
         id: new.id,
         name: new.name,
         tags: [new.tag],
@@ -383,7 +380,7 @@ mod tests {
             abandoned_after: Duration::from_secs(60),
         };
         assert_eq!(
-            String::from_utf8(body(new).unwrap()).unwrap(),
+            String::from_utf8(body(new)).unwrap(),
             r#"{"ID":"vip-elector/a/k/host1","Name":"vip-elector","Tags":["leader"],"Meta":{"since":"2026-01-02T03:04:05Z"},"Check":{"CheckID":"service:vip-elector/a/k/host1","Name":"vip-elector","Notes":"n","TTL":"2500ms","Status":"passing","DeregisterCriticalServiceAfter":"60000ms"}}"#
         );
         for (why, written) in [
@@ -397,7 +394,7 @@ mod tests {
                 not_leading: word.as_ref(),
                 ..new
             });
-            let wire: serde_json::Value = serde_json::from_slice(&text.unwrap()).unwrap();
+            let wire: serde_json::Value = serde_json::from_slice(&text).unwrap();
             let expected = serde_json::json!({
                 "since": new.since, "why": written, "why-since": "2026-01-02T03:04:06Z",
             });

@@ -9,12 +9,12 @@ use vip_core::election::session::SessionId;
 
 use crate::admin::Session;
 use crate::consul::client::Client;
-use crate::consul::error;
 use crate::consul::refused_check::SERF_HEALTH;
 use crate::consul::request::{Operation, Request};
 use crate::consul::tenancy::Tenancy;
 use crate::deadline::Deadline;
 use crate::text as name;
+use crate::text::json;
 
 /// A session to create.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,10 +63,7 @@ impl Client {
         timeout: Duration,
     ) -> Result<SessionId, Failure> {
         let doing = format!("create session '{}'", new.name);
-        let body = body(new, &self.tenancy()).map_err(|error| {
-            // Cannot happen: strings can always be serialized.
-            error::unavailable(&doing, &format!("the request cannot be written: {error}"))
-        })?;
+        let body = body(new, &self.tenancy());
         let request = Request::put(
             Operation::CreateSession,
             "session/create",
@@ -207,7 +204,7 @@ impl Client {
     }
 }
 
-fn body(new: NewSession<'_>, tenancy: &Tenancy) -> serde_json::Result<Vec<u8>> {
+fn body(new: NewSession<'_>, tenancy: &Tenancy) -> Vec<u8> {
     let mut node_checks = vec![SERF_HEALTH];
     let mut service_checks = Vec::new();
     for check in new.checks {
@@ -221,7 +218,7 @@ fn body(new: NewSession<'_>, tenancy: &Tenancy) -> serde_json::Result<Vec<u8>> {
             }),
         }
     }
-    serde_json::to_vec(&WireNewSession {
+    json(&WireNewSession {
         name: new.name,
         node: new.node,
         ttl: milliseconds(new.ttl),
@@ -321,7 +318,7 @@ mod tests {
             checks,
             keys: KeysAtEnd::Delete,
         };
-        String::from_utf8(body(new, tenancy).unwrap()).unwrap()
+        String::from_utf8(body(new, tenancy)).unwrap()
     }
 
     #[test]

@@ -20,6 +20,8 @@ use crate::consul::kv::{Entry, WireEntry};
 use crate::consul::request::{Operation, Request};
 use crate::consul::tenancy::Tenancy;
 use crate::deadline::Deadline;
+use crate::explanation::unavailable;
+use crate::text::json;
 
 /// One operation of a transaction (<https://developer.hashicorp.com/consul/api-docs/txn>).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,6 +60,14 @@ pub struct Write<'a> {
     pub value: &'a [u8],
     /// A number that Consul does not interpret.
     pub flags: u64,
+}
+
+impl<'a> Write<'a> {
+    /// Returns a write of a key that is not a lock.
+    pub(super) const fn plain(key: &'a str, value: &'a [u8]) -> Self {
+        let flags = 0;
+        Self { key, value, flags }
+    }
 }
 
 impl<'a> Op<'a> {
@@ -120,18 +130,8 @@ impl Client {
             doing,
             operations: operations.to_vec(),
         };
-        self.transact_alone(part, timeout).await
-    }
-
-    pub(super) async fn transact_alone(
-        &self,
-        part: Part<'_>,
-        timeout: Duration,
-    ) -> Result<Vec<Entry>, Failure> {
-        let doing = part.doing;
         let keys = self.transact_together(&[part], timeout).await.pop();
-        let keys =
-            keys.unwrap_or_else(|| Err(error::unavailable(doing, "there is nothing to do")))?;
+        let keys = keys.unwrap_or_else(|| Err(unavailable(doing, "there is nothing to do")))?;
         Ok(keys.into_iter().map(|(_, entry)| entry).collect())
     }
 
@@ -165,8 +165,7 @@ impl Client {
                 }
             }
         }
-        let unsettled =
-            |part: &Part<'_>| Err(error::unavailable(part.doing, "it was never settled"));
+        let unsettled = |part: &Part<'_>| Err(unavailable(part.doing, "it was never settled"));
         let settled = |(result, part): (Option<_>, _)| result.unwrap_or_else(|| unsettled(part));
         results.into_iter().zip(parts).map(settled).collect()
     }
@@ -196,14 +195,7 @@ impl Client {
                 several - 1
             ),
         };
-        let body = match body(&operations, &self.tenancy()) {
-            Ok(body) => body,
-            // Cannot happen: strings and numbers can always be serialized.
-            Err(error) => {
-                let why = format!("the request cannot be written: {error}");
-                return all(&error::unavailable(&doing, &why));
-            }
-        };
+        let body = body(&operations, &self.tenancy());
         let reply = match self.send(&first.request(Some(body), doing), deadline).await {
             Ok(reply) => reply,
             Err(failure) => return all(&failure),
@@ -274,18 +266,11 @@ fn refused(
 
 /// Returns the body of a request. Each operation names the namespace and the partition of its key,
 /// because here Consul reads only the datacenter from the query.
-fn body(operations: &[Op<'_>], tenancy: &Tenancy) -> serde_json::Result<Vec<u8>> {
-    let wire: Vec<WireOp<'_>> = operations
-        .iter()
-        .map(|operation| WireOp {
-            kv: WireKv {
-                namespace: tenancy.namespace.as_deref(),
-                partition: tenancy.partition.as_deref(),
-                ..WireKv::from(*operation)
-            },
-        })
-        .collect();
-    serde_json::to_vec(&wire)
+fn body(operations: &[Op<'_>], tenancy: &Tenancy) -> Vec<u8> {
+    let wire = operations.iter().map(|operation| WireOp {
+        kv: WireKv::new(*operation, tenancy),
+    });
+    json(&Vec::from_iter(wire))
 }
 
 #[derive(Serialize)]
@@ -294,7 +279,7 @@ struct WireOp<'a> {
     kv: WireKv<'a>,
 }
 
-#[derive(Default, Serialize)]
+#[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct WireKv<'a> {
     verb: &'static str,
@@ -313,48 +298,30 @@ struct WireKv<'a> {
     partition: Option<&'a str>,
 }
 
-impl<'a> From<Op<'a>> for WireKv<'a> {
-    fn from(operation: Op<'a>) -> Self {
-        let on = |verb, key| Self {
+impl<'a> WireKv<'a> {
+    fn new(operation: Op<'a>, tenancy: &'a Tenancy) -> Self {
+        let (verb, write, index, session) = match operation {
+            Op::CheckIndex(_, index) => ("check-index", None, Some(index), None),
+            Op::CheckNotExists(_) => ("check-not-exists", None, None, None),
+            Op::CheckSession(_, session) => ("check-session", None, None, Some(session)),
+            Op::Get(_) => ("get", None, None, None),
+            Op::GetTree(_) => ("get-tree", None, None, None),
+            Op::Set(write) => ("set", Some(write), None, None),
+            Op::Cas(write, index) => ("cas", Some(write), Some(index), None),
+            Op::Lock(write, session) => ("lock", Some(write), None, Some(session)),
+            Op::Unlock(write, session) => ("unlock", Some(write), None, Some(session)),
+            Op::Delete(_) => ("delete", None, None, None),
+            Op::DeleteCas(_, index) => ("delete-cas", None, Some(index), None),
+        };
+        Self {
             verb,
-            key,
-            ..Self::default()
-        };
-        let write = |verb, write: Write<'a>| Self {
-            value: Some(BASE64_STANDARD.encode(write.value)),
-            flags: Some(write.flags),
-            ..on(verb, write.key)
-        };
-        match operation {
-            Op::CheckIndex(key, index) => Self {
-                index: Some(index),
-                ..on("check-index", key)
-            },
-            Op::CheckNotExists(key) => on("check-not-exists", key),
-            Op::CheckSession(key, session) => Self {
-                session: Some(session.as_str()),
-                ..on("check-session", key)
-            },
-            Op::Get(key) => on("get", key),
-            Op::GetTree(prefix) => on("get-tree", prefix),
-            Op::Set(new) => write("set", new),
-            Op::Cas(new, index) => Self {
-                index: Some(index),
-                ..write("cas", new)
-            },
-            Op::Lock(new, session) => Self {
-                session: Some(session.as_str()),
-                ..write("lock", new)
-            },
-            Op::Unlock(new, session) => Self {
-                session: Some(session.as_str()),
-                ..write("unlock", new)
-            },
-            Op::Delete(key) => on("delete", key),
-            Op::DeleteCas(key, index) => Self {
-                index: Some(index),
-                ..on("delete-cas", key)
-            },
+            key: operation.key(),
+            value: write.map(|write| BASE64_STANDARD.encode(write.value)),
+            flags: write.map(|write| write.flags),
+            index,
+            session: session.map(SessionId::as_str),
+            namespace: tenancy.namespace.as_deref(),
+            partition: tenancy.partition.as_deref(),
         }
     }
 }
@@ -409,7 +376,7 @@ mod tests {
             Op::Delete("a/k"),
             Op::DeleteCas("a/k", 8),
         ];
-        let written = body(&operations, &Tenancy::default()).unwrap();
+        let written = body(&operations, &Tenancy::default());
         let written: Vec<String> = serde_json::from_slice::<Vec<serde_json::Value>>(&written)
             .unwrap()
             .iter()
@@ -448,7 +415,7 @@ mod tests {
                 partition: partition.map(String::from),
             };
             let operations = [Op::Get("a"), Op::Delete("b")];
-            String::from_utf8(body(&operations, &tenancy).unwrap()).unwrap()
+            String::from_utf8(body(&operations, &tenancy)).unwrap()
         };
         for (namespace, partition, more) in [
             (None, None, ""),

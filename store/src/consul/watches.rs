@@ -140,14 +140,14 @@ impl FolderWatches {
     /// Adds a group. From the second group on, the folder is shared.
     pub(super) fn enter(&self, key: &str) {
         let Some(name) = folder_of(key) else { return };
-        let mut folders = self.folders();
+        let mut folders = lock(&self.folders);
         let folder = folders
             .entry(name.to_owned())
             .or_insert_with(|| Arc::new(Folder::new(name)));
-        folder.notifiers().entry(key.to_owned()).or_default();
-        let groups = folder.keys().enter(key);
+        lock(&folder.notifiers).entry(key.to_owned()).or_default();
+        let groups = lock(&folder.keys).enter(key);
         folder.refresh.queue(key);
-        if groups >= 2 && folder.streams().is_empty() {
+        if groups >= 2 && lock(&folder.streams).is_empty() {
             for source in [Source::Any, Source::Leader] {
                 let stream = Stream {
                     client: self.client.clone(),
@@ -156,21 +156,21 @@ impl FolderWatches {
                     open: Arc::clone(&self.open),
                     polls: Arc::clone(&self.polls),
                 };
-                folder.streams().push(self.client.spawn(stream.run()));
+                lock(&folder.streams).push(self.client.spawn(stream.run()));
             }
         }
     }
 
     pub(super) fn depart(&self, key: &str) {
         let Some(name) = folder_of(key) else { return };
-        let mut folders = self.folders();
+        let mut folders = lock(&self.folders);
         let Some(folder) = folders.get(name) else {
             return;
         };
-        folder.notifiers().remove(key);
+        lock(&folder.notifiers).remove(key);
         folder.refresh.forget(key);
-        if folder.keys().depart(key) == 0 {
-            for stream in folder.streams().drain(..) {
+        if lock(&folder.keys).depart(key) == 0 {
+            for stream in lock(&folder.streams).drain(..) {
                 stream.abort();
             }
             folders.remove(name);
@@ -189,7 +189,7 @@ impl FolderWatches {
         };
         let key = binding.key();
         let shared = folder_of(key)
-            .and_then(|name| self.folders().get(name).cloned())
+            .and_then(|name| lock(&self.folders).get(name).cloned())
             .filter(|folder| folder.is_shared());
         match (shared, watch) {
             (None, _) => Either::Left(self.alone(binding, watch, timeout).boxed()),
@@ -236,10 +236,6 @@ impl FolderWatches {
         let _turn = self.polls.acquire().await;
         binding.call(watch.call(), Duration::from_millis(100)).await
     }
-
-    fn folders(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Folder>>> {
-        lock(&self.folders)
-    }
 }
 
 impl Folder {
@@ -259,19 +255,19 @@ impl Folder {
     }
 
     fn is_shared(&self) -> bool {
-        !self.streams().is_empty() && !self.refused.load(Ordering::Relaxed)
+        !lock(&self.streams).is_empty() && !self.refused.load(Ordering::Relaxed)
     }
 
     /// Returns the last known state of the trigger key.
     fn key(&self, key: &str) -> Answer {
-        let (index, entry) = self.keys().key(key);
+        let (index, entry) = lock(&self.keys).key(key);
         Answer::Lock(KeyRead { index, entry }.lock(key))
     }
 
     /// Returns the last known keys below the trigger key. The returned index is not lower than
     /// `index`, which the caller has already seen.
     fn group(&self, binding: &ConsulGroup, index: u64) -> Answer {
-        let (newest, entries) = self.keys().below(binding.key());
+        let (newest, entries) = lock(&self.keys).below(binding.key());
         let mut group = binding.group(PrefixRead {
             index: newest,
             entries,
@@ -283,10 +279,10 @@ impl Folder {
     /// Waits until there is news, the index falls, or the time is over. Fails if the open read
     /// fails meanwhile.
     async fn wait(&self, key: &str, watch: Watch, until: Instant) -> Result<(), Failure> {
-        let Some(bell) = self.notifiers().get(key).cloned() else {
+        let Some(bell) = lock(&self.notifiers).get(key).cloned() else {
             return Ok(());
         };
-        let falls = self.keys().falls();
+        let falls = lock(&self.keys).falls();
         let failed = self.failures(watch.source()).count;
         loop {
             let rung = bell.notified();
@@ -294,7 +290,7 @@ impl Folder {
             // From here on no notification is missed.
             rung.as_mut().enable();
             {
-                let keys = self.keys();
+                let keys = lock(&self.keys);
                 let news = match watch {
                     Watch::Key(_, index) => keys.key_at(key) > index,
                     Watch::Below(index) => keys.below_at(key) > index,
@@ -322,7 +318,7 @@ impl Folder {
             {
                 let _alone = lock(&folder.recording);
                 // The elections wait for the keys only as long as a step takes.
-                while !folder.keys().step(&mut update) {
+                while !lock(&folder.keys).step(&mut update) {
                     std::thread::yield_now();
                 }
             }
@@ -340,7 +336,7 @@ impl Folder {
     }
 
     fn ring(&self, keys: &[String]) {
-        let bells = self.notifiers();
+        let bells = lock(&self.notifiers);
         for bell in keys.iter().filter_map(|key| bells.get(key)) {
             bell.notify_waiters();
         }
@@ -351,7 +347,7 @@ impl Folder {
         failures.count += 1;
         failures.last = Some(failure);
         drop(failures);
-        for bell in self.notifiers().values() {
+        for bell in lock(&self.notifiers).values() {
             bell.notify_waiters();
         }
     }
@@ -366,7 +362,7 @@ impl Folder {
     /// folder is listed rarely, so that takes longer there.
     async fn shows(&self, index: u64) -> bool {
         let listed_at = Instant::now() + SHOWN_WITHIN + SHOWN_FOR_EACH_GROUP * self.groups();
-        while self.keys().index() < index {
+        while lock(&self.keys).index() < index {
             if Instant::now() >= listed_at + *lock(&self.pause) * 2 {
                 return false;
             }
@@ -376,19 +372,11 @@ impl Folder {
     }
 
     fn groups(&self) -> u32 {
-        u32::try_from(self.keys().groups()).unwrap_or(u32::MAX)
+        u32::try_from(lock(&self.keys).groups()).unwrap_or(u32::MAX)
     }
 
     fn room(&self) -> usize {
-        self.keys().groups() * ROOM
-    }
-
-    fn keys(&self) -> MutexGuard<'_, Keys<Entry>> {
-        lock(&self.keys)
-    }
-
-    fn notifiers(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Notify>>> {
-        lock(&self.notifiers)
+        lock(&self.keys).groups() * ROOM
     }
 
     fn failures(&self, source: Source) -> MutexGuard<'_, Failures> {
@@ -398,10 +386,6 @@ impl Folder {
             Source::Leader => leader,
         };
         lock(failures)
-    }
-
-    fn streams(&self) -> MutexGuard<'_, Vec<JoinHandle<()>>> {
-        lock(&self.streams)
     }
 }
 

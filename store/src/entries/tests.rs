@@ -44,7 +44,7 @@ fn read_all(entries: Vec<(&str, Entry)>) -> (GroupRead, Vec<String>) {
 
 #[test]
 fn an_entry_is_written_for_people_and_programs() {
-    let text = describe(&candidate("s1", Some(contact())), &[], UNIX_EPOCH).unwrap();
+    let text = describe(&candidate("s1", Some(contact())), &[], UNIX_EPOCH);
     let text = String::from_utf8(text);
     let zeros = "0".repeat(60);
     assert_eq!(
@@ -54,7 +54,7 @@ fn an_entry_is_written_for_people_and_programs() {
             env!("CARGO_PKG_VERSION")
         )
     );
-    let text = describe(&candidate("s1", None), &[], UNIX_EPOCH).unwrap();
+    let text = describe(&candidate("s1", None), &[], UNIX_EPOCH);
     assert!(!String::from_utf8(text).unwrap().contains("peer"));
 }
 
@@ -63,8 +63,8 @@ fn what_is_written_is_read_back() {
     for contact in [None, Some(contact())] {
         let own = SessionId::new("as consul says");
         let text = describe(&candidate("as it says itself", contact), &[], UNIX_EPOCH);
-        assert!(text.as_ref().unwrap().len() < MAX_ENTRY / 2);
-        let held = entry(&text.unwrap(), Some(own.as_str()));
+        assert!(text.len() < MAX_ENTRY / 2);
+        let held = entry(&text, Some(own.as_str()));
         let (group, ignored) = read_all(vec![("candidates/my host", held)]);
         assert_eq!(ignored, [""; 0]);
         assert_eq!(
@@ -244,7 +244,7 @@ fn voters() -> Voters {
 
 #[test]
 fn a_list_of_voters_is_read_back() {
-    let text = describe_voters(&voters(), &[], None).unwrap();
+    let text = describe_voters(&voters(), &[], None);
     assert_eq!(
         String::from_utf8_lossy(&text),
         r#"{"number":77,"lock_delay_ms":3000,"hosts":{"host1":"0000000000000001","my \"host\"":"ffffffffffffffff"},"peers":{"host1":"10.0.0.1:8547"},"unlisted_wait_ms":600000}"#
@@ -270,7 +270,7 @@ fn a_list_that_cannot_be_read_names_nobody() {
 
 #[test]
 fn a_witness_is_no_candidate() {
-    let text = describe(&candidate("s1", Some(contact())), &[], UNIX_EPOCH).unwrap();
+    let text = describe(&candidate("s1", Some(contact())), &[], UNIX_EPOCH);
     let (group, ignored) = read_all(vec![
         ("witnesses/third", entry(&text, Some("s1"))),
         ("witnesses/gone", entry(&text, None)),
@@ -298,7 +298,7 @@ fn a_member_is_read_back_without_a_session() {
     let entries = [
         (
             member_key("k", "db1"),
-            entry(describe_member(contact, machine).unwrap()),
+            entry(describe_member(contact, machine)),
         ),
         (member_key("k", "db2"), entry(b"{}".to_vec())),
     ];
@@ -347,11 +347,11 @@ fn an_entry_names_all_its_addresses_or_none_and_is_never_too_long() {
         let entries = [
             (
                 candidate_key("k", "web1"),
-                entry(describe(&longest, &vips, UNIX_EPOCH).unwrap()),
+                entry(describe(&longest, &vips, UNIX_EPOCH)),
             ),
             (
                 voters_key("k"),
-                entry(describe_voters(&voters(), &vips, None).unwrap()),
+                entry(describe_voters(&voters(), &vips, None)),
             ),
         ];
         let (group, ignored) = read("k", 1, entries);

@@ -9,19 +9,16 @@ use vip_core::sharing::OPERATIONS;
 
 use super::changes::free_at;
 use super::client::Client;
-use super::error::failure;
 use super::keys::Read;
 use super::lock::{LockNames, delete_command, index_at, revision_of};
 use super::seen::{Found, Keys};
 use super::txn::{Compare, NO_LEASE, Op, Txn};
 use crate::admin::{
-    Admin, Check, Freshness, GroupEntries, GroupState, Instance, Note, Ownership, RegularKey,
+    Admin, Check, Edit, Freshness, GroupEntries, GroupState, Instance, Note, Ownership, RegularKey,
     Session, TriggerKey,
 };
-use crate::entries::{
-    HOST_DRAINS, describe_known, drain_key, host_drain_key, known_key, report_key, request_key,
-    requester_key, voters_key,
-};
+use crate::entries::{HOST_DRAINS, voters_key};
+use crate::explanation::failure;
 use crate::owner::{Owner, patroni_siblings};
 use crate::servers::{Servers, StoreHealth};
 use crate::text::shell_word;
@@ -47,10 +44,6 @@ impl Admin for Client {
             }),
             lock,
         })
-    }
-
-    async fn read_entries(&self, group: &str, timeout: Duration) -> Result<GroupEntries, Failure> {
-        self.watch_entries(group, 0, Duration::ZERO, timeout).await
     }
 
     async fn read_groups(
@@ -162,109 +155,14 @@ impl Admin for Client {
         Ok(Vec::new())
     }
 
-    async fn ask_for_switchovers(
+    async fn edit(
         &self,
-        orders: &[(&str, Option<&str>)],
-        by: &str,
+        doing: &str,
+        edits: &[Edit<'_>],
         timeout: Duration,
     ) -> Vec<Result<u64, Failure>> {
-        let note = Note::now(by);
-        let requests = orders.iter().map(|(group, to)| request(group, *to, &note));
-        self.order_each(ASKING, requests.collect(), timeout).await
-    }
-
-    async fn withdraw_switchover(
-        &self,
-        group: &str,
-        index: u64,
-        timeout: Duration,
-    ) -> Result<(), Failure> {
-        let key = request_key(group);
-        let txn = Txn::new(
-            vec![Compare::ChangedAt(key.clone(), revision_of(index))],
-            vec![Op::Delete(key)],
-        );
-        self.order("withdraw the switchover request", txn, timeout)
+        self.order_each(doing, edits.iter().map(txn).collect(), timeout)
             .await
-            .map(drop)
-    }
-
-    async fn drain(
-        &self,
-        group: &str,
-        host: &str,
-        note: &Note,
-        stand_ins: &[&str],
-        timeout: Duration,
-    ) -> Result<(), Failure> {
-        let txn = drain(|host| drain_key(group, host), host, note, stand_ins);
-        self.order(&format!("drain {host}"), txn, timeout)
-            .await
-            .map(drop)
-    }
-
-    async fn drain_each(
-        &self,
-        groups: &[&str],
-        host: &str,
-        note: &Note,
-        timeout: Duration,
-    ) -> Result<(), Failure> {
-        let drains = groups
-            .iter()
-            .map(|group| drain(|host| drain_key(group, host), host, note, &[]));
-        let done = self
-            .order_each(&format!("drain {host}"), drains.collect(), timeout)
-            .await;
-        done.into_iter().try_for_each(|done| done.map(drop))
-    }
-
-    async fn drain_everywhere(
-        &self,
-        host: &str,
-        note: &Note,
-        stand_ins: &[&str],
-        timeout: Duration,
-    ) -> Result<(), Failure> {
-        let txn = drain(host_drain_key, host, note, stand_ins);
-        self.order(&format!("drain {host} in all its groups"), txn, timeout)
-            .await
-            .map(drop)
-    }
-
-    async fn resume_each(
-        &self,
-        groups: &[&str],
-        host: &str,
-        timeout: Duration,
-    ) -> Result<(), Failure> {
-        let resumes = groups.iter().map(|group| delete(drain_key(group, host)));
-        let done = self
-            .order_each(&format!("resume {host}"), resumes.collect(), timeout)
-            .await;
-        done.into_iter().try_for_each(|done| done.map(drop))
-    }
-
-    async fn resume_everywhere(&self, host: &str, timeout: Duration) -> Result<(), Failure> {
-        let doing = format!("resume {host} in all its groups");
-        self.order(&doing, delete(host_drain_key(host)), timeout)
-            .await
-            .map(drop)
-    }
-
-    async fn enrol(&self, groups: &[&str], host: &str, timeout: Duration) -> Result<(), Failure> {
-        let write = |group: &&str| {
-            Txn::new(
-                Vec::new(),
-                vec![Op::put(&known_key(group, host), describe_known(), NO_LEASE)],
-            )
-        };
-        let (doing, writes) = (
-            format!("write that {host} belongs to the group"),
-            groups.iter().map(write).collect(),
-        );
-        let done = self.order_each(&doing, writes, timeout).await;
-        done.into_iter().try_for_each(|done| done.map(drop))
     }
 
     async fn servers(&self, timeout: Duration) -> Result<Servers, Failure> {
@@ -277,54 +175,6 @@ impl Admin for Client {
         timeout: Duration,
     ) -> Result<StoreHealth, Failure> {
         super::servers::health(self, commit_limit, timeout).await
-    }
-
-    async fn write_reports(
-        &self,
-        reports: &[(&str, &[u8])],
-        host: &str,
-        timeout: Duration,
-    ) -> Result<(), Failure> {
-        let write = |(group, report): &(&str, &[u8])| {
-            Txn::new(
-                Vec::new(),
-                vec![Op::put(&report_key(group, host), report.to_vec(), NO_LEASE)],
-            )
-        };
-        let done = self
-            .order_each(
-                "write this host's report",
-                reports.iter().map(write).collect(),
-                timeout,
-            )
-            .await;
-        done.into_iter().try_for_each(|done| done.map(drop))
-    }
-
-    async fn retire(&self, groups: &[&str], host: &str, timeout: Duration) -> Result<(), Failure> {
-        let deletes = groups
-            .iter()
-            .flat_map(|group| [report_key(group, host), known_key(group, host)])
-            .map(delete);
-        let done = self
-            .order_each(&format!("retire {host}"), deletes.collect(), timeout)
-            .await;
-        done.into_iter().try_for_each(|done| done.map(drop))
-    }
-
-    async fn set_mark(
-        &self,
-        _: &str,
-        key: &str,
-        content: Option<&[u8]>,
-        timeout: Duration,
-    ) -> Result<(), Failure> {
-        let put = |content: &[u8]| Op::put(key, content.to_vec(), NO_LEASE);
-        let operation = content.map_or_else(|| Op::Delete(key.to_owned()), put);
-        let txn = Txn::new(Vec::new(), vec![operation]);
-        self.order(&format!("change {key}"), txn, timeout)
-            .await
-            .map(drop)
     }
 
     async fn force_failovers(
@@ -349,14 +199,9 @@ impl Admin for Client {
     }
 }
 
-const ASKING: &str = "ask for a switchover";
-
 impl Client {
-    /// Carries out a transaction, and returns the index of what it has written. Fails with `Changed` if its conditions do not hold.
-    async fn order(&self, doing: &str, txn: Txn, timeout: Duration) -> Result<u64, Failure> {
-        index(doing, self.transact_alone((doing, &txn), timeout).await)
-    }
-
+    /// Carries out each transaction, and returns the index of what it has written. The result is
+    /// `Changed` if its conditions do not hold.
     async fn order_each(
         &self,
         doing: &str,
@@ -383,29 +228,20 @@ fn index(doing: &str, revision: Result<Option<u64>, Failure>) -> Result<u64, Fai
     revision?.map(index_at).ok_or_else(changed)
 }
 
-fn request(group: &str, to: Option<&str>, note: &Note) -> Txn {
-    let key = request_key(group);
-    Txn::new(
-        vec![Compare::missing(&key)],
-        vec![
-            Op::put(&requester_key(group), note.to_bytes(), NO_LEASE),
-            Op::put(&key, to.unwrap_or_default(), NO_LEASE),
-        ],
-    )
-}
-
-/// Returns a transaction that fails if one of the stand-ins is drained, of as many as it has room for.
-fn drain(key_of: impl Fn(&str) -> String, host: &str, note: &Note, stand_ins: &[&str]) -> Txn {
-    let stand_ins = stand_ins.iter().take(OPERATIONS);
-    let compares = stand_ins.map(|host| Compare::missing(&key_of(host)));
-    Txn::new(
-        compares.collect(),
-        vec![Op::put(&key_of(host), note.to_bytes(), NO_LEASE)],
-    )
-}
-
-fn delete(key: String) -> Txn {
-    Txn::new(Vec::new(), vec![Op::Delete(key)])
+fn txn(edit: &Edit<'_>) -> Txn {
+    let missing = edit.missing.iter().take(OPERATIONS);
+    let mut compares = Vec::from_iter(missing.map(|key| Compare::missing(key)));
+    let unchanged = |index| Compare::ChangedAt(edit.key.clone(), revision_of(index));
+    compares.extend(edit.index.map(unchanged));
+    let mut operations = Vec::new();
+    if let Some((key, content)) = &edit.annotation {
+        operations.push(Op::put(key, content.clone(), NO_LEASE));
+    }
+    operations.push(match &edit.content {
+        Some(content) => Op::put(&edit.key, content.clone(), NO_LEASE),
+        None => Op::Delete(edit.key.clone()),
+    });
+    Txn::new(compares, operations)
 }
 
 fn group_entries(group: &str, found: Found) -> GroupEntries {

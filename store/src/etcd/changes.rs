@@ -9,9 +9,9 @@ use vip_core::election::lock::{LockState, VACANT};
 use vip_core::election::session::SessionId;
 use vip_core::election::voters::ListNumber;
 
-use super::error::failure;
 use super::lock::{LockNames, is_held_at, lease_of, revision_of};
 use super::txn::{Compare, LeaseId, NO_LEASE, Op, Txn};
+use crate::explanation::failure;
 use crate::writer::Texts;
 pub use crate::writer::Writer;
 

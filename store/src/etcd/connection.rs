@@ -14,12 +14,10 @@ use super::group::EtcdGroup;
 use super::raft_leader::RaftLeader;
 use super::seen::Keys;
 use super::transport::Transport;
-use crate::admin::Admin;
 use crate::connection::{BindingSettings, Connection, HostDrains, ProvenLock, Published};
 use crate::entries::HOST_DRAINS;
 use crate::hub::{GroupClient, Hub};
 use crate::owner::Guarded;
-use crate::reason::ListedHosts;
 
 /// A client, and the requests that the groups of a process share through it.
 #[derive(Clone)]
@@ -80,32 +78,6 @@ impl Connection for EtcdConnection {
             hosts: hosts.map(str::to_owned).collect(),
             index: found.index,
         })
-    }
-
-    async fn list_hosts(&self, timeout: Duration) -> Result<ListedHosts, Failure> {
-        self.client.daemons(timeout).await.map(ListedHosts::of)
-    }
-
-    async fn request_switchover(
-        &self,
-        key: &str,
-        to: &str,
-        by: &str,
-        timeout: Duration,
-    ) -> Result<(), Failure> {
-        self.client
-            .ask_for_switchover(key, Some(to), by, timeout)
-            .await
-            .map(drop)
-    }
-
-    async fn enrol_host(
-        &self,
-        keys: &[&str],
-        value: &str,
-        timeout: Duration,
-    ) -> Result<(), Failure> {
-        self.client.enrol(keys, value, timeout).await
     }
 
     async fn store_leader(&self, timeout: Duration) -> Result<Option<IpAddr>, Failure> {

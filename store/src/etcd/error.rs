@@ -135,10 +135,6 @@ impl Error {
     }
 }
 
-pub(super) fn failure(kind: FailureKind, doing: &str, why: &str) -> Failure {
-    explanation::failure(kind, doing, why)
-}
-
 fn advised(said: Explanation, advice: &str) -> Explanation {
     match advice {
         "" => said,

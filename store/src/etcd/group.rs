@@ -1,53 +1,38 @@
 //! Driver: one group's settings, and the calls of its election that concern sessions. A session is a lease.
 
-use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use vip_base::lock::lock;
 use vip_core::election::call::{Answer, Call, Change, FailureKind};
-use vip_core::election::candidate::AddressesId;
 
 use super::client::Client;
-use super::error::failure;
-use super::liveness::{Liveness, ReasonSource};
+use super::liveness::Liveness;
 use super::lock::{lease_of, session_of};
 use super::txn::LeaseId;
 use crate::connection::{BindingSettings, Published};
+use crate::explanation::failure;
 use crate::writer::Writer;
 use crate::{Group, Outcome};
 
 /// What the backend knows about a group.
 pub struct EtcdGroup {
     settings: BindingSettings,
-    addresses: Option<AddressesId>,
-    vips: Arc<[IpAddr]>,
-    reason: ReasonSource,
-    since: Box<dyn Fn() -> SystemTime + Send + Sync>,
+    published: Published,
     liveness: Option<Liveness>,
 }
 
 impl EtcdGroup {
     pub(super) fn new(settings: BindingSettings, published: Published) -> Self {
-        let reason = published.reason.into();
         Self {
-            liveness: Liveness::of(&settings, &reason),
+            liveness: Liveness::of(&settings, &published.reason),
             settings,
-            addresses: published.addresses,
-            vips: published.vips,
-            reason,
-            since: published.since,
+            published,
         }
     }
 
     pub(super) fn writer(&self, change: &Change) -> Writer<'_> {
-        Writer::of(
-            &self.settings,
-            self.addresses,
-            &self.vips,
-            &self.since,
-            change,
-        )
+        Writer::of(&self.settings, &self.published, change)
     }
 
     /// Carries out a call that does not read, change or watch keys.
@@ -124,13 +109,14 @@ impl Group for EtcdGroup {
 
     fn add_to_class(&self, other: &Self) {
         if let Some(liveness) = &self.liveness {
-            lock(&liveness.reason_sources).push(Arc::clone(&other.reason));
+            lock(&liveness.reason_sources).push(Arc::clone(&other.published.reason));
         }
     }
 
     fn remove_from_class(&self, other: &Self) {
         if let Some(liveness) = &self.liveness {
-            lock(&liveness.reason_sources).retain(|known| !Arc::ptr_eq(known, &other.reason));
+            lock(&liveness.reason_sources)
+                .retain(|known| !Arc::ptr_eq(known, &other.published.reason));
         }
     }
 }

@@ -5,11 +5,11 @@ use std::time::Duration;
 use vip_core::election::call::{Failure, FailureKind};
 
 use super::client::Client;
-use super::error::failure;
 use super::follow::named;
 use super::keys::Read;
 use super::seen::Keys;
 use super::txn::{Compare, NO_LEASE, Op, Txn};
+use crate::explanation::failure;
 use crate::follow::Key;
 
 impl Client {

@@ -8,11 +8,11 @@ use vip_core::election::call::{Failure, FailureKind};
 use vip_core::sharing::OPERATIONS;
 
 use super::client::Client;
-use super::error::failure;
 use super::seen::{Found, Keys};
 use super::txn::{KeyValue, Txn};
 use super::wire;
 use crate::deadline::Deadline;
+use crate::explanation::unavailable;
 
 const INCOMPLETE: &str = "etcd's answer is incomplete";
 
@@ -74,7 +74,7 @@ impl Client {
         let header = answer
             .header
             .filter(|_| answers.len() == request.success.len());
-        let header = header.ok_or_else(|| failure(FailureKind::Unavailable, &doing, INCOMPLETE))?;
+        let header = header.ok_or_else(|| unavailable(&doing, INCOMPLETE))?;
         let (mut answers, mut seen) = (answers.into_iter(), lock(self.seen()));
         let found = sets.iter().zip(&ranges).map(|(set, ranges)| {
             let answers = answers.by_ref().take(ranges.len());
@@ -129,7 +129,7 @@ impl Client {
         let answer: wire::TxnAnswer = self
             .send(doing, wire::TXN, &wire::Txn::from(txn), timeout)
             .await?;
-        let incomplete = || failure(FailureKind::Unavailable, doing, INCOMPLETE);
+        let incomplete = || unavailable(doing, INCOMPLETE);
         let header = answer.header.as_ref().ok_or_else(incomplete)?;
         Ok(answer.is_carried_out().then_some(header.revision))
     }
@@ -181,7 +181,7 @@ impl Client {
             .filter_map(|it| Some(it.txn.as_ref()?.is_carried_out()))
             .collect();
         let header = answer.header.filter(|_| succeeded.len() == parts.len());
-        let header = header.ok_or_else(|| failure(FailureKind::Unavailable, doing, INCOMPLETE))?;
+        let header = header.ok_or_else(|| unavailable(doing, INCOMPLETE))?;
         Ok(succeeded
             .iter()
             .map(|it| it.then_some(header.revision))
@@ -190,7 +190,5 @@ impl Client {
 }
 
 fn only(mut found: Vec<Found>) -> Result<Found, Failure> {
-    found
-        .pop()
-        .ok_or_else(|| failure(FailureKind::Unavailable, "read", INCOMPLETE))
+    found.pop().ok_or_else(|| unavailable("read", INCOMPLETE))
 }

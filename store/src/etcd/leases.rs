@@ -6,10 +6,10 @@ use ring::rand::{SystemRandom, generate};
 use vip_core::election::call::{Failure, FailureKind};
 
 use super::client::Client;
-use super::error::failure;
 use super::lock::session_of;
 use super::txn::LeaseId;
 use super::wire;
+use crate::explanation::{failure, unavailable};
 
 impl Client {
     /// Creates a lease with an id that was never used. A session that has sent a release must not come back, and the ids
@@ -19,13 +19,7 @@ impl Client {
         ttl: Duration,
         timeout: Duration,
     ) -> Result<LeaseId, Failure> {
-        let no_id = |_| {
-            failure(
-                FailureKind::Unavailable,
-                "create a lease",
-                "the kernel gives no random numbers",
-            )
-        };
+        let no_id = |_| unavailable("create a lease", "the kernel gives no random numbers");
         let bytes = generate(&SystemRandom::new()).map_err(no_id)?.expose();
         // etcd forgets a lease with a negative id when it restarts.
         let id = (LeaseId::from_be_bytes(bytes) & LeaseId::MAX).max(1);

@@ -18,7 +18,7 @@ use super::client::Client;
 use super::seen::Keys;
 use super::txn::{LeaseId, Op, Txn};
 use crate::admin::{Instance, LIVENESS_SERVICE};
-use crate::connection::BindingSettings;
+use crate::connection::{BindingSettings, ReasonSource};
 use crate::deadline::Deadline;
 use crate::reason::{self, NotLeadingReason};
 use crate::text::{cut, printable};
@@ -29,9 +29,6 @@ pub const DAEMONS: &str = "vip-elector/daemons/";
 /// The longest reason and the longest time that are written and read, in characters.
 const MAX_REASON: usize = 500;
 const MAX_TIME: usize = 32;
-
-/// Returns why this host would not lead, if there is a reason.
-pub(super) type ReasonSource = Arc<dyn Fn() -> Option<NotLeadingReason> + Send + Sync>;
 
 pub(super) struct Liveness {
     key: String,

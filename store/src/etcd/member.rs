@@ -40,10 +40,6 @@ pub enum BuildError {
     NoEndpoint,
     #[error("an endpoint of etcd is http:// or https://, and a host")]
     NoHost,
-    #[error("cannot read the CA certificates (--etcd-ca-file, ETCDCTL_CACERT) as PEM")]
-    Roots(#[source] Option<reqwest::Error>),
-    #[error("cannot read the client certificate and its key (ETCDCTL_CERT, ETCDCTL_KEY) as PEM")]
-    Identity(#[source] reqwest::Error),
     #[error("{0} (--etcd-ca-file, --etcd-cert-file, --etcd-key-file)")]
     Certificates(String),
     #[error("'{0}' is no host name that TLS can verify (--tls-server-name)")]

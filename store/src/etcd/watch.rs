@@ -6,13 +6,14 @@ use futures_util::FutureExt;
 use tokio::sync::oneshot;
 use tokio::time::timeout_at;
 use vip_base::lock::lock;
-use vip_core::election::call::{Failure, FailureKind};
+use vip_core::election::call::Failure;
 
 use super::client::{Client, QueuedRead};
-use super::error::{ENDING, failure};
+use super::error::ENDING;
 use super::keys::Read;
 use super::seen::{Found, Keys};
 use crate::deadline::Deadline;
+use crate::explanation::unavailable;
 
 /// How much of its timeout a watch leaves for the read after its last event.
 const SLACK: Duration = Duration::from_secs(1);
@@ -64,7 +65,7 @@ impl Client {
                 answer,
             });
         }
-        let ended = |_| Err(failure(FailureKind::Unavailable, "watch keys", ENDING));
+        let ended = |_| Err(unavailable("watch keys", ENDING));
         answered.await.unwrap_or_else(ended)
     }
 

@@ -79,27 +79,6 @@ impl<S: Store> Guarded<S> {
         Self { store, key }
     }
 
-    /// Waits until the key turns out to be another program's, and returns the message for the operator. The
-    /// group has to be stopped then.
-    pub(crate) fn until_foreign(&self) -> impl Future<Output = String> + Send + use<S> {
-        let key = Arc::clone(&self.key);
-        async move {
-            loop {
-                if let Some(owner) = key.owner.get() {
-                    return owner.message(&key.name);
-                }
-                let again = match key.may_be_patronis {
-                    true => key.look_later().boxed(),
-                    false => pending().boxed(),
-                };
-                tokio::select! {
-                    () = key.found.notified() => {}
-                    () = again => {}
-                }
-            }
-        }
-    }
-
     async fn first_call(&self, call: Call, timeout: Duration) -> Outcome {
         let key = &self.key;
         let (answer, looked) = join(self.pass_on(call, timeout), key.look(timeout)).await;
@@ -179,7 +158,23 @@ impl<S: Store> Store for Guarded<S> {
 
 impl<S: Store> GuardedStore for Guarded<S> {
     fn until_foreign(&self) -> BoxFuture<'static, String> {
-        Self::until_foreign(self).boxed()
+        let key = Arc::clone(&self.key);
+        async move {
+            loop {
+                if let Some(owner) = key.owner.get() {
+                    return owner.message(&key.name);
+                }
+                let again = match key.may_be_patronis {
+                    true => key.look_later().boxed(),
+                    false => pending().boxed(),
+                };
+                tokio::select! {
+                    () = key.found.notified() => {}
+                    () = again => {}
+                }
+            }
+        }
+        .boxed()
     }
 }
 

@@ -211,7 +211,7 @@ pub(super) fn binding(
     let published = Published {
         addresses: writer.addresses,
         vips: writer.vips.into(),
-        reason: Box::new(move || reason.clone()),
+        reason: std::sync::Arc::new(move || reason.clone()),
         ..Published::default()
     };
     ConsulGroup::new(consul.client.clone(), settings, published)

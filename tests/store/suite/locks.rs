@@ -10,6 +10,7 @@ use vip_core::election::peer::{Datagram, Message};
 use vip_core::election::session::SessionId;
 use vip_core::election::voters::{ListNumber, MachineId, Voters};
 use vip_elector::peers::wire::Key;
+use vip_store::admin::Admin;
 use vip_store::connection::{BindingSettings, Connection};
 
 use super::calls::{LIMIT, SESSION_NAME, ask, candidates, holder, lead, lock, refusal, session};
@@ -229,10 +230,8 @@ pub(super) async fn a_held_lock_is_taken_over_only_if_its_holder_has_not_written
 
 pub(super) async fn a_request_for_a_switchover_is_not_overwritten(server: impl Server) {
     let host = Host::new(&server, "host1");
-    let request = |to| {
-        host.connection
-            .request_switchover(KEY, to, "ada@host1", LIMIT)
-    };
+    let admin = server.admin();
+    let request = |to| admin.ask_for_switchover(KEY, Some(to), "ada@host1", LIMIT);
     request("host2").await.unwrap();
     assert_eq!(
         request("host3").await.unwrap_err().kind,

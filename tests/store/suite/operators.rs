@@ -42,7 +42,7 @@ pub(super) async fn two_hosts_are_not_drained_in_favour_of_each_other(server: im
     let second = admin.drain(KEY, "host2", &note, &["host1"], LIMIT).await;
     assert_eq!(second.unwrap_err().kind, FailureKind::Changed);
     assert_eq!(candidates(&group).await.drained, ["host1"]);
-    admin.resume(KEY, "host1", LIMIT).await.unwrap();
+    admin.resume_each(&[KEY], "host1", LIMIT).await.unwrap();
     assert!(candidates(&group).await.drained.is_empty());
 
     admin

@@ -7,8 +7,8 @@ use vip_core::election::call::{Answer, Change, Failure};
 
 use super::ConsulGroup;
 use crate::consul::client::Client;
-use crate::consul::error;
 use crate::consul::txn::{Part, Transaction, Writer};
+use crate::explanation::unavailable;
 
 /// Carries out the changes of several groups, and returns one result for each. A change that Consul
 /// refuses does not affect the others.
@@ -23,7 +23,8 @@ pub(in crate::consul) async fn carry_out(
     let changes: Vec<Result<Transaction<'_>, Failure>> = changes
         .iter()
         .map(|(binding, change)| {
-            Transaction::new(writer(binding, change), change, SystemTime::now())
+            let writer = Writer::of(&binding.settings, &binding.published, change);
+            Transaction::new(writer, change, SystemTime::now())
         })
         .collect();
     let parts: Vec<Part<'_>> = changes.iter().flatten().map(Transaction::part).collect();
@@ -34,7 +35,7 @@ pub(in crate::consul) async fn carry_out(
             Ok(change) => {
                 let lost = || {
                     let doing = change.part().doing;
-                    Err(error::unavailable(doing, "consul did not answer to it"))
+                    Err(unavailable(doing, "consul did not answer to it"))
                 };
                 change.outcome(answers.next().unwrap_or_else(lost))
             }
@@ -42,14 +43,4 @@ pub(in crate::consul) async fn carry_out(
         });
     }
     results
-}
-
-fn writer<'a>(binding: &'a ConsulGroup, change: &Change) -> Writer<'a> {
-    Writer::of(
-        &binding.settings,
-        binding.addresses,
-        &binding.vips,
-        &binding.since_source,
-        change,
-    )
 }

@@ -20,7 +20,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use futures_util::future::join;
@@ -30,12 +30,12 @@ use vip_base::calendar::rfc3339;
 use vip_base::lock::lock;
 use vip_core::election::call::{Failure, FailureKind};
 
-use super::BindingSettings;
 use crate::admin::{LIVENESS_SERVICE, service_id};
+use crate::connection::{BindingSettings, ReasonSource};
 use crate::consul::client::Client;
-use crate::consul::error;
 use crate::consul::service::{LEADER, NewService};
 use crate::deadline::Deadline;
+use crate::explanation::unavailable;
 use crate::reason::{self, NotLeadingReason};
 
 const NOTES: &str = "passing while this host's vip-elector runs and hears from Consul";
@@ -71,9 +71,6 @@ struct Registered {
     at: Instant,
 }
 
-/// Returns why this host would not lead, if there is a reason.
-pub(in crate::consul) type ReasonSource = Arc<dyn Fn() -> Option<NotLeadingReason> + Send + Sync>;
-
 impl Liveness {
     /// Prepares the service of a group; `None` if the group has no liveness check.
     pub(super) fn of(terms: &BindingSettings) -> Option<Self> {
@@ -101,25 +98,16 @@ impl Liveness {
     /// Adds a function that may know why this host would not lead. The service shows the first
     /// reason that one of these functions returns.
     pub(super) fn add_reason_source(&self, word: ReasonSource) {
-        self.reason_sources().push(word);
+        lock(&self.reason_sources).push(word);
     }
 
     /// Removes such a function.
     pub(super) fn remove_reason_source(&self, word: &ReasonSource) {
-        self.reason_sources()
-            .retain(|known| !Arc::ptr_eq(known, word));
-    }
-
-    fn older(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        lock(&self.older)
+        lock(&self.reason_sources).retain(|known| !Arc::ptr_eq(known, word));
     }
 
     fn reason(&self) -> Option<NotLeadingReason> {
-        self.reason_sources().iter().find_map(|word| word())
-    }
-
-    fn reason_sources(&self) -> MutexGuard<'_, Vec<ReasonSource>> {
-        lock(&self.reason_sources)
+        lock(&self.reason_sources).iter().find_map(|word| word())
     }
 
     /// Records how long the servers have taken for a request. A registration needs several writes, within the check's TTL.
@@ -156,7 +144,7 @@ impl Liveness {
         let deadline = Deadline::within(timeout);
         if let Some(agent) = self.agent() {
             let is_new_role = |it: &Registered| it.leads != leads || self.leads() != Some(leads);
-            if self.is_slow() && self.registered().as_ref().is_some_and(is_new_role) {
+            if self.is_slow() && lock(&self.registered).as_ref().is_some_and(is_new_role) {
                 // The service is updated when the servers are quick again.
                 self.since(leads);
                 match self.pass(&agent, deadline).await {
@@ -170,7 +158,7 @@ impl Liveness {
                 .map(|()| None);
         }
         let agents = client.clients_per_endpoint();
-        let mut unavailable = None;
+        let mut first_failure = None;
         for (tried, agent) in agents.iter().enumerate() {
             let share = deadline.left() / u32::try_from(agents.len() - tried).unwrap_or(1);
             match self
@@ -178,14 +166,14 @@ impl Liveness {
                 .await
             {
                 Err(failure) if failure.kind == FailureKind::Unavailable => {
-                    unavailable.get_or_insert(failure);
+                    first_failure.get_or_insert(failure);
                 }
                 settled => return settled,
             }
         }
-        Err(unavailable.unwrap_or_else(|| {
+        Err(first_failure.unwrap_or_else(|| {
             let doing = format!("register service '{}'", self.service);
-            error::unavailable(&doing, "there is no agent to ask")
+            unavailable(&doing, "there is no agent to ask")
         }))
     }
 
@@ -210,10 +198,10 @@ impl Liveness {
         let ours = |check: &String| {
             check.starts_with(&format!("service:{LIVENESS_SERVICE}/")) && *check != self.check
         };
-        self.older().extend(checks.into_iter().filter(ours));
+        lock(&self.older).extend(checks.into_iter().filter(ours));
         // The previous process registered these services, maybe with another token. So they are
         // registered again.
-        *self.registered() = None;
+        *lock(&self.registered) = None;
     }
 
     /// Passes the check. If its agent cannot be reached, looks for the agent at the other
@@ -248,11 +236,11 @@ impl Liveness {
     }
 
     async fn pass(&self, agent: &Client, deadline: Deadline) -> Result<(), Failure> {
-        let older: Vec<String> = self.older().iter().cloned().collect();
+        let older: Vec<String> = lock(&self.older).iter().cloned().collect();
         for check in older {
             let passed = agent.pass_check(&check, deadline.left() / 2).await;
             if passed.is_err_and(|failure| failure.kind == FailureKind::CheckMissing) {
-                self.older().remove(&check);
+                lock(&self.older).remove(&check);
             }
         }
         agent.pass_check(&self.check, deadline.left()).await
@@ -263,7 +251,7 @@ impl Liveness {
     pub(super) async fn update_service(&self, deadline: Deadline) {
         let Some(agent) = self.agent() else { return };
         let present = self.reason();
-        let is_due = self.registered().as_ref().is_none_or(|it| {
+        let is_due = lock(&self.registered).as_ref().is_none_or(|it| {
             let has_news = Some(it.leads) != self.leads()
                 || reason::is_due(it.reason.as_ref(), it.at.elapsed(), present.as_ref());
             it.token != agent.token() || has_news && !self.is_slow()
@@ -293,8 +281,7 @@ impl Liveness {
         // service was registered with. So that token must be the current one.
         loop {
             let token = agent.token();
-            if self
-                .registered()
+            if lock(&self.registered)
                 .as_ref()
                 .is_some_and(|told| told.token != token)
             {
@@ -345,9 +332,9 @@ impl Liveness {
             && home != node
         {
             self.remove_from(agent, deadline).await?;
-            return Err(error::unavailable(
+            return Err(unavailable(
                 &format!("register service '{}'", self.service),
-                &format!("this is the agent of node '{node}', and the session is of node '{home}'"),
+                format!("this is the agent of node '{node}', and the session is of node '{home}'"),
             ));
         }
         self.remember(Some(agent.clone()));
@@ -388,7 +375,7 @@ impl Liveness {
     fn may_have(&self, agent: &Client) -> bool {
         let has_token = |it: &Registered| it.token == agent.token();
         self.is_in_doubt.load(Ordering::Relaxed)
-            && self.registered().as_ref().is_some_and(has_token)
+            && lock(&self.registered).as_ref().is_some_and(has_token)
     }
 
     async fn register_as(
@@ -398,7 +385,12 @@ impl Liveness {
         deadline: Deadline,
     ) -> Result<(), Failure> {
         let word = self.reason();
-        let news = Self::to_register(agent, leads, word.as_ref());
+        let news = Registered {
+            leads,
+            token: agent.token(),
+            reason: word.clone(),
+            at: Instant::now(),
+        };
         for (service, check) in self.services() {
             let service = NewService {
                 id: &service,
@@ -422,29 +414,14 @@ impl Liveness {
                 agent.register_service(service, deadline.left()).await?;
             }
         }
-        *self.registered() = Some(news);
+        *lock(&self.registered) = Some(news);
         Ok(())
-    }
-
-    /// Returns what a registration would contain now. Must be called before the request is sent,
-    /// because a request that is denied may be repeated with a newer token.
-    fn to_register(agent: &Client, leads: bool, word: Option<&NotLeadingReason>) -> Registered {
-        Registered {
-            leads,
-            token: agent.token(),
-            reason: word.cloned(),
-            at: Instant::now(),
-        }
-    }
-
-    fn registered(&self) -> MutexGuard<'_, Option<Registered>> {
-        lock(&self.registered)
     }
 
     /// Returns the ids of our service and its check, and of those that sessions of the previous
     /// process are bound to.
     fn services(&self) -> Vec<(String, String)> {
-        let older = self.older();
+        let older = lock(&self.older);
         let checks = [&self.check].into_iter().chain(&*older);
         let of = |check: &String| Some((check.strip_prefix("service:")?.to_owned(), check.clone()));
         checks.filter_map(of).collect()

@@ -1,7 +1,5 @@
 //! Driver: creates and finds the sessions of this host.
 
-use std::collections::BTreeSet;
-use std::sync::MutexGuard;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -92,7 +90,7 @@ impl ConsulGroup {
                     home = session.ok().flatten().map(|session| session.node);
                 }
                 self.set_session_node(home);
-                self.sessions().insert(id.clone());
+                lock(&self.sessions).insert(id.clone());
                 *lock(&self.node_lost_at) = None;
             }
             Err(failure) if failure.has(&Cause::UnknownNode) => {
@@ -255,12 +253,8 @@ impl ConsulGroup {
             liveness.adopt_checks(session.checks);
         }
         self.set_session_node(Some(session.node));
-        self.sessions().insert(session.id.clone());
+        lock(&self.sessions).insert(session.id.clone());
         Ok(Some(session.id))
-    }
-
-    pub(super) fn sessions(&self) -> MutexGuard<'_, BTreeSet<SessionId>> {
-        lock(&self.sessions)
     }
 
     pub(super) fn home(&self) -> Option<String> {

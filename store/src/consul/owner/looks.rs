@@ -11,7 +11,8 @@ use vip_core::election::call::Failure;
 use vip_core::election::session::SessionId;
 
 use crate::consul::client::Client;
-use crate::consul::{error, lock};
+use crate::consul::lock;
+use crate::explanation::unavailable;
 use crate::owner::{Owner, OwnerLooks};
 
 /// How long the first group waits for others.
@@ -43,7 +44,7 @@ impl SharedLooks {
         }
         answered.await.unwrap_or_else(|_| {
             let doing = format!("look beside key '{key}'");
-            Err(error::unavailable(&doing, "the daemon is about to end"))
+            Err(unavailable(&doing, "the daemon is about to end"))
         })
     }
 

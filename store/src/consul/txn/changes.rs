@@ -10,10 +10,10 @@ use vip_core::election::session::SessionId;
 use vip_core::election::voters::ListNumber;
 
 use super::{Keys, Op, Part, Write};
-use crate::consul::error;
 use crate::consul::kv::Entry;
 use crate::consul::lock::{LOCK_FLAG, guard_flags};
 use crate::consul::request::Operation;
+use crate::explanation::unavailable;
 use crate::writer::Texts;
 pub use crate::writer::Writer;
 
@@ -145,11 +145,7 @@ impl<'a> Transaction<'a> {
                     flags: flags.unwrap_or(LOCK_FLAG),
                     ..trigger(ours)
                 };
-                let written = Write {
-                    key: list,
-                    value: &self.texts.content,
-                    flags: 0,
-                };
+                let written = Write::plain(list, &self.texts.content);
                 vec![
                     Op::CheckIndex(key, *index),
                     Op::CheckSession(key, session),
@@ -212,11 +208,10 @@ impl<'a> Transaction<'a> {
             Change::UnregisterCandidate(session) => {
                 vec![Op::CheckSession(entry, session), Op::Delete(entry)]
             }
-            Change::RegisterMember => vec![Op::Set(Write {
-                key: &self.texts.other_key,
-                value: &self.texts.content,
-                flags: 0,
-            })],
+            Change::RegisterMember => vec![Op::Set(Write::plain(
+                &self.texts.other_key,
+                &self.texts.content,
+            ))],
             Change::UnregisterMember { index, .. } => vec![
                 Op::CheckIndex(&self.texts.other_key, *index),
                 Op::Delete(&self.texts.other_key),
@@ -279,7 +274,7 @@ impl<'a> Transaction<'a> {
                 Ok(())
             } else {
                 let why = "consul's answer does not show the lock as ours";
-                Err(error::unavailable(&self.texts.doing, why))
+                Err(unavailable(&self.texts.doing, why))
             }
         };
         match (self.change, answer) {

@@ -11,10 +11,10 @@ use vip_core::sharing::OPERATIONS;
 
 use super::{Op, WireOutcome, body};
 use crate::consul::client::Client;
-use crate::consul::error;
 use crate::consul::kv::{Consistency, Entry, KeyRead, PrefixRead};
 use crate::consul::request::{Operation, Request};
 use crate::deadline::Deadline;
+use crate::explanation::unavailable;
 
 /// How many groups are read in one transaction: each needs one operation for its trigger key, and one for
 /// the keys below it.
@@ -50,6 +50,21 @@ pub struct GroupKeys {
 struct Found<'a> {
     entries: BTreeMap<String, Entry>,
     missing: BTreeSet<&'a str>,
+}
+
+impl KeyLookup {
+    /// Returns what a read of this key alone would show; `None` for a hidden key, for which only
+    /// such a read names the missing right.
+    pub(in crate::consul) fn into_read(self) -> Option<KeyRead> {
+        let (index, entry) = match self {
+            Self::Key(entry) => (entry.modify_index, Some(entry)),
+            // A transaction does not return the index of a missing key. With index 1, the next
+            // watch returns once without a change, which does no harm.
+            Self::Missing => (1, None),
+            Self::Hidden => return None,
+        };
+        Some(KeyRead { index, entry })
+    }
 }
 
 impl Client {
@@ -97,17 +112,9 @@ impl Client {
         let mut groups = Vec::new();
         for (key, prefix) in keys.iter().zip(&prefixes) {
             let below = found.below(prefix);
-            let key = match found.take(key) {
-                KeyLookup::Key(entry) => KeyRead {
-                    index: entry.modify_index,
-                    entry: Some(entry),
-                },
-                KeyLookup::Missing => KeyRead {
-                    index: 1,
-                    entry: None,
-                },
-                // A request for this key alone is told which right is missing.
-                KeyLookup::Hidden => self.read(key, Consistency::Consistent, timeout).await?,
+            let key = match found.take(key).into_read() {
+                Some(read) => read,
+                None => self.read(key, Consistency::Consistent, timeout).await?,
             };
             groups.push(GroupKeys { key, below });
         }
@@ -134,9 +141,7 @@ impl Client {
                 let entries = BTreeMap::new();
                 return Ok(Found { entries, missing });
             }
-            let body = body(&wanted, &self.tenancy()).map_err(|error| {
-                error::unavailable(&doing, &format!("the request cannot be written: {error}"))
-            })?;
+            let body = body(&wanted, &self.tenancy());
             let request = Request::put(Operation::Transact, "txn", Some(body), doing.clone())
                 .about(operations.first().map(Op::key))
                 .query("consistent", "")
@@ -162,7 +167,7 @@ impl Client {
             }
             missing.extend(named);
         }
-        Err(error::unavailable(&doing, "keys come and go meanwhile"))
+        Err(unavailable(&doing, "keys come and go meanwhile"))
     }
 }
 

@@ -92,7 +92,7 @@ impl Stream {
     async fn list(&self, index: &mut u64, begun: Instant) -> Result<Duration, Failure> {
         let place = self.place().await;
         // What the raft leader has already shown is not news.
-        let waits_on = place.waits_on((*index).max(self.folder.keys().index()));
+        let waits_on = place.waits_on((*index).max(lock(&self.folder.keys).index()));
         // Only a listing that does not wait for a change shows how slow Consul is.
         let mut is_answered_at_once = false;
         if waits_on > 0 && *lock(&self.folder.pause) > PAUSE_IF_LONG {
@@ -125,7 +125,7 @@ impl Stream {
         let length = listing.length();
         let news = self.folder.take(listing, Source::Any).await?;
         let took = is_answered_at_once.then(|| answered - asked);
-        let hosts = self.folder.keys().hosts();
+        let hosts = lock(&self.folder.keys).hosts();
         // Many groups make a listing long. The pause grows with it, so that listings never take
         // more than a part of our time and of Consul's.
         let gives_way = PAUSE_AFTER_NEWS
@@ -187,7 +187,7 @@ impl Stream {
 impl Folder {
     /// Makes the pause at least as long as after a listing of so many bytes.
     pub(super) fn lengthen_pause(&self, length: usize) {
-        let least = pause_after(length, self.keys().hosts(), Duration::ZERO);
+        let least = pause_after(length, lock(&self.keys).hosts(), Duration::ZERO);
         let mut pause = lock(&self.pause);
         *pause = least.max(*pause);
     }

@@ -1,0 +1,61 @@
+//! Pure: the writes by which commands and daemons change the keys outside the lock.
+
+use crate::admin::Note;
+
+/// A write or deletion of one key. Each store translates it into a transaction.
+#[derive(Clone, Debug)]
+pub struct Edit<'a> {
+    /// The key prefix that the edit needs write access to, without the final slash. It is usually
+    /// a trigger key.
+    pub(crate) scope: &'a str,
+    pub(crate) key: String,
+    /// The new content; `None` deletes the key.
+    pub(crate) content: Option<Vec<u8>>,
+    /// The index that the key must still have; 0 if the key must be missing.
+    pub(crate) index: Option<u64>,
+    /// Other keys that must be missing. A store checks as many as fit into one transaction.
+    pub(crate) missing: Vec<String>,
+    /// A second key and its content, which are written first in the same transaction.
+    pub(crate) annotation: Option<(String, Vec<u8>)>,
+}
+
+impl<'a> Edit<'a> {
+    pub(crate) const fn delete(scope: &'a str, key: String) -> Self {
+        Self {
+            scope,
+            key,
+            content: None,
+            index: None,
+            missing: Vec::new(),
+            annotation: None,
+        }
+    }
+
+    pub(crate) fn put(scope: &'a str, key: String, content: impl Into<Vec<u8>>) -> Self {
+        Self {
+            content: Some(content.into()),
+            ..Self::delete(scope, key)
+        }
+    }
+
+    /// Returns an edit that drains `host` unless one of its stand-ins is drained. `key_of` returns
+    /// the key that drains a host.
+    pub(super) fn drain(
+        scope: &'a str,
+        key_of: impl Fn(&str) -> String,
+        host: &str,
+        note: &Note,
+        stand_ins: &[&str],
+    ) -> Self {
+        Self {
+            missing: stand_ins.iter().map(|host| key_of(host)).collect(),
+            ..Self::put(scope, key_of(host), note.to_bytes())
+        }
+    }
+
+    /// Makes the edit depend on the key's index.
+    pub(crate) const fn if_at(mut self, index: u64) -> Self {
+        self.index = Some(index);
+        self
+    }
+}

@@ -1,0 +1,109 @@
+//! Driver: the transactions for the writes of commands.
+
+use std::time::Duration;
+
+use vip_core::election::call::Failure;
+use vip_core::election::lock::FORCED;
+use vip_core::sharing::OPERATIONS;
+
+use crate::admin::Edit;
+use crate::consul::client::Client;
+use crate::consul::lock::LOCK_FLAG;
+use crate::consul::request::Operation;
+use crate::consul::txn::{Keys, Op, Part, Write};
+
+impl Client {
+    /// Returns the keys that each edit has written. A failed edit does not stop the others.
+    pub(super) async fn send_edits(
+        &self,
+        doing: &str,
+        edits: &[Edit<'_>],
+        timeout: Duration,
+    ) -> Vec<Result<Keys, Failure>> {
+        let parts = Vec::from_iter(edits.iter().map(|edit| Part {
+            operation: Operation::TransactGroup,
+            key: edit.scope,
+            doing,
+            operations: operations(edit),
+        }));
+        self.transact_in_batches(&parts, timeout).await
+    }
+
+    /// Carries out any number of parts, as many in each transaction as fit. Returns a result for each.
+    pub(super) async fn transact_in_batches(
+        &self,
+        parts: &[Part<'_>],
+        timeout: Duration,
+    ) -> Vec<Result<Keys, Failure>> {
+        let longest = parts.iter().map(|part| part.operations.len()).max();
+        let mut results = Vec::new();
+        for batch in parts.chunks((OPERATIONS / longest.unwrap_or(1)).max(1)) {
+            results.extend(self.transact_together(batch, timeout).await);
+        }
+        results
+    }
+}
+
+/// Returns the transaction that takes the guard and the voter list from a free lock. `index` is the
+/// index at which the lock was seen; `None` if it was missing.
+pub(super) fn forced_failover<'a>(key: &'a str, index: Option<u64>, list: &'a str) -> Part<'a> {
+    let operations = vec![
+        index.map_or(Op::CheckNotExists(key), |index| Op::CheckIndex(key, index)),
+        Op::Delete(list),
+        Op::Set(Write {
+            key,
+            value: FORCED.as_bytes(),
+            flags: LOCK_FLAG,
+        }),
+    ];
+    Part {
+        operation: Operation::TransactGroup,
+        key,
+        doing: "end the wait for the last leader",
+        operations,
+    }
+}
+
+fn operations<'a>(edit: &'a Edit<'_>) -> Vec<Op<'a>> {
+    let key = edit.key.as_str();
+    let missing = edit.missing.iter().take(OPERATIONS - 1);
+    let mut operations = Vec::from_iter(missing.map(|key| Op::CheckNotExists(key)));
+    if let Some((key, value)) = &edit.annotation {
+        operations.push(Op::Set(Write::plain(key, value)));
+    }
+    match (edit.content.as_deref(), edit.index) {
+        (Some(value), Some(index)) => operations.push(Op::Cas(Write::plain(key, value), index)),
+        (Some(value), None) => operations.push(Op::Set(Write::plain(key, value))),
+        (None, Some(index)) => operations.extend([Op::CheckIndex(key, index), Op::Delete(key)]),
+        (None, None) => operations.push(Op::Delete(key)),
+    }
+    operations
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn conditions_of_edit_become_checks() {
+        let write = Write::plain("g/a", b"x");
+        let mut put = Edit::put("g", "g/a".to_owned(), "x");
+        assert_eq!(operations(&put.clone().if_at(0)), [Op::Cas(write, 0)]);
+        put.missing = vec!["g/b".to_owned()];
+        assert_eq!(
+            operations(&put),
+            [Op::CheckNotExists("g/b"), Op::Set(write)]
+        );
+        put.missing.clear();
+        put.annotation = Some(("g/by".to_owned(), b"me".to_vec()));
+        assert_eq!(
+            operations(&put.if_at(0)),
+            [Op::Set(Write::plain("g/by", b"me")), Op::Cas(write, 0)]
+        );
+        let delete = Edit::delete("g", "g/a".to_owned()).if_at(7);
+        assert_eq!(
+            operations(&delete),
+            [Op::CheckIndex("g/a", 7), Op::Delete("g/a")]
+        );
+    }
+}
