@@ -28,10 +28,12 @@ mod wait;
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};
+use std::mem::ManuallyDrop;
 use std::sync::Arc;
 use std::time::Duration;
 
 use thiserror::Error;
+use tokio::runtime::{Builder, Runtime};
 use vip_core::election::call::{Failure, FailureKind};
 use vip_store::admin::Admin;
 use vip_store::text::shell_word;
@@ -231,15 +233,12 @@ pub(crate) fn run(
     };
     let done = runtime.block_on(operator.carry_out(order));
     let done = done.map(|well| well && (missing == 0 || !order.is_for_all()));
-    let done = done.map_err(|error| match (order, &error) {
+    done.map_err(|error| match (order, &error) {
         (_, Error::NoSuchGroup(_)) if missing > 0 => error.and(NAME_ITS_KEY),
         (OperatorCommand::Status(_), _) => error,
         (_, Error::Silent(_)) => error.and(&nothing_moves()),
         (_, _) => error,
-    });
-    // Does not wait for name lookups that are still running.
-    runtime.shutdown_background();
-    done
+    })
 }
 
 /// Returns the verdicts of the groups with these names, or of all, within about 3.5 s.
@@ -251,9 +250,7 @@ pub(crate) fn verdicts(
 ) -> Result<Vec<(String, Verdict)>, Error> {
     let (runtime, client) = (runtime()?, store::client(config)?);
     let directories = RuntimeDirectory::all(RuntimeDirectory::variable().as_deref());
-    let verdicts = if let Some((source, group)) =
-        Source::of(config, client.clone()).zip(config.groups.first())
-    {
+    if let Some((source, group)) = Source::of(config, client.clone()).zip(config.groups.first()) {
         pick::named(&[group.name()], names).map_err(Error::NoSuchGroup)?;
         let looked = runtime.block_on(status::in_time(follower::look(
             &source,
@@ -294,16 +291,14 @@ pub(crate) fn verdicts(
         runtime
             .block_on(operator.verdicts(names))
             .map(|all| all.into_iter().chain(unread).collect())
-    };
-    runtime.shutdown_background();
-    verdicts
+    }
 }
 
-fn runtime() -> Result<tokio::runtime::Runtime, Error> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build();
-    runtime.map_err(|source| Error::Io {
+/// Returns a runtime for a command. It is never dropped, because that would wait for name lookups
+/// that are still running.
+fn runtime() -> Result<ManuallyDrop<Runtime>, Error> {
+    let runtime = Builder::new_current_thread().enable_all().build();
+    runtime.map(ManuallyDrop::new).map_err(|source| Error::Io {
         what: "preparing the runtime",
         source,
     })
@@ -476,6 +471,11 @@ fn write(text: &str) -> Result<bool, Error> {
         what: "printing the result",
         source,
     })
+}
+
+/// Prints a message on standard error.
+pub(crate) fn warn(message: &str) {
+    let _ = writeln!(io::stderr(), "vip-elector: {message}");
 }
 
 #[cfg(test)]

@@ -53,52 +53,26 @@ impl<S: Admin> Operator<'_, S> {
             true => &self.without_foreign(self.views(self.groups).await?)?,
             false => &views,
         };
-        let only = self.only(views);
-        let (store, began) = (self.store(), Instant::now());
+        let (only, began) = (self.only(views), Instant::now());
         let note = Note {
             by: self.place.who.to_owned(),
             since: rfc3339(SystemTime::now()),
         };
         let mut all = Vec::from_iter(views.iter().map(|view| Succession::without(view, host)));
-        let mut has_host_key = false;
-        if let Some(view) = only {
-            let was_drained = refuse::is_drained(view, host);
-            if !was_drained {
-                let written = store.drain(&view.group, host, &note, &stand_ins, PATIENCE);
-                written.await.map_err(Error::of_drain)?;
-            }
-            let been = if was_drained {
-                "was drained before"
-            } else {
-                "is drained"
-            };
-            self.say(&format!("{}: {host} {been}", view.group));
-        } else {
-            match store
-                .drain_everywhere(host, &note, &stand_ins, PATIENCE)
-                .await
-            {
-                Ok(()) => has_host_key = true,
-                // A policy of the version before does not allow this key.
-                Err(failure) if failure.kind == FailureKind::Denied => {}
-                Err(failure) => {
-                    let unsure =
-                        "the key may have been written all the same: see `vip-elector status`";
-                    return Err(Error::of_drain(failure).and(unsure));
-                }
-            }
-        }
+        let has_host_key = self.write_drain(only, host, &note, &stand_ins).await?;
         let following = async {
+            let mut open = Vec::from_iter(&mut all);
             if only.is_none() {
-                self.drain_each_unless_followed(views, host, &note, has_host_key)
+                open = self
+                    .drain_each_unless_followed(views, open, host, &note, has_host_key)
                     .await?;
             }
-            let is_open = |one: &mut &mut Succession, now: &GroupState| {
-                one.see(now);
-                takes_part(host, now) && !has_refused(host, one)
-            };
             let left = self
-                .until_followed(all.iter_mut().collect(), is_open, |one| one.removal)
+                .until_followed(
+                    open,
+                    |one, now| has_yet_to_follow(host, one, now),
+                    |one| one.removal,
+                )
                 .await?;
             let groups = Vec::from_iter(left.iter().map(|one| one.group.as_str()));
             let not_followed =
@@ -109,12 +83,9 @@ impl<S: Admin> Operator<'_, S> {
             if let Some(why) = not_followed {
                 return Err(Error::Refused(why));
             }
-            if only.is_none() {
-                let (groups, time) = (text::groups(views.len()), began.elapsed().as_secs_f64());
-                self.say(&format!("{host} is drained in {groups}, after {time:.2} s"));
-                if has_host_key && !(self.place.has_daemon && self.hosts(None).contains(host)) {
-                    self.say("  if it has other groups than these, it is drained there, too");
-                }
+            self.say(&words::drained(host, only, views.len(), began.elapsed()));
+            if has_host_key && !(self.place.has_daemon && self.hosts(None).contains(host)) {
+                self.say("  if it has other groups than these, it is drained there, too");
             }
             all.retain(|one| one.from == host);
             self.until_succeeded(all.iter_mut().collect()).await?;
@@ -126,6 +97,35 @@ impl<S: Admin> Operator<'_, S> {
         match all.is_empty() {
             true => Ok(()),
             false => Err(self.withdraw_drain(host, views, &all, has_host_key).await),
+        }
+    }
+
+    /// Writes the drain key of the `only` group, or else the key for all groups of the host.
+    /// Returns whether the latter was written.
+    async fn write_drain(
+        &self,
+        only: Option<&GroupView>,
+        host: &str,
+        note: &Note,
+        stand_ins: &[&str],
+    ) -> Result<bool, Error> {
+        let store = self.store();
+        if let Some(view) = only {
+            if !refuse::is_drained(view, host) {
+                let written = store.drain(&view.group, host, note, stand_ins, PATIENCE);
+                written.await.map_err(Error::of_drain)?;
+            }
+            return Ok(false);
+        }
+        match store
+            .drain_everywhere(host, note, stand_ins, PATIENCE)
+            .await
+        {
+            Ok(()) => Ok(true),
+            // An ACL policy from an older version does not allow this key.
+            Err(failure) if failure.kind == FailureKind::Denied => Ok(false),
+            Err(failure) => Err(Error::of_drain(failure)
+                .and("the key may have been written all the same: see `vip-elector status`")),
         }
     }
 
@@ -163,28 +163,40 @@ impl<S: Admin> Operator<'_, S> {
         }
     }
 
-    /// Gives each group a key of its own, except where the host is seen to follow the key for all groups.
-    async fn drain_each_unless_followed(
+    /// Gives each group a key of its own, except where the host is seen to follow the key for all
+    /// groups. `all` has an item for each of `views`. Returns the groups that have got a key.
+    async fn drain_each_unless_followed<'s>(
         &self,
         views: &[GroupView],
+        all: Vec<&'s mut Succession>,
         host: &str,
         note: &Note,
         has_host_key: bool,
-    ) -> Result<(), Error> {
-        let may_lead = |view: &&GroupView| view.host(host).is_some_and(HostView::may_lead);
-        let (able, unable): (Vec<_>, Vec<_>) = views.iter().partition(may_lead);
-        let mut left = Vec::from_iter(able.iter().map(|view| view.group.as_str()));
+    ) -> Result<Vec<&'s mut Succession>, Error> {
+        let (mut left, mut unable) = (Vec::new(), Vec::new());
+        for (view, succession) in views.iter().zip(all) {
+            match view.host(host).is_some_and(HostView::may_lead) {
+                true => left.push(succession),
+                false => unable.push(succession),
+            }
+        }
         // Where nothing can be seen to follow the key, the host may not know it.
         if has_host_key && !left.is_empty() {
             left = self
-                .settle(UNTIL_IGNORED, left, |_, now| takes_part(host, now))
+                .settle(UNTIL_IGNORED, left, |one, now| {
+                    has_yet_to_follow(host, one, now)
+                })
                 .await?;
             if left.is_empty() {
-                return Ok(());
+                return Ok(left);
             }
         }
-        left.extend(unable.iter().map(|view| view.group.as_str()));
-        Ok(self.store().drain_each(&left, host, note, PATIENCE).await?)
+        left.append(&mut unable);
+        let groups = Vec::from_iter(left.iter().map(|one| one.group.as_str()));
+        self.store()
+            .drain_each(&groups, host, note, PATIENCE)
+            .await?;
+        Ok(left)
     }
 
     /// Prints who leads the groups that `host` has given up. Fails if one has no leader, although an undrained host seemed
@@ -202,7 +214,8 @@ impl<S: Admin> Operator<'_, S> {
         );
         let now = match unled.is_empty() {
             true => Vec::new(),
-            false => self.views(self.groups).await?,
+            // This read only explains why there is no leader.
+            false => self.views(self.groups).await.unwrap_or_default(),
         };
         match (self.only(before), given_up) {
             (Some(_), [only]) => self.say(&words::successor(only, now.first())),
@@ -227,6 +240,12 @@ impl<S: Admin> Operator<'_, S> {
             ))),
         }
     }
+}
+
+/// Records a read. Returns whether `host` still leads or is a candidate, and has not refused.
+fn has_yet_to_follow(host: &str, succession: &mut Succession, now: &GroupState) -> bool {
+    succession.see(now);
+    takes_part(host, now) && !has_refused(host, succession)
 }
 
 /// Returns whether `host` leads the group, and has refused to give it up.

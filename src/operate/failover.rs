@@ -80,7 +80,7 @@ impl<S: Admin> Operator<'_, S> {
             self.say_each(self.next_leaders(freed).await);
         } else {
             failed.extend(waits.iter().map(|(key, wait)| match wait.is_for_new {
-                true => refused(key, &Refusal::NewAddress),
+                true => waits_for_new_address(key),
                 false => (*key, Outcome::NotForced),
             }));
         }
@@ -126,12 +126,8 @@ impl<S: Admin> Operator<'_, S> {
                 {
                     waits.extend(new.map(|wait| (key, wait)));
                 }
-                Err(Refusal::Held(_)) if new.is_some() => {
-                    held.push(refused(key, &Refusal::NewAddress))
-                }
-                Ok(None) if new.is_some() => {
-                    self.say_each(vec![refused(key, &Refusal::NewAddress)])
-                }
+                Err(Refusal::Held(_)) if new.is_some() => held.push(waits_for_new_address(key)),
+                Ok(None) if new.is_some() => self.say_each(vec![waits_for_new_address(key)]),
                 Ok(wait) => waits.extend(wait.map(|wait| (key, wait))),
                 Err(why @ Refusal::Held(_)) => held.push(refused(key, &why)),
                 Err(why) => failed.push(refused(key, &why)),
@@ -235,6 +231,10 @@ async fn ask_processes<'a>(waits: &[(&'a str, Wait)]) -> BTreeMap<&'a str, Refus
 
 fn refused<'a>(key: &'a str, why: &Refusal) -> Line<'a> {
     (key, Outcome::Refused(why.clone()))
+}
+
+fn waits_for_new_address(key: &str) -> Line<'_> {
+    refused(key, &Refusal::NewAddress(key.to_owned()))
 }
 
 #[cfg(test)]

@@ -202,10 +202,18 @@ impl<S: Admin> Operator<'_, S> {
         Ok(open)
     }
 
-    /// Waits until each group has a leader that has given a sign, or no candidate.
-    pub(super) async fn until_succeeded(&self, open: Vec<&mut Succession>) -> Result<(), Error> {
-        self.settle(LIMIT, open, |one, now| one.see(now)).await?;
-        Ok(())
+    /// Waits until each group has a leader that has given a sign, or no candidate. A group that has
+    /// already shown this is not read again, so a later outage cannot fail the command.
+    pub(super) async fn until_succeeded(
+        &self,
+        mut open: Vec<&mut Succession>,
+    ) -> Result<(), Error> {
+        open.retain(|succession| succession.is_pending);
+        match self.settle(LIMIT, open, |one, now| one.see(now)).await {
+            Ok(_) => Ok(()),
+            Err(failure) => Err(Error::from(failure)
+                .and("the leader has stepped down, but its successor was not seen to lead")),
+        }
     }
 
     async fn ask(&self, requests: &mut [Request]) {

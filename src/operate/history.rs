@@ -60,8 +60,6 @@ pub(crate) fn show_history(
 fn stored(config: &Config, groups: &[&str]) -> Result<Vec<Option<Vec<Move>>>, Error> {
     let runtime = runtime()?;
     let read = runtime.block_on(store::client(config)?.read_histories(groups));
-    // Does not wait for name lookups that are still running.
-    runtime.shutdown_background();
     Ok(read?
         .into_iter()
         .map(|history| Some(history?.moves))

@@ -9,35 +9,55 @@ use vip_store::admin::Admin;
 use vip_store::entries::removed_key;
 
 use super::group::inspect::PATIENCE;
-use super::{Error, runtime, write};
-use crate::config::Group;
+use super::{Error, runtime, warn, write};
+use crate::config::{Config, Group};
 use crate::daemon::store::AdminClient;
 
-/// Does that in those of the groups that know the address, and returns whether one does. With `is_named`, the only group
-/// is meant in any case.
+/// Marks the VIP, or lifts its mark, in each group that knows it. With `is_named`, the only group of
+/// a configuration is meant in any case.
+///
+/// # Errors
+/// When a write fails, or no group knows the VIP. An unreadable group is an error only in that case.
 pub(crate) fn mark(
-    store: &AdminClient,
-    groups: &[std::sync::Arc<Group>],
+    targets: &[(AdminClient, Config)],
     address: IpAddr,
     removes: bool,
     is_named: bool,
-) -> Result<bool, Error> {
-    let runtime = runtime()?;
-    let done = runtime.block_on(async {
-        let mut is_known = false;
-        for group in groups {
-            let read = store.read_entries(group.name(), PATIENCE).await?.read;
-            let has_run = !read.known.is_empty() || !read.candidates.is_empty();
-            if knows(group, &read, address) || is_named && groups.len() == 1 && has_run {
-                is_known = true;
-                write(&change(store, group.name(), &read, address, removes).await?)?;
+) -> Result<(), Error> {
+    runtime()?.block_on(async {
+        let (mut is_known, mut unread) = (false, None);
+        for (store, Config { groups, .. }) in targets {
+            for group in groups {
+                let read = match store.read_entries(group.name(), PATIENCE).await {
+                    Ok(entries) => entries.read,
+                    Err(failure) => {
+                        // The other groups of this store would each wait for the same failure.
+                        unread = Some(failure);
+                        break;
+                    }
+                };
+                let has_run = !read.known.is_empty() || !read.candidates.is_empty();
+                if knows(group, &read, address) || is_named && groups.len() == 1 && has_run {
+                    is_known = true;
+                    write(&change(store, group.name(), &read, address, removes).await?)?;
+                }
             }
         }
-        Ok(is_known)
-    });
-    // Does not wait for name lookups that are still running.
-    runtime.shutdown_background();
-    done
+        match (is_known, unread) {
+            (true, None) => {}
+            (true, Some(failure)) => warn(&format!(
+                "WARNING: not all other groups were checked for {address}: {}",
+                failure.message
+            )),
+            (false, Some(failure)) => return Err(failure.into()),
+            (false, None) => {
+                return Err(Error::NoSuchGroup(format!(
+                    "nothing has changed: no group here has had {address}; if its daemon does not run here, name its file with --config"
+                )));
+            }
+        }
+        Ok(())
+    })
 }
 
 fn knows(group: &Group, read: &GroupRead, address: IpAddr) -> bool {

@@ -1,5 +1,6 @@
 //! Driver: lets a drained host lead again.
 
+use vip_core::election::call::Failure;
 use vip_store::admin::Admin;
 use vip_store::entries;
 
@@ -39,21 +40,32 @@ impl<S: Admin> Operator<'_, S> {
         let is_off = |it: &HostView| {
             it.role == HostRole::Missing || it.role == HostRole::Absent && it.node.is_none()
         };
-        if views.iter().filter_map(|view| view.host(host)).all(is_off) {
-            self.say(&format!("{who} is drained no more; it takes no part now"));
-            return Ok(());
-        }
+        let state = match views.iter().filter_map(|view| view.host(host)).all(is_off) {
+            true => Ok("; it takes no part now".to_owned()),
+            false => {
+                interruptible(async { Ok(self.state_after_resume(host, &drained).await) }).await?
+            }
+        };
+        // The drain has ended even if the store fails now.
+        let state = state.unwrap_or_else(|failure| {
+            format!("; cannot check whether it can lead: {}", failure.message)
+        });
+        self.say(&format!("{who} is drained no more{state}"));
+        Ok(())
+    }
+
+    /// Waits until `host` is back in the `resumed` groups. Returns the rest of the sentence that
+    /// reports the end of the drain.
+    async fn state_after_resume(&self, host: &str, resumed: &[&str]) -> Result<String, Failure> {
         let mut is_witness = false;
-        let back = self.settle(UNTIL_READY, drained.clone(), |_, now| {
-            is_witness = now.entries.read.witnesses.iter().any(|it| it.value == host);
+        let back = self.settle(UNTIL_READY, resumed.to_vec(), |_, now| {
+            let witnesses = &now.entries.read.witnesses;
+            is_witness = witnesses.iter().any(|witness| witness.value == host);
             !is_witness && !takes_part(host, now)
         });
-        let missing = interruptible(async { Ok(back.await?) }).await?;
-        if is_witness && missing.is_empty() {
-            self.say(&format!("{who} is drained no more, and is a witness"));
-            return Ok(());
-        }
+        let missing = back.await?;
         let now = match missing.is_empty() {
+            true if is_witness => return Ok(", and is a witness".to_owned()),
             true => Vec::new(),
             false => self.views(self.groups).await?,
         };
@@ -61,21 +73,20 @@ impl<S: Admin> Operator<'_, S> {
             .iter()
             .filter(|view| missing.contains(&view.group.as_str()));
         let mut unfit = unfit.filter_map(|view| Some((view, refuse::why_not_ready(view, host)?)));
-        if only.is_some() {
-            self.say(&match unfit.next() {
-                None => format!("{who} is drained no more, and is a standby"),
-                Some((_, why)) => format!("{who} is drained no more, but cannot lead: {why}"),
+        if self.groups.len() == 1 {
+            return Ok(match unfit.next() {
+                None => ", and is a standby".to_owned(),
+                Some((_, why)) => format!(", but cannot lead: {why}"),
             });
-            return Ok(());
         }
         let mut reasons = Reasons::new();
         unfit.for_each(|(view, why)| reasons.add(&view.group, Quoted(why)));
-        let back = text::groups(drained.len() - reasons.groups());
-        self.say(&format!("{who} is drained no more, and can lead {back}"));
+        let back = text::groups(resumed.len() - reasons.groups());
+        let mut state = format!(", and can lead {back}");
         if !reasons.is_empty() {
             let (missing, why) = (text::groups(reasons.groups()), reasons.show());
-            self.say(&format!("it cannot lead {missing}:\n{}", why.trim_end()));
+            state += &format!("\nit cannot lead {missing}:\n{}", why.trim_end());
         }
-        Ok(())
+        Ok(state)
     }
 }

@@ -1,6 +1,7 @@
 //! Pure: what `drain` says about its outcome, for one group and for several.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use vip_store::text::shell_word;
 
@@ -10,6 +11,25 @@ use crate::operate::pick::listed;
 use crate::operate::wait::LIMIT;
 use crate::operate::{NAMED, refuse, text};
 use crate::wording;
+
+/// Says that `host` has followed the drain. `only` is the only group as it was before.
+pub(super) fn drained(
+    host: &str,
+    only: Option<&GroupView>,
+    groups: usize,
+    took: Duration,
+) -> String {
+    match only {
+        Some(view) if refuse::is_drained(view, host) => {
+            format!("{}: {host} was drained before", view.group)
+        }
+        Some(view) => format!("{}: {host} is drained", view.group),
+        None => {
+            let (groups, seconds) = (text::groups(groups), took.as_secs_f64());
+            format!("{host} is drained in {groups}, after {seconds:.2} s")
+        }
+    }
+}
 
 pub(super) fn not_followed(host: &str, is_only_group: bool, groups: &[&str]) -> String {
     let (seconds, store, named) = (LIMIT.as_secs(), wording::store(), listed(groups, NAMED));

@@ -60,7 +60,7 @@ impl Reason for Outcome {
                 | Refusal::NoAddress
                 | Refusal::Changed
                 | Refusal::NotNamed
-                | Refusal::NewAddress,
+                | Refusal::NewAddress(_),
             )
             | Self::NotForced
             | Self::Ended
@@ -97,6 +97,15 @@ mod tests {
         let shown = show(vec![("a", answers(1)), ("b", answers(2))]);
         assert!(shown.contains("192.0.2.1 still answers"), "{shown}");
         assert!(shown.ends_with("\n    a, b"), "{shown}");
+    }
+
+    #[test]
+    fn advice_for_new_address_names_each_group() {
+        let lines = ["vip/a", "vip/b c"].map(crate::operate::failover::waits_for_new_address);
+        let shown = show(lines.into());
+        for command in ["failover --force vip/a`", "failover --force 'vip/b c'`"] {
+            assert!(shown.contains(command), "{shown}");
+        }
     }
 
     #[test]

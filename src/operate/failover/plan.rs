@@ -8,6 +8,7 @@ use vip_core::election::candidate::GroupRead;
 use vip_core::election::lock::LockState;
 use vip_core::election::machine::new_addresses::is_new;
 use vip_core::election::voters::{Host, Voters};
+use vip_store::text::shell_word;
 
 use crate::operate::text::{one_line, sentence};
 use crate::status::GroupReport;
@@ -88,10 +89,12 @@ pub(super) enum Refusal {
         "its address may belong to another group; to force this one, name its trigger key alone"
     )]
     NotNamed,
+    /// Contains the trigger key.
     #[error(
-        "this host waits for a new address; to end that, take it off its old server for good, and run `vip-elector failover --force GROUP` with this group's name alone"
+        "this host waits for a new address; to end that, take it off its old server for good, and run `vip-elector failover --force {}`",
+        shell_word(.0)
     )]
-    NewAddress,
+    NewAddress(String),
 }
 
 /// Returns the long wait of a group, if it has one. `configured` are the addresses in its file, and `is_own` says whether

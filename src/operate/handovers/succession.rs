@@ -30,6 +30,8 @@ pub(crate) struct Succession {
     /// The first other session that has held the lock, and when it was seen to.
     passed: Option<(SessionId, Handover)>,
     pub(crate) removal: Removal,
+    /// Whether the latest read lacked the next leader or its sign; `true` before the first read.
+    pub(super) is_pending: bool,
 }
 
 /// How far the leader has come in having vip-manager remove the VIP, as the trigger key shows it.
@@ -97,6 +99,7 @@ impl Succession {
             timer: HandoverTimer::new(view.session.clone()),
             passed: None,
             removal: Removal::NotSeen,
+            is_pending: true,
         }
     }
 
@@ -132,7 +135,8 @@ impl Succession {
             None => Successor::Nobody,
         };
         let has_candidates = !now.entries.read.candidates.is_empty();
-        lacks_sign || !is_held && self.expects_leader && has_candidates
+        self.is_pending = lacks_sign || !is_held && self.expects_leader && has_candidates;
+        self.is_pending
     }
 
     /// Says that a host leads, with the time of the handover if that host was the first to get the lock.

@@ -157,11 +157,16 @@ impl Settings {
             .collect()
     }
 
-    /// Returns the settings of each running daemon whose flags this user may read and use.
-    pub(crate) fn of_running(typed: &[OsString], cli: &Cli) -> Vec<Self> {
-        let daemons = running(&directories()).seen.into_iter();
-        let each = daemons.filter_map(|daemon| Self::of_daemon(daemon, typed, cli).ok());
-        each.collect()
+    /// Returns the settings of every daemon that a command is about, or else the typed settings.
+    ///
+    /// # Errors
+    /// See [`of`](Self::of).
+    pub(crate) fn of_all(typed: &[OsString], cli: &Cli) -> Result<Vec<Self>, SettingsError> {
+        let each = Self::of_each(typed, cli)?;
+        match each.is_empty() {
+            true => Ok(vec![Self::of(typed, cli.clone())?]),
+            false => Ok(each),
+        }
     }
 
     /// Returns the settings of the daemon with this process id, if this user may use them.

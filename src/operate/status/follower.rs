@@ -57,7 +57,6 @@ pub(crate) fn show_follower(
         shown = known;
         sleep(5 * PACE);
     }
-    runtime.shutdown_background();
     Ok(is_well)
 }
 

@@ -27,6 +27,18 @@ enum Daemons {
     AreWitness,
 }
 
+/// Which reads get no answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Outage {
+    Never,
+    /// The read with this number.
+    Read(usize),
+    /// All reads after the command's write.
+    AfterWrite,
+    /// All reads after the first one that shows how the daemons have acted.
+    AfterResult,
+}
+
 /// A store in which all groups are alike, and the daemons act 100 ms after a write.
 struct Store {
     daemons: Daemons,
@@ -34,13 +46,22 @@ struct Store {
     requests: RefCell<BTreeSet<String>>,
     is_drained: Cell<bool>,
     reads: Cell<usize>,
-    /// The number of the read that gets no answer.
-    failing: Option<usize>,
+    has_shown_result: Cell<bool>,
+    outage: Outage,
 }
 
 impl Store {
     fn answer<T>(&self, value: T) -> Result<T, Failure> {
-        match Some(self.reads.replace(self.reads.get() + 1)) == self.failing {
+        let number = self.reads.replace(self.reads.get() + 1);
+        let written_at = self.written_at.get();
+        let has_result = written_at.is_some_and(|at| at.elapsed().as_millis() >= 100);
+        let fails = match self.outage {
+            Outage::Never => false,
+            Outage::Read(failing) => number == failing,
+            Outage::AfterWrite => written_at.is_some(),
+            Outage::AfterResult => self.has_shown_result.replace(has_result),
+        };
+        match fails {
             true => Err(Failure::new(FailureKind::Unavailable, "no answer")),
             false => Ok(value),
         }
@@ -141,7 +162,11 @@ impl Admin for Store {
     }
 
     async fn list_sessions(&self, _: Duration) -> Result<Vec<Session>, Failure> {
-        self.answer(Vec::new())
+        // Without a session, a drained host counts as off, and `resume` does not wait for it.
+        let mut drained = session("web1", "n1");
+        drained.name = drained.name.replace(KEY, "vip/0");
+        let is_running = self.daemons == Daemons::HaveFollowed;
+        self.answer(Vec::from_iter(is_running.then_some(drained)))
     }
 
     async fn servers(&self, _: Duration) -> Result<Servers, Failure> {
@@ -325,7 +350,7 @@ async fn play(
     config: &Config,
     command: &OperatorCommand,
     daemons: Daemons,
-    failing: Option<usize>,
+    outage: Outage,
 ) -> (bool, u64, usize) {
     let place = CommandContext {
         terminal: false,
@@ -343,7 +368,8 @@ async fn play(
             Daemons::HaveFollowed | Daemons::AreWitness
         )),
         reads: Cell::default(),
-        failing,
+        has_shown_result: Cell::default(),
+        outage,
     };
     let operator = Operator {
         inspector: Inspector {
@@ -364,7 +390,13 @@ async fn play(
         "web2 has taken over 3 groups",
         "web1 -> web2  3 groups",
     ];
-    let has_moved = daemons == Daemons::Follow && operator.store().written_at.get().is_some();
+    let has_moved = daemons == Daemons::Follow
+        && operator.store().written_at.get().is_some()
+        && outage != Outage::AfterWrite;
+    assert!(
+        daemons != Daemons::AreDeaf || !said.contains("is drained"),
+        "a failed drain claims success: {said}"
+    );
     assert_eq!(
         names_web2.iter().any(|words| said.contains(words)),
         has_moved,
@@ -400,10 +432,10 @@ async fn a_command_ends_alike_with_one_group_and_with_three_whichever_read_fails
         (to("web9"), Daemons::Follow, false, 0..1),
     ] {
         for config in [config(1), config(3)] {
-            let (_, _, reads) = play(&config, &command, daemons, None).await;
+            let (_, _, reads) = play(&config, &command, daemons, Outage::Never).await;
             // The reads in the middle of a long wait are all alike.
             let each = (0..reads).filter(|read| *read < 25 || *read + 12 >= reads);
-            for failing in each.map(Some).chain([None]) {
+            for failing in each.map(Outage::Read).chain([Outage::Never]) {
                 let (is_well, took, _) = play(&config, &command, daemons, failing).await;
                 let case = (&command, daemons, config.groups.len(), failing);
                 assert_eq!(is_well, succeeds, "{case:?}");
@@ -411,4 +443,37 @@ async fn a_command_ends_alike_with_one_group_and_with_three_whichever_read_fails
             }
         }
     }
+}
+
+/// Asserts how a command ends in an outage, with one group and with three.
+async fn assert_ends(command: OperatorCommand, daemons: Daemons, outage: Outage, succeeds: bool) {
+    for config in [config(1), config(3)] {
+        let (is_well, _, _) = play(&config, &command, daemons, outage).await;
+        assert_eq!(is_well, succeeds, "{} groups", config.groups.len());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn switchover_survives_outage_only_after_new_leader_was_seen() {
+    let command = OperatorCommand::Switchover {
+        to: Some("web2".to_owned()),
+        groups: Vec::new(),
+    };
+    assert_ends(command.clone(), Daemons::Follow, Outage::AfterResult, true).await;
+    assert_ends(command.clone(), Daemons::Follow, Outage::AfterWrite, false).await;
+    assert_ends(command, Daemons::LoseSuccessor, Outage::AfterResult, false).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn drain_survives_outage_only_after_new_leader_was_seen() {
+    let command = OperatorCommand::Drain(Some("web1".to_owned()));
+    assert_ends(command.clone(), Daemons::Follow, Outage::AfterResult, true).await;
+    assert_ends(command.clone(), Daemons::Follow, Outage::AfterWrite, false).await;
+    assert_ends(command, Daemons::LoseSuccessor, Outage::AfterResult, false).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn resume_survives_outage_after_its_write() {
+    let command = OperatorCommand::Resume(Some("web1".to_owned()));
+    assert_ends(command, Daemons::HaveFollowed, Outage::AfterWrite, true).await;
 }

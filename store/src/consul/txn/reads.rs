@@ -23,8 +23,11 @@ const GROUPS: usize = OPERATIONS / 2;
 /// How many transactions are under way at once.
 const AT_ONCE: usize = 8;
 
-/// How many more bytes than usual an answer may have for each group.
-const ROOM_OF_A_GROUP: usize = 64 * 1024;
+/// How many more bytes than usual the answer to a read of groups may have.
+///
+/// It does not depend on the number of groups, and exceeds what a transaction adds to each key. A
+/// command that has read a group before changing it can therefore also read the result.
+const ROOM: usize = GROUPS * 64 * 1024;
 
 /// What a read of several keys shows about one of them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -107,8 +110,7 @@ impl Client {
         let operations: Vec<Op<'_>> = both
             .flat_map(|(key, prefix)| [Op::Get(key), Op::GetTree(prefix)])
             .collect();
-        let room = keys.len() * ROOM_OF_A_GROUP;
-        let mut found = self.look_up(&operations, keys.len(), room, timeout).await?;
+        let mut found = self.look_up(&operations, keys.len(), ROOM, timeout).await?;
         let mut groups = Vec::new();
         for (key, prefix) in keys.iter().zip(&prefixes) {
             let below = found.below(prefix);
