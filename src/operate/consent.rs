@@ -2,7 +2,7 @@
 //! switchover moves all groups.
 
 use std::collections::BTreeSet;
-use std::io::{self, BufRead, Write};
+use std::io::{self, BufRead};
 
 use vip_store::admin::Admin;
 use vip_store::text::shell_word;
@@ -10,7 +10,7 @@ use vip_store::text::shell_word;
 use super::group::view::GroupView;
 use super::pick::listed;
 use super::wait::UNTIL_READY;
-use super::{Error, NAMED, Operator, refuse, text, write};
+use super::{Error, NAMED, Operator, refuse, text, warn, write};
 
 /// Whether a command may leave a group without a healthy leader, or move all groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,12 +77,11 @@ impl<S: Admin> Operator<'_, S> {
         match self.place.consent {
             Consent::Given | Consent::Assumed => {
                 self.say(&loss);
-                let _ = writeln!(
-                    io::stderr(),
-                    "vip-elector: WARNING: {host} is the last host that can lead. After this drain NO HOST HAS THE ADDRESS, until: \
+                warn(&format!(
+                    "WARNING: {host} is the last host that can lead. After this drain NO HOST HAS THE ADDRESS, until: \
                      vip-elector resume {}. With --unless-last, such a drain is refused",
                     shell_word(host)
-                );
+                ));
                 return Ok(());
             }
             Consent::Refused => {
@@ -119,11 +118,10 @@ impl<S: Admin> Operator<'_, S> {
         );
         match self.place.consent {
             Consent::Given | Consent::Assumed => {
-                let _ = writeln!(
-                    io::stderr(),
-                    "vip-elector: WARNING: {risk}. To undo it: vip-elector resume {}. With --unless-last, such a drain is refused",
+                warn(&format!(
+                    "WARNING: {risk}. To undo it: vip-elector resume {}. With --unless-last, such a drain is refused",
                     shell_word(host)
-                );
+                ));
                 Ok(())
             }
             Consent::Refused => Err(Error::Refused(format!(

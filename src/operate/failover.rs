@@ -61,12 +61,10 @@ impl<S: Admin> Operator<'_, S> {
         if waits.is_empty() && failed.is_empty() {
             self.say("nothing was changed: no host waits for a lost leader beyond the lock-delay; see `vip-elector status`");
         }
-        self.say_each(
-            waits
-                .iter()
-                .map(|(key, wait)| (*key, Outcome::Waits(wait.promise())))
-                .collect(),
-        );
+        let promises = waits
+            .iter()
+            .map(|(key, wait)| (*key, Outcome::Waits(wait.promise())));
+        self.say_each(promises.collect());
         if force {
             let mut forced = Vec::new();
             for waits in waits.chunks(AT_ONCE) {
@@ -109,17 +107,10 @@ impl<S: Admin> Operator<'_, S> {
             let mut lock = read.lock;
             let store = self.store();
             store.mark_foreign(vec![(key, &mut lock)], PATIENCE).await?;
-            let new = daemons
-                .get(key)
-                .and_then(|it| plan::new_addresses(&read.entries.read, it));
-            let voters = read.entries.read.voters.map(|read| read.voters);
-            match plan::wait(
-                &lock,
-                voters.as_ref(),
-                daemons.get(key),
-                &group.unmanaged,
-                has_address,
-            ) {
+            let daemon = daemons.get(key);
+            let new = daemon.and_then(|daemon| plan::new_addresses(&read.entries.read, daemon));
+            let voters = read.entries.read.voters.as_ref().map(|read| &read.voters);
+            match plan::wait(&lock, voters, daemon, &group.unmanaged, has_address) {
                 // Who ends the wait for a lost leader does not mean to force an address as well.
                 Ok(None) | Err(Refusal::Held(_))
                     if new.is_some() && is_named && groups.len() == 1 =>
@@ -140,14 +131,10 @@ impl<S: Admin> Operator<'_, S> {
             failed.extend(first.map(|(key, _)| refused(key, &Refusal::NotNamed)));
         }
         // Beside groups without a leader, those that have one are not meant.
-        Ok((
-            waits,
-            if held.len() == groups.len() {
-                held
-            } else {
-                failed
-            },
-        ))
+        if held.len() == groups.len() {
+            failed = held;
+        }
+        Ok((waits, failed))
     }
 
     /// Ends the waits of those groups in which nothing answers. Returns these, and adds the others to `failed`.

@@ -37,12 +37,12 @@ pub(super) enum NoHandover {
     Refused(NoSwitchover),
     #[error("somebody else has just asked for a switchover: wait until it is done")]
     AskedAlready,
-    /// The request was not written.
-    #[error("{message}")]
-    NotWritten {
-        message: String,
-        is_store_silent: bool,
-    },
+    /// The store has refused the request.
+    #[error("{0}")]
+    NotWritten(String),
+    /// The store has not answered the request.
+    #[error("{0}")]
+    StoreSilent(String),
     #[error("its leader does not follow: its log says why")]
     Ignored,
     /// The leader with this trigger value has refused the move.
@@ -74,13 +74,8 @@ impl Reason for NoHandover {
     fn kind(&self) -> Self {
         match self {
             Self::Refused(why) => Self::Refused(why.kind()),
-            Self::NotWritten {
-                message,
-                is_store_silent,
-            } => Self::NotWritten {
-                message: without_numbers(message),
-                is_store_silent: *is_store_silent,
-            },
+            Self::NotWritten(message) => Self::NotWritten(without_numbers(message)),
+            Self::StoreSilent(message) => Self::StoreSilent(without_numbers(message)),
             Self::AskedAlready
             | Self::Ignored
             | Self::VipStays(_)
@@ -124,6 +119,17 @@ impl Request {
         (self.index, self.outcome) = (self.index.filter(|_| is_asked), outcome);
         false
     }
+
+    /// Returns the outcome. A handover has only succeeded if the new leader was seen to lead.
+    fn into_outcome(self) -> Outcome {
+        let outcome = self.outcome.and_then(|host| {
+            match self.succession.successor == Successor::Leads(host.clone()) {
+                true => Ok(host),
+                false => Err(NoHandover::Unseen(host)),
+            }
+        });
+        (self.succession, outcome)
+    }
 }
 
 impl<S: Admin> Operator<'_, S> {
@@ -143,10 +149,9 @@ impl<S: Admin> Operator<'_, S> {
             for batch in requests.chunks_mut(AT_ONCE) {
                 self.ask(batch).await;
                 let open = Vec::from_iter(batch.iter_mut().filter(|it| it.index.is_some()));
-                asked
-                    .iter()
-                    .filter(|_| !open.is_empty())
-                    .for_each(|line| self.say(line));
+                if let Some(line) = asked.filter(|_| !open.is_empty()) {
+                    self.say(line);
+                }
                 let is_open = |request: &mut &mut Request, now: &_| request.see(now);
                 self.until_followed(open, is_open, |request| request.succession.removal)
                     .await?;
@@ -167,22 +172,7 @@ impl<S: Admin> Operator<'_, S> {
                 }
             });
         }
-        let confirmed = requests.into_iter().map(
-            |Request {
-                 succession,
-                 outcome,
-                 ..
-             }| {
-                let outcome = outcome.and_then(|host| match &succession.successor {
-                    Successor::Leads(leader) if *leader == host => Ok(host),
-                    Successor::Leads(_) | Successor::Unseen(_) | Successor::Nobody => {
-                        Err(NoHandover::Unseen(host))
-                    }
-                });
-                (succession, outcome)
-            },
-        );
-        Ok(confirmed.collect())
+        Ok(requests.into_iter().map(Request::into_outcome).collect())
     }
 
     /// Waits as [`settle`](Self::settle) does for the leaders of `open` to follow, and longer while
@@ -287,12 +277,10 @@ fn outcome(
 }
 
 fn why_not_asked(failure: Failure) -> NoHandover {
-    if failure.kind == FailureKind::Changed {
-        return NoHandover::AskedAlready;
-    }
-    NoHandover::NotWritten {
-        is_store_silent: failure.kind == FailureKind::Unavailable,
-        message: failure.message,
+    match failure.kind == FailureKind::Unavailable {
+        true => NoHandover::StoreSilent(failure.message),
+        false if failure.kind == FailureKind::Changed => NoHandover::AskedAlready,
+        false => NoHandover::NotWritten(failure.message),
     }
 }
 

@@ -43,18 +43,8 @@ pub(super) fn reports(
             if known.contains_key(*group) || Instant::now() > until {
                 break;
             }
-            let answer = ask(
-                &directory.socket(group),
-                "/status",
-                MAX_ANSWER_ABOUT_ALL,
-                until,
-            );
-            for report in answer
-                .ok()
-                .and_then(|answer| all_in(&answer))
-                .into_iter()
-                .flatten()
-            {
+            let left = until.saturating_duration_since(Instant::now());
+            for report in reports_at(&directory.socket(group), left) {
                 known.entry(report.group.clone()).or_insert(report);
             }
         }

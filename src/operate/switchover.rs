@@ -108,11 +108,8 @@ impl<S: Admin> Operator<'_, S> {
         }
         let Err(why) = outcome else { return Ok(()) };
         Err(Error::Refused(match why {
-            NoHandover::NotWritten {
-                message,
-                is_store_silent: true,
-            } => return Err(Error::Silent(message)),
-            NoHandover::NotWritten { message, .. } => return Err(Error::Consul(message)),
+            NoHandover::StoreSilent(message) => return Err(Error::Silent(message)),
+            NoHandover::NotWritten(message) => return Err(Error::Consul(message)),
             NoHandover::Refused(why) => why.words(name),
             NoHandover::StillAsked | NoHandover::VipStays(_) => format!("{name}: {why}"),
             NoHandover::AskedAlready => format!(

@@ -18,7 +18,7 @@ use crate::status::verdict::leader::lost_leader;
 use crate::wording;
 
 /// A long wait for a lost leader, or for a machine that has the address of a key without one.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Wait {
     /// The index at which the lock was seen free; `None` if there was no key.
     pub(super) index: Option<u64>,
@@ -122,11 +122,8 @@ pub(super) fn wait(
         // Nothing is asked: that the address answers is why this host waits, and a proxy may do so for ever.
         return Ok(Some(Wait {
             index: lock.index(),
-            leader: None,
-            processes: Vec::new(),
-            vips: Vec::new(),
             occupied: Some(sentence(occupied)),
-            is_for_new: false,
+            ..Wait::default()
         }));
     }
     if let Some(holder) = daemon.and_then(|it| it.old_holder.as_ref()) {
@@ -156,8 +153,7 @@ pub(super) fn wait(
         leader: leader.map(one_line),
         processes,
         vips,
-        occupied: None,
-        is_for_new: false,
+        ..Wait::default()
     }))
 }
 
@@ -171,12 +167,9 @@ pub(super) fn new_addresses(read: &GroupRead, daemon: &GroupReport) -> Option<Wa
     }));
     vips.retain(|vip| is_new(read, vip.address));
     (!vips.is_empty()).then_some(Wait {
-        index: None,
-        leader: None,
-        processes: Vec::new(),
         vips,
-        occupied: None,
         is_for_new: true,
+        ..Wait::default()
     })
 }
 

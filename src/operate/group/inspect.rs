@@ -62,13 +62,6 @@ struct Common {
 }
 
 impl<S: Admin> Inspector<S> {
-    async fn see_whose(&self, group: &Group) -> Result<GroupData, Failure> {
-        let mut seen = self.see(group).await?;
-        let locks = vec![(group.name(), &mut seen.lock)];
-        self.client.mark_foreign(locks, PATIENCE).await?;
-        Ok(seen)
-    }
-
     /// Returns the present state of several groups, and which hosts are drained in all their groups.
     /// Everything that concerns all groups is read once.
     ///
@@ -106,12 +99,10 @@ impl<S: Admin> Inspector<S> {
             return Ok(first);
         }
         // A takeover may have finished while we waited for the lost leader's server, so read the groups again.
-        Ok(
-            match tokio::time::timeout(checks::TIMEOUT / 3, self.see_all(groups)).await {
-                Ok(Ok(seen)) => views(groups, seen, Some(&servers)),
-                Ok(Err(_)) | Err(_) => first,
-            },
-        )
+        match tokio::time::timeout(checks::TIMEOUT / 3, self.see_all(groups)).await {
+            Ok(Ok(seen)) => Ok(views(groups, seen, Some(&servers))),
+            Ok(Err(_)) | Err(_) => Ok(first),
+        }
     }
 
     pub(crate) async fn servers(&self) -> Result<StoreHealth, String> {
@@ -130,7 +121,10 @@ impl<S: Admin> Inspector<S> {
         groups: &[Arc<Group>],
     ) -> Result<(Vec<GroupData>, HostDrains), Failure> {
         if let [group] = groups {
-            return Ok((vec![self.see_whose(group).await?], HostDrains::default()));
+            let mut seen = self.see(group).await?;
+            let locks = vec![(group.name(), &mut seen.lock)];
+            self.client.mark_foreign(locks, PATIENCE).await?;
+            return Ok((vec![seen], HostDrains::default()));
         }
         let keys: Vec<&str> = groups.iter().map(|group| group.name()).collect();
         let common = async { Ok(self.common(PATIENCE).await) };
@@ -286,14 +280,8 @@ impl<S: Admin> Inspector<S> {
 
 /// Returns whether a look has found a fault where this host's daemon has found none.
 fn is_news(health: &StoreHealth, seen: &[GroupData]) -> bool {
-    let daemon = seen.iter().find_map(|seen| {
-        seen.daemon
-            .as_ref()?
-            .host_report
-            .as_ref()?
-            .server_faults
-            .as_ref()
-    });
+    let mut reports = seen.iter().flat_map(|seen| &seen.daemon);
+    let daemon = reports.find_map(|daemon| daemon.host_report.as_ref()?.server_faults.as_ref());
     daemon.is_some_and(ServerFaults::all_commit) && !ServerFaults::of(health, daemon).all_commit()
 }
 
@@ -302,12 +290,8 @@ fn views(
     (seen, drains): (Vec<GroupData>, HostDrains),
     servers: Option<&Result<StoreHealth, String>>,
 ) -> (Vec<GroupView>, HostDrains) {
-    let mut views = Vec::from_iter(
-        groups
-            .iter()
-            .zip(seen)
-            .map(|(group, seen)| view(group, seen, servers)),
-    );
+    let all = groups.iter().zip(seen);
+    let mut views = Vec::from_iter(all.map(|(group, seen)| view(group, seen, servers)));
     show_host_drains(&mut views, &drains);
     (views, drains)
 }
@@ -318,14 +302,8 @@ fn view(
     servers: Option<&Result<StoreHealth, String>>,
 ) -> GroupView {
     let (own, check_id) = (&group.trigger_value, group.session.check_id.as_deref());
-    survey(
-        group.name(),
-        own,
-        check_id,
-        seen,
-        servers,
-        (group.session.ttl, checks::time_of_day()),
-    )
+    let times = (group.session.ttl, checks::time_of_day());
+    survey(group.name(), own, check_id, seen, servers, times)
 }
 
 fn combine(state: GroupState, common: &Common, daemon: Option<GroupReport>) -> GroupData {

@@ -45,7 +45,7 @@ pub(crate) fn of_sessions(
 }
 
 /// Returns why this host does not lead. The best source for this is its own daemon.
-pub(crate) fn why_not_here(view: &GroupView, own: &str) -> Option<String> {
+pub(crate) fn why_not_here(view: &GroupView) -> Option<String> {
     let here = view.here()?;
     let why = match &view.daemon {
         Some(daemon) => {
@@ -65,7 +65,7 @@ pub(crate) fn why_not_here(view: &GroupView, own: &str) -> Option<String> {
         None if !here.fit => here.health.clone(),
         None => format!("{} leads", view.leader.as_ref()?),
     };
-    Some(format!("{own}, this host, does not lead: {why}"))
+    Some(format!("{}, this host, does not lead: {why}", here.host))
 }
 
 /// What is most likely true of a host that takes part in other groups, and not in this one.

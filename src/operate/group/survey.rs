@@ -69,7 +69,6 @@ pub fn survey(
         .filter(|member| member.machine.is_some());
     let mut view = GroupView {
         group: group.to_owned(),
-        addresses: Vec::new(),
         lock,
         switchover: seen
             .below
@@ -83,13 +82,11 @@ pub fn survey(
         leader,
         hosts,
         members: members.map(|member| member.value.clone()).collect(),
-        remarks: Vec::new(),
-        faults: Vec::new(),
-        verdict: Verdict::default(),
         unseen: unseen(&seen),
         daemon: seen.daemon.clone(),
         session: state.holder().cloned(),
         host_drains: Arc::clone(&seen.host_drains),
+        ..GroupView::default()
     };
     let unfit = view
         .hosts
@@ -113,7 +110,7 @@ pub fn survey(
         hides_illness: of_store.hides_illness,
         ..Facts::of(seen.daemon.as_ref())
     });
-    set_verdict(&mut view, verdict, own);
+    set_verdict(&mut view, verdict);
     view
 }
 
@@ -150,7 +147,9 @@ fn host_views(
         view(value, part, leads, here, check_id, seen)
     }));
     if let Some(leader) = leader.filter(|leader| !parts.contains_key(*leader)) {
-        hosts.push(unknown_leader(leader));
+        // Only the value that this leader has written is known.
+        let health = HEALTH_UNKNOWN.to_owned();
+        hosts.push(HostView::new(leader, HostRole::Leader, true, health));
         hosts.sort_by(|a, b| a.host.cmp(&b.host));
     }
     if let Some(holder) = seen.lock.holder() {
@@ -160,14 +159,14 @@ fn host_views(
 }
 
 /// Sets the verdict of a view, and the remarks that follow from it.
-fn set_verdict(view: &mut GroupView, verdict: Verdict, own: &str) {
+fn set_verdict(view: &mut GroupView, verdict: Verdict) {
     let known = verdict
         .reasons
         .iter()
         .filter(|reason| reason.state != State::Unknown);
     view.faults = known.map(ToString::to_string).collect();
     view.verdict = verdict;
-    let here = why_not_here(view, own);
+    let here = why_not_here(view);
     view.remarks = view.faults.iter().cloned().chain(here).collect();
 }
 
@@ -299,22 +298,6 @@ const OFF: &str = "off, or cut off";
 
 const HEALTH_UNKNOWN: &str = "not known: its session is not vip-elector's, or cannot be read";
 
-/// Returns the view of a leader about which only the value that it has written is known.
-fn unknown_leader(value: &str) -> HostView {
-    HostView {
-        host: value.to_owned(),
-        role: HostRole::Leader,
-        since: None,
-        node: None,
-        priority: None,
-        fit: true,
-        health: HEALTH_UNKNOWN.to_owned(),
-        states: Vec::new(),
-        drained: false,
-        here: false,
-    }
-}
-
 /// Returns the health of a leader that goes on although its session has ended.
 fn without_session(voters: &[String]) -> String {
     let who = match voters {
@@ -342,13 +325,8 @@ fn health(
     if part.drained {
         let note = seen.notes.get(value);
         let text = drained(note.or(seen.host_drains.get(value)));
-        return (
-            false,
-            Statement {
-                text,
-                states: vec![Reported::Drained],
-            },
-        );
+        let states = vec![Reported::Drained];
+        return (false, Statement { text, states });
     }
     if role == HostRole::Missing {
         return plain(false, OFF);
@@ -367,16 +345,8 @@ fn health(
             return (false, with(&state, &check.output).into());
         }
         // A host without its check would not take part, so in one that does, the check is only hidden from this token.
-        (Some(id), Some(None))
-            if !matches!(
-                role,
-                HostRole::Leader | HostRole::Candidate | HostRole::Witness
-            ) =>
-        {
-            return (
-                false,
-                format!("no check {id} is visible on its node").into(),
-            );
+        (Some(id), Some(None)) if matches!(role, HostRole::Standby | HostRole::Absent) => {
+            return plain(false, &format!("no check {id} is visible on its node"));
         }
         (_, _) => {}
     }

@@ -23,7 +23,7 @@ pub struct Survey {
 }
 
 /// The state of one group.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct GroupView {
     /// The trigger key.
@@ -76,7 +76,7 @@ pub struct GroupView {
 }
 
 /// What the trigger key says about the lock.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Lock {
     /// A session holds the lock.
@@ -90,7 +90,8 @@ pub enum Lock {
     /// The trigger key is not a lock: something else uses it.
     #[expect(clippy::enum_variant_names, reason = "its JSON value is `not-a-lock`")]
     NotALock,
-    /// Consul does not show the trigger key.
+    /// The store does not show the trigger key.
+    #[default]
     Unknown,
 }
 
@@ -154,6 +155,28 @@ impl HostRole {
 }
 
 impl HostView {
+    /// Returns a host of which only the role and the health are known.
+    pub(crate) fn new(host: &str, role: HostRole, fit: bool, health: String) -> Self {
+        Self {
+            host: host.to_owned(),
+            role,
+            since: None,
+            node: None,
+            priority: None,
+            fit,
+            health,
+            states: Vec::new(),
+            drained: false,
+            here: false,
+        }
+    }
+
+    /// Returns the host's name for a table.
+    pub(crate) fn label(&self) -> String {
+        let here = if self.here { " (this host)" } else { "" };
+        format!("{}{here}", self.host)
+    }
+
     /// Returns the health of the host, with its states.
     pub(crate) fn statement(&self) -> Statement {
         Statement {

@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::fs;
-use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
@@ -19,6 +18,7 @@ use crate::cli::Cli;
 use crate::config::options::MANAGE_VIP;
 use crate::config::{self, Config, Problems, Sources, Texts};
 use crate::operate::text::one_line;
+use crate::operate::warn;
 use crate::runtime::control::FILES;
 
 /// Returns the configuration that the daemon of these files has in force, and says so. `None` if the files count
@@ -56,7 +56,7 @@ pub(crate) fn configuration_in_force(
             cli.flags.config_dir = named.config_dir;
             files.load(&settings, &cli, sources)?
         };
-        let _ = writeln!(io::stderr(), "vip-elector: {said}");
+        warn(&said);
         Some(config)
     })
 }

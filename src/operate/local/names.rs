@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::time::Duration;
 
+use super::control::directories;
 use super::daemons::running;
-use crate::runtime::RuntimeDirectory;
 
 /// How long a daemon may take: somebody has pressed the tabulator key.
 const COMPLETION_TIMEOUT: Duration = Duration::from_millis(300);
@@ -13,8 +13,7 @@ const COMPLETION_TIMEOUT: Duration = Duration::from_millis(300);
 /// Returns the names of `hosts` or `groups`, one on each line. There are none where no daemon runs, where
 /// this user may not ask it, and of anything else.
 pub fn known_names(what: &OsStr) -> String {
-    let variable = RuntimeDirectory::variable();
-    let daemons = running(&RuntimeDirectory::all(variable.as_deref())).seen;
+    let daemons = running(&directories()).seen;
     let reports = daemons
         .iter()
         .flat_map(|daemon| daemon.reports(COMPLETION_TIMEOUT));

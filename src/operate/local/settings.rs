@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::env;
 use std::ffi::{OsStr, OsString};
 use std::fs;
-use std::io::{self, Write};
+use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 
@@ -28,8 +28,8 @@ use super::service::{installed_files, stopped_units, why_none_runs};
 use crate::cli::{self, Cli, Command};
 use crate::config::options::TRIGGER_KEY;
 use crate::config::process_environment;
-use crate::operate::pick;
 use crate::operate::text::one_line;
+use crate::operate::{pick, warn};
 use crate::process::privileges::{self, FileRights};
 use crate::status::GroupReport;
 use crate::status::verdict::Reason;
@@ -134,7 +134,7 @@ impl Settings {
                 .map(|file| format!("\n  --config={}", shell_word(&file.to_string_lossy())));
             return Err(SettingsError::NoneRuns(why, lines.collect()));
         };
-        let _ = writeln!(io::stderr(), "vip-elector: {why}; using {}", file.display());
+        warn(&format!("{why}; using {}", file.display()));
         cli.add_files(files);
         Ok(Self { cli, daemon: None })
     }

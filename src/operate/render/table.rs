@@ -372,21 +372,14 @@ pub(crate) fn aligned<const N: usize>(
 }
 
 fn row(host: &HostView, layout: Layout) -> [String; 5] {
-    let here = if host.here { " (this host)" } else { "" };
     let role = match host.role {
         HostRole::Leader | HostRole::Missing => host.role.name(),
-        HostRole::Candidate | HostRole::Witness | HostRole::Standby | HostRole::Absent
-            if host.drained =>
-        {
-            "drained"
-        }
+        _ if host.drained => "drained",
         HostRole::Candidate if !host.fit => HostRole::Standby.name(),
-        HostRole::Candidate | HostRole::Witness | HostRole::Standby | HostRole::Absent => {
-            host.role.name()
-        }
+        role => role.name(),
     };
     [
-        format!("{}{here}", host.host),
+        host.label(),
         role.to_owned(),
         host.since
             .as_ref()
@@ -398,19 +391,11 @@ fn row(host: &HostView, layout: Layout) -> [String; 5] {
 }
 
 fn colour_of(host: &HostView) -> Option<Colour> {
-    match (host.role, host.fit) {
-        (_, false) if host.drained => Some(Colour::Yellow),
-        (_, false) => Some(Colour::Red),
-        (_, true) if host.is_failing() => Some(Colour::Yellow),
-        (HostRole::Leader, true) => Some(Colour::Green),
-        (
-            HostRole::Candidate
-            | HostRole::Witness
-            | HostRole::Standby
-            | HostRole::Absent
-            | HostRole::Missing,
-            true,
-        ) => None,
+    match host.fit {
+        false if host.drained => Some(Colour::Yellow),
+        false => Some(Colour::Red),
+        true if host.is_failing() => Some(Colour::Yellow),
+        true => (host.role == HostRole::Leader).then_some(Colour::Green),
     }
 }
 

@@ -31,7 +31,7 @@ pub(crate) fn show_follower(
 ) -> Result<bool, Error> {
     let runtime = runtime()?;
     let source = store::source(config)?;
-    let directories = RuntimeDirectory::all(RuntimeDirectory::variable().as_deref());
+    let directories = local::control::directories();
     let (mut shown, mut is_well) = (String::new(), false);
     for group in config.groups.iter().cycle() {
         let view = runtime.block_on(look(&source, group, &directories));
@@ -167,21 +167,13 @@ fn view(
             ),
             Some(_) => (true, "answers"),
         };
+        let role = match leads {
+            true => HostRole::Leader,
+            false => HostRole::Standby,
+        };
         HostView {
-            host: name.clone(),
-            role: if leads {
-                HostRole::Leader
-            } else {
-                HostRole::Standby
-            },
-            since: None,
-            node: None,
-            priority: None,
-            fit,
-            health: sentence(health),
-            states: Vec::new(),
-            drained: false,
             here,
+            ..HostView::new(name, role, fit, sentence(health))
         }
     });
     let on_word = daemon.is_some_and(|daemon| daemon.on_voters_since.is_some());
