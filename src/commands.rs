@@ -10,6 +10,7 @@ mod marks;
 mod monitor;
 mod operator;
 mod serve;
+mod status;
 mod target;
 mod typed;
 
@@ -21,7 +22,7 @@ pub use self::monitor::refuse_check;
 pub use self::serve::tell_systemd;
 use crate::cli::{self, Cli, Command, output};
 use crate::config::Problems;
-use crate::operate::{self, Reload, SettingsError};
+use crate::operate::{self, OperatorCommand, Reload, SettingsError};
 use crate::process::privileges;
 
 /// Runs the command, or the daemon if there is none.
@@ -33,28 +34,33 @@ pub fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         return Ok(monitor::run(cli));
     }
     let host_name = prepare(cli)?;
+    let cli = &target::resolve_vips(cli, &host_name);
     if let Some(address) = cli.marked_address() {
         return marks::run(cli, address, &host_name);
     }
+    let host = cli.names.first().cloned();
+    let operate = |order| operator::run(cli, &order, &host_name);
     let done = match cli.command {
         None | Some(Command::Follow) => serve::run(cli, host_name),
         Some(Command::CheckConfig) => print(&check::description(cli, &host_name)?),
         Some(Command::AclPolicy) => print(&check::acl_policy(cli, &host_name)?),
         Some(Command::Reload) => print(&Reload::find(cli)?.run()?),
         Some(Command::Doctor) => examine::run(cli, &host_name),
-        Some(Command::Status | Command::History) if !(cli.json || cli.watch || cli.open) => {
-            operator::run_for_each(cli, &host_name)
-        }
-        Some(Command::Drain | Command::Resume | Command::Retire) => {
-            operator::run_for_each(cli, &host_name)
-        }
-        Some(
-            Command::Status
-            | Command::History
-            | Command::Switchover
-            | Command::Failover
-            | Command::Rebalance,
-        ) => operator::run(cli, &host_name),
+        Some(Command::Status) if cli.open => status::open_page(cli, &host_name),
+        Some(Command::Status) => status::run(cli, &host_name),
+        Some(Command::History) => status::history(cli, &host_name),
+        Some(Command::Switchover) => operate(OperatorCommand::Switchover {
+            to: cli.to.clone().or(host),
+            groups: cli.groups().to_vec(),
+        }),
+        Some(Command::Failover) => operate(OperatorCommand::Failover {
+            groups: cli.groups().to_vec(),
+            force: cli.force,
+        }),
+        Some(Command::Drain) => operate(OperatorCommand::Drain(host)),
+        Some(Command::Resume) => operate(OperatorCommand::Resume(host)),
+        Some(Command::Retire) => operate(OperatorCommand::Retire(host.unwrap_or_default())),
+        Some(Command::Rebalance) => operate(OperatorCommand::Rebalance),
     };
     match matches!(cli.command, Some(Command::Status | Command::Doctor)) {
         true => done.map_err(with_local_cause),

@@ -30,16 +30,15 @@ use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::mem::ManuallyDrop;
 use std::sync::Arc;
+use std::thread;
 use std::time::Duration;
 
 use thiserror::Error;
 use tokio::runtime::{Builder, Runtime};
 use vip_core::election::call::{Failure, FailureKind};
 use vip_store::admin::Admin;
-use vip_store::text::shell_word;
 
 pub(crate) use self::consent::Consent;
-use self::group::alone;
 pub use self::group::data::GroupData;
 pub(crate) use self::group::inspect::Examined;
 pub use self::group::inspect::Inspector;
@@ -47,6 +46,7 @@ pub use self::group::survey::survey;
 pub(crate) use self::group::view::HostRole;
 pub use self::group::view::{GroupView, HostView, Survey};
 pub(crate) use self::history::show_history;
+use self::local::control::directories;
 pub(crate) use self::local::daemon_files::configuration_in_force;
 use self::local::in_force::{self, GroupsInForce};
 pub use self::local::names::known_names;
@@ -61,17 +61,14 @@ pub(crate) use self::marks::mark;
 pub(crate) use self::pick::listed;
 pub(crate) use self::reload::Reload;
 pub(crate) use self::render::reasons::without_numbers;
+pub use self::render::report::show;
 pub(crate) use self::render::summary::FEW;
-pub use self::render::table::show;
-use self::status::follower;
-pub(crate) use self::status::follower::show_follower;
 pub(crate) use self::status::page::open_page;
-pub(crate) use self::status::{StatusOptions, status_without_configuration};
+pub(crate) use self::status::reader::StatusReader;
+pub(crate) use self::status::{StatusOptions, show_status};
 use crate::cli::{output, style};
 use crate::config::{Config, Group, Problems};
 use crate::daemon::store::{self, AccessError};
-use crate::follow::Source;
-use crate::runtime::RuntimeDirectory;
 use crate::status::verdict::Verdict;
 use crate::wording;
 
@@ -85,11 +82,9 @@ pub(crate) const NAMED: usize = 5;
 const NAME_ITS_KEY: &str = "if its file is one of those with mistakes, name its trigger key with --trigger-key instead of the \
      files";
 
-/// A command of an operator.
+/// A command that changes something.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum OperatorCommand {
-    /// Show the state of the groups.
-    Status(StatusOptions),
     /// Make leaders hand the lock over.
     Switchover {
         /// The trigger value of the next leader; `None` for the best candidate.
@@ -193,52 +188,33 @@ impl Error {
     }
 }
 
-/// Carries out a command. Returns whether all is well: for `status`, whether each group has a
-/// leader. `mistakes` are the problems of the files that the configuration leaves out. `managed` is the same
-/// configuration with its addresses and routes, if `status` needs those.
+/// Carries out a command. Returns whether it has worked in all groups. `mistakes` are the problems
+/// of the files that the configuration leaves out.
 ///
 /// # Errors
 /// When the command cannot be carried out, or was not carried out in time.
 pub(crate) fn run(
     store: Result<impl Admin, AccessError>,
     config: &Config,
-    managed: Option<&Config>,
     mistakes: Option<&Problems>,
     order: &OperatorCommand,
     place: &CommandContext<'_>,
 ) -> Result<bool, Error> {
-    let runtime = runtime()?;
-    let variable = RuntimeDirectory::variable();
-    let directories = RuntimeDirectory::all(variable.as_deref());
-    let names: Vec<&str> = config.groups.iter().map(|group| group.name()).collect();
-    let reports = local::reports(&directories, &names);
-    let GroupsInForce { groups, missing } =
-        in_force::groups(config, mistakes, reports, place.has_daemon);
-    let said = match mistakes {
-        Some(mistakes) => Some(in_force::words(mistakes, missing)),
-        None => in_force::remark(config, &groups),
-    };
-    if let Some(said) = said {
-        let _ = writeln!(io::stderr(), "vip-elector: {said}");
+    let active = active_groups(config, mistakes, place.has_daemon);
+    if let Some(warning) = &active.warning {
+        warn(warning);
     }
     let operator = Operator {
-        inspector: Inspector {
-            client: store?,
-            directories,
-        },
-        groups: &groups,
+        inspector: Inspector::new(store?),
+        groups: &active.groups,
         place,
-        config: managed.unwrap_or(config),
-        lacks_health_check: place.has_daemon && config.lacks_health_check(),
     };
-    let done = runtime.block_on(operator.carry_out(order));
-    let done = done.map(|well| well && (missing == 0 || !order.is_for_all()));
-    done.map_err(|error| match (order, &error) {
-        (_, Error::NoSuchGroup(_)) if missing > 0 => error.and(NAME_ITS_KEY),
-        (OperatorCommand::Status(_), _) => error,
-        (_, Error::Silent(_)) => error.and(&nothing_moves()),
-        (_, _) => error,
-    })
+    match runtime()?.block_on(operator.carry_out(order)) {
+        Ok(has_worked) => Ok(has_worked && (active.missing == 0 || !order.is_for_all())),
+        Err(error @ Error::NoSuchGroup(_)) if active.missing > 0 => Err(error.and(NAME_ITS_KEY)),
+        Err(error @ Error::Silent(_)) => Err(error.and(&nothing_moves())),
+        Err(error) => Err(error),
+    }
 }
 
 /// Returns the verdicts of the groups with these names, or of all, within about 3.5 s.
@@ -248,50 +224,38 @@ pub(crate) fn verdicts(
     names: &[String],
     place: &CommandContext<'_>,
 ) -> Result<Vec<(String, Verdict)>, Error> {
-    let (runtime, client) = (runtime()?, store::client(config)?);
-    let directories = RuntimeDirectory::all(RuntimeDirectory::variable().as_deref());
-    if let Some((source, group)) = Source::of(config, client.clone()).zip(config.groups.first()) {
-        pick::named(&[group.name()], names).map_err(Error::NoSuchGroup)?;
-        let looked = runtime.block_on(status::in_time(follower::look(
-            &source,
-            group,
-            &directories,
-        )));
-        let view = looked.unwrap_or_else(|failure| {
-            alone::view(
-                group.name(),
-                &failure.message,
-                local::report(&directories, group.name()),
-            )
-        });
-        Ok(vec![(view.group, view.verdict)])
-    } else {
-        let reports = local::reports(
-            &directories,
-            &Vec::from_iter(config.groups.iter().map(|group| group.name())),
-        );
-        let GroupsInForce { groups, missing } =
-            in_force::groups(config, mistakes, reports, place.has_daemon);
-        let unread = (missing > 0 && names.is_empty()).then(|| {
-            (
-                "other groups".to_owned(),
-                Verdict::unknown("their files have mistakes", "see vip-elector check-config"),
-            )
-        });
-        let operator = Operator {
-            inspector: Inspector {
-                client,
-                directories,
-            },
-            groups: &groups,
-            place,
-            config,
-            lacks_health_check: false,
-        };
-        runtime
-            .block_on(operator.verdicts(names))
-            .map(|all| all.into_iter().chain(unread).collect())
-    }
+    let client = store::client(config);
+    StatusReader::new(client, config.clone(), mistakes, names, place.has_daemon)?.verdicts()
+}
+
+/// Returns the groups of a configuration as this host's daemon runs them.
+fn active_groups(config: &Config, mistakes: Option<&Problems>, has_daemon: bool) -> GroupsInForce {
+    // A follower has only the group of its file.
+    let elected = config.groups.iter().filter(|_| config.follow.is_none());
+    let keys = Vec::from_iter(elected.map(|group| group.name()));
+    let reports = local::reports(&directories(), &keys);
+    in_force::groups(config, mistakes, reports, has_daemon)
+}
+
+/// Runs `work` for all items at once, each in its own thread, so that a store or daemon that does
+/// not answer delays no other. Returns the results in the order of the items.
+pub(crate) fn concurrently<I: Send, T: Send>(
+    items: impl IntoIterator<Item = I>,
+    work: impl Fn(I) -> T + Sync,
+) -> Result<Vec<T>, Error> {
+    let results = thread::scope(|scope| {
+        let spawn = |item| thread::Builder::new().spawn_scoped(scope, || work(item));
+        let threads: io::Result<Vec<_>> = items.into_iter().map(spawn).collect();
+        // A panic has ended the process.
+        Ok(threads?
+            .into_iter()
+            .flat_map(|thread| thread.join())
+            .collect())
+    });
+    results.map_err(|source| Error::Io {
+        what: "starting a thread",
+        source,
+    })
 }
 
 /// Returns a runtime for a command. It is never dropped, because that would wait for name lookups
@@ -316,110 +280,58 @@ impl OperatorCommand {
     /// Returns whether the command changes something in all groups.
     const fn is_for_all(&self) -> bool {
         match self {
-            Self::Status(_) => false,
             Self::Switchover { groups, .. } | Self::Failover { groups, .. } => groups.is_empty(),
             Self::Drain(_) | Self::Resume(_) | Self::Retire(_) | Self::Rebalance => true,
-        }
-    }
-
-    const fn moves_leaders(&self) -> bool {
-        match self {
-            Self::Switchover { .. } | Self::Drain(_) | Self::Rebalance => true,
-            Self::Status(_) | Self::Resume(_) | Self::Retire(_) | Self::Failover { .. } => false,
         }
     }
 }
 
 struct Operator<'a, S> {
     inspector: Inspector<S>,
-    config: &'a Config,
     groups: &'a [Arc<Group>],
     place: &'a CommandContext<'a>,
-    /// Whether this host's daemon has none.
-    lacks_health_check: bool,
 }
 
 impl<S: Admin> Operator<'_, S> {
     async fn carry_out(&self, order: &OperatorCommand) -> Result<bool, Error> {
-        if !order.moves_leaders() {
-            return self.obey(order).await;
-        }
-        if matches!(order, OperatorCommand::Switchover { to: None, groups } if groups.is_empty()) {
-            self.agree_to_move_all()?;
-        }
-        if let OperatorCommand::Switchover { groups, .. } = order {
-            // A mistyped name needs no store.
-            self.picked(groups)?;
-        }
-        let vouched = self.vouched_groups().await?;
-        let done = self.obey(order).await?;
-        self.until_vouched(&vouched).await;
-        Ok(done)
-    }
-
-    async fn obey(&self, order: &OperatorCommand) -> Result<bool, Error> {
-        match (order, self.groups) {
-            (OperatorCommand::Status(wanted), _) => self.status(wanted).await,
-            (OperatorCommand::Retire(host), _) => self.retire(host).await.map(|()| true),
-            (OperatorCommand::Rebalance, _) => self.rebalance().await,
-            (OperatorCommand::Switchover { to, groups }, _) => {
+        match order {
+            OperatorCommand::Rebalance => return self.moving_leaders(self.rebalance()).await,
+            OperatorCommand::Switchover { to, groups } => {
+                if to.is_none() && groups.is_empty() {
+                    self.agree_to_move_all()?;
+                }
+                // A mistyped name needs no store.
                 let groups = self.picked(groups)?;
-                if let Some(to) = to
-                    && self.inherit(&groups, to).await?
-                {
-                    return Ok(true);
-                }
-                let done = self.switch_over(&groups, to.as_deref()).await;
-                let is_group = |name: &&String| self.picked(std::slice::from_ref(name)).is_ok();
-                if let Some(group) = to.as_ref().filter(is_group)
-                    && !matches!(done, Ok(true))
-                {
-                    self.say(&format!(
-                        "{group} is a group, and the next leader comes first: vip-elector switchover HOST {}", shell_word(group)
-                    ));
-                }
-                done
+                return self
+                    .moving_leaders(self.switch_or_inherit(&groups, to.as_ref()))
+                    .await;
             }
-            (OperatorCommand::Failover { groups, force }, _) => self
-                .fail_over(&self.picked(groups)?, *force, !groups.is_empty())
-                .await
-                .map(|()| true),
-            (OperatorCommand::Drain(_), []) => Err(Error::NoSuchGroup(
-                "nothing was drained: without a group, no host is known".to_owned(),
-            )),
-            (OperatorCommand::Drain(named), _) => {
-                for host in self.hosts(named.as_deref()) {
-                    self.drain(host).await?;
-                    if let Some(warning) = self.before_shutdown(host).await {
-                        let _ = writeln!(io::stderr(), "vip-elector: WARNING: {warning}");
-                    }
-                }
-                Ok(true)
+            OperatorCommand::Failover { groups, force } => {
+                let is_named = !groups.is_empty();
+                self.fail_over(&self.picked(groups)?, *force, is_named)
+                    .await?;
             }
-            (OperatorCommand::Resume(named), _) => {
+            OperatorCommand::Drain(_) if self.groups.is_empty() => {
+                let why = "nothing was drained: without a group, no host is known";
+                return Err(Error::NoSuchGroup(why.to_owned()));
+            }
+            OperatorCommand::Drain(named) => {
+                self.moving_leaders(self.drain(named.as_deref())).await?
+            }
+            OperatorCommand::Resume(named) => {
                 for host in self.hosts(named.as_deref()) {
                     self.resume(host).await?;
                 }
-                Ok(true)
             }
+            OperatorCommand::Retire(host) => self.retire(host).await?,
         }
+        Ok(true)
     }
-}
 
-impl<S: Admin> Operator<'_, S> {
     /// Returns the groups with these names or virtual IPs, or all groups if there is no name.
     fn picked(&self, names: &[String]) -> Result<Vec<Arc<Group>>, Error> {
-        let known: Vec<&str> = self.groups.iter().map(|group| group.name()).collect();
-        let by_address = |name: &String| {
-            let (address, mut groups) = (name.parse().ok()?, self.groups.iter());
-            let group = groups.find(|group| group.unmanaged.contains(&address))?;
-            Some(group.name().to_owned())
-        };
-        let or_itself = |name| by_address(name).unwrap_or_else(|| name.clone());
-        let names: Vec<String> = names.iter().map(or_itself).collect();
-        let picked = pick::named(&known, &names).map_err(Error::NoSuchGroup)?;
-        let is_meant = |group: &&Arc<Group>| names.is_empty() || picked.contains(&group.name());
-        Ok(self.groups.iter().filter(is_meant).cloned().collect())
+        let picked = pick::named(self.groups, names).map_err(Error::NoSuchGroup)?;
+        Ok(picked.into_iter().cloned().collect())
     }
 
     /// Returns the hosts that a command is about: the one that is named, or this host by the trigger values
@@ -460,7 +372,7 @@ impl<S: Admin> Operator<'_, S> {
             return;
         }
         // The command goes on even if nobody reads its output.
-        let layout = status::layout(self.place, false);
+        let layout = status::layout(self.place, &StatusOptions::default());
         let _ = write(&layout.fit(&layout.with_ages(&format!("{line}\n"))));
     }
 }

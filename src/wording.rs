@@ -4,6 +4,7 @@
 //! configuration is read, and are not handed to each function that writes a sentence. Nothing in the election depends on them,
 //! and the verdict and the doctor get them with their facts.
 
+use std::cell::Cell;
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -165,9 +166,15 @@ static CHOSEN: Mutex<&Wording> = Mutex::new(&CONSUL);
 /// The endpoints of the store, with commas between them.
 static ENDPOINTS: Mutex<String> = Mutex::new(String::new());
 
-/// Sets the words of all later messages.
+thread_local! {
+    /// Overrides [`CHOSEN`]. A command may ask several daemons at once, each with its own store.
+    static OF_THREAD: Cell<Option<&'static Wording>> = const { Cell::new(None) };
+}
+
+/// Sets the words of later messages, except in other threads that have chosen their own.
 pub(crate) fn choose(wording: &'static Wording) {
     *lock(&CHOSEN) = wording;
+    OF_THREAD.set(Some(wording));
 }
 
 /// Sets the endpoints that the commands in later messages ask.
@@ -191,7 +198,7 @@ pub(crate) fn endpoints() -> String {
 
 /// Returns the words for the store of this process.
 pub(crate) fn store() -> &'static Wording {
-    *lock(&CHOSEN)
+    OF_THREAD.get().unwrap_or_else(|| *lock(&CHOSEN))
 }
 
 /// Returns a message of [`vip_core`] in these words.

@@ -124,6 +124,7 @@ fn status(command: clap::Command) -> clap::Command {
         .arg(switch("list", "Print one line for each group, with its VIPs and leader"))
         .arg(switch("watch", "Print the status again whenever it changes"))
         .arg(switch("open", "Open the daemon's status page in a browser"))
+        .arg(verbose().help("Also show what was not checked, and this host's last changes of role"))
         .args([wide(), json()])
         .args(target())
         .after_help(examples(&["sudo vip-elector status", "vip-elector status --trigger-key=service/web/leader"]))

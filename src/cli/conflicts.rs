@@ -37,8 +37,8 @@ fn of_follower(cli: &Cli) -> Option<&'static str> {
 fn of_elector(cli: &Cli) -> Option<String> {
     let flags = &cli.flags;
     let has = |name| flags.get(name).is_some();
-    if flags.verbose && cli.command != Some(Command::Doctor) {
-        return Some("--verbose belongs to doctor and follow".to_owned());
+    if flags.verbose && !matches!(cli.command, Some(Command::Doctor | Command::Status)) {
+        return Some("--verbose belongs to status, doctor and follow".to_owned());
     }
     if let Some(flag) = follower_flags().find(|flag| has(flag.name)) {
         return Some(format!("{} belongs to `vip-elector follow`", flag.flag));

@@ -9,15 +9,12 @@ use anyhow::{Context, anyhow};
 
 use super::target::{self, Purpose, Target};
 use super::{prepare, typed, with_local_cause};
-use crate::cli::style::Style;
 use crate::cli::{Cli, output};
-use crate::operate::{self, CommandContext, Consent, Settings};
+use crate::operate::{self, Settings, StatusReader};
 use crate::status::verdict::{Verdict, check_line};
 
 /// Leaves half a second of the five that are promised.
 const CHECK_TIMEOUT: Duration = Duration::from_millis(4500);
-
-const NO_THREAD: &str = "starting a thread for the check";
 
 type Verdicts = Vec<(String, Verdict)>;
 
@@ -26,7 +23,8 @@ pub(super) fn run(cli: &Cli) -> ExitCode {
     let (cli, (found_tx, found)) = (cli.clone(), mpsc::channel());
     let asking = thread::Builder::new()
         .spawn(move || found_tx.send(of_host(&cli).map_err(with_local_cause)));
-    let found = asking.context(NO_THREAD).and_then(|_| {
+    let asking = asking.context("starting a thread for the check");
+    let found = asking.and_then(|_| {
         let late = |_| {
             anyhow!("a file, the daemon or the store has not answered within {CHECK_TIMEOUT:?}")
         };
@@ -62,77 +60,51 @@ fn failed(subject: String, error: &anyhow::Error) -> Verdicts {
 }
 
 fn of_host(cli: &Cli) -> anyhow::Result<Verdicts> {
-    let (host_name, typed) = (prepare(cli)?, typed::arguments());
-    let stopped = operate::stopped_services(cli);
-    let with_services = |mut running: Verdicts| {
-        for (_, verdict) in running.iter_mut().filter(|_| stopped.is_none()) {
-            verdict
-                .unchecked
-                .push("whether all enabled services run: systemd does not answer".to_owned());
-        }
-        let stopped = stopped.into_iter().flatten();
-        Vec::from_iter(
-            stopped
-                .map(|reason| (String::new(), Verdict::of(reason)))
-                .chain(running),
-        )
+    let host_name = prepare(cli)?;
+    let cli = &target::resolve_vips(cli, &host_name);
+    let all = Settings::of_all(&typed::arguments(), cli)?;
+    // Without any daemon, the settings are those of the stopped service, which gets its own verdict.
+    let stopped = match all.iter().any(Settings::has_daemon) {
+        true => operate::stopped_services(cli),
+        false => Some(Vec::new()),
     };
-    let find = |settings| anyhow::Ok(target::find(settings, Purpose::Operate, &host_name)??);
-    let each = Settings::of_each(&typed, cli)?;
-    if each.is_empty() {
-        let settings = Settings::of(&typed, cli.clone())?;
-        let running = of_daemon(&settings, &find(&settings)?)?;
-        // Without any daemon, the settings are those of the stopped service, which has had its verdict.
-        return Ok(if settings.has_daemon() {
-            with_services(running)
-        } else {
-            running
+    // One after the other, because the whole process takes the groups of each daemon's user.
+    let targets = Vec::from_iter(all.iter().map(|settings| {
+        anyhow::Ok((
+            settings,
+            target::find(settings, Purpose::Operate, &host_name)??,
+        ))
+    }));
+    let mut running = Vec::new();
+    for verdicts in operate::concurrently(targets, |target| target.and_then(of_daemon))? {
+        running.extend(match verdicts {
+            Ok(verdicts) => verdicts,
+            Err(error) if all.len() == 1 => return Err(error),
+            Err(error) => failed("one daemon".to_owned(), &with_local_cause(error)),
         });
     }
-    // One after the other, because the whole process takes the groups of each daemon's user.
-    let targets = Vec::from_iter(each.iter().map(find));
-    thread::scope(|scope| {
-        let mut asked = Vec::new();
-        for (settings, target) in each.iter().zip(targets) {
-            let ask = move || {
-                let found = target.and_then(|target| of_daemon(settings, &target));
-                found.unwrap_or_else(|error| {
-                    failed("one daemon".to_owned(), &with_local_cause(error))
-                })
-            };
-            asked.push(
-                thread::Builder::new()
-                    .spawn_scoped(scope, ask)
-                    .context(NO_THREAD)?,
-            );
-        }
-        // A panic has ended the process.
-        let asked = asked.into_iter();
-        let running = asked.flat_map(|thread| thread.join().unwrap_or_default());
-        Ok(with_services(running.collect()))
-    })
+    for (_, verdict) in running.iter_mut().filter(|_| stopped.is_none()) {
+        let what = "whether all enabled services run: systemd does not answer";
+        verdict.unchecked.push(what.to_owned());
+    }
+    let stopped = stopped.into_iter().flatten();
+    let stopped = stopped.map(|reason| (String::new(), Verdict::of(reason)));
+    Ok(stopped.chain(running).collect())
 }
 
-fn of_daemon(settings: &Settings, target: &Target) -> anyhow::Result<Verdicts> {
-    let place = CommandContext {
-        terminal: false,
-        style: Style::Plain,
-        consent: Consent::Refused,
-        who: "",
-        has_daemon: settings.has_daemon(),
-    };
-    let mut verdicts = operate::verdicts(
-        &target.config,
-        target.mistakes.as_ref(),
-        settings.cli.groups(),
-        &place,
+fn of_daemon((settings, target): (&Settings, Target)) -> anyhow::Result<Verdicts> {
+    let (names, mistakes) = (settings.cli.groups(), target.mistakes.as_ref());
+    let first = target.config.groups.first().cloned();
+    let reader = StatusReader::new(
+        target.store,
+        target.config,
+        mistakes,
+        names,
+        settings.has_daemon(),
     )?;
+    let mut verdicts = reader.verdicts()?;
     // The daemon looks at its files only now and then, and a large one never.
-    if let (Some(mut risk), None, Some(group)) = (
-        target.broken_file.clone(),
-        &target.mistakes,
-        target.config.groups.first(),
-    ) {
+    if let (Some(mut risk), None, Some(group)) = (target.broken_file, mistakes, first) {
         risk.what = format!("{}: {}", group.trigger_value, risk.what);
         for (_, verdict) in &mut verdicts {
             verdict.add_risk(&risk);

@@ -1,16 +1,19 @@
 //! Applier: gives a command its configuration and its store, from what was typed or from a running daemon.
 
+use std::net::IpAddr;
 use std::path::Path;
 
 use vip_base::file;
 
 use super::key_alone::KeyAlone;
 use super::typed;
+use crate::cli::Cli;
 use crate::config::options::MANAGE_VIP;
 use crate::config::{self, Config, Problems};
 use crate::daemon::store::{self, AccessError, AdminClient};
 use crate::operate::{self, Settings};
 use crate::process::privileges;
+use crate::status::GroupReport;
 use crate::status::verdict::{Reason, drift};
 use crate::wording;
 
@@ -73,7 +76,10 @@ pub(super) fn find(
     }
     let known = loaded.as_ref().map(|(config, _)| config.wording());
     wording::choose(known.unwrap_or(&wording::NEUTRAL));
-    if let Ok((config, _)) = &loaded {
+    // Only advice for the private etcd names endpoints, and a host has at most one such store.
+    if let Ok((config, _)) = &loaded
+        && config.wording().is_private
+    {
         wording::aim_at(&config.access.endpoints);
     }
     Ok(loaded.map(|(config, mistakes)| Target {
@@ -82,6 +88,34 @@ pub(super) fn find(
         mistakes,
         broken_file,
     }))
+}
+
+/// Replaces each VIP that names a group or a daemon by the trigger key that a running daemon has
+/// for it, so that the daemon can be chosen by that key.
+pub(super) fn resolve_vips(cli: &Cli, host_name: &str) -> Cli {
+    let mut resolved = cli.clone();
+    let key_of = |settings: &Settings, vip: IpAddr| {
+        let has_vip = |report: &GroupReport| report.addresses.iter().any(|own| own.address == vip);
+        let reported = settings.reports().into_iter().find(has_vip);
+        // Alongside vip-manager, a daemon reports no VIP.
+        reported.map(|report| report.group).or_else(|| {
+            let mut groups = managed(settings, host_name)?.groups.into_iter();
+            let group = groups.find(|group| group.unmanaged.contains(&vip))?;
+            Some(group.name().to_owned())
+        })
+    };
+    let groups = &mut resolved.names[cli.names.len() - cli.groups().len()..];
+    for name in groups.iter_mut().chain(&mut resolved.daemon) {
+        if let Ok(vip) = name.parse()
+            && !operate::names_a_group(cli)
+        {
+            let running = Settings::of_running(&typed::arguments(), cli);
+            if let Some(key) = running.iter().find_map(|settings| key_of(settings, vip)) {
+                *name = key;
+            }
+        }
+    }
+    resolved
 }
 
 /// Returns the configuration with the addresses and routes that [`Purpose::Operate`] leaves out, as the files have them now.

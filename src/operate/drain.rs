@@ -20,7 +20,7 @@ use super::handovers::NoHandover;
 use super::handovers::succession::{Removal, Succession, Successor, takes_part};
 use super::pick::listed;
 use super::wait::interruptible;
-use super::{Error, NAMED, Operator, refuse, text};
+use super::{Error, NAMED, Operator, refuse, warn};
 
 /// How often the drain of another host may come between the look and the write.
 const TRIES: usize = 10;
@@ -30,8 +30,19 @@ const TRIES: usize = 10;
 const UNTIL_IGNORED: Duration = Duration::from_secs(1);
 
 impl<S: Admin> Operator<'_, S> {
-    /// Drains a host. Decides anew if a host that was to lead instead has been drained meanwhile.
-    pub(super) async fn drain(&self, host: &str) -> Result<(), Error> {
+    /// Drains the named host, or else this one.
+    pub(super) async fn drain(&self, named: Option<&str>) -> Result<(), Error> {
+        for host in self.hosts(named) {
+            self.drain_host(host).await?;
+            if let Some(warning) = self.before_shutdown(host).await {
+                warn(&format!("WARNING: {warning}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Drains a host. Decides again if a host that was to lead instead has been drained meanwhile.
+    async fn drain_host(&self, host: &str) -> Result<(), Error> {
         for _ in 0..TRIES {
             let drained = self.try_to_drain(host).await;
             if !matches!(drained, Err(Error::Overtaken)) {

@@ -7,11 +7,11 @@ use super::render::layout::Layout;
 use super::render::table::aligned;
 use super::status::{StatusOptions, layout};
 use super::text::{one_line, sentence};
-use super::{CommandContext, Error, local, pick, runtime, write};
+use super::{CommandContext, Error, concurrently, directories, local, pick, runtime, write};
 use crate::cli::style::Colour;
 use crate::config::Config;
 use crate::daemon::store;
-use crate::runtime::RuntimeDirectory;
+use crate::wording;
 
 #[derive(Serialize)]
 struct Listing<'a> {
@@ -23,84 +23,91 @@ struct GroupMoves<'a> {
     group: &'a str,
     /// Newest last; `None` if the key has something else.
     moves: Option<Vec<Move>>,
+    /// Whether the moves are those that this host's follower has seen.
+    #[serde(skip)]
+    is_followed: bool,
 }
 
-/// Prints the moves. Returns whether all could be read.
+/// Prints the moves of the named groups of each configuration, or of all its groups. Returns
+/// whether each key holds a history.
+///
+/// # Errors
+/// When a store or follower does not answer. The moves from the others are printed before.
 pub(crate) fn show_history(
-    config: &Config,
+    sources: &[(Config, &[String])],
     wanted: &StatusOptions,
     place: &CommandContext<'_>,
 ) -> Result<bool, Error> {
-    let mut names = Vec::from_iter(config.groups.iter().map(|group| group.name()));
-    let picked = pick::named(&names, &wanted.groups).map_err(Error::NoSuchGroup)?;
-    names.retain(|name| picked.is_empty() || picked.contains(name));
-    let (moves, none) = match config.follow {
-        Some(_) => (
-            followed(&names)?,
-            "no move since this host's follower was started",
-        ),
-        None => (stored(config, &names)?, "no move is on record"),
-    };
-    let groups = Vec::from_iter(
-        names
-            .into_iter()
-            .zip(moves)
-            .map(|(group, moves)| GroupMoves { group, moves }),
-    );
+    let (mut groups, mut error) = (Vec::new(), None);
+    for read in concurrently(sources, |(config, names)| read(config, names))? {
+        match read {
+            Ok(moves) => groups.extend(moves),
+            Err(failed) => error = error.or(Some(failed)),
+        }
+    }
     let is_whole = groups.iter().all(|group| group.moves.is_some());
-    let layout = layout(place, wanted.wide);
+    let layout = layout(place, wanted);
     write(&match wanted.json {
+        _ if groups.is_empty() && error.is_some() => String::new(),
         // Strings always serialise.
         true => serde_json::to_string_pretty(&Listing { groups }).unwrap_or_default() + "\n",
-        false => Vec::from_iter(groups.iter().map(|group| table(group, none, layout))).join("\n"),
+        false => Vec::from_iter(groups.iter().map(|group| table(group, layout))).join("\n"),
     })?;
-    Ok(is_whole)
+    error.map_or(Ok(is_whole), Err)
+}
+
+fn read<'a>(config: &'a Config, names: &[String]) -> Result<Vec<GroupMoves<'a>>, Error> {
+    wording::choose(config.wording());
+    let groups = pick::named(&config.groups, names).map_err(Error::NoSuchGroup)?;
+    let keys = Vec::from_iter(groups.into_iter().map(|group| group.name()));
+    let is_followed = config.follow.is_some();
+    let moves = match is_followed {
+        true => followed(&keys)?,
+        false => stored(config, &keys)?,
+    };
+    let all = keys.into_iter().zip(moves);
+    Ok(Vec::from_iter(all.map(|(group, moves)| GroupMoves {
+        group,
+        moves,
+        is_followed,
+    })))
 }
 
 fn stored(config: &Config, groups: &[&str]) -> Result<Vec<Option<Vec<Move>>>, Error> {
-    let runtime = runtime()?;
-    let read = runtime.block_on(store::client(config)?.read_histories(groups));
-    Ok(read?
+    let read = runtime()?.block_on(store::client(config)?.read_histories(groups))?;
+    Ok(read
         .into_iter()
         .map(|history| Some(history?.moves))
         .collect())
 }
 
 fn followed(groups: &[&str]) -> Result<Vec<Option<Vec<Move>>>, Error> {
-    let directories = RuntimeDirectory::all(RuntimeDirectory::variable().as_deref());
-    let moves = groups
-        .iter()
-        .map(|group| local::report(&directories, group).map(|report| Some(report.moves)));
+    let moves = |group: &&str| Some(Some(local::report(&directories(), group)?.moves));
+    let moves: Option<_> = groups.iter().map(moves).collect();
     let why = "only a running follower knows the moves, and none answers; run this with sudo beside one, or see `patronictl history`";
-    moves
-        .collect::<Option<_>>()
-        .ok_or_else(|| Error::Refused(why.to_owned()))
+    moves.ok_or_else(|| Error::Refused(why.to_owned()))
 }
 
-fn table(GroupMoves { group, moves }: &GroupMoves<'_>, none: &str, layout: Layout) -> String {
+fn table(history: &GroupMoves<'_>, layout: Layout) -> String {
+    let group = history.group;
     let row = |moved: &Move| {
+        let at = layout.with_ages(&one_line(&moved.at));
         let from = one_line(moved.from.as_deref().unwrap_or("-"));
-        (
-            [
-                layout.with_ages(&one_line(&moved.at)),
-                from,
-                one_line(&moved.to),
-                sentence(moved.why()),
-            ],
-            None,
-        )
+        ([at, from, one_line(&moved.to), sentence(moved.why())], None)
     };
-    let body = match moves.as_deref() {
+    let body = match history.moves.as_deref() {
         None => format!(
             "  '{}' holds no history; the next move replaces it\n",
             history::key(group)
         ),
-        Some([]) => format!("  {none}\n"),
-        Some(moves) => aligned(
-            ["WHEN", "FROM", "TO", "CAUSE"],
-            &Vec::from_iter(moves.iter().map(row)),
-            layout,
-        ),
+        Some([]) if history.is_followed => {
+            "  no move since this host's follower was started\n".to_owned()
+        }
+        Some([]) => "  no move is on record\n".to_owned(),
+        Some(moves) => {
+            let rows = Vec::from_iter(moves.iter().map(row));
+            aligned(["WHEN", "FROM", "TO", "CAUSE"], &rows, layout)
+        }
     };
     format!("{}\n\n{body}", layout.style.paint(Colour::Bold, group))
 }

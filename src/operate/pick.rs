@@ -1,33 +1,67 @@
 //! Pure: finds the groups that an operator names.
 
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::Arc;
+
 use super::text::one_line;
+use crate::config::Group;
 
 /// How many groups are listed at most if none has the name.
 const LISTED: usize = 10;
 
-/// Returns which of `groups`, which are trigger keys, have one of these names: a trigger key, or the last
-/// part of one.
+/// A group that an operator can name.
+pub(crate) trait Named {
+    /// Returns the trigger key.
+    fn key(&self) -> &str;
+
+    /// Returns whether the group is known to have this VIP.
+    fn has_vip(&self, vip: IpAddr) -> bool;
+}
+
+impl Named for Arc<Group> {
+    fn key(&self) -> &str {
+        self.name()
+    }
+
+    fn has_vip(&self, vip: IpAddr) -> bool {
+        self.unmanaged.contains(&vip) || self.addresses().contains(&vip)
+    }
+}
+
+/// A trigger key alone.
+impl Named for String {
+    fn key(&self) -> &str {
+        self
+    }
+
+    fn has_vip(&self, _: IpAddr) -> bool {
+        false
+    }
+}
+
+/// Returns the groups with one of these names, or all groups if there is no name. A name is a
+/// trigger key or a VIP, or else the last part of a trigger key.
 ///
 /// # Errors
 /// When no group has one of the names, with the groups that there are.
-pub(super) fn named<'a>(groups: &[&'a str], names: &[String]) -> Result<Vec<&'a str>, String> {
-    let mut picked = Vec::new();
+pub(super) fn named<'a, G: Named>(groups: &'a [G], names: &[String]) -> Result<Vec<&'a G>, String> {
+    let mut picked = BTreeSet::new();
     for name in names {
-        if let Some(group) = groups.iter().find(|group| **group == name.as_str()) {
-            picked.push(*group);
-            continue;
+        let (vip, end) = (name.parse().ok(), format!("/{name}"));
+        let is_exact =
+            |group: &&G| group.key() == name || vip.is_some_and(|vip| group.has_vip(vip));
+        let mut keys = Vec::from_iter(groups.iter().filter(is_exact).map(G::key));
+        if keys.is_empty() {
+            keys.extend(groups.iter().map(G::key).filter(|key| key.ends_with(&end)));
         }
-        let ends_so = |group: &&&str| {
-            let rest = group.strip_suffix(name.as_str());
-            rest.is_some_and(|rest| rest.ends_with('/'))
-        };
-        let before = picked.len();
-        picked.extend(groups.iter().filter(ends_so));
-        if picked.len() == before {
-            return Err(unknown(groups, name));
+        if keys.is_empty() {
+            return Err(unknown(&Vec::from_iter(groups.iter().map(G::key)), name));
         }
+        picked.extend(keys);
     }
-    Ok(picked)
+    let is_picked = |group: &&G| names.is_empty() || picked.contains(group.key());
+    Ok(groups.iter().filter(is_picked).collect())
 }
 
 fn unknown(groups: &[&str], name: &str) -> String {
@@ -66,16 +100,17 @@ mod tests {
 
     const GROUPS: [&str; 4] = ["vip/web", "vip/db", "old/web", "service/mail/leader"];
 
-    fn pick(names: &[&str]) -> Result<Vec<&'static str>, String> {
+    fn pick(names: &[&str]) -> Result<Vec<String>, String> {
         let names: Vec<String> = names.iter().map(ToString::to_string).collect();
-        named(&GROUPS, &names)
+        let groups = GROUPS.map(str::to_owned);
+        Ok(named(&groups, &names)?.into_iter().cloned().collect())
     }
 
     #[test]
     fn a_group_is_named_by_its_key_or_the_end_of_it() {
         assert_eq!(pick(&["vip/web"]).unwrap(), ["vip/web"]);
         assert_eq!(pick(&["web"]).unwrap(), ["vip/web", "old/web"]);
-        let both = ["web", "vip/web"];
+        let both = ["web", "vip/web"].map(str::to_owned);
         assert_eq!(named(&both, &["web".to_owned()]).unwrap(), ["web"]);
         assert_eq!(
             pick(&["db", "mail/leader"]).unwrap(),
@@ -94,6 +129,6 @@ mod tests {
         );
         assert!(why("").contains("there are"), "{}", why(""));
         assert_eq!(listed(&GROUPS, 2), "vip/web, vip/db and 2 more");
-        assert!(named(&[], &["web".to_owned()]).is_err());
+        assert!(named::<String>(&[], &["web".to_owned()]).is_err());
     }
 }

@@ -88,8 +88,7 @@ fn find(cli: &Cli) -> Result<Option<u32>, SettingsError> {
         None if pids.len() == 1 => pids.pop_first(),
         None => {
             let line = |pid| format!("\n  or by its process: vip-elector reload {pid}");
-            let listed = pids.iter().map(line).collect();
-            return Err(SettingsError::Several { listed });
+            return Err(SettingsError::Several(pids.iter().map(line).collect()));
         }
     };
     match found {

@@ -1,46 +1,38 @@
-//! Driver: shows the state of groups, once or whenever it changes.
+//! Driver: prints the state of groups, once or whenever it changes.
+//!
+//! Each daemon of the host has a [`StatusReader`]. They are read at the same time, and printed as
+//! one report.
 
-pub(super) mod follower;
+mod follower;
 mod machine;
 pub(super) mod page;
+pub(super) mod reader;
 
 use std::time::{Duration, SystemTime};
 
-use vip_core::election::call::{Failure, FailureKind};
-use vip_store::admin::Admin;
+use tokio::time::sleep;
 
-use super::group::alone;
-use super::group::find::{Found, find};
-use super::group::inspect::HostDrains;
+use self::reader::{Purpose, Reading, StatusReader};
 use super::group::view::{GroupView, Survey};
-use super::local::service::look_at_machine;
 use super::render::layout::Layout;
 use super::render::list::list;
+use super::render::report::Report;
 use super::render::summary::{FEW, summarize};
-use super::render::table::{refused_reloads, show, show_alone};
 use super::text::one_line;
-use super::wait::interrupted;
-use super::{CommandContext, Error, Operator, PACE, local, pick, write};
-use crate::cli::output;
-use crate::cli::style;
-use crate::private_etcd::Look;
-use crate::status::GroupReport;
-use crate::status::verdict::servers::is_refused;
-use crate::status::verdict::{State, Verdict};
+use super::wait::interruptible;
+use super::{CommandContext, Error, PACE, concurrently, warn, write};
+use crate::cli::{output, style};
+use crate::wording;
 
 /// How long `--watch` waits between two reads. While a lock-delay is waited out, it waits for
 /// [`PACE`].
 pub(super) const WATCH_PACE: Duration = Duration::from_secs(1);
 
-const NO_HEALTH_CHECK: &str =
-    "this host has no health check, so it leads even if its service stops: see vip-elector doctor";
-
-/// What `status` shows, and how.
+/// How `status` and `history` print.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct StatusOptions {
-    /// Which groups: their trigger keys, the last parts of these, virtual IPs, or the leaders. Empty for all
-    /// groups.
-    pub groups: Vec<String>,
+    /// The names that were typed. Each reader has those that its daemon knows.
+    pub names: Vec<String>,
     /// Whether to print a line for each group.
     pub list: bool,
     /// Whether to print JSON.
@@ -49,222 +41,122 @@ pub(crate) struct StatusOptions {
     pub watch: bool,
     /// Whether to show times instead of ages.
     pub wide: bool,
+    /// Whether to include the details that rarely matter.
+    pub verbose: bool,
 }
 
-/// Prints the state of a daemon's groups as its reports say it, because the configuration cannot be read
-/// for the reason `why`. Returns whether this host leads them all.
+/// Prints the state of the groups. Returns whether each has a leader, and none is down.
 ///
 /// # Errors
-/// When no group has one of the names, or the output cannot be written.
-pub(crate) fn status_without_configuration(
-    mut reports: Vec<GroupReport>,
-    why: &str,
+/// When no group has one of the names, or a store does not answer and no leader is known.
+pub(crate) fn show_status(
+    readers: &[StatusReader<'_>],
     wanted: &StatusOptions,
     place: &CommandContext<'_>,
 ) -> Result<bool, Error> {
-    // A reload was refused for the same reason.
-    for report in reports.iter_mut().filter(|_| !wanted.json) {
-        report.refused_reload = None;
-    }
-    let names: Vec<&str> = reports.iter().map(|report| report.group.as_str()).collect();
-    let picked = pick::named(&names, &wanted.groups).map_err(Error::NoSuchGroup)?;
-    let is_meant =
-        |report: &&GroupReport| picked.is_empty() || picked.contains(&report.group.as_str());
-    let views = reports.iter().filter(is_meant);
-    let views = views.map(|report| alone::view(&report.group, why, Some(report.clone())));
-    let survey = Survey {
-        groups: views.collect(),
+    readers
+        .iter()
+        .filter_map(StatusReader::warning)
+        .for_each(warn);
+    let purpose = if wanted.json {
+        Purpose::Json
+    } else {
+        Purpose::Text
     };
-    let layout = layout(place, wanted.wide);
-    let text = match wanted.json {
-        true => written(&survey, false),
-        false => {
-            layout.fit(&layout.with_ages(&format!("{why}\n\n{}", daemons_alone(&survey, layout))))
+    let (mut shown, mut is_well, mut pause) = (None, false, Duration::ZERO);
+    loop {
+        let Some(mut readings) = read_all(readers, purpose, pause)? else {
+            return Ok(is_well);
+        };
+        is_well = readings.iter().all(|reading| reading.is_well);
+        let mut error = readings.iter_mut().find_map(|reading| reading.error.take());
+        // Later, a host that was named may just be out of sight.
+        if let Some(mistyped) =
+            error.take_if(|error| shown.is_none() && matches!(error, Error::NoSuchGroup(_)))
+        {
+            return Err(mistyped);
         }
-    };
-    write(&text)?;
-    Ok(survey.groups.iter().all(leads))
-}
-
-impl<S: Admin> Operator<'_, S> {
-    /// Prints the state of the groups. Returns whether each has a leader, and none is down.
-    pub(super) async fn status(&self, wanted: &StatusOptions) -> Result<bool, Error> {
-        let StatusOptions {
-            groups: names,
-            list: is_list,
-            json,
-            watch,
-            wide,
-        } = wanted;
-        let (mut shown, mut led) = (String::new(), false);
-        // One listener for the whole loop, so that Ctrl-C also works while Consul does not answer.
-        let interrupted = interrupted();
-        tokio::pin!(interrupted);
-        loop {
-            let machine = look_at_machine(self.config);
-            let looked = tokio::select! {
-                looked = self.inspector.judge_all(self.groups) => looked,
-                () = &mut interrupted => return Ok(led),
-            };
-            let ((mut groups, drains), failure) = match looked {
-                Ok(looked) => (looked, None),
-                Err(failure) => (self.look_alone(&failure), Some(failure)),
-            };
-            self.add_addresses(&mut groups);
-            for group in groups.iter_mut().filter(|_| self.lacks_health_check) {
-                group.remarks.push(NO_HEALTH_CHECK.to_owned());
-            }
-            let found = match find(&groups, names) {
-                Ok(found) => found,
-                // A host that was there before may be out of sight now.
-                Err(_) if !shown.is_empty() => Found::default(),
-                // Without Consul, the name of another host means nothing here.
-                Err(why) => {
-                    let consul = failure.map(|failure| format!("; {}", failure.message));
-                    return Err(Error::NoSuchGroup(why + &consul.unwrap_or_default()));
-                }
-            };
-            groups.retain(|group| names.is_empty() || found.groups.contains(&group.group));
-            let is_private = machine.is_some();
-            self.add_machine(&mut groups, machine).await;
-            let mut commands = String::new();
-            for view in groups.iter_mut().filter(|_| is_private && !json) {
-                commands.extend(machine::way_to_serve(view, self.config).await);
-            }
-            led = groups.iter().all(leads);
-            let survey = Survey { groups };
-            let shown_on = |layout: Layout| {
-                let text = match &failure {
-                    _ if found.has_host && survey.groups.is_empty() => {
-                        format!("no group is led by {}\n", one_line(&names.join(" or ")))
-                    }
-                    _ if *is_list || found.has_host => list(&survey.groups, layout),
-                    _ if names.is_empty() && survey.groups.len() > FEW => {
-                        summarize(&survey.groups, &drains, layout)
-                    }
-                    Some(_) => daemons_alone(&survey, layout),
-                    None => show(&survey, layout),
-                };
-                // `--watch` goes on after an error, so that it shows when the trouble is over.
-                let text = match &failure {
-                    Some(failure) if (*watch || led) && !is_private => {
-                        format!("{}\n{text}", failure.message)
-                    }
-                    Some(_) | None => text,
-                };
-                // A command that is broken into lines cannot be pasted.
-                layout.fit(&layout.with_ages(&text)) + &commands
-            };
-            let text = match json {
-                true => written(&survey, *watch),
-                false => shown_on(layout(self.place, *wide)),
-            };
-            if !watch {
-                write(&text)?;
-                return match failure {
-                    // On the private etcd, the verdict has named the cause.
-                    Some(failure) if !led && !is_private => Err(failure.into()),
-                    Some(_) | None => Ok(led),
-                };
-            }
-            // Without a terminal, print a new report only if something other than an age has changed.
-            let known = match *json || self.place.terminal {
-                true => text.clone(),
-                false => shown_on(self.place.style.into()),
-            };
-            if known != shown {
-                let first = shown.is_empty() || *json;
-                if !write(&redrawn(self.place, &text, first))? {
-                    return Ok(led);
-                }
-                shown = known;
-            } else if output::is_closed() {
-                return Ok(led);
-            }
-            tokio::select! {
-                () = tokio::time::sleep(pace(&survey)) => {}
-                () = &mut interrupted => return Ok(led),
-            }
+        let now = layout(place, wanted);
+        if !wanted.watch {
+            write(&render(&readings, wanted, now))?;
+            return error.map_or(Ok(is_well), Err);
         }
-    }
-
-    /// Returns the verdicts of the groups with these names, or of all.
-    pub(super) async fn verdicts(&self, names: &[String]) -> Result<Vec<(String, Verdict)>, Error> {
-        let machine = look_at_machine(self.config);
-        let looked = in_time(self.inspector.judge_all(self.groups))
-            .await
-            .flatten();
-        let (mut groups, _) = looked.unwrap_or_else(|failure| self.look_alone(&failure));
-        self.add_addresses(&mut groups);
-        let found = find(&groups, names).map_err(Error::NoSuchGroup)?;
-        groups.retain(|group| names.is_empty() || found.groups.contains(&group.group));
-        self.add_machine(&mut groups, machine).await;
-        Ok(groups
-            .into_iter()
-            .map(|view| (view.group, view.verdict))
-            .collect())
-    }
-
-    async fn add_machine(&self, groups: &mut [GroupView], look: Option<Look>) {
-        if let Some(troubles) = look.map(Look::finish) {
-            for view in groups {
-                machine::amend(view, self.config, &troubles).await;
-            }
-        }
-    }
-
-    fn names(&self) -> Vec<&str> {
-        self.groups.iter().map(|group| group.name()).collect()
-    }
-
-    /// Adds the virtual IPs of the groups, which Consul does not know. `groups` are those of this operator, in the
-    /// same order.
-    fn add_addresses(&self, groups: &mut [GroupView]) {
-        for (view, group) in groups.iter_mut().zip(self.groups) {
-            let daemon = view.daemon.iter().flat_map(|daemon| &daemon.addresses);
-            view.addresses = daemon.map(|one| one.address).collect();
-            if view.addresses.is_empty() {
-                view.addresses.clone_from(&group.unmanaged);
-            }
-        }
-    }
-
-    /// Returns the state of the groups as this host's daemon knows it. It knows whether this host leads
-    /// even while Consul does not answer.
-    fn look_alone(&self, failure: &Failure) -> (Vec<GroupView>, HostDrains) {
-        let names = self.names();
-        let mut daemons = local::reports(&self.inspector.directories, &names);
-        let views = names.into_iter().map(|name| {
-            let daemon = daemons.remove(name);
-            let mut view = alone::view(name, &failure.message, daemon);
-            if is_refused(failure.kind, &failure.causes) {
-                view.verdict.explain_refusal();
-            }
-            view
+        // `--watch` goes on after an error, so that it shows when the problem is over.
+        let error = error.filter(|_| !wanted.json);
+        let error = error.map(|error| format!("{error}\n")).unwrap_or_default();
+        let text = now.fit(&error) + &render(&readings, wanted, now);
+        // Without a terminal, print a new report only if something other than an age has changed.
+        let known = Some(match place.terminal {
+            true => text.clone(),
+            false => error + &render(&readings, wanted, Layout { now: None, ..now }),
         });
-        (views.collect(), HostDrains::default())
+        let is_read = match known == shown {
+            true => !output::is_closed(),
+            false => write(&redrawn(place, &text, shown.is_none() || wanted.json))?,
+        };
+        if !is_read {
+            return Ok(is_well);
+        }
+        (shown, pause) = (
+            known,
+            pace(readings.iter().flat_map(|reading| &reading.groups)),
+        );
     }
 }
 
-/// Waits for a look, but not for so long that a monitoring system would give up.
-pub(super) async fn in_time<T>(look: impl Future<Output = T>) -> Result<T, Failure> {
-    const STORE_TIMEOUT: Duration = Duration::from_millis(3500);
-    tokio::time::timeout(STORE_TIMEOUT, look)
-        .await
-        .map_err(|_| {
-            Failure::new(
-                FailureKind::Unavailable,
-                format!(
-                    "{} has not answered within {STORE_TIMEOUT:?}",
-                    crate::wording::store().name
-                ),
-            )
-        })
+/// Reads from all daemons after a pause. Returns `None` if the operator presses Ctrl-C.
+fn read_all(
+    readers: &[StatusReader<'_>],
+    purpose: Purpose,
+    pause: Duration,
+) -> Result<Option<Vec<Reading>>, Error> {
+    let readings = concurrently(readers, |reader| {
+        let read = interruptible(async {
+            sleep(pause).await;
+            Ok(reader.read(purpose).await)
+        });
+        reader.runtime.block_on(read).ok()
+    })?;
+    Ok(readings.into_iter().collect())
+}
+
+/// Returns the report on all daemons.
+fn render(readings: &[Reading], wanted: &StatusOptions, layout: Layout) -> String {
+    let groups = || Vec::from_iter(readings.iter().flat_map(|reading| reading.groups.clone()));
+    if wanted.json {
+        return json(&Survey { groups: groups() }, wanted.watch);
+    }
+    let is_of_host = readings.iter().any(|reading| reading.is_of_host);
+    let mut report = Report::new(layout);
+    for problem in readings
+        .iter()
+        .flat_map(|reading| &reading.unreadable_configuration)
+    {
+        report.add_paragraph(&format!("{problem}\n"));
+    }
+    if is_of_host && readings.iter().all(|reading| reading.groups.is_empty()) {
+        let hosts = one_line(&wanted.names.join(" or "));
+        report.add_paragraph(&format!("no group is led by {hosts}\n"));
+    } else if is_of_host || wanted.list {
+        report.add_paragraph(&list(&groups(), layout));
+    } else {
+        for reading in readings {
+            wording::choose(reading.wording);
+            if wanted.names.is_empty() && reading.groups.len() > FEW {
+                report.add_paragraph(&summarize(&reading.groups, &reading.drains, layout));
+            } else {
+                report.add_groups(&reading.groups, reading.is_follower);
+            }
+        }
+    }
+    // A command that is broken into lines cannot be pasted.
+    let commands = readings.iter().map(|reading| reading.commands.as_str());
+    layout.fit(&layout.with_ages(&report.finish())) + &String::from_iter(commands)
 }
 
 /// Returns the text to print for an update. On a terminal, it replaces the one before;
 /// elsewhere, it follows it.
-pub(super) fn redrawn(place: &CommandContext<'_>, text: &str, first: bool) -> String {
+fn redrawn(place: &CommandContext<'_>, text: &str, first: bool) -> String {
     match (place.terminal, first) {
         // ECMA-48: move to the first line and clear the screen.
         (true, _) => format!("\x1b[H\x1b[2J{text}"),
@@ -274,22 +166,17 @@ pub(super) fn redrawn(place: &CommandContext<'_>, text: &str, first: bool) -> St
 }
 
 /// Returns how a report is shown now.
-pub(super) fn layout(place: &CommandContext<'_>, wide: bool) -> Layout {
+pub(super) fn layout(place: &CommandContext<'_>, wanted: &StatusOptions) -> Layout {
     Layout {
         style: place.style,
         width: style::width_of_output(),
-        now: (!wide).then(SystemTime::now),
+        now: (!wanted.wide).then(SystemTime::now),
+        verbose: wanted.verbose,
     }
 }
 
-fn daemons_alone(survey: &Survey, layout: Layout) -> String {
-    let groups = survey.groups.iter();
-    let shown = groups.filter_map(|view| show_alone(view, layout));
-    shown.collect::<Vec<_>>().join("\n") + &refused_reloads(&survey.groups, layout)
-}
-
 /// Returns the groups as JSON. With `--watch`, each document is one line.
-pub(super) fn written(survey: &Survey, watch: bool) -> String {
+fn json(survey: &Survey, watch: bool) -> String {
     let text = match watch {
         true => serde_json::to_string(survey),
         false => serde_json::to_string_pretty(survey),
@@ -298,12 +185,9 @@ pub(super) fn written(survey: &Survey, watch: bool) -> String {
     format!("{}\n", text.unwrap_or_default())
 }
 
-pub(super) fn leads(view: &GroupView) -> bool {
-    view.leader.is_some() && view.verdict.state != State::Down
-}
-
-pub(super) fn pace(survey: &Survey) -> Duration {
-    let mut daemons = survey.groups.iter().flat_map(|group| &group.daemon);
+/// Returns how long `--watch` waits before it reads these groups again.
+pub(super) fn pace<'a>(groups: impl IntoIterator<Item = &'a GroupView>) -> Duration {
+    let mut daemons = groups.into_iter().flat_map(|group| &group.daemon);
     let waits = daemons.any(|daemon| daemon.lock_delay_left_ms.is_some());
     if waits { PACE } else { WATCH_PACE }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 use vip_store::admin::Admin;
+use vip_store::text::shell_word;
 
 use super::group::inspect::PATIENCE;
 use super::group::view::{GroupView, groups_where};
@@ -21,12 +22,33 @@ use crate::status::reported::Reported;
 use crate::wording;
 
 impl<S: Admin> Operator<'_, S> {
-    /// Returns whether it has worked in each group. With one group, a failure is an error.
-    pub(super) async fn switch_over(
+    /// Moves the groups to the host `to`, or prepares that host to take them over from another
+    /// program. Returns whether it has worked in each group.
+    pub(super) async fn switch_or_inherit(
         &self,
         groups: &[Arc<Group>],
-        to: Option<&str>,
+        to: Option<&String>,
     ) -> Result<bool, Error> {
+        if let Some(to) = to
+            && self.inherit(groups, to).await?
+        {
+            return Ok(true);
+        }
+        let done = self.switch_over(groups, to.map(String::as_str)).await;
+        let is_group = |name: &&String| self.picked(std::slice::from_ref(name)).is_ok();
+        if let Some(group) = to.filter(is_group)
+            && !matches!(done, Ok(true))
+        {
+            self.say(&format!(
+                "{group} is a group, and the next leader comes first: vip-elector switchover HOST {}",
+                shell_word(group)
+            ));
+        }
+        done
+    }
+
+    /// Returns whether it has worked in each group. With one group, a failure is an error.
+    async fn switch_over(&self, groups: &[Arc<Group>], to: Option<&str>) -> Result<bool, Error> {
         let began = Instant::now();
         let views = self.ready(groups, to).await?;
         if let [view] = views.as_slice() {

@@ -2,6 +2,7 @@
 
 mod outcomes;
 mod refusals;
+mod report;
 mod takeover;
 
 use std::cell::RefCell;
@@ -18,9 +19,9 @@ use vip_store::consul::lock::LOCK_FLAG;
 use vip_store::reason::NotLeadingReason;
 use vip_store::servers::{Server, Servers};
 
-use super::group::survey;
-use super::render::table;
-use super::status::{WATCH_PACE, leads, pace};
+use super::group::{alone, survey};
+use super::status::reader::leads;
+use super::status::{WATCH_PACE, pace};
 use super::*;
 use crate::cli::style::Style;
 use crate::operate::group::view::Lock;
@@ -30,6 +31,14 @@ use crate::status::{
 };
 
 const KEY: &str = "service/web/leader";
+
+/// The layout of `status --wide` without a terminal.
+const PLAIN: Layout = Layout {
+    style: Style::Plain,
+    width: None,
+    now: None,
+    verbose: false,
+};
 
 thread_local! {
     /// What the commands of a test have said, if it wants that. The test runner would not hide their output.
@@ -236,7 +245,7 @@ fn seen(own: &str, seen: GroupData) -> GroupView {
 
 fn shown(own: &str, from: GroupData) -> String {
     let groups = vec![seen(own, from)];
-    show(&Survey { groups }, Style::Plain)
+    show(&Survey { groups }, PLAIN)
 }
 
 #[test]
@@ -277,6 +286,7 @@ fn a_terminal_shows_ages_and_whole_sentences() {
         style: Style::Plain,
         width: Some(80),
         now: vip_base::calendar::parse("2026-11-22T12:08:11Z"),
+        verbose: true,
     };
     let groups = vec![seen("web2", data)];
     let text = layout.fit(&layout.with_ages(&show(&Survey { groups }, layout)));
@@ -289,24 +299,14 @@ fn a_terminal_shows_ages_and_whole_sentences() {
 
 #[test]
 fn the_daemon_is_heard_while_consul_is_away() {
+    let shown_alone = |daemon| {
+        let groups = vec![alone::view(KEY, "no answer", Some(daemon))];
+        show(&Survey { groups }, PLAIN)
+    };
     let leader = daemon("web1", Own::Leader, None);
-    insta::assert_snapshot!(
-        "daemon_leads",
-        table::show_daemon(
-            &leader,
-            &alone::view(KEY, "no answer", Some(leader.clone())).verdict,
-            Style::Plain.into()
-        )
-    );
+    insta::assert_snapshot!("daemon_leads", shown_alone(leader));
     let standby = daemon("web2", Own::Standby, Some("consul does not answer"));
-    insta::assert_snapshot!(
-        "daemon_stands_by",
-        table::show_daemon(
-            &standby,
-            &alone::view(KEY, "no answer", Some(standby.clone())).verdict,
-            Style::Plain.into()
-        )
-    );
+    insta::assert_snapshot!("daemon_stands_by", shown_alone(standby));
 }
 
 #[test]
@@ -575,9 +575,9 @@ fn why_not_is_said_with_its_time() {
     daemon.unlisted_wait_left_ms = Some(561_200);
     insta::assert_snapshot!("long_wait", shown("web2", long));
     let groups = vec![seen("web2", waiting)];
-    assert_eq!(pace(&Survey { groups }), PACE, "it is seen to tick");
+    assert_eq!(pace(&groups), PACE, "it is seen to tick");
     let groups = vec![seen("web2", usual())];
-    assert_eq!(pace(&Survey { groups }), WATCH_PACE);
+    assert_eq!(pace(&groups), WATCH_PACE);
 }
 
 /// The service of a process with several groups says since when it leads any of them.

@@ -44,9 +44,9 @@ pub(crate) fn seconds(millis: u64) -> String {
     format!("{}.{} s", millis / 1000, millis % 1000 / 100)
 }
 
-/// Returns a state with what a program printed about it.
+/// Returns a state with the beginning of what a program printed about it.
 pub(super) fn with(what: &str, output: &str) -> String {
-    match sentence(output).as_str() {
+    match one_line(output).as_str() {
         "" => what.to_owned(),
         output => format!("{what}: {output}"),
     }

@@ -334,7 +334,7 @@ async fn several_groups_are_operated_together() {
 
     let shown = done(&one.output(&["status", "another"]));
     assert!(
-        shown.starts_with("service/op/another  host2 leads"),
+        shown.contains("\nservice/op/another  host2 leads"),
         "{shown}"
     );
     assert!(!shown.contains(KEY), "{shown}");

@@ -309,7 +309,7 @@ fn mistakes() {
         ("to_without_switchover", &["drain", "--to=web1"]),
         ("to_twice", &["switchover", "web1", "--to=web1"]),
         ("json_without_status", &["--json"]),
-        ("verbose_without_doctor", &["status", "--verbose"]),
+        ("verbose_without_doctor", &["rebalance", "--verbose"]),
         ("key_for_the_daemon", &["--trigger-key=k"]),
         (
             "ip_without_interface",

@@ -2,6 +2,7 @@
 
 mod consul;
 mod edited;
+mod several;
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
@@ -265,6 +266,29 @@ fn a_group_is_switched_over_by_its_address() {
 }
 
 #[test]
+fn history_accepts_vip_as_group_name() {
+    let folder = folder(["vip/a"]);
+    write(
+        folder.path(),
+        "b",
+        "dcs-type: consul\ntrigger-key: vip/b\nip: 192.0.2.2\n",
+    );
+    let consul = Consul::with(led(&["vip/a", "vip/b"]));
+    let (status, text) = said(&consul.run(folder.path(), &["history", "192.0.2.2"]));
+    assert_eq!(status, Some(0), "{text}");
+    assert!(text.contains("vip/b") && !text.contains("vip/a"), "{text}");
+}
+
+/// A transaction wraps each key, so its answer is longer than that of a plain read.
+#[test]
+fn groups_with_thousands_of_stale_hosts_are_readable() {
+    let groups = ["vip/a", "vip/b"];
+    let consul = Consul::with(led(&groups).stale_hosts("vip/a", 15_000));
+    let (status, text) = said(&consul.run(folder(groups).path(), &["status", "--list"]));
+    assert_eq!(status, Some(0), "{text}");
+}
+
+#[test]
 fn a_group_whose_file_has_a_mistake_by_now_is_still_operated() {
     let groups = ["vip/a", "vip/b"];
     let folder = folder(groups);
@@ -352,7 +376,8 @@ fn many_groups_are_listed_and_searched() {
 
     let (status, text) = run(&["status", "192.0.2.7"]);
     assert_eq!(status, Some(0), "{text}");
-    assert!(text.starts_with("vip/7  web1 leads"), "{text}");
+    assert!(text.starts_with("ready: "), "{text}");
+    assert!(text.contains("\nvip/7  web1 leads"), "{text}");
 
     let (status, text) = run(&["status", "web1"]);
     assert_eq!((status, text.lines().count()), (Some(0), 20), "{text}");

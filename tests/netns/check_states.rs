@@ -212,7 +212,12 @@ fn ill_leader(cluster: &mut Cluster, leader: &str, standby: &str) -> Outcome {
     set(cluster, leader, "fail")?;
     cluster.wait_for_successor(since, leader, LIMIT)?;
     until_said(cluster, standby, &["history", "--wide"], &[&why])?;
-    let said = until_said(cluster, leader, &["status"], &["does not lead", &why])?;
+    let said = until_said(
+        cluster,
+        leader,
+        &["status", "--verbose"],
+        &["does not lead", &why],
+    )?;
     // The last changes of role are quoted as the log has them.
     let present = said.split("this host lately").next().unwrap_or_default();
     assert!(!present.contains("cannot create session"), "{said}");

@@ -267,7 +267,7 @@ fn side_by_side(site: &Site) -> Outcome {
 
     site.systemctl(&["stop", WEB])?;
     let said = site.run(&["vip-elector", "status"])?;
-    assert!(said.starts_with("service/pg/leader  host1 leads"), "{said}");
+    assert!(said.contains("\nservice/pg/leader  host1 leads"), "{said}");
     // The other daemon does not hide a service that should run.
     for (verb, is_missed) in [("enable", true), ("disable", false)] {
         site.systemctl(&[verb, WEB])?;

@@ -14,7 +14,7 @@ use crate::wording;
 
 impl<S: Admin> Operator<'_, S> {
     /// Returns a warning if the store cannot spare this host, which is often drained in order to be switched off.
-    pub(in crate::operate) async fn before_shutdown(&self, host: &str) -> Option<String> {
+    pub(super) async fn before_shutdown(&self, host: &str) -> Option<String> {
         // Such a drain has been refused then.
         if self.place.consent == Consent::Refused {
             return None;

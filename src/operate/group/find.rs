@@ -4,45 +4,34 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::view::GroupView;
-use crate::operate::pick;
+use crate::operate::pick::{self, Named};
 
-/// The groups that were asked for.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Found {
-    /// Their trigger keys.
-    pub(crate) groups: BTreeSet<String>,
-    /// Whether a host was named, which may lead many groups.
-    pub(crate) has_host: bool,
+impl Named for GroupView {
+    fn key(&self) -> &str {
+        &self.group
+    }
+
+    fn has_vip(&self, vip: IpAddr) -> bool {
+        self.addresses.contains(&vip)
+    }
 }
 
-/// Returns the groups that have one of these names: a trigger key or its last part, a virtual IP, or the
-/// trigger value of the leader.
+/// Keeps the groups that have one of these names, or are led by a host with that name. Keeps all
+/// if there is no name. Returns whether a host was named.
 ///
 /// # Errors
 /// When a name means nothing, with the groups that there are.
-pub(crate) fn find(groups: &[GroupView], names: &[String]) -> Result<Found, String> {
-    let keys: Vec<&str> = groups.iter().map(|group| group.group.as_str()).collect();
-    let mut found = Found::default();
+pub(crate) fn keep_named(groups: &mut Vec<GroupView>, names: &[String]) -> Result<bool, String> {
+    let (mut keys, mut hosts) = (BTreeSet::new(), Vec::new());
     for name in names {
-        let address: Option<IpAddr> = name.parse().ok();
-        let has_address =
-            |group: &&GroupView| address.is_some_and(|address| group.addresses.contains(&address));
-        let named = match pick::named(&keys, std::slice::from_ref(name)) {
-            Ok(named) => named,
-            Err(_) if groups.iter().any(|group| has_address(&group)) => {
-                let having = groups.iter().filter(has_address);
-                having.map(|group| group.group.as_str()).collect()
-            }
-            Err(_) if groups.iter().any(|group| group.host(name).is_some()) => {
-                found.has_host = true;
-                let led = groups
-                    .iter()
-                    .filter(|group| group.leader.as_ref() == Some(name));
-                led.map(|group| group.group.as_str()).collect()
-            }
+        match pick::named(groups, std::slice::from_ref(name)) {
+            Ok(named) => keys.extend(named.iter().map(|view| view.group.clone())),
+            Err(_) if groups.iter().any(|view| view.host(name).is_some()) => hosts.push(Some(name)),
             Err(why) => return Err(why),
-        };
-        found.groups.extend(named.into_iter().map(str::to_owned));
+        }
     }
-    Ok(found)
+    groups.retain(|view| {
+        names.is_empty() || keys.contains(&view.group) || hosts.contains(&view.leader.as_ref())
+    });
+    Ok(!hosts.is_empty())
 }

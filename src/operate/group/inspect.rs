@@ -62,6 +62,14 @@ struct Common {
 }
 
 impl<S: Admin> Inspector<S> {
+    /// Returns an inspector that also asks the daemons of this host.
+    pub(crate) fn new(client: S) -> Self {
+        Self {
+            client,
+            directories: local::control::directories(),
+        }
+    }
+
     /// Returns the present state of several groups, and which hosts are drained in all their groups.
     /// Everything that concerns all groups is read once.
     ///

@@ -82,6 +82,7 @@ pub fn survey(
         leader,
         hosts,
         members: members.map(|member| member.value.clone()).collect(),
+        lacks_health_check: lacks_health_check(&seen.below),
         unseen: unseen(&seen),
         daemon: seen.daemon.clone(),
         session: state.holder().cloned(),
@@ -112,6 +113,16 @@ pub fn survey(
     });
     set_verdict(&mut view, verdict);
     view
+}
+
+/// Returns whether there are candidates, and each reports that it has no health check.
+fn lacks_health_check(entries: &GroupRead) -> bool {
+    let mut settings = entries
+        .candidates
+        .iter()
+        .map(|candidate| HostReport::stored(entries, &candidate.value)?.settings);
+    !entries.candidates.is_empty()
+        && settings.all(|host| host.is_some_and(|host| host.lacks_check()))
 }
 
 /// Returns the trigger value of the leader.

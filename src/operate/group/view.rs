@@ -62,6 +62,9 @@ pub struct GroupView {
     /// The remarks that report a problem.
     #[serde(skip)]
     pub faults: Vec<String>,
+    /// Whether every host that can lead reports that it has no health check.
+    #[serde(skip)]
+    pub lacks_health_check: bool,
     /// What could not be read, and why.
     pub unseen: Vec<String>,
     /// The report of this host's daemon, if one runs.

@@ -7,29 +7,29 @@ use std::sync::Arc;
 
 use vip_store::admin::Admin;
 
-use crate::config::Group;
 use crate::operate::wait::UNTIL_READY;
 use crate::operate::{Error, GroupView, HostRole, Operator};
 
 impl<S: Admin> Operator<'_, S> {
-    /// Returns the groups whose leader other hosts vouch for. Fails only if the store is silent: the command would then
-    /// wait as long again.
-    pub(crate) async fn vouched_groups(&self) -> Result<Vec<Arc<Group>>, Error> {
-        let views = match self.views(self.groups).await.map_err(Error::from) {
+    /// Runs a command that moves leaders. Then waits until the groups that had voters before have
+    /// them again. Fails beforehand if the store is unreachable, to spare the command the same wait.
+    pub(crate) async fn moving_leaders<T>(
+        &self,
+        command: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let before = match self.views(self.groups).await.map_err(Error::from) {
             Err(silent @ Error::Silent(_)) => return Err(silent),
             views => views.unwrap_or_default(),
         };
-        let groups = self.groups.iter().zip(&views);
+        let groups = self.groups.iter().zip(&before);
         let vouched = groups.filter(|(_, view)| !view.voters.is_empty());
-        Ok(vouched.map(|(group, _)| Arc::clone(group)).collect())
-    }
-
-    /// Waits until other hosts vouch for the leader of each of these groups.
-    pub(crate) async fn until_vouched(&self, groups: &[Arc<Group>]) {
+        let vouched = Vec::from_iter(vouched.map(|(group, _)| Arc::clone(group)));
+        let done = command.await?;
         let open = |views: &[GroupView]| views.iter().filter(|view| lacks_voters(view)).count();
-        if !groups.is_empty() {
-            let _ = self.views_when(groups, UNTIL_READY, open).await;
+        if !vouched.is_empty() {
+            let _ = self.views_when(&vouched, UNTIL_READY, open).await;
         }
+        Ok(done)
     }
 }
 

@@ -49,7 +49,8 @@ pub(crate) fn configuration_in_force(
             files.load(settings, &cli, sources)?
         } else {
             // Another user could have forged the files, so neither our rights nor our variables count.
-            let settings = Settings::of_process(control.pid, typed, &cli)?;
+            let mut running = Settings::of_running(typed, &cli).into_iter();
+            let settings = running.find(|settings| settings.pid() == Some(control.pid))?;
             let named = std::mem::replace(&mut cli.flags, settings.cli.flags.clone());
             cli.flags.set(MANAGE_VIP.name, named.get(MANAGE_VIP.name));
             cli.flags.vip_manager_config = named.vip_manager_config;

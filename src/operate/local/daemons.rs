@@ -11,6 +11,7 @@ use std::time::Duration;
 use nix::sys::socket::{getsockopt, sockopt};
 
 use super::{PATIENCE, reports_at};
+use crate::operate::pick;
 use crate::runtime::RuntimeDirectory;
 use crate::status::GroupReport;
 
@@ -40,6 +41,20 @@ impl RunningDaemon {
     pub(crate) fn groups(&self) -> Vec<String> {
         let reports = self.reports(PATIENCE).into_iter();
         reports.map(|report| report.group).collect()
+    }
+
+    /// Returns those of `names` that name one of the daemon's groups, or a host in one of them.
+    pub(super) fn known_among(&self, names: &[String]) -> Vec<String> {
+        if names.is_empty() {
+            return Vec::new();
+        }
+        let reports = self.reports(PATIENCE);
+        let keys = Vec::from_iter(reports.iter().map(|report| report.group.clone()));
+        let is_known = |name: &&String| {
+            pick::named(&keys, std::slice::from_ref(name)).is_ok()
+                || reports.iter().any(|report| report.hosts.contains(name))
+        };
+        names.iter().filter(is_known).cloned().collect()
     }
 }
 

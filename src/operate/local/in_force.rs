@@ -17,6 +17,8 @@ pub(crate) struct GroupsInForce {
     pub(crate) groups: Vec<Arc<Group>>,
     /// How many files have mistakes and describe none of these groups.
     pub(crate) missing: usize,
+    /// How these groups differ from the files, for the operator.
+    pub(crate) warning: Option<String>,
 }
 
 /// Returns the groups of a configuration that could be read except for the files with these problems. `reports`
@@ -45,9 +47,15 @@ pub(crate) fn groups(
         groups.extend(others.map(|report| Arc::new(running(report, &known, config))));
     }
     let added = groups.len() - config.groups.len();
+    let missing = files.saturating_sub(added);
+    let warning = match mistakes {
+        Some(mistakes) => Some(words(mistakes, missing)),
+        None => remark(config, &groups),
+    };
     GroupsInForce {
         groups,
-        missing: files.saturating_sub(added),
+        missing,
+        warning,
     }
 }
 
@@ -67,7 +75,7 @@ fn running(report: GroupReport, other: &Group, config: &Config) -> Group {
 }
 
 /// Returns what to say if there is no group, or if the daemon runs groups that have no file.
-pub(crate) fn remark(config: &Config, groups: &[Arc<Group>]) -> Option<String> {
+fn remark(config: &Config, groups: &[Arc<Group>]) -> Option<String> {
     if groups.is_empty() {
         return Some(
             "there is no group: the folder of --config-dir has no *.yml or *.yaml".to_owned(),

@@ -58,18 +58,12 @@ pub(crate) enum SettingsError {
     /// No daemon runs, and there is not exactly one file that could be meant.
     #[error("{0}; name a file with --config, or a group with --trigger-key{1}")]
     NoneRuns(String, String),
-    /// It is not clear which daemon is meant.
-    #[error("several vip-electors run on this host; choose one by a group that it has:{listed}")]
-    Several {
-        /// A line for each daemon.
-        listed: String,
-    },
-    /// No daemon has the group.
-    #[error("no vip-elector of this host has this group; there are:{listed}")]
-    NoSuchDaemon {
-        /// A line for each daemon.
-        listed: String,
-    },
+    /// It is not clear which daemon is meant. Contains a line for each daemon.
+    #[error("several vip-electors run on this host; choose one by a group that it has:{0}")]
+    Several(String),
+    /// No daemon has the named groups. Contains a line for each daemon.
+    #[error("no vip-elector of this host has the groups that you have named; there are:{0}")]
+    NoSuchDaemon(String),
     /// Two flags name the group.
     #[error("--daemon is for where neither a file nor a group is named: leave one of them out")]
     NotNeeded,
@@ -139,22 +133,40 @@ impl Settings {
         Ok(Self { cli, daemon: None })
     }
 
-    /// Returns the settings of each daemon of this host for a command that was typed without saying which
-    /// one is meant. Empty if that was said, or if there is one at most.
+    /// Returns the settings of each daemon of this host that has one of the named groups or hosts,
+    /// or of all if nothing is named. Each gets only the names that it knows. Empty if a flag says
+    /// which daemon or file is meant, or if at most one daemon runs.
     ///
     /// # Errors
-    /// See [`of`](Self::of).
+    /// See [`of`](Self::of). Also when no daemon knows one of the names.
     pub(crate) fn of_each(typed: &[OsString], cli: &Cli) -> Result<Vec<Self>, SettingsError> {
-        if !is_about_host(cli) {
-            return Ok(Vec::new());
-        }
         let found = running(&directories()).seen;
-        if found.len() < 2 {
+        if names_a_group(cli) || cli.daemon.is_some() || found.len() < 2 {
             return Ok(Vec::new());
         }
-        let each = found.into_iter();
-        each.map(|daemon| Self::of_daemon(daemon, typed, cli))
-            .collect()
+        let (mut each, mut unknown) = (Vec::new(), cli.groups().to_vec());
+        for daemon in &found {
+            let known = daemon.known_among(cli.groups());
+            unknown.retain(|name| !known.contains(name));
+            if cli.groups().is_empty() {
+                each.push(Self::of_daemon(daemon.clone(), typed, cli)?);
+            } else if !known.is_empty() {
+                let mut settings = Self::of_daemon(daemon.clone(), typed, cli)?;
+                settings.cli.names = known;
+                each.push(settings);
+            }
+        }
+        if !unknown.is_empty() {
+            return Err(SettingsError::NoSuchDaemon(listed(&found)));
+        }
+        Ok(each)
+    }
+
+    /// Returns the settings of all running daemons that this user may use.
+    pub(crate) fn of_running(typed: &[OsString], cli: &Cli) -> Vec<Self> {
+        let daemons = running(&directories()).seen.into_iter();
+        let all = daemons.filter_map(|daemon| Self::of_daemon(daemon, typed, cli).ok());
+        all.collect()
     }
 
     /// Returns the settings of every daemon that a command is about, or else the typed settings.
@@ -167,12 +179,6 @@ impl Settings {
             true => Ok(vec![Self::of(typed, cli.clone())?]),
             false => Ok(each),
         }
-    }
-
-    /// Returns the settings of the daemon with this process id, if this user may use them.
-    pub(crate) fn of_process(pid: u32, typed: &[OsString], cli: &Cli) -> Option<Self> {
-        let mut daemons = running(&directories()).seen.into_iter();
-        Self::of_daemon(daemons.find(|daemon| daemon.pid == pid)?, typed, cli).ok()
     }
 
     /// Returns the process id of the daemon whose settings these are.
@@ -274,13 +280,9 @@ pub(crate) fn names_a_group(cli: &Cli) -> bool {
         || cli.daemon.is_none() && ["VIP_TRIGGER_KEY", "VIP_KEY"].into_iter().any(is_set)
 }
 
-fn is_about_host(cli: &Cli) -> bool {
-    !names_a_group(cli) && cli.daemon.is_none() && cli.groups().is_empty()
-}
-
 /// Returns a reason for each enabled service that does not run, if the command is about the whole host; `None` if systemd does not answer.
 pub(crate) fn stopped_services(cli: &Cli) -> Option<Vec<Reason>> {
-    match is_about_host(cli) {
+    match !names_a_group(cli) && cli.daemon.is_none() && cli.groups().is_empty() {
         true => stopped_units(),
         false => Some(Vec::new()),
     }
@@ -291,28 +293,24 @@ pub(crate) fn choose(
     found: Vec<RunningDaemon>,
     cli: &Cli,
 ) -> Result<Option<RunningDaemon>, SettingsError> {
-    let named: Vec<String> = match (&cli.daemon, cli.command) {
-        (Some(group), _) => vec![group.clone()],
-        (None, _) if found.len() < 2 => return Ok(found.into_iter().next()),
-        (None, _) => cli.groups().to_vec(),
+    let named = match &cli.daemon {
+        Some(group) => std::slice::from_ref(group),
+        None if found.len() < 2 => return Ok(found.into_iter().next()),
+        None => cli.groups(),
     };
-    let known: Vec<_> = found.into_iter().map(|one| (one.groups(), one)).collect();
-    let has_all = |groups: &[String]| {
-        let groups: Vec<&str> = groups.iter().map(String::as_str).collect();
-        pick::named(&groups, &named).is_ok()
-    };
-    let listed = listed(&known);
-    let mut fitting = known.into_iter().filter(|(groups, _)| has_all(groups));
-    match (fitting.next(), fitting.next()) {
-        (Some((_, daemon)), None) => Ok(Some(daemon)),
-        (Some(_), Some(_)) => Err(SettingsError::Several { listed }),
-        (None, _) if listed.is_empty() => Ok(None),
-        (None, _) => Err(SettingsError::NoSuchDaemon { listed }),
+    let has_all = |daemon: &&RunningDaemon| pick::named(&daemon.groups(), named).is_ok();
+    match Vec::from_iter(found.iter().filter(has_all))[..] {
+        [daemon] => Ok(Some(daemon.clone())),
+        [] if found.is_empty() => Ok(None),
+        [] => Err(SettingsError::NoSuchDaemon(listed(&found))),
+        _ => Err(SettingsError::Several(listed(&found))),
     }
 }
 
-fn listed(known: &[(Vec<String>, RunningDaemon)]) -> String {
-    let line = |(groups, daemon): &(Vec<String>, RunningDaemon)| {
+/// Returns a line for each daemon, with the flag that chooses it.
+fn listed(daemons: &[RunningDaemon]) -> String {
+    let line = |daemon: &RunningDaemon| {
+        let groups = daemon.groups();
         let first = groups
             .first()
             .map_or_else(String::new, |group| shell_word(&one_line(group)));
@@ -322,7 +320,7 @@ fn listed(known: &[(Vec<String>, RunningDaemon)]) -> String {
         };
         format!("\n  --daemon={first}{more}  (process {})", daemon.pid)
     };
-    known.iter().take(LISTED).map(line).collect()
+    daemons.iter().take(LISTED).map(line).collect()
 }
 
 impl Startup {

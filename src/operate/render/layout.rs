@@ -20,6 +20,8 @@ pub struct Layout {
     pub width: Option<usize>,
     /// The time from which ages are counted; `None` to show times as they are.
     pub now: Option<SystemTime>,
+    /// Whether to include details, and to quote checks in full.
+    pub verbose: bool,
 }
 
 /// A layout that shows everything as it is.
@@ -29,6 +31,7 @@ impl From<Style> for Layout {
             style,
             width: None,
             now: None,
+            verbose: true,
         }
     }
 }
@@ -37,6 +40,11 @@ impl Layout {
     /// Returns how long ago a time was, or the time itself. Any other text is returned unchanged.
     pub(crate) fn age(&self, moment: &str) -> String {
         self.age_of(moment).unwrap_or_else(|| moment.to_owned())
+    }
+
+    /// Returns the heading of a column of [ages](Self::age).
+    pub(crate) const fn age_heading(&self) -> &'static str {
+        if self.now.is_some() { "FOR" } else { "SINCE" }
     }
 
     fn age_of(&self, moment: &str) -> Option<String> {
@@ -152,6 +160,7 @@ mod tests {
             style: Style::Plain,
             width: Some(width),
             now: calendar::parse("2026-11-22T12:03:11Z"),
+            verbose: false,
         }
     }
 

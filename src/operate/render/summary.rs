@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use vip_store::admin::Note;
 
+use super::check_output::shorten_output;
 use super::layout::Layout;
 use super::reasons::{Quoted, Reasons};
 use super::table::{aligned, colour, refused_reloads, unseen};
@@ -67,10 +68,9 @@ pub(crate) fn summarize(
             problems.show()
         );
     }
-    for what in BTreeSet::from_iter(groups.iter().flat_map(|group| &group.verdict.unchecked))
-        .into_iter()
-        .take(FEW)
-    {
+    let unchecked = groups.iter().flat_map(|group| &group.verdict.unchecked);
+    let unchecked = BTreeSet::from_iter(unchecked.filter(|_| layout.verbose));
+    for what in unchecked.into_iter().take(FEW) {
         text += &format!("\n  not checked: {what}\n");
     }
     if let Some(advice) = balance::advice(groups) {
@@ -145,7 +145,7 @@ fn row(
     let here = if host.here { " (this host)" } else { "" };
     let not_ready = groups.saturating_sub(host.leads + host.ready + host.vouches);
     let note = match host.why_not.filter(|_| host.is_out()).or(host.failing) {
-        Some(why) => layout.with_ages(why),
+        Some(why) => layout.with_ages(&shorten_output(why, layout)),
         None if host.vouches > 0 => format!("vouches in {}, and never leads there", host.vouches),
         None => String::new(),
     };

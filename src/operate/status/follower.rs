@@ -1,64 +1,20 @@
-//! Driver: `status` for a follower: who leads, and what this host's daemon makes of it.
-
-use std::fmt::Write;
-use std::thread::sleep;
+//! Driver: the state of a follower's group: who leads, and what this host's daemon makes of it.
 
 use nix::unistd::geteuid;
 use vip_core::election::call::Failure;
 use vip_core::follow::Seen;
 
-use super::{StatusOptions, layout, redrawn, written};
-use crate::cli::style::Colour;
-use crate::config::{Config, Group};
-use crate::daemon::{checks, store};
+use crate::config::Group;
+use crate::daemon::checks;
 use crate::follow::{Cluster, NOT_IN_V3, Source};
-use crate::operate::group::view::{GroupView, HostRole, HostView, Lock, Survey};
+use crate::operate::group::view::{GroupView, HostRole, HostView, Lock};
 use crate::operate::group::{alone, last_move};
-use crate::operate::render::layout::Layout;
-use crate::operate::render::table::{past, refused_reloads, verdict};
-use crate::operate::text::{one_line, sentence};
-use crate::operate::{CommandContext, Error, PACE, local, runtime, write};
+use crate::operate::local;
+use crate::operate::text::sentence;
 use crate::peers::own::has_address;
 use crate::runtime::RuntimeDirectory;
-use crate::status::verdict::{Facts, Patroni, State, judge};
+use crate::status::verdict::{Facts, Patroni, judge};
 use crate::status::{GroupReport, Role};
-
-/// Prints the state. Returns whether Patroni has a leader and, if that is this host, whether it has the address.
-pub(crate) fn show_follower(
-    config: &Config,
-    wanted: &StatusOptions,
-    place: &CommandContext<'_>,
-) -> Result<bool, Error> {
-    let runtime = runtime()?;
-    let source = store::source(config)?;
-    let directories = local::control::directories();
-    let (mut shown, mut is_well) = (String::new(), false);
-    for group in config.groups.iter().cycle() {
-        let view = runtime.block_on(look(&source, group, &directories));
-        let waits = view
-            .here()
-            .is_some_and(|host| host.role == HostRole::Leader && !host.fit);
-        is_well = (view.leader.is_some() || view.lock == Lock::Held)
-            && !waits
-            && view.verdict.state != State::Down;
-        let known = text(&view, place.style.into());
-        let layout = layout(place, wanted.wide);
-        let text = match wanted.json {
-            true => written(&Survey { groups: vec![view] }, wanted.watch),
-            false => layout.fit(&layout.with_ages(&text(&view, layout))),
-        };
-        if !wanted.watch {
-            write(&text)?;
-            break;
-        }
-        if known != shown && !write(&redrawn(place, &text, shown.is_empty() || wanted.json))? {
-            break;
-        }
-        shown = known;
-        sleep(5 * PACE);
-    }
-    Ok(is_well)
-}
 
 /// Asks Patroni, the store and this host's daemon.
 pub(crate) async fn look(
@@ -72,12 +28,8 @@ pub(crate) async fn look(
         (cluster, seen, patroni)
     };
     let ((cluster, seen, patroni), servers) = tokio::join!(asking, checks::servers(source.store()));
-    let mut view = view(
-        group,
-        &cluster,
-        &seen,
-        local::report(directories, group.name()),
-    );
+    let daemon = local::report(directories, group.name());
+    let mut view = view(group, &cluster, &seen, daemon);
     let has_address = view.addresses.iter().copied().any(has_address);
     let patroni = Patroni {
         has_address,
@@ -107,12 +59,8 @@ pub(crate) async fn look(
         servers: Some(&servers.map_err(|failure| failure.message)),
         ..Facts::of(view.daemon.as_ref())
     });
-    view.faults = view
-        .verdict
-        .reasons
-        .iter()
-        .map(ToString::to_string)
-        .collect();
+    let reasons = view.verdict.reasons.iter();
+    view.faults = reasons.map(ToString::to_string).collect();
     view.remarks.extend_from_slice(&view.faults);
     view
 }
@@ -193,47 +141,4 @@ fn view(
         unseen: Vec::from_iter(seen.as_ref().err().map(|failure| failure.message.clone())),
         ..view
     }
-}
-
-fn text(view: &GroupView, layout: Layout) -> String {
-    let addresses: Vec<_> = view.addresses.iter().map(ToString::to_string).collect();
-    let leader = match (&view.leader, view.lock) {
-        (Some(leader), _) => format!("follows {}", one_line(leader)),
-        (None, Lock::Missing) => "is on no host: Patroni has no leader".to_owned(),
-        (None, Lock::Held) => "is not for this host".to_owned(),
-        (None, _) => "follows a leader that is not known".to_owned(),
-    };
-    let group = layout.style.paint(Colour::Bold, &one_line(&view.group));
-    let mut text = format!("{group}  {} {leader}\n\n", addresses.join(", "));
-    let name = |host: &HostView| one_line(&host.host) + if host.here { " (this host)" } else { "" };
-    let width = view
-        .hosts
-        .iter()
-        .map(|host| name(host).chars().count())
-        .fold("MEMBER".len(), usize::max);
-    let _ = writeln!(text, "  {:width$}  {:7}  FOLLOWER", "MEMBER", "ROLE");
-    for host in &view.hosts {
-        let _ = writeln!(
-            text,
-            "  {:width$}  {:7}  {}",
-            name(host),
-            if host.may_lead() { "leader" } else { "standby" },
-            host.health
-        );
-    }
-    text += &last_move::text(view.last_move.as_ref());
-    text += &format!("\n{}", verdict(&view.verdict, layout));
-    for line in view
-        .remarks
-        .iter()
-        .filter(|remark| !view.faults.contains(remark))
-    {
-        let _ = write!(text, "\n  {}\n", sentence(line));
-    }
-    text += &view
-        .daemon
-        .as_ref()
-        .map(|daemon| past(daemon, layout))
-        .unwrap_or_default();
-    text + &refused_reloads(std::slice::from_ref(view), layout)
 }

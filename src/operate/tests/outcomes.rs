@@ -376,10 +376,8 @@ async fn play(
             client,
             directories: Vec::new(),
         },
-        config,
         groups: &config.groups,
         place: &place,
-        lacks_health_check: false,
     };
     let began = Instant::now();
     SAID.set(Some(String::new()));

@@ -42,6 +42,15 @@ impl Content {
         self
     }
 
+    /// Adds the keys of this many hosts that are gone.
+    pub(super) fn stale_hosts(mut self, group: &str, count: usize) -> Self {
+        for number in 0..count {
+            let key = format!("{group}/hosts/old-{number}");
+            self.keys.insert(key.clone(), entry(&key, "{}", 0));
+        }
+        self
+    }
+
     /// Drains a host in all its groups.
     pub(super) fn drained(mut self, host: &str) -> Self {
         for group in self.keys.keys().cloned().collect::<Vec<_>>() {

@@ -16,7 +16,7 @@ use super::{Daemon, folder, led, said, write};
 const LIMIT: Duration = Duration::from_secs(20);
 const GROUPS: [&str; 2] = ["vip/a", "vip/b"];
 
-fn command(folder: &Path, words: &[&str]) -> Command {
+pub(super) fn command(folder: &Path, words: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_vip-elector"));
     command
         .args(words)
@@ -25,12 +25,12 @@ fn command(folder: &Path, words: &[&str]) -> Command {
     command
 }
 
-fn run(folder: &Path, words: &[&str]) -> (Option<i32>, String) {
+pub(super) fn run(folder: &Path, words: &[&str]) -> (Option<i32>, String) {
     said(&command(folder, words).output().unwrap())
 }
 
 /// Starts a daemon, and does not wait for it.
-fn spawn(mut command: Command) -> Daemon {
+pub(super) fn spawn(mut command: Command) -> Daemon {
     command.args(["--peer-watch=off", "--hostname=web2"]);
     Daemon(
         command
@@ -41,7 +41,7 @@ fn spawn(mut command: Command) -> Daemon {
     )
 }
 
-fn until_it_says(folder: &Path, words: &[&str], wanted: &str) {
+pub(super) fn until_it_says(folder: &Path, words: &[&str], wanted: &str) {
     let says = || {
         let (_, text) = run(folder, words);
         text.contains(wanted).then_some(()).ok_or(text)

@@ -50,6 +50,7 @@ fn a_group_goes_to_ready_hosts_whose_priority_is_not_lower() {
         daemon: None,
         session: None,
         host_drains: Arc::default(),
+        lacks_health_check: false,
     };
     let placed = placement(&view).unwrap();
     assert_eq!(placed.leader, "web1");

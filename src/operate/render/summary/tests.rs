@@ -49,6 +49,7 @@ fn group(number: usize) -> GroupView {
         daemon: None,
         session: None,
         host_drains: Arc::default(),
+        lacks_health_check: false,
     }
 }
 

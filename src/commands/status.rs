@@ -1,0 +1,112 @@
+//! `status` and `history`: prints one report on all daemons that a command is about.
+
+use std::process::ExitCode;
+
+use super::operator::{context, report, usable_target};
+use super::target::{self, Purpose};
+use super::{print, typed};
+use crate::cli::Cli;
+use crate::operate::{self, Settings, StatusOptions, StatusReader};
+use crate::private_etcd::local_trouble;
+
+pub(super) fn run(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
+    let all = Settings::of_all(&typed::arguments(), cli)?;
+    if all.iter().any(Settings::has_daemon) {
+        for service in operate::stopped_services(cli).unwrap_or_default() {
+            if cli.list || cli.json {
+                operate::warn(&service.to_string());
+            } else {
+                print(&format!("AT RISK: {service}\n\n"))?;
+            }
+        }
+    }
+    show_all(
+        &all,
+        |settings| reader(settings, host_name),
+        |readers| operate::show_status(readers, &options(cli), &context()),
+    )
+}
+
+pub(super) fn history(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
+    show_all(
+        &Settings::of_all(&typed::arguments(), cli)?,
+        |settings| {
+            let target = usable_target(settings, host_name)?;
+            if let Some(mistakes) = &target.mistakes {
+                operate::warn(&mistakes.to_string());
+            }
+            Ok((target.config, settings.cli.groups()))
+        },
+        |sources| operate::show_history(sources, &options(cli), &context()),
+    )
+}
+
+pub(super) fn open_page(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
+    let settings = Settings::of(&typed::arguments(), cli.clone())?;
+    let target = target::find(&settings, Purpose::Operate, host_name)??;
+    operate::open_page(target.config.listen)?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Prepares each daemon's source, and shows them together. If one of several cannot be prepared,
+/// its error is printed and the others are still shown.
+fn show_all<'a, T>(
+    all: &'a [Settings],
+    prepare: impl Fn(&'a Settings) -> anyhow::Result<T>,
+    show: impl FnOnce(&[T]) -> Result<bool, operate::Error>,
+) -> anyhow::Result<ExitCode> {
+    let (mut sources, mut code) = (Vec::new(), ExitCode::SUCCESS);
+    // One after the other, because the whole process takes the groups of each daemon's user.
+    for settings in all {
+        match prepare(settings) {
+            Ok(source) => sources.push(source),
+            Err(error) if all.len() == 1 => return Err(error),
+            Err(error) => code = report(error),
+        }
+    }
+    Ok(if show(&sources)? {
+        code
+    } else {
+        ExitCode::FAILURE
+    })
+}
+
+fn reader<'a>(settings: &'a Settings, host_name: &str) -> anyhow::Result<StatusReader<'a>> {
+    let target = match target::find(settings, Purpose::Operate, host_name)? {
+        Ok(target) => target,
+        // The daemon could not be asked for its active files: it has no control socket, or this user
+        // may not connect to it.
+        Err(problems) if settings.has_daemon() => {
+            let cause = local_trouble().map(|trouble| trouble + "\n\n");
+            let why = format!(
+                "{}the configuration of the running daemon cannot be read again:\n{problems}",
+                cause.unwrap_or_default()
+            );
+            return Ok(StatusReader::of_daemon(settings, why)?);
+        }
+        Err(problems) => return Err(problems.into()),
+    };
+    // On the private etcd, `status` may print the commands that add the VIPs and routes.
+    let prints_commands = target.config.wording().is_private && !settings.cli.follows();
+    let managed = prints_commands.then(|| target::managed(settings, host_name));
+    let (names, mistakes) = (settings.cli.groups(), target.mistakes.as_ref());
+    let reader = StatusReader::new(
+        target.store,
+        target.config,
+        mistakes,
+        names,
+        settings.has_daemon(),
+    )?;
+    Ok(reader.with_managed(managed.flatten()))
+}
+
+fn options(cli: &Cli) -> StatusOptions {
+    StatusOptions {
+        names: cli.groups().to_vec(),
+        list: cli.list,
+        json: cli.json,
+        watch: cli.watch,
+        wide: cli.wide,
+        verbose: cli.flags.verbose,
+    }
+}

@@ -1,0 +1,115 @@
+//! Pure: finds what a health check has printed in a sentence about a host, so that `status` can
+//! show it once and short.
+//!
+//! Other hosts and the history only pass on the whole sentence.
+
+use vip_store::text::cut;
+
+use super::layout::Layout;
+
+/// How many characters of a check's output are shown without `--verbose`.
+const SHOWN: usize = 80;
+
+/// A sentence that quotes the output of a check.
+struct Quote<'a> {
+    /// The sentence up to the state of the check.
+    state: &'a str,
+    /// What separates the state from the output.
+    separator: &'a str,
+    output: &'a str,
+    /// The closing quotation mark and any advice behind it.
+    rest: &'a str,
+}
+
+impl<'a> Quote<'a> {
+    fn find(sentence: &'a str) -> Option<Self> {
+        let of_command = ", and said \"";
+        let (separator, state, quoted) = match sentence.split_once(of_command) {
+            Some((state, quoted)) => (of_command, state, quoted),
+            None => {
+                let states = [" is critical", "' exits with 1", "' warns"];
+                let start = states
+                    .iter()
+                    .filter_map(|state| sentence.find(state))
+                    .min()?;
+                let (state, quoted) = sentence.split_at(start + sentence[start..].find(": ")?);
+                (": ", state, &quoted[2..])
+            }
+        };
+        let end = quoted.rfind('"').filter(|_| separator == of_command);
+        let (output, rest) = quoted.split_at(end.unwrap_or(quoted.len()));
+        Some(Self {
+            state,
+            separator,
+            output,
+            rest,
+        })
+    }
+}
+
+/// Returns the sentence up to the check's output; `None` if it quotes none.
+pub(super) fn before_output(sentence: &str) -> Option<&str> {
+    Quote::find(sentence).map(|quote| quote.state)
+}
+
+/// Returns the sentence with only the beginning of the check's output, unless the layout is verbose.
+pub(super) fn shorten_output(sentence: &str, layout: Layout) -> String {
+    match Quote::find(sentence).filter(|_| !layout.verbose) {
+        Some(quote) => [
+            quote.state,
+            quote.separator,
+            &cut(quote.output, SHOWN),
+            quote.rest,
+        ]
+        .concat(),
+        None => sentence.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::style::Style;
+    use crate::process::output::Failed;
+
+    const PLAIN: Layout = Layout {
+        style: Style::Plain,
+        width: None,
+        now: None,
+        verbose: false,
+    };
+
+    #[test]
+    fn shortening_command_output_keeps_advice_behind_it() {
+        let failed = String::from(Failed {
+            why: "health-command exited with status 1".to_owned(),
+            code: Some(1),
+            said: "é\"".repeat(SHOWN),
+        });
+        let sentence = format!("{failed}; see scripts.conf");
+        let short = shorten_output(&sentence, PLAIN);
+        assert_eq!(short.matches('é').count(), SHOWN / 2);
+        assert!(short.ends_with("…\"; see scripts.conf"), "{short}");
+        assert_eq!(
+            before_output(&sentence),
+            Some("health-command exited with status 1")
+        );
+        assert_eq!(shorten_output(&sentence, Style::Plain.into()), sentence);
+    }
+
+    #[test]
+    fn only_check_output_is_found() {
+        for state in [
+            "check 'web' is critical",
+            "check web is critical since 2026-11-22T12:04:05Z",
+            "web1 was not healthy: check 'web' exits with 1",
+        ] {
+            assert_eq!(
+                before_output(&format!("{state}: HTTP GET: 503")),
+                Some(state)
+            );
+            assert_eq!(before_output(state), None);
+        }
+        assert_eq!(before_output("cannot add the VIP: eth0 is down"), None);
+    }
+}

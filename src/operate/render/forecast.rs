@@ -1,0 +1,95 @@
+//! Pure: says what would happen to a group if its store became unreachable, or its leader died.
+
+use crate::operate::group::survey::vouching;
+use crate::operate::group::view::{GroupView, Lock};
+use crate::operate::text::{seconds, sentence};
+use crate::status::{GroupReport, Role};
+use crate::wording;
+
+/// Returns the forecasts, each as a sentence.
+pub(super) fn forecasts(view: &GroupView) -> Vec<String> {
+    let own = view.daemon.as_ref();
+    let leads = own.is_some_and(|daemon| daemon.role == Role::Leader);
+    let mut lines = if leads {
+        Vec::new()
+    } else {
+        of_other_leader(view)
+    };
+    // While this leader relies on its voters, the verdict says so, and no host can take over.
+    if let Some(daemon) = own.filter(|daemon| daemon.on_voters_since.is_none()) {
+        lines.extend(without_store(daemon));
+        if view.verdict.replaces_leader || !leads {
+            lines.extend(takeover(daemon));
+        }
+    }
+    lines
+}
+
+fn of_other_leader(view: &GroupView) -> Vec<String> {
+    // For a sessionless leader, the table already names the voters.
+    let is_vouched = !view.voters.is_empty() && view.lock != Lock::Abandoned;
+    let Some(leader) = view.leader.as_ref().filter(|_| is_vouched) else {
+        return Vec::new();
+    };
+    let (store, voters) = (wording::store().name, vouching(&view.voters));
+    let mut lines = vec![format!(
+        "if {store} falls silent, {leader} goes on: {voters} for it"
+    )];
+    if let Some(delay) = view.lock_delay_ms.filter(|_| view.verdict.replaces_leader) {
+        let when = match view.is_direct {
+            true => "later",
+            false => "after that is noticed",
+        };
+        let delay = lock_delay(delay);
+        lines.push(format!(
+            "if {leader} dies, another host takes over {delay} {when}"
+        ));
+    }
+    lines
+}
+
+/// Returns whether this host keeps leading if the store becomes unreachable.
+fn without_store(daemon: &GroupReport) -> Option<String> {
+    let outcome = match daemon.voters.as_deref() {
+        Some([]) => "goes on alone; if it is lost, the others wait for 10 minutes".to_owned(),
+        Some(voters) => format!("goes on: {} for it", vouching(voters)),
+        None => format!(
+            "gives the address up: {}",
+            sentence(daemon.no_voters.as_ref()?)
+        ),
+    };
+    let store = wording::store().name;
+    Some(format!("if {store} falls silent, it {outcome}"))
+}
+
+/// Returns how soon another host takes over from this one, and why not sooner.
+fn takeover(daemon: &GroupReport) -> Vec<String> {
+    let why = daemon.not_quick.as_deref().map(sentence);
+    let Some(delay) = daemon.lock_delay_ms.map(lock_delay) else {
+        let slow = "if this host led and died, another one would not take over at once";
+        return Vec::from_iter(why.map(|why| format!("{slow}: {why}")));
+    };
+    let when = why.map_or("later".to_owned(), |why| {
+        format!("after that is noticed: {why}")
+    });
+    let mut lines = vec![format!(
+        "if this host dies, another one takes over {delay} {when}"
+    )];
+    // The private etcd holds its election during the lock-delay.
+    if daemon.beside_raft_leader && !wording::store().has_known_timers {
+        lines.push(format!(
+            "if {0}'s raft leader dies with it, which runs here, too, {0} first elects another one, \
+             which takes seconds; `vip-elector switchover` moves the address to another host",
+            wording::store().name
+        ));
+    }
+    lines
+}
+
+/// Shows hundredths of a second only where a lock-delay has them.
+fn lock_delay(millis: u64) -> String {
+    match millis % 100 / 10 {
+        0 => seconds(millis),
+        _ => format!("{}.{:02} s", millis / 1000, millis % 1000 / 10),
+    }
+}

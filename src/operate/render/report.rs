@@ -1,0 +1,285 @@
+//! Pure: the text of `status` for people.
+//!
+//! Each group shows its verdict, its leader, its hosts, and then each reason with its fix. A check's
+//! output and a fix appear once; `--verbose` adds the details.
+
+use std::collections::BTreeMap;
+
+use super::check_output::{before_output, shorten_output};
+use super::forecast::forecasts;
+use super::layout::Layout;
+use super::table::{self, colour, refused_reloads, unseen};
+use crate::cli::style::Colour;
+use crate::operate::group::remarks::why_not_here;
+use crate::operate::group::view::{GroupView, HostRole, Lock, Survey};
+use crate::operate::text::{one_line, sentence};
+use crate::status::since::Since;
+use crate::status::verdict::{Kind, Reason};
+use crate::status::{Role, Transition};
+use crate::wording;
+
+/// How many of a daemon's latest transitions are shown.
+const TRANSITIONS: usize = 5;
+
+/// Returns the report on the groups of an elector.
+pub fn show(survey: &Survey, layout: impl Into<Layout>) -> String {
+    let mut report = Report::new(layout.into());
+    report.add_groups(&survey.groups, false);
+    report.finish()
+}
+
+/// Collects the paragraphs of a report.
+pub(crate) struct Report {
+    layout: Layout,
+    paragraphs: Vec<String>,
+    /// The group in which each fix was first shown.
+    shown_fixes: BTreeMap<String, String>,
+}
+
+impl Report {
+    pub(crate) const fn new(layout: Layout) -> Self {
+        Self {
+            layout,
+            paragraphs: Vec::new(),
+            shown_fixes: BTreeMap::new(),
+        }
+    }
+
+    /// Adds whole lines as a paragraph, unless there are none.
+    pub(crate) fn add_paragraph(&mut self, text: &str) {
+        if !text.is_empty() {
+            self.paragraphs
+                .push(text.trim_start_matches('\n').to_owned());
+        }
+    }
+
+    /// Adds the groups of one daemon.
+    pub(crate) fn add_groups(&mut self, groups: &[GroupView], is_follower: bool) {
+        for view in groups {
+            self.add_group(view, is_follower);
+        }
+        self.add_paragraph(&refused_reloads(groups, self.layout));
+    }
+
+    pub(crate) fn finish(self) -> String {
+        self.paragraphs.join("\n")
+    }
+
+    fn add_group(&mut self, view: &GroupView, is_follower: bool) {
+        let layout = self.layout;
+        let has_store = !is_follower && view.lock != Lock::Unknown;
+        let (headline, table) = match &view.daemon {
+            _ if is_follower => (follower_headline(view), table::members(view, layout)),
+            _ if has_store => (headline(view, layout), table::hosts(view, layout)),
+            Some(daemon) => {
+                let is_witness = view.hosts.iter().any(|host| host.role == HostRole::Witness);
+                let role = match is_witness {
+                    true => "a witness".to_owned(),
+                    false => {
+                        Since::State.time(daemon.role.name(), &one_line(&daemon.since))
+                            + &addresses(view)
+                    }
+                };
+                (
+                    format!("{}, this host, is {role}", one_line(&daemon.value)),
+                    String::new(),
+                )
+            }
+            None if wording::store().is_private => {
+                ("no daemon runs on this host".to_owned(), String::new())
+            }
+            // The command's error says everything that is known.
+            None => return,
+        };
+        let group = layout.style.paint(Colour::Bold, &one_line(&view.group));
+        self.add_paragraph(&format!("{}\n{group}  {headline}\n", verdict(view, layout)));
+        self.add_paragraph(&table);
+        // The table has quoted these checks.
+        let hosts = view.hosts.iter().filter(|_| has_store && !layout.verbose);
+        let quoted = hosts.filter_map(|host| Some((&*host.health, before_output(&host.health)?)));
+        let quoted = Vec::from_iter(quoted);
+        let reasons = self.reasons(view) + &notes(view, has_store, layout);
+        let reasons = quoted
+            .iter()
+            .fold(reasons, |text, (health, state)| text.replace(health, state));
+        self.add_paragraph(&reasons);
+        self.add_paragraph(&moves(view, layout));
+        if has_store {
+            self.add_paragraph(&indented(forecasts(view)));
+            self.add_paragraph(&unseen(std::slice::from_ref(view), layout));
+        }
+        if layout.verbose {
+            self.add_paragraph(&transitions(view, layout));
+        }
+    }
+
+    /// Returns the reasons of the verdict. Those with the same fix are listed above it together.
+    fn reasons(&mut self, view: &GroupView) -> String {
+        let mut left = Vec::from_iter(&view.verdict.reasons);
+        let mut text = String::new();
+        while let Some(Reason { remedy, .. }) = left.first().copied() {
+            for reason in left.extract_if(.., |reason| reason.remedy == *remedy) {
+                let state = format!("{}:", reason.state.name());
+                let state = self.layout.style.paint(colour(reason.state), &state);
+                text += &format!("  {state} {}\n", reason.what);
+            }
+            let first = self.shown_fixes.entry(remedy.clone());
+            text += &match first.or_insert_with(|| view.group.clone()) {
+                group if *group == view.group => format!("    -> {remedy}\n"),
+                group => format!("    -> as for {} above\n", one_line(group)),
+            };
+        }
+        text
+    }
+}
+
+/// Returns the first line: what a ready group promises, or else how many reasons follow.
+fn verdict(view: &GroupView, layout: Layout) -> String {
+    let state = view.verdict.state;
+    let paint = |text: &str| layout.style.paint(colour(state), text);
+    match view.verdict.reasons.len() {
+        0 => format!(
+            "{} {}",
+            paint(&format!("{}:", state.name())),
+            view.verdict.summary()
+        ),
+        1 => format!("{} (1 reason below)", paint(state.name())),
+        count => format!("{} ({count} reasons below)", paint(state.name())),
+    }
+}
+
+fn headline(view: &GroupView, layout: Layout) -> String {
+    let leader = match &view.leader {
+        Some(leader) => {
+            let leads = layout
+                .style
+                .paint(Colour::Green, &format!("{leader} leads"));
+            match view.host(leader).and_then(|host| host.since.as_ref()) {
+                Some(since) => Since::State.time(&leads, since),
+                None => leads,
+            }
+        }
+        // The last leader may still lead, and only other hosts know that.
+        None if view.lock == Lock::Abandoned => {
+            layout.style.paint(Colour::Red, "nobody has the lock")
+        }
+        None => layout.style.paint(Colour::Red, "nobody leads"),
+    };
+    // Otherwise the addresses would be taken for those of the leader.
+    let mut own = view.daemon.iter();
+    let differs = own.any(|daemon| daemon.mismatch.is_some() && daemon.role != Role::Leader);
+    let whose = if differs { " in this host's file" } else { "" };
+    format!("{leader}{}{whose}", addresses(view))
+}
+
+fn follower_headline(view: &GroupView) -> String {
+    let addresses = Vec::from_iter(view.addresses.iter().map(ToString::to_string));
+    let leader = match (&view.leader, view.lock) {
+        (Some(leader), _) => &format!("follows {}", one_line(leader)),
+        (None, Lock::Missing) => "is on no host: Patroni has no leader",
+        (None, Lock::Held) => "is not for this host",
+        (None, _) => "follows a leader that is not known",
+    };
+    format!("{} {leader}", addresses.join(", "))
+}
+
+/// Returns the end of a headline.
+fn addresses(view: &GroupView) -> String {
+    match Vec::from_iter(view.addresses.iter().map(ToString::to_string)).as_slice() {
+        [] => String::new(),
+        [one] => format!(", address {one}"),
+        all => format!(", addresses {}", all.join(" ")),
+    }
+}
+
+/// Returns what is worth knowing besides the reasons. `has_table` says whether the hosts are shown.
+fn notes(view: &GroupView, has_table: bool, layout: Layout) -> String {
+    // The table shows the hosts that are no standbys.
+    let notes = view
+        .verdict
+        .notes
+        .iter()
+        .filter(|note| !note.is(Kind::NoStandby));
+    let repeated =
+        why_not_here(view).filter(|why| has_table && !layout.verbose && is_in_table(view, why));
+    let remarks = view.remarks.iter();
+    let remarks = remarks
+        .filter(|remark| !view.faults.contains(remark) && Some(*remark) != repeated.as_ref());
+    let notes = notes
+        .map(ToString::to_string)
+        .chain(remarks.map(|remark| shorten_output(&sentence(remark), layout)));
+    let mut text = indented(notes.map(|note| format!("note: {note}")));
+    if layout.verbose {
+        let label = layout.style.paint(Colour::Faint, "not checked:");
+        text += &indented(
+            view.verdict
+                .unchecked
+                .iter()
+                .map(|what| format!("{label} {what}")),
+        );
+    }
+    text
+}
+
+/// Returns whether the table of hosts already shows `why` this host does not lead.
+fn is_in_table(view: &GroupView, why: &str) -> bool {
+    let follows = |leader: &String| why.ends_with(&format!(": {leader} leads"));
+    view.leader.as_ref().is_some_and(follows)
+        || view.here().is_some_and(|host| {
+            let quotes_check = before_output(why)
+                .and(before_output(&host.health))
+                .is_some();
+            !host.fit && (quotes_check || why.contains(&host.health))
+        })
+}
+
+/// Returns the last move and the pending one.
+fn moves(view: &GroupView, layout: Layout) -> String {
+    let last = view.last_move.as_ref().map(|last| {
+        let old_leader = last.from.as_ref().and_then(|from| view.host(from));
+        let is_quoted = old_leader.is_some_and(|host| before_output(&host.health).is_some());
+        let why = sentence(last.why());
+        let why = match before_output(&why) {
+            Some(state) if is_quoted && !layout.verbose => state.to_owned(),
+            Some(_) | None => shorten_output(&why, layout),
+        };
+        let from = last
+            .from
+            .as_ref()
+            .map(|from| format!("from {} ", one_line(from)));
+        let (at, from, to) = (
+            one_line(&last.at),
+            from.unwrap_or_default(),
+            one_line(&last.to),
+        );
+        format!("last move {at}, {from}to {to}: {why}")
+    });
+    let pending = view.switchover.as_deref().map(|to| match to {
+        "" => "a switchover to the best standby is asked for".to_owned(),
+        to => format!("a switchover to {to} is asked for"),
+    });
+    indented(last.into_iter().chain(pending))
+}
+
+/// Returns the latest changes of this host's role.
+fn transitions(view: &GroupView, layout: Layout) -> String {
+    let all = view
+        .daemon
+        .as_ref()
+        .map_or(&[][..], |daemon| &daemon.transitions);
+    let line = |change: &Transition| {
+        let at = match layout.now {
+            Some(_) => format!("{:>3} ago", layout.age(&one_line(&change.at))),
+            None => one_line(&change.at),
+        };
+        let reason = sentence(&change.reason);
+        format!("{at}  {:<9} -> {:<9} {reason}", change.from, change.to)
+    };
+    let heading = (!all.is_empty()).then(|| layout.style.paint(Colour::Faint, "this host lately"));
+    let latest = all.iter().skip(all.len().saturating_sub(TRANSITIONS));
+    indented(heading.into_iter().chain(latest.map(line)))
+}
+
+fn indented(lines: impl IntoIterator<Item = String>) -> String {
+    String::from_iter(lines.into_iter().map(|line| format!("  {line}\n")))
+}

@@ -1,0 +1,311 @@
+//! Driver: reads the state of one daemon's groups, for `status` and `status --check`.
+
+use std::mem::ManuallyDrop;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use tokio::runtime::Runtime;
+use tokio::time::timeout;
+use vip_core::election::call::{Failure, FailureKind};
+
+use super::{follower, machine};
+use crate::config::{Config, Problems};
+use crate::daemon::store::{AccessError, AdminClient};
+use crate::follow::Source as Patroni;
+use crate::operate::group::alone;
+use crate::operate::group::find::keep_named;
+use crate::operate::group::inspect::{HostDrains, Inspector};
+use crate::operate::group::view::{GroupView, HostRole, Lock};
+use crate::operate::local::in_force::GroupsInForce;
+use crate::operate::{
+    Error, NAME_ITS_KEY, Settings, active_groups, local, look_at_machine, runtime,
+};
+use crate::status::verdict::servers::is_refused;
+use crate::status::verdict::{State, Verdict};
+use crate::wording::{self, Wording};
+
+/// How long `--check` waits for the store. A monitoring system would give up soon afterwards.
+const CHECK_TIMEOUT: Duration = Duration::from_millis(3500);
+
+const HOST_LACKS_CHECK: &str =
+    "this host has no health check, so it leads even if its service stops: see vip-elector doctor";
+
+const GROUP_LACKS_CHECK: &str = "no host has a health check, so the leader keeps the VIP even if its service stops: see vip-elector doctor";
+
+/// Reads the groups of one daemon, or of a configuration that was typed.
+pub(crate) struct StatusReader<'a> {
+    source: Source<'a>,
+    /// The names of the groups or leaders to show; empty for all groups.
+    names: &'a [String],
+    /// Holds the connections to the store between two reads.
+    pub(super) runtime: ManuallyDrop<Runtime>,
+}
+
+enum Source<'a> {
+    Store(Box<StoreSource>),
+    /// Only the daemon can be asked. Contains why its configuration cannot be read.
+    Daemon(&'a Settings, String),
+}
+
+struct StoreSource {
+    inspector: Inspector<AdminClient>,
+    /// `Some` for a follower.
+    patroni: Option<Patroni>,
+    config: Config,
+    active: GroupsInForce,
+    /// Whether the configuration is that of this host's daemon, and has no health check.
+    lacks_health_check: bool,
+}
+
+/// What a reading is for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// `--check`, which must not wait long.
+    Check,
+    Json,
+    /// The text for people, which may include commands to serve a VIP manually.
+    Text,
+}
+
+/// The state of one reader's groups.
+pub(super) struct Reading {
+    pub(super) groups: Vec<GroupView>,
+    pub(super) drains: HostDrains,
+    pub(super) wording: &'static Wording,
+    pub(super) is_follower: bool,
+    /// Whether a host was named, so that the groups are those that it leads.
+    pub(super) is_of_host: bool,
+    /// Whether each group has a leader, and none is down.
+    pub(super) is_well: bool,
+    /// Why only the daemon was asked, if its configuration cannot be read.
+    pub(super) unreadable_configuration: Option<String>,
+    /// How to serve the VIPs manually, or to stop doing so. Usually empty.
+    pub(super) commands: String,
+    /// A name that means nothing, or a failure of the store that leaves a leader unknown.
+    pub(super) error: Option<Error>,
+}
+
+impl<'a> StatusReader<'a> {
+    /// Returns the reader of a configuration. `mistakes` are the problems of the files that it
+    /// leaves out, and `has_daemon` says whether it is that of this host's daemon.
+    ///
+    /// # Errors
+    /// When there is no client for the store.
+    pub(crate) fn new(
+        client: Result<AdminClient, AccessError>,
+        config: Config,
+        mistakes: Option<&Problems>,
+        names: &'a [String],
+        has_daemon: bool,
+    ) -> Result<Self, Error> {
+        wording::choose(config.wording());
+        let client = client?;
+        let store = StoreSource {
+            patroni: Patroni::of(&config, client.clone()),
+            inspector: Inspector::new(client),
+            active: active_groups(&config, mistakes, has_daemon),
+            lacks_health_check: has_daemon && config.lacks_health_check(),
+            config,
+        };
+        Self::of(Source::Store(Box::new(store)), names)
+    }
+
+    /// Returns the reader of a daemon whose configuration cannot be read for the reason `why`.
+    pub(crate) fn of_daemon(settings: &'a Settings, why: String) -> Result<Self, Error> {
+        Self::of(Source::Daemon(settings, why), settings.cli.groups())
+    }
+
+    /// Uses `managed`, the same configuration with its VIPs and routes, for the commands that serve
+    /// a VIP manually.
+    pub(crate) fn with_managed(mut self, managed: Option<Config>) -> Self {
+        if let (Source::Store(store), Some(managed)) = (&mut self.source, managed) {
+            store.config = managed;
+        }
+        self
+    }
+
+    fn of(source: Source<'a>, names: &'a [String]) -> Result<Self, Error> {
+        let runtime = runtime()?;
+        Ok(Self {
+            source,
+            names,
+            runtime,
+        })
+    }
+
+    /// Returns the verdict of each group within about 3.5 s.
+    ///
+    /// # Errors
+    /// When no group has one of the names.
+    pub(crate) fn verdicts(&self) -> Result<Vec<(String, Verdict)>, Error> {
+        let reading = self.runtime.block_on(self.read(Purpose::Check));
+        if let Some(error @ Error::NoSuchGroup(_)) = reading.error {
+            return Err(error);
+        }
+        let groups = reading.groups.into_iter();
+        let mut verdicts = Vec::from_iter(groups.map(|view| (view.group, view.verdict)));
+        if self.lacks_groups() && self.names.is_empty() {
+            let unread =
+                Verdict::unknown("their files have mistakes", "see vip-elector check-config");
+            verdicts.push(("other groups".to_owned(), unread));
+        }
+        Ok(verdicts)
+    }
+
+    /// Returns how the groups differ from their files.
+    pub(super) fn warning(&self) -> Option<&str> {
+        self.store()?.active.warning.as_deref()
+    }
+
+    pub(super) async fn read(&self, purpose: Purpose) -> Reading {
+        let store = self.store();
+        let wording = store.map_or(&wording::NEUTRAL, |store| store.config.wording());
+        wording::choose(wording);
+        let is_follower = store.is_some_and(|store| store.patroni.is_some());
+        let config = store.map(|store| &store.config).filter(|_| !is_follower);
+        let machine = config.and_then(|config| Some((config, look_at_machine(config)?)));
+        let (mut groups, drains, mut failure, unreadable_configuration) = match &self.source {
+            Source::Store(store) => {
+                let (groups, drains, failure) = store.read(purpose).await;
+                (groups, drains, failure, None)
+            }
+            Source::Daemon(settings, why) => {
+                let groups = ask_daemon(settings, why, purpose);
+                (groups, HostDrains::default(), None, Some(why.clone()))
+            }
+        };
+        let found = keep_named(&mut groups, self.names).map_err(|why| {
+            groups.clear();
+            self.no_such_group(why, failure.as_ref())
+        });
+        let mut commands = String::new();
+        if let Some((config, machine)) = machine {
+            let troubles = machine.finish();
+            for view in &mut groups {
+                machine::amend(view, config, &troubles).await;
+                if purpose == Purpose::Text {
+                    commands.extend(machine::way_to_serve(view, config).await);
+                }
+            }
+            // On the private etcd, the verdict has named the cause.
+            failure = None;
+        }
+        let is_well = groups.iter().all(if is_follower { follows } else { leads });
+        Reading {
+            groups,
+            drains,
+            wording,
+            is_follower,
+            is_of_host: matches!(found, Ok(true)),
+            is_well,
+            unreadable_configuration,
+            commands,
+            error: found
+                .err()
+                .or(failure.filter(|_| !is_well).map(Error::from)),
+        }
+    }
+
+    fn store(&self) -> Option<&StoreSource> {
+        match &self.source {
+            Source::Store(store) => Some(store),
+            Source::Daemon(..) => None,
+        }
+    }
+
+    /// Returns whether groups are left out because their files have mistakes.
+    fn lacks_groups(&self) -> bool {
+        self.store().is_some_and(|store| store.active.missing > 0)
+    }
+
+    /// Returns the error for a name that means nothing, with whatever may have hidden its group.
+    fn no_such_group(&self, why: String, failure: Option<&Failure>) -> Error {
+        let of_store = failure.map(|failure| failure.message.as_str());
+        let causes = of_store
+            .into_iter()
+            .chain(self.lacks_groups().then_some(NAME_ITS_KEY));
+        causes.fold(Error::NoSuchGroup(why), Error::and)
+    }
+}
+
+impl StoreSource {
+    /// Returns all groups. If the store fails, returns what this host's daemon knows, and the failure.
+    async fn read(&self, purpose: Purpose) -> (Vec<GroupView>, HostDrains, Option<Failure>) {
+        let (groups, directories) = (&self.active.groups, &self.inspector.directories);
+        let asking = async {
+            let Some((patroni, group)) = self.patroni.as_ref().zip(groups.first()) else {
+                return self.inspector.judge_all(groups).await;
+            };
+            let view = follower::look(patroni, group, directories).await;
+            Ok((vec![view], HostDrains::default()))
+        };
+        let answer = match purpose {
+            Purpose::Check => timeout(CHECK_TIMEOUT, asking).await.unwrap_or_else(|_| {
+                let store = wording::store().name;
+                let why = format!("{store} has not answered within {CHECK_TIMEOUT:?}");
+                Err(Failure::new(FailureKind::Unavailable, why))
+            }),
+            Purpose::Json | Purpose::Text => asking.await,
+        };
+        let failure = answer.as_ref().err().cloned();
+        let (mut views, drains) = answer.unwrap_or_else(|failure| {
+            let keys = Vec::from_iter(groups.iter().map(|group| group.name()));
+            let mut reports = local::reports(directories, &keys);
+            let view = |key| {
+                let mut view = alone::view(key, &failure.message, reports.remove(key));
+                if is_refused(failure.kind, &failure.causes) {
+                    view.verdict.explain_refusal();
+                }
+                view
+            };
+            (keys.into_iter().map(view).collect(), HostDrains::default())
+        });
+        for (view, group) in views.iter_mut().zip(groups) {
+            add_addresses(view, &group.unmanaged);
+            if self.lacks_health_check {
+                view.remarks.push(HOST_LACKS_CHECK.to_owned());
+            } else if view.lacks_health_check {
+                view.remarks.push(GROUP_LACKS_CHECK.to_owned());
+            }
+        }
+        (views, drains, failure)
+    }
+}
+
+/// Returns the groups as a daemon reports them. `why` says why its configuration cannot be read.
+fn ask_daemon(settings: &Settings, why: &str, purpose: Purpose) -> Vec<GroupView> {
+    let views = settings.reports().into_iter().map(|mut report| {
+        // A reload was refused for the same reason.
+        report.refused_reload.take_if(|_| purpose == Purpose::Text);
+        let mut view = alone::view(&report.group.clone(), why, Some(report));
+        add_addresses(&mut view, &[]);
+        view
+    });
+    views.collect()
+}
+
+/// Gives a view without VIPs those of this host's daemon, or else the `configured` ones.
+fn add_addresses(view: &mut GroupView, configured: &[IpAddr]) {
+    if view.addresses.is_empty() {
+        let vips = view.daemon.iter().flat_map(|daemon| &daemon.addresses);
+        view.addresses.extend(vips.map(|vip| vip.address));
+    }
+    if view.addresses.is_empty() {
+        view.addresses.extend(configured);
+    }
+}
+
+/// Returns whether a group has a leader, and is not down.
+pub(in crate::operate) fn leads(view: &GroupView) -> bool {
+    view.leader.is_some() && view.verdict.state != State::Down
+}
+
+/// Returns whether Patroni has a leader and, if that is this host, whether it has the VIP.
+fn follows(view: &GroupView) -> bool {
+    let waits = view
+        .here()
+        .is_some_and(|host| host.role == HostRole::Leader && !host.fit);
+    (view.leader.is_some() || view.lock == Lock::Held)
+        && !waits
+        && view.verdict.state != State::Down
+}

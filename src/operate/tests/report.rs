@@ -1,0 +1,121 @@
+//! Tests that plain `status` shows the verdict first, and everything only once.
+
+use vip_store::history::Move;
+
+use super::*;
+use crate::status::verdict::{Kind, State};
+
+/// web2 has led until its check began to print a long page. There is no standby.
+fn after_failed_check() -> GroupData {
+    let page = format!("<html>{}</html>", "<p>Service Unavailable</p>".repeat(7));
+    let health = format!("check 'vip-http' is critical: {page}");
+    let mut group = usual();
+    group.below.candidates.truncate(1);
+    group.checks.insert(
+        "n2".to_owned(),
+        critical("n2").map(|check| Check {
+            output: page,
+            ..check
+        }),
+    );
+    group.checks.remove("n4");
+    group.last_move = Some(Move {
+        at: "2026-11-22T12:03:11Z".to_owned(),
+        from: Some("web2".to_owned()),
+        to: "web1".to_owned(),
+        cause: Some(format!("web2 was not healthy: {health}")),
+    });
+    let why = format!("this host is not healthy: {health}");
+    group.daemon = Some(GroupReport {
+        healthy: Some(false),
+        health,
+        ..daemon("web2", Own::Standby, Some(&why))
+    });
+    group
+}
+
+#[test]
+fn check_output_appears_once_and_short() {
+    let text = shown("web2", after_failed_check());
+    assert_eq!(text.matches("<html>").count(), 1, "{text}");
+    assert_eq!(text.matches("<p>").count(), 3, "{text}");
+    assert!(
+        text.contains("web2 cannot lead: check vip-http is critical"),
+        "{text}"
+    );
+}
+
+#[test]
+fn last_move_quotes_check_that_has_recovered() {
+    let last_move = after_failed_check().last_move;
+    let text = shown(
+        "web1",
+        GroupData {
+            last_move,
+            ..usual()
+        },
+    );
+    assert!(
+        text.contains("is critical: <html>") && !text.contains("</html>"),
+        "{text}"
+    );
+}
+
+#[test]
+fn details_need_verbose() {
+    let groups = vec![seen("web2", after_failed_check())];
+    let survey = Survey { groups };
+    let (plain, verbose) = (show(&survey, PLAIN), show(&survey, Style::Plain));
+    for detail in [
+        "this host lately",
+        "not checked:",
+        "does not lead",
+        "</html>",
+    ] {
+        assert!(!plain.contains(detail), "{plain}");
+        assert!(verbose.contains(detail), "{verbose}");
+    }
+}
+
+#[test]
+fn shared_fix_is_printed_once() {
+    let mut first = seen("desk", usual());
+    let reason = |what, fix| State::AtRisk.because(Kind::Route, what, fix);
+    first.verdict.state = State::AtRisk;
+    first.verdict.reasons = vec![
+        reason("one", "plug it in"),
+        reason("two", "reboot"),
+        reason("three", "plug it in"),
+    ];
+    let mut second = first.clone();
+    second.group = "vip/api".to_owned();
+    second.verdict.reasons.truncate(1);
+    let groups = vec![first, second];
+    let text = show(&Survey { groups }, PLAIN);
+    assert!(text.starts_with("at risk (3 reasons below)\n"), "{text}");
+    let together =
+        "  at risk: one\n  at risk: three\n    -> plug it in\n  at risk: two\n    -> reboot\n";
+    assert!(text.contains(together), "{text}");
+    assert!(
+        text.ends_with(&format!("  at risk: one\n    -> as for {KEY} above\n")),
+        "{text}"
+    );
+}
+
+#[test]
+fn group_lacks_health_check_only_if_all_candidates_report_none() {
+    let lacks = |checks: &[(&str, &str)]| {
+        let mut group = usual();
+        for (host, checks) in checks {
+            let report = format!(r#"{{"settings": {{"checks": [{checks}]}}}}"#);
+            group
+                .below
+                .reports
+                .push(((*host).to_owned(), report.into_bytes()));
+        }
+        seen("desk", group).lacks_health_check
+    };
+    assert!(lacks(&[("web1", ""), ("web2", "")]));
+    assert!(!lacks(&[("web1", ""), ("web2", r#""health-port""#)]));
+    assert!(!lacks(&[("web1", "")]), "nothing is known about web2");
+}

@@ -1,0 +1,131 @@
+//! Tests of commands on a host with one daemon for each VIP.
+//!
+//! Only root may use the settings of a running daemon. Any other user is told so.
+
+use std::net::TcpListener;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use nix::unistd::geteuid;
+use serde_json::Value;
+use vip_lab::time::until;
+
+use super::consul::Consul;
+use super::edited::{command, run, spawn};
+use super::{Daemon, folder, led, write};
+
+const GROUPS: [&str; 3] = ["vip/1", "vip/2", "vip/3"];
+
+/// Starts the daemon of `vip/NUMBER`, whose VIP is `192.0.2.NUMBER` and is left to vip-manager.
+fn start(folder: &Path, number: u8, store: &str, url: &str) -> Daemon {
+    let text = format!(
+        "dcs-type: {store}\ndcs-endpoints: [{url}]\ntrigger-key: vip/{number}\nip: 192.0.2.{number}\n"
+    );
+    write(folder, &number.to_string(), &text);
+    let daemon = spawn(command(
+        folder,
+        &[&format!("--vip-manager-config={number}.yml")],
+    ));
+    let answers = || {
+        let (_, groups) = run(folder, &["--complete", "groups"]);
+        groups
+            .contains(&format!("vip/{number}"))
+            .then_some(())
+            .ok_or(groups)
+    };
+    until("the daemon to answer", Duration::from_secs(20), answers).unwrap();
+    daemon
+}
+
+/// Returns whether this user may go on. If not, asserts that `status` asks for root.
+fn is_root(folder: &Path) -> bool {
+    let is_root = geteuid().is_root();
+    assert!(is_root || run(folder, &["status"]).1.contains("only root may ask"));
+    is_root
+}
+
+/// Returns the sorted groups in the JSON that a command prints.
+fn groups_in_json(folder: &Path, words: &[&str]) -> Vec<String> {
+    let output = command(folder, words).arg("--json").output().unwrap();
+    let json: Value =
+        serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
+    let groups = json["groups"].as_array().unwrap().iter();
+    let mut groups =
+        Vec::from_iter(groups.map(|group| group["group"].as_str().unwrap().to_owned()));
+    groups.sort();
+    groups
+}
+
+#[test]
+fn status_and_history_cover_all_daemons() {
+    let (consul, folder) = (Consul::with(led(&GROUPS)), folder([]));
+    let folder = folder.path();
+    let _daemons = [1, 2, 3].map(|number| start(folder, number, "consul", &consul.url));
+    if !is_root(folder) {
+        return;
+    }
+    for command in ["status", "history"] {
+        assert_eq!(groups_in_json(folder, &[command]), GROUPS);
+        assert_eq!(
+            groups_in_json(folder, &[command, "1", "192.0.2.3"]),
+            ["vip/1", "vip/3"]
+        );
+        let (status, text) = run(folder, &[command, "1", "192.0.2.9"]);
+        assert!(
+            status == Some(64) && text.contains("--daemon=vip/2"),
+            "{text}"
+        );
+    }
+    let (status, text) = run(folder, &["status", "--list"]);
+    assert_eq!((status, text.lines().count()), (Some(0), 4), "{text}");
+    let (_, text) = run(folder, &["status", "--check", "1", "192.0.2.3"]);
+    assert!(text.contains("2 groups"), "{text}");
+}
+
+#[test]
+fn vip_selects_its_daemon() {
+    let (consul, folder) = (Consul::with(led(&GROUPS)), folder([]));
+    let folder = folder.path();
+    let _daemons = [1, 2].map(|number| start(folder, number, "consul", &consul.url));
+    if !is_root(folder) {
+        return;
+    }
+    let (_, text) = run(folder, &["switchover", "web3", "192.0.2.2"]);
+    let mut requests = consul.changes();
+    requests.retain(|key| key.ends_with("/switchover"));
+    assert_eq!(requests, ["vip/2/switchover"], "{text}");
+    let (_, text) = run(folder, &["failover", "192.0.2.1"]);
+    assert!(text.contains("vip/1: nothing was changed"), "{text}");
+    assert_eq!(
+        groups_in_json(folder, &["status", "--daemon=192.0.2.2"]),
+        ["vip/2"]
+    );
+    assert_eq!(run(folder, &["reload", "--daemon=192.0.2.2"]).0, Some(0));
+}
+
+#[test]
+fn unreachable_stores_are_awaited_concurrently_and_named_correctly() {
+    let (silent, folder) = (TcpListener::bind("127.0.0.1:0").unwrap(), folder([]));
+    let (url, folder) = (
+        format!("http://{}", silent.local_addr().unwrap()),
+        folder.path(),
+    );
+    let stores = [(1, "consul"), (2, "etcd"), (3, "consul"), (4, "consul")];
+    let _daemons = stores.map(|(number, store)| start(folder, number, store, &url));
+    if !is_root(folder) {
+        return;
+    }
+    let began = Instant::now();
+    let (status, text) = run(folder, &["status"]);
+    // One after the other, the four timeouts would take 20 s.
+    assert!(began.elapsed() < Duration::from_secs(15), "{text}");
+    assert_eq!(status, Some(1), "{text}");
+    assert_eq!(text.matches(", this host, is ").count(), 4, "{text}");
+    for store in ["Consul", "etcd"] {
+        assert_eq!(
+            text.matches(&format!("reaches {store}")).count(),
+            1,
+            "{text}"
+        );
+    }
+}
