@@ -65,8 +65,8 @@ pub use self::render::report::show;
 pub(crate) use self::render::summary::FEW;
 pub(crate) use self::status::page::open_page;
 pub(crate) use self::status::reader::StatusReader;
-pub(crate) use self::status::{StatusOptions, show_status};
-use crate::cli::{output, style};
+pub(crate) use self::status::show_status;
+use crate::cli::{Cli, output};
 use crate::config::{Config, Group, Problems};
 use crate::daemon::store::{self, AccessError};
 use crate::status::verdict::Verdict;
@@ -110,13 +110,9 @@ pub(crate) enum OperatorCommand {
     Rebalance,
 }
 
-/// Where a command prints, and who runs it.
+/// Who runs a command that changes something, and how.
 #[derive(Clone, Debug)]
 pub struct CommandContext<'a> {
-    /// Whether standard output is a terminal.
-    pub terminal: bool,
-    /// Whether to print colours.
-    pub style: style::Style,
     /// Whether the command may take an address away from all hosts.
     pub consent: Consent,
     /// The user and the host that run the command, for the note of a drain.
@@ -140,13 +136,10 @@ pub enum Error {
         #[source]
         source: io::Error,
     },
-    /// The store has refused a request.
-    #[error("{0}")]
-    Consul(String),
     /// The store does not answer.
     #[error("{0}")]
     Silent(String),
-    /// The command cannot work, or has had no effect.
+    /// The command cannot work or has had no effect, or the store has refused a request.
     #[error("{0}")]
     Refused(String),
     /// A host that was to lead instead of a drained one has been drained itself.
@@ -163,7 +156,7 @@ impl From<Failure> for Error {
     fn from(failure: Failure) -> Self {
         match failure.kind == FailureKind::Unavailable {
             true => Self::Silent(failure.message),
-            false => Self::Consul(failure.message),
+            false => Self::Refused(failure.message),
         }
     }
 }
@@ -176,15 +169,13 @@ impl Error {
         }
     }
 
-    fn and(self, more: &str) -> Self {
-        match self {
-            Self::Refused(why) if why.ends_with('?') => Self::Refused(format!("{why} {more}")),
-            Self::Refused(why) => Self::Refused(format!("{why}; {more}")),
-            Self::Consul(why) => Self::Consul(format!("{why}; {more}")),
-            Self::Silent(why) => Self::Silent(format!("{why}; {more}")),
-            Self::NoSuchGroup(why) => Self::NoSuchGroup(format!("{why}; {more}")),
-            other @ (Self::Client(_) | Self::Io { .. } | Self::Overtaken) => other,
+    /// Appends to the message.
+    fn and(mut self, more: &str) -> Self {
+        if let Self::Refused(why) | Self::Silent(why) | Self::NoSuchGroup(why) = &mut self {
+            let separator = if why.ends_with('?') { " " } else { "; " };
+            *why = format!("{why}{separator}{more}");
         }
+        self
     }
 }
 
@@ -217,15 +208,9 @@ pub(crate) fn run(
     }
 }
 
-/// Returns the verdicts of the groups with these names, or of all, within about 3.5 s.
-pub(crate) fn verdicts(
-    config: &Config,
-    mistakes: Option<&Problems>,
-    names: &[String],
-    place: &CommandContext<'_>,
-) -> Result<Vec<(String, Verdict)>, Error> {
-    let client = store::client(config);
-    StatusReader::new(client, config.clone(), mistakes, names, place.has_daemon)?.verdicts()
+/// Returns the verdict of each group of a configuration, within about 3.5 s.
+pub(crate) fn verdicts(config: &Config) -> Result<Vec<(String, Verdict)>, Error> {
+    StatusReader::new(store::client(config), config.clone(), None, &[], false)?.verdicts()
 }
 
 /// Returns the groups of a configuration as this host's daemon runs them.
@@ -372,7 +357,7 @@ impl<S: Admin> Operator<'_, S> {
             return;
         }
         // The command goes on even if nobody reads its output.
-        let layout = status::layout(self.place, &StatusOptions::default());
+        let layout = status::layout(&Cli::default());
         let _ = write(&layout.fit(&layout.with_ages(&format!("{line}\n"))));
     }
 }

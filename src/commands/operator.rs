@@ -6,7 +6,6 @@ use std::process::ExitCode;
 
 use super::target::{self, Purpose, Target};
 use super::{exit_code, print, typed, with_local_cause};
-use crate::cli::style::Style;
 use crate::cli::{Cli, Command};
 use crate::operate::{self, CommandContext, Consent, OperatorCommand, Settings};
 
@@ -56,17 +55,6 @@ pub(super) fn report(error: anyhow::Error) -> ExitCode {
     exit_code(&error)
 }
 
-/// Returns the surroundings of a command that asks for no consent.
-pub(super) fn context() -> CommandContext<'static> {
-    CommandContext {
-        terminal: io::stdout().is_terminal(),
-        style: Style::of_output(),
-        consent: Consent::Refused,
-        who: "",
-        has_daemon: false,
-    }
-}
-
 /// Returns the target of a command that cannot work without the configuration.
 pub(super) fn usable_target(settings: &Settings, host_name: &str) -> anyhow::Result<Target> {
     let found = target::find(settings, Purpose::Operate, host_name)?;
@@ -95,7 +83,6 @@ fn carry_out(
         },
         has_daemon: settings.has_daemon(),
         who: &format!("{}@{host_name}", user.as_deref().unwrap_or("root")),
-        ..context()
     };
     let mistakes = target.mistakes.as_ref();
     Ok(

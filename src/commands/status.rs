@@ -2,11 +2,11 @@
 
 use std::process::ExitCode;
 
-use super::operator::{context, report, usable_target};
+use super::operator::{report, usable_target};
 use super::target::{self, Purpose};
 use super::{print, typed};
 use crate::cli::Cli;
-use crate::operate::{self, Settings, StatusOptions, StatusReader};
+use crate::operate::{self, Settings, StatusReader};
 use crate::private_etcd::local_trouble;
 
 pub(super) fn run(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
@@ -23,7 +23,7 @@ pub(super) fn run(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
     show_all(
         &all,
         |settings| reader(settings, host_name),
-        |readers| operate::show_status(readers, &options(cli), &context()),
+        |readers| operate::show_status(readers, cli),
     )
 }
 
@@ -37,7 +37,7 @@ pub(super) fn history(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
             }
             Ok((target.config, settings.cli.groups()))
         },
-        |sources| operate::show_history(sources, &options(cli), &context()),
+        |sources| operate::show_history(sources, cli),
     )
 }
 
@@ -98,15 +98,4 @@ fn reader<'a>(settings: &'a Settings, host_name: &str) -> anyhow::Result<StatusR
         settings.has_daemon(),
     )?;
     Ok(reader.with_managed(managed.flatten()))
-}
-
-fn options(cli: &Cli) -> StatusOptions {
-    StatusOptions {
-        names: cli.groups().to_vec(),
-        list: cli.list,
-        json: cli.json,
-        watch: cli.watch,
-        wide: cli.wide,
-        verbose: cli.flags.verbose,
-    }
 }

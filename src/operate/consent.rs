@@ -7,7 +7,7 @@ use std::io::{self, BufRead};
 use vip_store::admin::Admin;
 use vip_store::text::shell_word;
 
-use super::group::view::GroupView;
+use super::group::view::{GroupView, groups_where};
 use super::pick::listed;
 use super::wait::UNTIL_READY;
 use super::{Error, NAMED, Operator, refuse, text, warn, write};
@@ -52,86 +52,54 @@ impl<S: Admin> Operator<'_, S> {
         }
     }
 
-    /// Says which groups a drain leaves without a leader. Goes on only if the operator agrees.
-    pub(super) fn agree_to_no_leader(&self, host: &str, views: &[GroupView]) -> Result<(), Error> {
-        let alone = views
-            .iter()
-            .filter(|view| refuse::leaves_nobody(view, host));
-        let alone: Vec<&GroupView> = alone.collect();
-        let loss = match alone.as_slice() {
-            [] => return Ok(()),
-            [view] => format!(
-                "{}: nobody else is fit to lead, so nobody will{}",
-                view.group,
-                refuse::others(view)
-            ),
-            views => {
-                let names: Vec<&str> = views.iter().map(|view| view.group.as_str()).collect();
-                format!(
-                    "nobody else is fit to lead {}, so nobody will: {}",
-                    text::groups(names.len()),
-                    listed(&names, NAMED)
-                )
-            }
-        };
-        match self.place.consent {
-            Consent::Given | Consent::Assumed => {
-                self.say(&loss);
-                warn(&format!(
-                    "WARNING: {host} is the last host that can lead. After this drain NO HOST HAS THE ADDRESS, until: \
-                     vip-elector resume {}. With --unless-last, such a drain is refused",
-                    shell_word(host)
-                ));
-                return Ok(());
-            }
-            Consent::Refused => {
-                return Err(Error::Refused(format!(
-                    "{loss}; {host} was not drained: wait until another host is a standby (vip-elector status says what \
-                     each one lacks), or leave --unless-last out to drain it all the same"
-                )));
-            }
-            Consent::ToBeAsked => self.say(&loss),
+    /// Names the groups that a drain leaves without a leader, or to hosts whose health check fails.
+    /// Goes on only if the operator agrees.
+    pub(super) fn agree_to_drain(&self, host: &str, views: &[GroupView]) -> Result<(), Error> {
+        let resume = format!("vip-elector resume {}", shell_word(host));
+        if let Some((groups, why)) = affected(views, |view| refuse::leaves_nobody(view, host)) {
+            let loss = format!("{groups}: nobody else is fit to lead, so nobody will{why}");
+            let warning = format!(
+                "{host} is the last host that can lead. After this drain NO HOST HAS THE ADDRESS, until: {resume}"
+            );
+            let advice = "wait until another host is a standby (vip-elector status says what each one lacks)";
+            self.agree_to_risk(host, &loss, &warning, advice)?;
         }
-        confirm_drain(host)
+        if let Some((groups, why)) = affected(views, |view| refuse::leaves_only_failing(view, host))
+        {
+            let risk = format!(
+                "{groups}: every other host that can lead fails its health check{why}, so clients may not be served after this drain"
+            );
+            let warning = format!(
+                "only hosts that fail their health check can lead after this drain. To undo it: {resume}"
+            );
+            self.agree_to_risk(host, &risk, &warning, "fix the service on another host")?;
+        }
+        Ok(())
     }
 
-    /// Names the groups that a drain leaves to hosts whose health check fails, and goes on only if
-    /// the operator agrees.
-    pub(super) fn agree_to_failing_leader(
+    /// Refuses the drain because of a `risk`, with `advice`. Or else prints the risk, and then asks
+    /// or prints the `warning`.
+    fn agree_to_risk(
         &self,
         host: &str,
-        views: &[GroupView],
+        risk: &str,
+        warning: &str,
+        advice: &str,
     ) -> Result<(), Error> {
-        let affected = views
-            .iter()
-            .filter(|view| refuse::leaves_only_failing(view, host));
-        let (groups, reasons) = match Vec::from_iter(affected).as_slice() {
-            [] => return Ok(()),
-            [view] => (view.group.clone(), refuse::others(view)),
-            views => {
-                let names = Vec::from_iter(views.iter().map(|view| view.group.as_str()));
-                (listed(&names, NAMED), String::new())
-            }
-        };
-        let risk = format!(
-            "{groups}: every other host that can lead fails its health check{reasons}, so clients may not be served after this drain"
-        );
-        match self.place.consent {
-            Consent::Given | Consent::Assumed => {
-                warn(&format!(
-                    "WARNING: {risk}. To undo it: vip-elector resume {}. With --unless-last, such a drain is refused",
-                    shell_word(host)
-                ));
-                Ok(())
-            }
-            Consent::Refused => Err(Error::Refused(format!(
-                "{risk}; {host} was not drained: fix the service on another host, or leave --unless-last out to drain {host} anyway"
-            ))),
-            Consent::ToBeAsked => {
-                self.say(&risk);
-                confirm_drain(host)
-            }
+        let refused = format!("{host} was not drained");
+        if self.place.consent == Consent::Refused {
+            return Err(Error::Refused(format!(
+                "{risk}; {refused}: {advice}, or leave --unless-last out to drain {host} anyway"
+            )));
         }
+        self.say(risk);
+        if self.place.consent == Consent::ToBeAsked {
+            return confirm(&format!("drain {host} all the same?"), refused);
+        }
+        warn(&format!(
+            "WARNING: {warning}. With --unless-last, such a drain is refused"
+        ));
+        Ok(())
     }
 
     /// Asks before a switchover that names neither a host nor a group moves several groups.
@@ -141,26 +109,30 @@ impl<S: Admin> Operator<'_, S> {
         }
         let names: Vec<&str> = self.groups.iter().map(|group| group.name()).collect();
         let (count, names) = (text::groups(names.len()), listed(&names, NAMED));
-        match agrees(&format!("move all {count} ({names})?"))? {
-            true => Ok(()),
-            false => Err(Error::Refused(
-                "nothing was moved; to move one group: vip-elector switchover HOST GROUP"
-                    .to_owned(),
-            )),
-        }
+        let refused = "nothing was moved; to move one group: vip-elector switchover HOST GROUP";
+        confirm(&format!("move all {count} ({names})?"), refused.to_owned())
     }
 }
 
-fn confirm_drain(host: &str) -> Result<(), Error> {
-    match agrees(&format!("drain {host} all the same?"))? {
-        true => Ok(()),
-        false => Err(Error::Refused(format!("{host} was not drained"))),
-    }
+/// Returns the names of the groups at risk, if there are any. For a single group, also returns why
+/// its other hosts cannot lead.
+fn affected(
+    views: &[GroupView],
+    is_at_risk: impl Fn(&&GroupView) -> bool,
+) -> Option<(String, String)> {
+    let groups = groups_where(views, &is_at_risk);
+    let first = views.iter().find(is_at_risk)?;
+    let why = (groups.len() == 1).then(|| refuse::others(first));
+    Some((listed(&groups, NAMED), why.unwrap_or_default()))
 }
 
-fn agrees(question: &str) -> Result<bool, Error> {
+/// Asks a question on the terminal. Fails with the message `refused` unless the answer is yes.
+fn confirm(question: &str, refused: String) -> Result<(), Error> {
     write(&format!("{question} [y/N] "))?;
     let mut answer = String::new();
     let _ = io::stdin().lock().read_line(&mut answer);
-    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
+    match answer.trim().to_lowercase().as_str() {
+        "y" | "yes" => Ok(()),
+        _ => Err(Error::Refused(refused)),
+    }
 }

@@ -56,8 +56,7 @@ impl<S: Admin> Operator<'_, S> {
     async fn try_to_drain(&self, host: &str) -> Result<(), Error> {
         let views = self.without_foreign(self.before_drain(host).await?)?;
         refuse::drain(&views, host).map_err(Error::Refused)?;
-        self.agree_to_no_leader(host, &views)?;
-        self.agree_to_failing_leader(host, &views)?;
+        self.agree_to_drain(host, &views)?;
         let stand_ins = self.needed_hosts(host, &views).await?;
         // Somebody may have taken minutes to agree.
         let views = match self.place.consent == Consent::ToBeAsked && self.groups.len() == 1 {

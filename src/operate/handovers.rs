@@ -33,7 +33,7 @@ pub(super) type Outcome = (Succession, Result<String, NoHandover>);
 /// Why a group has not got the leader that an operator wants.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub(super) enum NoHandover {
-    #[error("{}", .0.words("the group"))]
+    #[error("{0}")]
     Refused(NoSwitchover),
     #[error("somebody else has just asked for a switchover: wait until it is done")]
     AskedAlready,
@@ -52,10 +52,10 @@ pub(super) enum NoHandover {
     )]
     VipStays(String),
     #[error(
-        "its leader has not handed over within {} s, and is not asked any more: its log says why, or {} does not answer on \
-         its host",
+        "its leader has not handed over within {} s. The standby may not answer its heartbeats, or {} may not answer on \
+         its host; see `vip-elector status` and the leader's log; the request was withdrawn",
         LIMIT.as_secs(),
-        wording::store().name
+        wording::store().title
     )]
     Late,
     #[error(

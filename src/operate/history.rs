@@ -5,9 +5,10 @@ use vip_store::history::{self, Move};
 
 use super::render::layout::Layout;
 use super::render::table::aligned;
-use super::status::{StatusOptions, layout};
+use super::status::layout;
 use super::text::{one_line, sentence};
-use super::{CommandContext, Error, concurrently, directories, local, pick, runtime, write};
+use super::{Error, concurrently, directories, local, pick, runtime, write};
+use crate::cli::Cli;
 use crate::cli::style::Colour;
 use crate::config::Config;
 use crate::daemon::store;
@@ -33,11 +34,7 @@ struct GroupMoves<'a> {
 ///
 /// # Errors
 /// When a store or follower does not answer. The moves from the others are printed before.
-pub(crate) fn show_history(
-    sources: &[(Config, &[String])],
-    wanted: &StatusOptions,
-    place: &CommandContext<'_>,
-) -> Result<bool, Error> {
+pub(crate) fn show_history(sources: &[(Config, &[String])], cli: &Cli) -> Result<bool, Error> {
     let (mut groups, mut error) = (Vec::new(), None);
     for read in concurrently(sources, |(config, names)| read(config, names))? {
         match read {
@@ -46,8 +43,8 @@ pub(crate) fn show_history(
         }
     }
     let is_whole = groups.iter().all(|group| group.moves.is_some());
-    let layout = layout(place, wanted);
-    write(&match wanted.json {
+    let layout = layout(cli);
+    write(&match cli.json {
         _ if groups.is_empty() && error.is_some() => String::new(),
         // Strings always serialise.
         true => serde_json::to_string_pretty(&Listing { groups }).unwrap_or_default() + "\n",

@@ -12,113 +12,71 @@ use crate::status::verdict::Kind;
 use crate::wording;
 
 /// Why a leader could not follow the request for a switchover.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum NoSwitchover {
-    NoLeader { remark: String },
-    SessionEnded { leader: String },
-    ForeignLeader { leader: String },
-    ForeignCopy { reason: String },
-    NoCandidate { unfit: String },
-    LeadsAlready { to: String },
-    Drained { to: String },
-    NotFit { to: String, health: String },
-    NoSuchHost { to: String, known: Vec<String> },
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+#[error("{what}{quoted}")]
+pub(super) struct NoSwitchover {
+    what: String,
+    /// The end of the sentence, which quotes the group's state and may contain times and addresses.
+    quoted: String,
 }
 
 impl NoSwitchover {
-    /// Returns the sentence. `group` is what it calls the group.
-    pub(super) fn words(&self, group: &str) -> String {
-        match self {
-            Self::NoLeader { remark } => {
-                format!("nobody leads {group}, so that nobody can hand over: {remark}")
-            }
-            Self::SessionEnded { leader } => format!(
-                "the session of {leader}, which leads {group}, has ended, and it would not follow: to move the address, stop \
-                 vip-elector on its host"
-            ),
-            Self::ForeignLeader { leader } => format!(
-                "{leader}, which leads {group}, is no vip-elector that can be seen from here, and would not follow"
-            ),
-            Self::ForeignCopy { reason } => {
-                format!("{group} would be left without a leader: {reason}")
-            }
-            Self::NoCandidate { unfit } => {
-                format!("there is no standby that could lead {group}{unfit}")
-            }
-            Self::LeadsAlready { to } => format!("{to} leads {group} already"),
-            Self::Drained { to } => {
-                format!(
-                    "{to} is drained; end that first with: vip-elector resume {}",
-                    shell_word(to)
-                )
-            }
-            Self::NotFit { to, health } => format!("{to} cannot lead: {health}"),
-            Self::NoSuchHost { to, known } => no_such_host(group, to, known),
-        }
-    }
-
     /// Returns the refusal without the numbers in what it quotes of a group's state.
     pub(super) fn kind(&self) -> Self {
-        let mut kind = self.clone();
-        match &mut kind {
-            Self::NoLeader { remark: quoted }
-            | Self::ForeignCopy { reason: quoted }
-            | Self::NoCandidate { unfit: quoted }
-            | Self::NotFit { health: quoted, .. } => *quoted = without_numbers(quoted),
-            Self::SessionEnded { .. }
-            | Self::ForeignLeader { .. }
-            | Self::LeadsAlready { .. }
-            | Self::Drained { .. }
-            | Self::NoSuchHost { .. } => {}
-        }
-        kind
+        let (what, quoted) = (self.what.clone(), without_numbers(&self.quoted));
+        Self { what, quoted }
     }
 }
 
 /// Checks whether a switchover can work. `to` is the trigger value of the next leader, or `None`
-/// for the best candidate.
+/// for the best candidate. `group` is what a refusal calls the group.
 ///
 /// # Errors
 /// Why the leader could not follow the request.
-pub(super) fn switchover(view: &GroupView, to: Option<&str>) -> Result<(), NoSwitchover> {
-    let Some(leader) = view.leader.clone() else {
-        let remark = view.remarks.first().cloned().unwrap_or_default();
-        return Err(NoSwitchover::NoLeader { remark });
+pub(super) fn switchover(
+    view: &GroupView,
+    group: &str,
+    to: Option<&str>,
+) -> Result<(), NoSwitchover> {
+    let quoting = |what, quoted| Err(NoSwitchover { what, quoted });
+    let refuse = |what| quoting(what, String::new());
+    let Some(leader) = &view.leader else {
+        let what = format!("nobody leads {group}, so that nobody can hand over: ");
+        return quoting(what, view.remarks.first().cloned().unwrap_or_default());
     };
     if view.lock == Lock::Abandoned {
-        return Err(NoSwitchover::SessionEnded { leader });
+        return refuse(format!(
+            "the session of {leader}, which leads {group}, has ended, and it would not follow: to move the address, stop \
+             vip-elector on its host"
+        ));
     }
-    let led_by = view.host(&leader);
+    let led_by = view.host(leader);
     if led_by.is_none_or(|host| host.priority.is_none() && host.node.is_none()) {
-        return Err(NoSwitchover::ForeignLeader { leader });
+        return refuse(format!(
+            "{leader}, which leads {group}, is no vip-elector that can be seen from here, and would not follow"
+        ));
     }
     let mut reasons = view.verdict.reasons.iter();
     if let Some(copy) = reasons.find(|reason| reason.is(Kind::ByHand)) {
-        let reason = copy.to_string();
-        return Err(NoSwitchover::ForeignCopy { reason });
+        let what = format!("{group} would be left without a leader: ");
+        return quoting(what, copy.to_string());
     }
-    let Some(to) = to.map(str::to_owned) else {
+    let Some(to) = to else {
+        let what = format!("there is no standby that could lead {group}");
         return match view.candidates().any(|host| is_fit_successor(view, host)) {
             true => Ok(()),
-            false => Err(NoSwitchover::NoCandidate {
-                unfit: others(view),
-            }),
+            false => quoting(what, others(view)),
         };
     };
-    if to == leader {
-        return Err(NoSwitchover::LeadsAlready { to });
-    }
-    match view.host(&to) {
-        _ if is_drained(view, &to) => Err(NoSwitchover::Drained { to }),
+    match view.host(to) {
+        _ if to == leader => refuse(format!("{to} leads {group} already")),
+        _ if is_drained(view, to) => refuse(format!(
+            "{to} is drained; end that first with: vip-elector resume {}",
+            shell_word(to)
+        )),
         Some(host) if host.role == HostRole::Candidate && is_fit_successor(view, host) => Ok(()),
-        Some(host) => Err(NoSwitchover::NotFit {
-            to,
-            health: host.health.clone(),
-        }),
-        None => Err(NoSwitchover::NoSuchHost {
-            to,
-            known: hosts(view),
-        }),
+        Some(host) => quoting(format!("{to} cannot lead: "), host.health.clone()),
+        None => refuse(no_such_host(group, to, &hosts(view))),
     }
 }
 
@@ -173,15 +131,12 @@ pub(super) fn why_not_ready(view: &GroupView, host: &str) -> Option<String> {
 /// Which hosts there are.
 pub(super) fn resume(views: &[GroupView], host: &str) -> Result<(), String> {
     let known = Vec::from_iter(BTreeSet::from_iter(views.iter().flat_map(hosts)));
-    match views {
-        _ if known.iter().any(|known| known == host) => Ok(()),
-        [view] => Err(no_such_host(&view.group, host, &known)),
-        _ => Err(no_such_host(
-            &format!("any of these {} groups", views.len()),
-            host,
-            &known,
-        )),
-    }
+    let groups = match views {
+        _ if known.iter().any(|known| known == host) => return Ok(()),
+        [view] => &view.group,
+        _ => &format!("any of these {} groups", views.len()),
+    };
+    Err(no_such_host(groups, host, &known))
 }
 
 /// Checks whether a drain of this host can work.
@@ -252,13 +207,11 @@ fn hosts(view: &GroupView) -> Vec<String> {
 }
 
 fn no_such_host(group: &str, host: &str, known: &[String]) -> String {
-    match known {
-        [] => format!("no host {host} takes part in {group}; there is none"),
-        _ => format!(
-            "no host {host} takes part in {group}; there are: {}",
-            known.join(", ")
-        ),
-    }
+    let known = match known {
+        [] => "there is none".to_owned(),
+        known => format!("there are: {}", known.join(", ")),
+    };
+    format!("no host {host} takes part in {group}; {known}")
 }
 
 /// Returns why the hosts that are not fit to lead are not, in brackets.

@@ -8,6 +8,7 @@ mod machine;
 pub(super) mod page;
 pub(super) mod reader;
 
+use std::io::{self, IsTerminal};
 use std::time::{Duration, SystemTime};
 
 use tokio::time::sleep;
@@ -20,45 +21,25 @@ use super::render::report::Report;
 use super::render::summary::{FEW, summarize};
 use super::text::one_line;
 use super::wait::interruptible;
-use super::{CommandContext, Error, PACE, concurrently, warn, write};
-use crate::cli::{output, style};
+use super::{Error, PACE, concurrently, warn, write};
+use crate::cli::style::{self, Style};
+use crate::cli::{Cli, output};
 use crate::wording;
 
 /// How long `--watch` waits between two reads. While a lock-delay is waited out, it waits for
 /// [`PACE`].
 pub(super) const WATCH_PACE: Duration = Duration::from_secs(1);
 
-/// How `status` and `history` print.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct StatusOptions {
-    /// The names that were typed. Each reader has those that its daemon knows.
-    pub names: Vec<String>,
-    /// Whether to print a line for each group.
-    pub list: bool,
-    /// Whether to print JSON.
-    pub json: bool,
-    /// Whether to go on until the command is interrupted.
-    pub watch: bool,
-    /// Whether to show times instead of ages.
-    pub wide: bool,
-    /// Whether to include the details that rarely matter.
-    pub verbose: bool,
-}
-
 /// Prints the state of the groups. Returns whether each has a leader, and none is down.
 ///
 /// # Errors
 /// When no group has one of the names, or a store does not answer and no leader is known.
-pub(crate) fn show_status(
-    readers: &[StatusReader<'_>],
-    wanted: &StatusOptions,
-    place: &CommandContext<'_>,
-) -> Result<bool, Error> {
+pub(crate) fn show_status(readers: &[StatusReader<'_>], cli: &Cli) -> Result<bool, Error> {
     readers
         .iter()
         .filter_map(StatusReader::warning)
         .for_each(warn);
-    let purpose = if wanted.json {
+    let purpose = if cli.json {
         Purpose::Json
     } else {
         Purpose::Text
@@ -76,23 +57,23 @@ pub(crate) fn show_status(
         {
             return Err(mistyped);
         }
-        let now = layout(place, wanted);
-        if !wanted.watch {
-            write(&render(&readings, wanted, now))?;
+        let now = layout(cli);
+        if !cli.watch {
+            write(&render(&readings, cli, now))?;
             return error.map_or(Ok(is_well), Err);
         }
         // `--watch` goes on after an error, so that it shows when the problem is over.
-        let error = error.filter(|_| !wanted.json);
+        let error = error.filter(|_| !cli.json);
         let error = error.map(|error| format!("{error}\n")).unwrap_or_default();
-        let text = now.fit(&error) + &render(&readings, wanted, now);
+        let text = now.fit(&error) + &render(&readings, cli, now);
         // Without a terminal, print a new report only if something other than an age has changed.
-        let known = Some(match place.terminal {
+        let known = Some(match io::stdout().is_terminal() {
             true => text.clone(),
-            false => error + &render(&readings, wanted, Layout { now: None, ..now }),
+            false => error + &render(&readings, cli, Layout { now: None, ..now }),
         });
         let is_read = match known == shown {
             true => !output::is_closed(),
-            false => write(&redrawn(place, &text, shown.is_none() || wanted.json))?,
+            false => write(&redrawn(&text, shown.is_none() || cli.json))?,
         };
         if !is_read {
             return Ok(is_well);
@@ -121,10 +102,10 @@ fn read_all(
 }
 
 /// Returns the report on all daemons.
-fn render(readings: &[Reading], wanted: &StatusOptions, layout: Layout) -> String {
+fn render(readings: &[Reading], cli: &Cli, layout: Layout) -> String {
     let groups = || Vec::from_iter(readings.iter().flat_map(|reading| reading.groups.clone()));
-    if wanted.json {
-        return json(&Survey { groups: groups() }, wanted.watch);
+    if cli.json {
+        return json(&Survey { groups: groups() }, cli.watch);
     }
     let is_of_host = readings.iter().any(|reading| reading.is_of_host);
     let mut report = Report::new(layout);
@@ -135,14 +116,14 @@ fn render(readings: &[Reading], wanted: &StatusOptions, layout: Layout) -> Strin
         report.add_paragraph(&format!("{problem}\n"));
     }
     if is_of_host && readings.iter().all(|reading| reading.groups.is_empty()) {
-        let hosts = one_line(&wanted.names.join(" or "));
+        let hosts = one_line(&cli.groups().join(" or "));
         report.add_paragraph(&format!("no group is led by {hosts}\n"));
-    } else if is_of_host || wanted.list {
+    } else if is_of_host || cli.list {
         report.add_paragraph(&list(&groups(), layout));
     } else {
         for reading in readings {
             wording::choose(reading.wording);
-            if wanted.names.is_empty() && reading.groups.len() > FEW {
+            if cli.groups().is_empty() && reading.groups.len() > FEW {
                 report.add_paragraph(&summarize(&reading.groups, &reading.drains, layout));
             } else {
                 report.add_groups(&reading.groups, reading.is_follower);
@@ -156,8 +137,8 @@ fn render(readings: &[Reading], wanted: &StatusOptions, layout: Layout) -> Strin
 
 /// Returns the text to print for an update. On a terminal, it replaces the one before;
 /// elsewhere, it follows it.
-fn redrawn(place: &CommandContext<'_>, text: &str, first: bool) -> String {
-    match (place.terminal, first) {
+fn redrawn(text: &str, first: bool) -> String {
+    match (io::stdout().is_terminal(), first) {
         // ECMA-48: move to the first line and clear the screen.
         (true, _) => format!("\x1b[H\x1b[2J{text}"),
         (false, true) => text.to_owned(),
@@ -166,12 +147,12 @@ fn redrawn(place: &CommandContext<'_>, text: &str, first: bool) -> String {
 }
 
 /// Returns how a report is shown now.
-pub(super) fn layout(place: &CommandContext<'_>, wanted: &StatusOptions) -> Layout {
+pub(super) fn layout(cli: &Cli) -> Layout {
     Layout {
-        style: place.style,
+        style: Style::of_output(),
         width: style::width_of_output(),
-        now: (!wanted.wide).then(SystemTime::now),
-        verbose: wanted.verbose,
+        now: (!cli.wide).then(SystemTime::now),
+        verbose: cli.flags.verbose,
     }
 }
 

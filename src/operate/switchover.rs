@@ -15,11 +15,10 @@ use super::handovers::succession::Succession;
 use super::handovers::{NoHandover, Outcome};
 use super::pick::listed;
 use super::render::reasons::Reasons;
-use super::wait::{LIMIT, UNTIL_READY, until};
+use super::wait::{UNTIL_READY, until};
 use super::{Error, NAMED, Operator, refuse, text};
 use crate::config::Group;
 use crate::status::reported::Reported;
-use crate::wording;
 
 impl<S: Admin> Operator<'_, S> {
     /// Moves the groups to the host `to`, or prepares that host to take them over from another
@@ -52,7 +51,8 @@ impl<S: Admin> Operator<'_, S> {
         let began = Instant::now();
         let views = self.ready(groups, to).await?;
         if let [view] = views.as_slice() {
-            refuse::switchover(view, to).map_err(|why| Error::Refused(why.words(&view.group)))?;
+            let checked = refuse::switchover(view, &view.group, to);
+            checked.map_err(|why| Error::Refused(why.to_string()))?;
             let one = Succession::new(view, to);
             let whom = to.unwrap_or("the best standby");
             let asked = format!(
@@ -67,7 +67,7 @@ impl<S: Admin> Operator<'_, S> {
         let (mut wanted, mut outcomes, mut led) = (Vec::new(), Vec::new(), 0);
         for view in &views {
             let one = Succession::new(view, to);
-            match refuse::switchover(view, to) {
+            match refuse::switchover(view, "the group", to) {
                 Ok(()) => wanted.push(one),
                 Err(_) if to.is_some() && view.leader.as_deref() == to => led += 1,
                 Err(why) => outcomes.push((one, Err(NoHandover::Refused(why)))),
@@ -92,7 +92,7 @@ impl<S: Admin> Operator<'_, S> {
             let is_there = views.iter().any(shows);
             let refused = views
                 .iter()
-                .filter(|view| refuse::switchover(view, to).is_err());
+                .filter(|view| refuse::switchover(view, &view.group, to).is_err());
             refused
                 .filter(|view| is_there && !shows(view) || refuse::is_passing(view, to))
                 .count()
@@ -128,39 +128,18 @@ impl<S: Admin> Operator<'_, S> {
                 self.say(&format!("{name}: {leader} has a higher priority, so preempt or reclaim-after would move it back; `drain` there prevents that"));
             }
         }
-        let Err(why) = outcome else { return Ok(()) };
-        Err(Error::Refused(match why {
-            NoHandover::StoreSilent(message) => return Err(Error::Silent(message)),
-            NoHandover::NotWritten(message) => return Err(Error::Consul(message)),
-            NoHandover::Refused(why) => why.words(name),
-            NoHandover::StillAsked | NoHandover::VipStays(_) => format!("{name}: {why}"),
-            NoHandover::AskedAlready => format!(
-                "somebody else has just asked for a switchover of {name}; wait until it is done"
-            ),
-            NoHandover::Ignored => {
-                let why = match self.views(groups).await {
+        match outcome {
+            Ok(_) => Ok(()),
+            Err(NoHandover::StoreSilent(message)) => Err(Error::Silent(message)),
+            Err(why @ NoHandover::Ignored) => {
+                let state = match self.views(groups).await {
                     Ok(views) => views.iter().map(|view| view.remarks.join("; ")).collect(),
                     Err(failure) => failure.message,
                 };
-                format!("the leader of {name} does not follow, its log says why ({why})")
+                Err(Error::Refused(format!("{name}: {why} ({state})")))
             }
-            NoHandover::Late => format!(
-                "the leader of {name} has not handed over within {} s. The standby may not answer its heartbeats, or {} \
-                 may not answer on its host; see `vip-elector status` and the leader's log; the request was withdrawn",
-                LIMIT.as_secs(),
-                wording::store().title
-            ),
-            NoHandover::OtherLeader { leader: new, to } => {
-                format!(
-                    "{new} leads {name}, and not {to}: the handover was refused, see the log of {leader}"
-                )
-            }
-            NoHandover::Unseen(host) => {
-                format!(
-                    "{host} has got the lock of {name}, and was not seen to lead; see its log, and `vip-elector status`"
-                )
-            }
-        }))
+            Err(why) => Err(Error::Refused(format!("{name}: {why}"))),
+        }
     }
 
     /// Prints how many groups have gone from which host to which, and where that has not worked. Returns

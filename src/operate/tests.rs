@@ -368,8 +368,8 @@ fn a_leader_that_goes_on_without_a_session_leads() {
     };
     let mut gone = group.clone();
     insta::assert_snapshot!("goes_on", shown("desk", group.clone()));
-    let refused = refuse::switchover(&seen("desk", group.clone()), None);
-    assert!(refused.is_err_and(|why| why.words(KEY).contains("stop vip-elector on its host")));
+    let refused = refuse::switchover(&seen("desk", group.clone()), KEY, None);
+    assert!(refused.is_err_and(|why| why.to_string().contains("stop vip-elector on its host")));
     edit(&mut gone.services)[0].alive = false;
     insta::assert_snapshot!("may_go_on", shown("desk", gone));
 

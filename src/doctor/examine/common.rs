@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use crate::cli::style::Style;
 use crate::config::{Config, Problems};
 use crate::doctor::report::Findings;
 use crate::doctor::{fence, gather, health, host, open_store, service};
-use crate::operate::{self, CommandContext, Consent};
+use crate::operate;
 use crate::status::GroupReport;
 use crate::status::verdict::Verdict;
 
@@ -59,14 +58,7 @@ impl Examination<'_> {
 
     /// Returns the verdicts as `status` gives them, by trigger key.
     pub(super) fn verdicts(&self) -> BTreeMap<String, Verdict> {
-        let place = CommandContext {
-            terminal: false,
-            style: Style::of_output(),
-            consent: Consent::Refused,
-            who: "",
-            has_daemon: false,
-        };
-        let verdicts = operate::verdicts(self.config, None, &[], &place);
+        let verdicts = operate::verdicts(self.config);
         verdicts.into_iter().flatten().collect()
     }
 }

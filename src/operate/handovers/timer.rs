@@ -40,9 +40,7 @@ impl HandoverTimer {
             LockState::Held { value, .. } => Some(Handover {
                 to: value.clone(),
                 after: now,
-                free: self
-                    .free_since
-                    .map_or(Duration::ZERO, |since| now.saturating_sub(since)),
+                free: now.saturating_sub(self.free_since.unwrap_or(now)),
             }),
             LockState::Missing
             | LockState::Released { .. }

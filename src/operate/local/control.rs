@@ -66,7 +66,7 @@ pub(crate) fn directories() -> Vec<RuntimeDirectory> {
 }
 
 /// Returns the process and the user at the other end.
-fn peer(stream: &UnixStream) -> Option<(u32, u32)> {
+pub(super) fn peer(stream: &UnixStream) -> Option<(u32, u32)> {
     let peer = getsockopt(stream, sockopt::PeerCredentials).ok()?;
     Some((peer.pid().try_into().ok()?, peer.uid()))
 }

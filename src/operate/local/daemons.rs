@@ -8,8 +8,7 @@ use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use nix::sys::socket::{getsockopt, sockopt};
-
+use super::control::peer;
 use super::{PATIENCE, reports_at};
 use crate::operate::pick;
 use crate::runtime::RuntimeDirectory;
@@ -77,10 +76,8 @@ pub(crate) fn running(directories: &[RuntimeDirectory]) -> RunningDaemons {
         }
         match UnixStream::connect(&socket) {
             Ok(stream) => {
-                let peer = getsockopt(&stream, sockopt::PeerCredentials);
                 // The kernel says 0 for a process of a container that this one cannot see.
-                let pid = peer.ok().and_then(|peer| u32::try_from(peer.pid()).ok());
-                match pid.filter(|pid| *pid > 0) {
+                match peer(&stream).map(|(pid, _)| pid).filter(|pid| *pid > 0) {
                     Some(pid) if found.seen.iter().any(|other| other.pid == pid) => {}
                     Some(pid) => found.seen.push(RunningDaemon { pid, socket }),
                     None => found.is_one_hidden = true,

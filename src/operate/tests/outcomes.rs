@@ -9,7 +9,6 @@ use vip_store::admin::{Edit, Freshness, GroupEntries, GroupState, Ownership, Tri
 use vip_store::servers::{Servers, StoreHealth};
 
 use super::*;
-use crate::cli::style::Style;
 use crate::config::{self, Sources};
 
 /// What the daemons do. web1 leads, and web2 is its standby.
@@ -353,8 +352,6 @@ async fn play(
     outage: Outage,
 ) -> (bool, u64, usize) {
     let place = CommandContext {
-        terminal: false,
-        style: Style::of_output(),
         consent: Consent::Assumed,
         who: "ada@desk",
         has_daemon: false,

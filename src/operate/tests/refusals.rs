@@ -29,7 +29,7 @@ fn what_cannot_work_is_refused_with_the_reason() {
             ..usual()
         },
     );
-    let switchover = |view, to| refuse::switchover(view, to).map_err(|why| why.words(KEY));
+    let switchover = |view, to| refuse::switchover(view, KEY, to).map_err(|why| why.to_string());
     let mut text = String::new();
     let mut line = |what: &str, refused: Result<(), String>| {
         let refused = refused.err().unwrap_or_else(|| "(done)".to_owned());
@@ -61,7 +61,7 @@ fn a_host_that_has_just_handed_over_may_be_ready_in_a_moment() {
     let mut early = usual();
     early.below.candidates.retain(|one| one.value != "web2");
     let view = seen("desk", early);
-    assert!(refuse::switchover(&view, Some("web2")).is_err());
+    assert!(refuse::switchover(&view, KEY, Some("web2")).is_err());
     assert!(refuse::is_passing(&view, Some("web2")));
     assert!(!refuse::is_passing(&view, Some("web1")), "it leads");
     assert!(!refuse::is_passing(&view, Some("web9")), "no such host");
