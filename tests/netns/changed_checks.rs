@@ -146,7 +146,7 @@ fn every_kind(_: &Cluster, host: &Host) -> Outcome {
         daemon.log.wait_for("this host is not healthy", 0, LIMIT)?;
         // The reload has started the group anew, which may learn that later than the log.
         until("the group to be unfit", LIMIT, || {
-            let (_, said) = ask(host, &["status"])?;
+            let (_, said) = ask(host, &["status", "--verbose"])?;
             said.contains("is not healthy").then_some(()).ok_or(said)
         })?;
         until_up(host, false)?;

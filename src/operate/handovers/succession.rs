@@ -220,7 +220,7 @@ mod tests {
 
     #[test]
     fn a_successor_that_has_lost_its_session_does_not_count_as_the_leader() {
-        let mut one = Succession::new(&crate::operate::alone::view("vip/web", "", None), None);
+        let mut one = Succession::new(&GroupView::default(), None);
         let mut now = held_by_web2(true, None);
         one.see(&now);
         assert_eq!(one.successor, Successor::Leads("web2".to_owned()));
@@ -237,8 +237,10 @@ mod tests {
     #[test]
     fn removal_fails_only_if_same_leader_stops_leaving() {
         let removal_after = |reads: &[(&str, bool)]| {
-            let mut view = crate::operate::alone::view("vip/web", "", None);
-            view.session = Some(SessionId::new("old"));
+            let view = GroupView {
+                session: Some(SessionId::new("old")),
+                ..GroupView::default()
+            };
             let mut succession = Succession::new(&view, None);
             for (session, leaving) in reads {
                 let mut state = held_by_web2(false, None);

@@ -115,14 +115,18 @@ impl Report {
 
     /// Returns the reasons of the verdict. Those with the same fix are listed above it together.
     fn reasons(&mut self, view: &GroupView) -> String {
-        let mut left = Vec::from_iter(&view.verdict.reasons);
+        let mut by_fix: BTreeMap<&str, String> = BTreeMap::new();
+        for reason in &view.verdict.reasons {
+            let state = format!("{}:", reason.state.name());
+            let state = self.layout.style.paint(colour(reason.state), &state);
+            *by_fix.entry(&reason.remedy).or_default() += &format!("  {state} {}\n", reason.what);
+        }
         let mut text = String::new();
-        while let Some(Reason { remedy, .. }) = left.first().copied() {
-            for reason in left.extract_if(.., |reason| reason.remedy == *remedy) {
-                let state = format!("{}:", reason.state.name());
-                let state = self.layout.style.paint(colour(reason.state), &state);
-                text += &format!("  {state} {}\n", reason.what);
-            }
+        for Reason { remedy, .. } in &view.verdict.reasons {
+            let Some(lines) = by_fix.remove(remedy.as_str()) else {
+                continue;
+            };
+            text += &lines;
             let first = self.shown_fixes.entry(remedy.clone());
             text += &match first.or_insert_with(|| view.group.clone()) {
                 group if *group == view.group => format!("    -> {remedy}\n"),

@@ -111,11 +111,24 @@ fn group_lacks_health_check_only_if_all_candidates_report_none() {
             group
                 .below
                 .reports
-                .push(((*host).to_owned(), report.into_bytes()));
+                .push(((*host).to_owned(), report.into_bytes().into()));
         }
         seen("desk", group).lacks_health_check
     };
     assert!(lacks(&[("web1", ""), ("web2", "")]));
     assert!(!lacks(&[("web1", ""), ("web2", r#""health-port""#)]));
     assert!(!lacks(&[("web1", "")]), "nothing is known about web2");
+}
+
+#[test]
+fn concurrent_readers_keep_wording_of_their_own_store() {
+    // Two equal copies, because other tests in this process rely on Consul's words.
+    static STORES: [wording::Wording; 2] = [wording::CONSUL, wording::CONSUL];
+    let both_have_chosen = std::sync::Barrier::new(2);
+    let keeps_own = concurrently(&STORES, |own| {
+        wording::choose(own);
+        both_have_chosen.wait();
+        std::ptr::eq(wording::store(), own)
+    });
+    assert_eq!(keeps_own.unwrap(), [true, true]);
 }

@@ -189,6 +189,8 @@ fn respond(request: &Request, content: &Content, log: &Mutex<Log>) -> Answer {
     let mut log = lock(log);
     log.paths.push(request.path().to_owned());
     let (status, body) = match answer {
+        // No test gives a group a history.
+        Ok(_) if request.path().ends_with("/history") => (404, String::new()),
         Ok(answer) => (200, answer.to_string()),
         Err(key) => {
             log.changes.push(key);
