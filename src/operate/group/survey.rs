@@ -115,14 +115,14 @@ pub fn survey(
     view
 }
 
-/// Returns whether there are candidates, and each reports that it has no health check.
+/// Returns whether each candidate has reported its settings, and no host reports a health check.
+/// A host whose check fails is no candidate, so all reports count.
 fn lacks_health_check(entries: &GroupRead) -> bool {
-    let mut settings = entries
-        .candidates
-        .iter()
-        .map(|candidate| HostReport::stored(entries, &candidate.value)?.settings);
+    let has_check = |host: &str| Some(HostReport::stored(entries, host)?.settings?.has_check());
+    let (mut candidates, mut reports) = (entries.candidates.iter(), entries.reports.iter());
     !entries.candidates.is_empty()
-        && settings.all(|host| host.is_some_and(|host| host.lacks_check()))
+        && candidates.all(|candidate| has_check(&candidate.value).is_some())
+        && !reports.any(|(host, _)| has_check(host) == Some(true))
 }
 
 /// Returns the trigger value of the leader.

@@ -62,7 +62,7 @@ pub struct GroupView {
     /// The remarks that report a problem.
     #[serde(skip)]
     pub faults: Vec<String>,
-    /// Whether every host that can lead reports that it has no health check.
+    /// Whether the hosts' reports show that none of them has a health check.
     #[serde(skip)]
     pub lacks_health_check: bool,
     /// What could not be read, and why.

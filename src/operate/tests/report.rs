@@ -103,7 +103,7 @@ fn shared_fix_is_printed_once() {
 }
 
 #[test]
-fn group_lacks_health_check_only_if_all_candidates_report_none() {
+fn group_lacks_health_check_only_if_no_host_has_one() {
     let lacks = |checks: &[(&str, &str)]| {
         let mut group = usual();
         for (host, checks) in checks {
@@ -117,6 +117,8 @@ fn group_lacks_health_check_only_if_all_candidates_report_none() {
     };
     assert!(lacks(&[("web1", ""), ("web2", "")]));
     assert!(!lacks(&[("web1", ""), ("web2", r#""health-port""#)]));
+    let unfit = ("web4", r#""check-id""#);
+    assert!(!lacks(&[("web1", ""), ("web2", ""), unfit]));
     assert!(!lacks(&[("web1", "")]), "nothing is known about web2");
 }
 

@@ -43,9 +43,8 @@ impl Settings {
         }
     }
 
-    /// Returns whether the host may lead, and has no health check.
-    pub(crate) fn lacks_check(&self) -> bool {
-        self.checks.as_ref().is_some_and(BTreeSet::is_empty)
+    pub(crate) fn has_check(&self) -> bool {
+        self.checks.iter().any(|checks| !checks.is_empty())
     }
 
     pub(super) fn has_check_id(&self) -> bool {
