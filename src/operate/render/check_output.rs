@@ -68,6 +68,8 @@ pub(super) fn shorten_output(sentence: &str, layout: Layout) -> String {
 
 #[cfg(test)]
 mod tests {
+    use vip_core::election::explanation::Explanation;
+
     use super::*;
     use crate::cli::style::Style;
     use crate::process::output::Failed;
@@ -81,7 +83,7 @@ mod tests {
 
     #[test]
     fn shortening_command_output_keeps_advice_behind_it() {
-        let failed = String::from(Failed {
+        let failed = Explanation::from(Failed {
             why: "health-command exited with status 1".to_owned(),
             code: Some(1),
             said: "é\"".repeat(SHOWN),
