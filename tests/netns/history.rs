@@ -127,7 +127,7 @@ fn causes(cluster: &mut Cluster, a: &str) -> Tried {
 
     // These requests name no author, and the note of the previous request is still there.
     let request = format!("{}/switchover", cluster.key());
-    for (from, to) in [(a, &**b), (b, a)] {
+    for (from, to) in [(a, b.as_str()), (b.as_str(), a)] {
         cluster.host(a)?.store_client().write(&request, to)?;
         moved(cluster, Some(from), to, "\"a switchover was asked for\"")?;
         ready(cluster)?;
