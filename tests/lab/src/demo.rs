@@ -1,4 +1,5 @@
-//! Driver: `cargo lab demo`: shows one fault after another in a real cluster, and then a table.
+//! Driver: `cargo lab demo`, which injects one fault after another into a real cluster, and then
+//! prints a table of the results.
 
 mod table;
 mod view;
@@ -15,16 +16,17 @@ use vip_lab::sandbox::Sandbox;
 use crate::screen::Screen;
 use crate::table::milliseconds;
 
-/// How long to wait after a failover before a leader is silenced. A host that has ended a silent
-/// leader's session, or lost its own, suspects no leader for ten seconds.
+/// The wait after a failover before the next fault that stops the leader's heartbeats. For ten
+/// seconds after a host has deposed a leader or lost its own session, it does not act on missing
+/// heartbeats.
 const FAILOVER_PAUSE: Duration = Duration::from_secs(11);
 
 /// What happens to the cluster after the last fault.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum After {
-    /// It ends.
+    /// The cluster is shut down.
     Leave,
-    /// It stays until Ctrl-C.
+    /// The cluster keeps running until Ctrl-C.
     Keep,
 }
 
@@ -51,7 +53,7 @@ pub(super) fn run(
     let mut cluster = setup.start().context("the cluster did not start")?;
     let view = View::start(&cluster, screen)?;
     let outcomes = drills(&mut cluster, screen, &view)?;
-    // The view would print into the table.
+    // Stop the live view, so that it does not print into the table.
     drop(view);
     screen.table(&table::render(&outcomes));
     for fault in Fault::ALL {
@@ -115,7 +117,7 @@ fn drills(cluster: &mut Cluster, screen: Screen, view: &View) -> anyhow::Result<
         match settled {
             Ok(next) => leader = next,
             Err(trouble) => {
-                // Another fault now would come on top of this one.
+                // Stop here, because the next fault would hit a cluster that has not recovered.
                 view.catch_up();
                 screen.bad(&trouble);
                 screen.plain(&cluster.logs());
@@ -127,8 +129,8 @@ fn drills(cluster: &mut Cluster, screen: Screen, view: &View) -> anyhow::Result<
     Ok(outcomes)
 }
 
-/// Waits until the previous fault has no influence any more: it would slow down the failover from a
-/// silent leader.
+/// Waits until the previous failover is long enough ago that it no longer delays the detection of
+/// missing heartbeats.
 fn keep_apart(screen: Screen, last_loss: Option<Instant>) {
     let Some(last_loss) = last_loss else {
         return;
@@ -196,7 +198,7 @@ fn doing(fault: Fault) -> &'static str {
     }
 }
 
-/// Returns how the fault is undone; `None` if there is nothing to undo.
+/// Returns a description of how the fault is undone, or `None` if there is nothing to undo.
 fn undoing(fault: Fault) -> Option<&'static str> {
     Some(match fault {
         Fault::Switchover => return None,

@@ -1,4 +1,4 @@
-//! Driver: one fault in a healthy cluster, until the cluster is healthy again, and what the
+//! Driver: injects one fault into a healthy cluster, waits for recovery, and returns what the
 //! observers measured.
 
 use std::thread::sleep;
@@ -21,12 +21,12 @@ pub struct Outcome {
     /// The host that answered next, and how long after the fault; `None` if no other host answered
     /// in time.
     pub after: Option<(String, Duration)>,
-    /// How the [clients that keep a connection](crate::observer::Clients) followed the address,
-    /// until the cluster was healthy again; `None` if no host took over.
+    /// How the [TCP clients](crate::observer::Clients) reconnected after the VIP moved; `None` if
+    /// no host took over.
     pub following: Option<Following>,
     /// The longest time without an answer, until the cluster was healthy again.
     pub outage: Duration,
-    /// How long more than one running host answered for the address, until the cluster was healthy
+    /// How long more than one running host answered for the VIP, until the cluster was healthy
     /// again: see [`Cluster::breach`].
     pub overlap: Duration,
     /// The host that led when the cluster was healthy again, or what was still wrong at the end.
@@ -34,8 +34,8 @@ pub struct Outcome {
 }
 
 impl Outcome {
-    /// Returns whether another host took over, two hosts never answered for the address at the same
-    /// time, and the cluster was healthy at the end.
+    /// Returns whether another host took over, there was no split brain, and the cluster was
+    /// healthy at the end.
     pub fn is_good(&self) -> bool {
         self.after.is_some() && self.overlap.is_zero() && self.settled.is_ok()
     }
@@ -50,7 +50,7 @@ pub enum Step<'a> {
     Await(Duration),
     /// Another host answers, this long after the fault.
     TakenOver(&'a str, Duration),
-    /// How the clients that keep a connection have followed so far.
+    /// How far the TCP clients have reconnected to the new leader.
     Followed(Following),
     /// No other host answered in time.
     NotTakenOver,

@@ -1,5 +1,5 @@
-//! Driver: every group moves away from one host at once, measured by the address events of the
-//! kernels.
+//! Driver: makes all groups leave one host at once, and measures the moves from the kernel's
+//! address events.
 
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
@@ -8,21 +8,21 @@ use crate::cluster::{Cluster, Error, Group};
 use crate::observer::measure::{self, Move};
 use crate::time::{Timeout, until};
 
-/// How long it may take until the other hosts have every address. Ten thousand need a minute.
+/// The timeout for the other hosts to get every VIP. Ten thousand VIPs need a minute.
 const LIMIT: Duration = Duration::from_secs(150);
 
-/// How long the standbys wait before anything happens to their leader, so that they have received
-/// its heartbeats.
+/// The wait before the leader's fault, so that the standbys have received its heartbeats.
 const HEARD: Duration = Duration::from_secs(2);
 
 /// How long to keep watching at the end, so that a late overlap is measured as well.
 const CALM: Duration = Duration::from_secs(1);
 
-/// The pause between two looks at all addresses. The times that are reported come from the kernels' events.
+/// The interval between polls of all addresses. The reported times come from kernel events, not
+/// from the polling.
 const PACE: Duration = Duration::from_millis(200);
 
-/// How long to wait until programs without locks are ready. There is nothing that could be asked
-/// whether they are.
+/// A fixed startup wait for programs that use no locks, such as keepalived, whose readiness cannot
+/// be queried.
 const QUIET: Duration = Duration::from_secs(5);
 
 /// How a host loses all its groups.
@@ -39,19 +39,19 @@ pub enum Ending {
 /// What happened to the groups of a host.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct GroupMoves {
-    /// How many addresses another host had at the end.
+    /// The number of VIPs that were on another host at the end.
     pub moved: usize,
-    /// The addresses that no other host had at the end.
+    /// The VIPs that no other host had at the end.
     pub lost: Vec<IpAddr>,
-    /// From the ending until the last address was on another host.
+    /// The time from the stop, kill or crash until the last VIP was on another host.
     pub took: Option<Duration>,
-    /// From the removal of the first address until the last one was on another host; `None` if none
-    /// was removed.
+    /// The time from the removal of the first VIP until the last one was on another host; `None` if
+    /// none was removed.
     pub between: Option<Duration>,
-    /// The longest time during which an address was on no host; `None` if an address was not
-    /// removed from the old host, or it is unknown when.
+    /// The longest time for which a VIP was on no host; `None` if the removal of some VIP from the
+    /// old host was not observed.
     pub gap: Option<Duration>,
-    /// The longest time during which two running hosts answered for the same address: see
+    /// The longest time for which two running hosts answered for the same VIP: see
     /// [`Cluster::breach`].
     pub overlap: Duration,
 }
@@ -78,7 +78,7 @@ pub fn gather(cluster: &mut Cluster, host: &str) -> Result<(), Error> {
 pub fn share(cluster: &mut Cluster, host: &str) -> Result<usize, Error> {
     wait_until_ready(cluster)?;
     cluster.run_command_for_all(host, &["rebalance"])?;
-    // What counts is where the addresses are.
+    // Ignore a failure of `rebalance`. The caller checks where the VIPs ended up.
     cluster.finish_commands()?;
     wait_until_ready(cluster)?;
     Ok(not_on_others(cluster, host).len())
@@ -95,7 +95,7 @@ fn wait_until_ready(cluster: &mut Cluster) -> Result<(), Error> {
     Ok(())
 }
 
-/// Returns the virtual IPs that no other host than this one has.
+/// Returns the VIPs that are on no host other than `host`.
 fn not_on_others(cluster: &Cluster, host: &str) -> Vec<IpAddr> {
     let present = cluster.addresses().present();
     let is_own = |address: &IpAddr| {
@@ -106,8 +106,8 @@ fn not_on_others(cluster: &Cluster, host: &str) -> Vec<IpAddr> {
     addresses.filter(is_own).collect()
 }
 
-/// Ends a host that leads groups, or its daemon, and watches until the other hosts have every
-/// address or the time is up. Does not start the host or the daemon again.
+/// Stops or kills the daemon of `host`, or crashes the host, and waits until the other hosts have
+/// every VIP or the timeout expires. Does not restart anything.
 pub fn run(cluster: &mut Cluster, host: &str, ending: Ending) -> Result<GroupMoves, Error> {
     if ending == Ending::Kill {
         cluster.ask_for_all(host);
@@ -119,7 +119,7 @@ pub fn run(cluster: &mut Cluster, host: &str, ending: Ending) -> Result<GroupMov
         Ending::Kill => cluster.kill_daemon(host)?,
         Ending::Crash => cluster.crash(host)?,
     }
-    // An address that has not moved by then is reported as lost.
+    // Ignore a timeout: a VIP that has not moved by then is reported as lost.
     let _ = wait_for(cluster, "the others to have every address", |holder| {
         holder != host
     });
@@ -164,9 +164,10 @@ fn sum_up(moves: &[(IpAddr, Option<Move>)], start: Instant, overlap: Duration) -
     }
 }
 
-/// Waits until each address is on a host for which `wanted` returns true.
+/// Waits until each VIP is on a host for which `wanted` returns true.
 fn wait_for(cluster: &Cluster, what: &str, wanted: impl Fn(&str) -> bool) -> Result<(), Timeout> {
-    // A look at thousands of addresses must not take the time of those who have to add them.
+    // Pause between polls, so that scanning thousands of VIPs does not take CPU time from the
+    // daemons.
     let pause = |_: &String| std::thread::sleep(PACE);
     until(what, LIMIT, || led_by(cluster, &wanted).inspect_err(pause))
 }

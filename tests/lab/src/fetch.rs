@@ -1,11 +1,13 @@
-//! Applier: the command `cargo lab fetch`, after which no test has to wait for the network.
+//! Applier: `cargo lab fetch`, which downloads all third-party programs in advance, so that no test
+//! waits for the network.
 
 use std::io::{Write, stdout};
 
 use vip_lab::chain;
 use vip_lab::parts::Part;
 
-/// Fetches every part, and prints its path. Returns false if one is missing that most tests of a suite need.
+/// Downloads every third-party program, and prints its path. Returns `false` if one that most tests
+/// of a suite need is unavailable.
 pub(super) fn run() -> anyhow::Result<bool> {
     let mut is_enough = true;
     for part in Part::FETCHED {

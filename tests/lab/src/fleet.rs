@@ -1,4 +1,5 @@
-//! Driver: `cargo lab fleet`: the planned work of operators on many groups and hosts.
+//! Driver: `cargo lab fleet`, which tests routine operations, such as restarts and drains, on many
+//! groups and hosts.
 
 mod churn;
 mod rest;
@@ -56,7 +57,8 @@ impl Arguments {
     }
 }
 
-/// Does the work. Returns whether it was within its limits, and no address was ever on two hosts.
+/// Runs the selected test. Returns whether it stayed within its limits, and no VIP was ever on two
+/// hosts.
 pub(super) fn run(arguments: &Arguments, daemon: PathBuf) -> anyhow::Result<bool> {
     let (hosts, groups) = match arguments.work {
         Work::Restart => (10, 100),

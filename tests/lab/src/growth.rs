@@ -1,4 +1,4 @@
-//! Samples of what must not grow in a long run, and their judgement.
+//! Leak detection for long runs: samples resource usage, and checks that it does not grow.
 
 pub(crate) mod judge;
 pub(crate) mod sample;

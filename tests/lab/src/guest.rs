@@ -18,11 +18,13 @@ use vip_lab::parts;
 use crate::compile::{self, Profile};
 use crate::screen::Screen;
 
-/// What is measured without a command. A death costs about 0.9 s with the fence, and 3.6 s without.
+/// The lab command that the VM runs by default. A failover takes about 0.9 s if the nftables fence
+/// works, and 3.6 s without it.
 const DEATHS: &str = "bench --light --store etcd --stacks ours,keepalived \
     --faults kill,freeze,crash,partition --runs 1 --within 2000";
 
-/// What tests and commands may call besides busybox. A guest gets those that this machine has.
+/// The tools that tests may call in addition to busybox. Those installed on this machine are copied
+/// into the VM.
 const TOOLS: [&str; 7] = ["ip", "bridge", "tc", "ss", "nft", "nsenter", "true"];
 
 /// The arguments of `cargo lab --kernel`.
@@ -50,13 +52,14 @@ pub(super) struct Arguments {
 }
 
 impl Arguments {
-    /// Returns the kernel to boot. A guest gets the same command line, and boots nothing.
+    /// Returns the kernel to boot, or `None` inside the VM, which gets the same command line but
+    /// must not boot again.
     pub(super) fn kernel(&self) -> Option<&Path> {
         self.kernel.as_deref().filter(|_| daemon().is_none())
     }
 }
 
-/// Returns the daemon's path if this process runs in a guest.
+/// Returns the daemon's path if this process runs inside the lab's VM.
 pub(super) fn daemon() -> Option<PathBuf> {
     std::env::var_os(GUEST_DAEMON).map(PathBuf::from)
 }
@@ -89,7 +92,7 @@ pub(super) fn run(
     Ok(good)
 }
 
-/// Puts the programs into `root`, and returns the lines of shell that run them.
+/// Adds the required programs to the VM's `root`, and returns the shell script that runs them.
 fn furnish(
     root: &Root,
     arguments: &Arguments,
@@ -111,7 +114,7 @@ fn furnish(
         let words: Vec<_> = std::env::args_os().skip(1).map(quoted).collect();
         words.join(" ")
     } else {
-        // Without nft, tests of the fence would be ignored.
+        // Require `nft`, because the tests of the nftables fence would be ignored without it.
         programs.extend([parts::keepalived()?, needed("nft")?]);
         tests = Some(tests.map_or_else(compile::netlink_tests, Ok)?);
         DEATHS.to_owned()
@@ -138,7 +141,7 @@ fn quoted(text: impl AsRef<std::ffi::OsStr>) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
 }
 
-/// Finds a program on `PATH`, or where only root's `PATH` leads.
+/// Finds a program on `PATH`, in `/usr/sbin` or in `/sbin`.
 fn installed(name: &str) -> Option<PathBuf> {
     std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default())
         .chain(["/usr/sbin", "/sbin"].map(PathBuf::from))
@@ -152,7 +155,7 @@ fn needed(name: &str) -> anyhow::Result<PathBuf> {
     })
 }
 
-/// Runs a tool. If it fails, the error has what it said.
+/// Runs a tool. If it fails, the error includes its standard error.
 fn call(command: &mut Command) -> anyhow::Result<()> {
     let name = command.get_program().display().to_string();
     let output = command

@@ -1,4 +1,4 @@
-//! Pure: what `--help` says below the options: what a long test does, and when it fails.
+//! Pure: the `--help` texts that describe what each long-running test does, and when it fails.
 
 pub(super) const KERNEL: &str = "\
 --kernel needs: apt-get install qemu-system-x86 busybox-static kmod cpio nftables keepalived

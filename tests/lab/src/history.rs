@@ -33,7 +33,8 @@ impl<T> History<T> {
         look(&self.lock())
     }
 
-    /// Returns the number of entries so far. It can serve as a mark from which to continue reading.
+    /// Returns the number of entries so far, which can be used later as the index of the first new
+    /// entry.
     pub fn len(&self) -> usize {
         self.lock().len()
     }

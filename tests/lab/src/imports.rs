@@ -1,4 +1,5 @@
-//! Driver: `cargo lab imports`: plays many generated pairs, and counts how they compare with keepalived.
+//! Driver: `cargo lab imports`, which compares keepalived with vip-elector on many generated and
+//! imported keepalived configurations.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -27,7 +28,8 @@ pub(super) struct Arguments {
     pub(super) daemon: Option<PathBuf>,
 }
 
-/// Returns whether every pair could be tried, and the import has named every difference.
+/// Runs the comparisons. Returns `true` if all could run, and `vip-elector import` warned about
+/// every observed difference.
 pub(super) fn run(arguments: &Arguments, daemon: &Path) -> anyhow::Result<bool> {
     parts::keepalived()?;
     runner::take_priority_of_units();
@@ -56,7 +58,7 @@ pub(super) fn run(arguments: &Arguments, daemon: &Path) -> anyhow::Result<bool> 
     std::thread::scope(|scope| {
         for _ in 0..arguments.pairs.min(arguments.jobs.into()) {
             scope.spawn(work);
-            // The start of a store is the costliest part of a pair.
+            // Stagger the jobs, because starting Consul is the most CPU-intensive part of each.
             std::thread::sleep(Duration::from_millis(500));
         }
     });

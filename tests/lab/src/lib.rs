@@ -1,8 +1,9 @@
-//! Virtual hosts, a real Consul or etcd, faults, and observers that do not trust the program under test.
+//! A test lab with virtual hosts, a real Consul or etcd, fault injection, and observers that are
+//! independent of the daemon.
 //!
-//! Everything happens inside a [`sandbox`] of namespaces: the machine sees nothing of it, its
-//! network is not needed, and nothing outlives the process. The lab does not use the product's
-//! crates, because it must judge the product from outside.
+//! Everything runs inside a [`sandbox`] of Linux namespaces, which does not affect the machine,
+//! needs no network, and disappears with the process. The lab does not use the product's crates,
+//! because it tests the product as a black box.
 
 pub mod sandbox;
 

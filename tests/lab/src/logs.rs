@@ -27,7 +27,8 @@ pub(crate) fn keep(cluster: &Cluster, name: &str) -> io::Result<PathBuf> {
             COMMAND_LOG,
         ] {
             let log = host.directory().join(file);
-            // A cluster has one store, and operators' commands have not run on every host.
+            // Some logs do not exist: a cluster runs only one kind of store, and operator commands
+            // do not run on every host.
             if log.exists() {
                 std::fs::copy(log, kept.join(file))?;
             }

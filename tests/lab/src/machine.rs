@@ -26,7 +26,7 @@ use crate::time::{Timeout, until};
 const SYSTEMD: &str = "/usr/lib/systemd/systemd";
 const CGROUPS: &str = "/sys/fs/cgroup";
 
-/// How long it may take to boot. An idle machine needs a second.
+/// The timeout for booting a container. On an idle machine, booting takes a second.
 const BOOT_LIMIT: Duration = Duration::from_secs(60);
 
 /// How long the kernel may take to end the processes inside.
@@ -135,7 +135,7 @@ impl Machine {
         Ok(machine)
     }
 
-    /// Ends all its processes at once. Its files stay, and so does its network namespace.
+    /// Kills all processes of the machine at once. Its files and its network namespace are kept.
     pub fn power_off(&mut self) {
         let init = std::mem::replace(&mut self.init, Pid::from_raw(0));
         if init.as_raw() > 1 {
@@ -153,7 +153,7 @@ impl Machine {
         });
     }
 
-    /// Stops its services in order, and then switches it off.
+    /// Shuts the machine down cleanly through systemd, and then powers it off.
     pub fn shut_down(&mut self) -> Result<(), Error> {
         self.run(&["systemctl", "start", "--no-block", "poweroff.target"])?;
         let ended = until("systemd to end", BOOT_LIMIT, || {
@@ -171,7 +171,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Boots it with an empty disk and another machine id.
+    /// Erases the machine's files, and boots it with a new machine ID.
     pub fn reinstall(&mut self) -> Result<(), Error> {
         self.erase();
         self.furnish().map_err(failed("furnish the machine"))?;
@@ -189,12 +189,12 @@ impl Machine {
         &self.network
     }
 
-    /// Returns the times during which it was switched off.
+    /// Returns the periods during which the machine was powered off.
     pub fn times_off(&self) -> &[Span] {
         &self.off
     }
 
-    /// Returns what it printed on its console.
+    /// Returns the machine's console output.
     pub fn console(&self) -> &Log {
         &self.console
     }
@@ -214,7 +214,7 @@ impl Machine {
             .map_err(failed("write a file of the machine"))
     }
 
-    /// Returns a command that runs inside.
+    /// Returns a command that will run inside the machine.
     pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new("nsenter");
         command.args(["--all", "--target", &self.init.to_string(), "--"]);
@@ -222,7 +222,7 @@ impl Machine {
         command
     }
 
-    /// Runs a command inside, and returns what it printed.
+    /// Runs a command inside the machine, and returns its standard output.
     pub fn run(&self, line: &[&str]) -> Result<String, Error> {
         let fail = |said: String| Error::Command {
             line: line.join(" "),
@@ -290,7 +290,7 @@ impl Machine {
             "root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534:nobody:/:/usr/sbin/nologin\n",
         )?;
         fs::write(etc.join("group"), "root:x:0:\nnogroup:x:65534:\n")?;
-        // The source `systemd` knows users that exist only while a service runs.
+        // The NSS module `systemd` resolves the users of services with `DynamicUser=`.
         fs::write(
             etc.join("nsswitch.conf"),
             "passwd: files systemd\ngroup: files systemd\n",
@@ -298,7 +298,7 @@ impl Machine {
         fs::write(etc.join("hosts"), "127.0.0.1 localhost\n")
     }
 
-    /// Boots it from the files that it has.
+    /// Boots the machine from its existing files.
     pub fn power_on(&mut self) -> Result<(), Error> {
         for span in &mut self.off {
             span.until.get_or_insert_with(Instant::now);
@@ -310,7 +310,7 @@ impl Machine {
             .args(["--quiet", "--boot", "--register=no", "--keep-unit"])
             .args(["--console=pipe", "--link-journal=no", "--resolv-conf=off"])
             .args(["--timezone=off", "--capability=CAP_NET_ADMIN"])
-            // A real machine allows mlock, and nspawn does not by itself.
+            // Allow mlock as on a real machine. nspawn blocks it by default.
             .arg("--system-call-filter=@memlock")
             .arg(format!("--machine={name}"))
             .arg(format!("--network-namespace-path=/run/netns/{name}"))

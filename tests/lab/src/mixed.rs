@@ -1,5 +1,5 @@
-//! Driver: `cargo lab mixed`: hosts of two versions in one cluster, which lead, detect each other's
-//! failures, take over from each other and are upgraded.
+//! Driver: `cargo lab mixed`, which tests failovers and upgrades in a cluster that runs two
+//! versions of the daemon.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,7 +19,7 @@ use crate::table::{align, milliseconds};
 /// project's unit.
 const RESTART: Duration = Duration::from_millis(50);
 
-/// How often a host is asked to lead before that counts as a failure.
+/// The maximum number of switchover attempts before the test fails.
 const ATTEMPTS: usize = 3;
 
 /// How long all hosts must have been candidates before one is asked to lead, so that a host that is
@@ -31,7 +31,8 @@ const FAULTS: [(Kind, Target); 8] = [
     (Kind::Drain, Target::Leader),
     (Kind::LocalHealth, Target::Leader),
     (Kind::CheckFlaps, Target::Leader),
-    // One of the other hosts misses the leader's heartbeats, and asks the next host about it.
+    // One standby stops receiving the leader's heartbeats, and queries another host about the
+    // leader.
     (Kind::HeartbeatsOneWay, Target::Other(0)),
     (Kind::HeartbeatsOfLeader, Target::Leader),
     (Kind::Kill, Target::Leader),
@@ -80,8 +81,8 @@ impl fmt::Display for Version {
     }
 }
 
-/// Runs everything. Returns whether two hosts never answered for the address at the same time,
-/// operators got what they asked for, and no leader lost the lock when it was upgraded.
+/// Runs the test. Returns `true` if there was no split brain, all operator commands succeeded, and
+/// no leader lost the lock when it was upgraded.
 pub(super) fn run(this: PathBuf, other: PathBuf) -> anyhow::Result<bool> {
     let screen = Screen::new();
     screen.note("three hosts with a Consul server and the other version's daemon on each");
@@ -132,8 +133,8 @@ fn program(path: &Path) -> Program {
     ])
 }
 
-/// Returns whether the safety guarantee held in a round. It does not matter how long clients
-/// waited, because the other version may need longer than this one.
+/// Returns whether a round had no split brain or daemon crash, and the cluster recovered. Outage
+/// times are not checked, because the other version may be slower.
 fn keeps_the_promise(outcome: &Outcome) -> bool {
     outcome.overlap.is_zero() && outcome.deaths == 0 && outcome.settled.is_ok()
 }
@@ -169,13 +170,13 @@ impl Fleet {
         self.try_faults(last)?;
         self.lead(last)?;
         self.replace(last, Version::This, last)?;
-        // The manual drains a host before a downgrade, so only a standby is downgraded here.
+        // Downgrade only a standby, because the manual requires draining a host before a downgrade.
         self.lead(&first)?;
         self.replace(last, Version::Other, &first)?;
         Ok(())
     }
 
-    /// Injects every fault while `alone` leads, which is the only host of its version.
+    /// Injects every fault while the host `alone` leads. It is the only host that runs its version.
     fn try_faults(&mut self, alone: &str) -> anyhow::Result<()> {
         for (kind, target) in FAULTS {
             self.lead(alone)?;
@@ -184,7 +185,7 @@ impl Fleet {
         Ok(())
     }
 
-    /// Makes a host lead with the operator's command, in that host's version.
+    /// Makes `host` the leader, with the `switchover` command of that host's version.
     fn lead(&mut self, host: &str) -> anyhow::Result<()> {
         for _ in 0..ATTEMPTS {
             let leader = self.cluster.settle(SETTLE_LIMIT)?;

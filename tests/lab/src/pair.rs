@@ -1,5 +1,7 @@
-//! Driver: runs a generated pair of keepalived.conf under keepalived and, imported, under
-//! vip-elector, side by side through one story.
+//! Driver: compares keepalived with vip-elector on one pair of generated `keepalived.conf` files.
+//!
+//! Two hosts run keepalived, two others run vip-elector with the imported files, and both pairs go
+//! through the same sequence of events.
 
 mod file;
 mod judge;
@@ -23,28 +25,30 @@ use self::plan::{Group, HOSTS, Plan};
 use self::site::{Program, Site};
 use crate::time::since_start;
 
-/// Each step is watched for this long beyond the files' timers. Both programs move an address in about 2 s.
+/// How long each step is observed, in addition to the configured check and preemption delays. Both
+/// programs move a VIP in about 2 s.
 const WATCH: Duration = Duration::from_millis(3_500);
 /// A state has settled when it has lasted this long.
 const QUIET: Duration = Duration::from_millis(1_500);
-/// A difference counts when it is still there after this time.
+/// A difference between the two programs is reported if it persists for this long.
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// How the two programs compare on one pair.
+/// The result of comparing keepalived with vip-elector on one pair of config files.
 #[derive(Debug)]
 pub enum Outcome {
-    /// Every step ended alike.
+    /// Both programs reached the same state after every step.
     Same,
-    /// The import refused a line, with this message.
+    /// `vip-elector import` rejected a line, with this message.
     Refused(String),
-    /// They differ only in these ways, which the import has named.
+    /// The programs differ only in these ways, all of which the import warned about.
     Named(BTreeSet<&'static str>),
-    /// They differ otherwise. The text has the differences, the steps and the files.
+    /// The programs differ in a way that the import did not warn about. The text lists the
+    /// differences, the steps and the files.
     Unnamed(String),
 }
 
-/// Plays the pair of `seed`, and leaves its logs in `logs`. Call it in a sandbox, which pairs of
-/// different seeds may share.
+/// Runs the comparison that `seed` generates, and writes its logs to `logs`. Must be called in a
+/// sandbox, which runs with different seeds may share.
 pub fn play(seed: u32, daemon: &Path, logs: &Path) -> Result<Outcome> {
     let plan = Plan::draw(seed.into());
     let place = format!("/run/pair{seed}");
@@ -138,7 +142,7 @@ fn names_weight(printed: &str, group: &Group) -> bool {
             .any(|file| file.contains(&address) && file.contains("\n  health-mode: prefer"))
 }
 
-/// Returns the addresses that both hosts of vip-elector have.
+/// Returns the VIPs that are on both vip-elector hosts at once.
 fn doubled(view: &View) -> BTreeSet<Ipv4Addr> {
     &view.ours[0].addresses & &view.ours[1].addresses
 }
@@ -147,7 +151,8 @@ struct Story<'a> {
     judge: Judge<'a>,
     theirs: Site<'a>,
     ours: Site<'a>,
-    /// What has differed once is not waited for again.
+    /// The differences that have already been reported. Later steps do not wait for them to
+    /// disappear.
     reported: BTreeSet<Subject>,
     steps: String,
 }
@@ -184,13 +189,15 @@ impl Story<'_> {
                             self.judge.past.len()
                         )?;
                     }
-                    // All else would follow from this.
+                    // Stop once the VIP is on different hosts, because all later differences would
+                    // follow from that.
                     if matches!(subject, Subject::Address(_)) {
                         return Ok(Outcome::Unnamed(unnamed));
                     }
                 }
             }
-            // All is well at the end of a scene. Two sites that do nothing must not count as alike.
+            // All hosts are healthy at the end of a scene, so the VIP must be somewhere. Otherwise
+            // two broken setups would compare as equal.
             holder = *holders(&self.ours.look()?, &plan.groups[0].instances[0])
                 .first()
                 .context("neither program has the address")?;
@@ -202,10 +209,11 @@ impl Story<'_> {
         })
     }
 
-    /// Watches for at least `least`, and then until both sites rest in states that agree, or time is up.
+    /// Observes both setups for at least `least`, and then until their states are stable and agree,
+    /// or the timeout expires.
     fn settle(&mut self, least: Duration) -> Result<View> {
         let began = Instant::now();
-        // A check that was under way at the event says nothing about the time after it.
+        // Discard the records of checks that were already running at the time of the event.
         sleep(Duration::from_secs(1));
         self.theirs.forget_runs()?;
         self.ours.forget_runs()?;
@@ -215,7 +223,8 @@ impl Story<'_> {
                 theirs: self.theirs.look()?,
                 ours: self.ours.look()?,
             };
-            // The hosts are read one after the other, so a single look may catch an address on its way.
+            // Require the duplicate in two consecutive polls. The hosts are read sequentially, so
+            // one poll may see a moving VIP on both.
             if let Some(address) = doubled(&view).intersection(&doubled(&last)).next() {
                 anyhow::bail!("both hosts of vip-elector have {address}");
             }

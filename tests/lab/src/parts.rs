@@ -1,8 +1,8 @@
-//! Applier: finds or fetches the programs that the lab runs and that a machine may not have.
+//! Applier: finds or downloads the third-party programs ("parts") that the lab runs.
 //!
-//! They are searched for in this order: the program's environment variable, `PATH` (unless `VIP_LAB_PINNED`
-//! is set), the cache, and then the network. A program from the network is put into the cache; all but
-//! PyPI's are checked against a known sum first. Fetching must happen outside the sandbox, which has no network.
+//! The search order is: the program's environment variable, `PATH` (unless `VIP_LAB_PINNED` is
+//! set), the cache, and the network. Downloads are cached, and all but PyPI's are verified against
+//! a checksum first. Downloading must happen outside the sandbox, which has no network.
 
 mod debian;
 mod github;
@@ -20,10 +20,11 @@ pub use linux::Linux;
 use sha2::{Digest, Sha256};
 
 /// The environment variable that chooses the version of [`Part::Etcd`]. It is not `ETCD_VERSION`,
-/// which etcd would take for its own flag `--version`.
+/// which etcd would interpret as its own `--version` flag.
 const ETCD_CHOICE: &str = "VIP_LAB_ETCD";
 
-/// The environment variable that keeps a program on `PATH` from replacing one that the lab can fetch.
+/// The environment variable that makes the lab use its pinned downloads even if a program is on
+/// `PATH`.
 const PINNED: &str = "VIP_LAB_PINNED";
 
 /// A program that the lab needs.
@@ -38,9 +39,10 @@ pub enum Part {
     Etcd34,
     /// etcd 3.5.16: Debian 13's package.
     Etcd35,
-    /// etcd 3.5.30, which gives a member's status to root only: Debian unstable's package, or etcd's release.
+    /// etcd 3.5.30, in which only the root user may read a member's status: Debian unstable's
+    /// package, or etcd's release.
     Etcd3530,
-    /// etcdctl, which works with all: Debian 13's package.
+    /// etcdctl, which works with all these etcd versions: Debian 13's package.
     Etcdctl,
     /// vip-manager 3.0.0, which speaks etcd's v3 API: Debian 13's package `vip-manager2`.
     VipManager2,
@@ -64,7 +66,7 @@ pub enum Part {
     Nspawn,
 }
 
-/// A part that is not available.
+/// The error for a third-party program that is not available.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The environment variable does not name an executable file.
@@ -170,7 +172,7 @@ pub fn patroni() -> Result<PathBuf, Error> {
 }
 
 impl Part {
-    /// The parts that the lab can fetch.
+    /// The third-party programs that the lab can download.
     pub const FETCHED: [Self; 12] = [
         Self::Consul,
         Self::Etcd,
@@ -186,8 +188,8 @@ impl Part {
         Self::Ansible,
     ];
 
-    /// Returns whether only a few tests of a suite need this part. If it is missing, the other
-    /// tests still run.
+    /// Returns whether only a few tests of a suite need this program, so that the others can run
+    /// without it.
     pub const fn is_of_few(self) -> bool {
         matches!(
             self,
@@ -320,12 +322,11 @@ impl Part {
         }
     }
 
-    /// Returns the program's path if it is on `PATH`.
+    /// Returns the program's path if it is on `PATH` or in `/usr/sbin`.
     ///
-    /// A vip-manager on `PATH` does not count, because most builds have no Consul support. Nor does
-    /// a PostgreSQL, whose other programs may be in another directory, a Patroni, which may lack a
-    /// store's driver, or an etcd or Ansible where a certain version is wanted. Programs for root may be in a
-    /// directory that only root's `PATH` has.
+    /// Some programs are never taken from there: vip-manager, because most builds lack Consul
+    /// support; PostgreSQL, whose tools may be in another directory; Patroni, which may lack a
+    /// store's driver; and etcd or Ansible where a specific version is needed.
     fn on_path(self) -> Option<PathBuf> {
         match self {
             Self::Consul
@@ -376,7 +377,7 @@ impl Part {
     }
 }
 
-/// A source from which a part can be fetched.
+/// A place from which a program can be downloaded.
 enum Source {
     HashiCorp(hashicorp::Release),
     Debian(debian::Program),
@@ -439,7 +440,7 @@ fn locked_cache() -> Result<(PathBuf, File), Error> {
         cause,
     };
     fs::create_dir_all(&cache).map_err(failed)?;
-    // Two test binaries may want the same part at the same time.
+    // Lock the cache, because two test binaries may download the same program at once.
     let lock = File::create(cache.join("lock")).map_err(failed)?;
     lock.lock().map_err(failed)?;
     Ok((cache, lock))

@@ -38,8 +38,7 @@ impl Arguments {
         self.write("demo", "cargo lab demo", ending(&printed))
     }
 
-    /// Draws the output of `vip-elector status` on a host of a cluster that has just moved its
-    /// address.
+    /// Draws the output of `vip-elector status` on a host of a cluster that has just moved its VIP.
     pub(super) fn draw_status(&self, daemon: &Path) -> anyhow::Result<()> {
         let program = Program::manager(daemon).args([
             format!("--health-url={LOCAL_URL}"),
@@ -76,7 +75,7 @@ impl Arguments {
     }
 }
 
-/// Returns the last fault and the table.
+/// Returns the end of the demo's output: the last fault and the result table.
 fn ending(printed: &str) -> &str {
     let last = Fault::ALL.len();
     let chapter = format!("{last} of {last}: ");

@@ -1,4 +1,5 @@
-//! Sites on the private etcd: two hosts and a witness that run from the files of `vip-elector init` and `join`.
+//! Test clusters as set up by `vip-elector init` and `join`: two hosts and a witness, each with a
+//! member of their private etcd.
 
 mod console;
 mod host;

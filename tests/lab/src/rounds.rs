@@ -126,10 +126,11 @@ fn build(daemon: &Path) -> anyhow::Result<String> {
     Ok(hash[..6].iter().map(|byte| format!("{byte:02x}")).collect())
 }
 
-/// Runs rounds until the time is up, and prints the results of all runs with this build. Returns
-/// whether two hosts never answered for an address at the same time, clients got answers whenever
-/// the leader was healthy and in time after each fault, a host led after each fault, and no daemon
-/// died without being killed by the lab.
+/// Runs rounds of random faults until the time is up, and prints the results of all runs with this
+/// build.
+///
+/// Returns `true` if there was no split brain, no outage while the leader was healthy, a timely
+/// recovery from each fault, and no daemon crash.
 pub(super) fn run(
     daemon: &Path,
     arguments: &Arguments,
@@ -261,7 +262,7 @@ fn run_series(
 }
 
 fn setup(daemon: &Path, series: &Series, screen: Screen) -> anyhow::Result<Setup> {
-    // With many groups, the debug log is more than anybody reads.
+    // With many groups, the debug log would be too large to be useful.
     let level = if series.groups == 1 { "debug" } else { "info" };
     let mut program = Program::manager(daemon).proxied().args([
         format!("--log-level={level}"),

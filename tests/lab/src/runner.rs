@@ -21,7 +21,7 @@ use crate::{chain, sandbox};
 /// number. A test uses about a quarter of a core, and depends on real time, so two cores must not be full.
 const AT_ONCE: usize = 4;
 
-/// The kind of a test that needs most of two cores, so that no other one may run beside it.
+/// The libtest-mimic "kind" of a test that needs most of two cores, and must therefore run alone.
 pub const ALONE: &str = "alone";
 
 /// The environment variable that sets how many sandboxes run at once.
@@ -30,22 +30,27 @@ const VARIABLE: &str = "VIP_LAB_SANDBOXES";
 /// The environment variable with the absolute path of a [`list`] of tests. If it is set, no other test runs.
 const LIST: &str = "VIP_LAB_LIST";
 
-/// Runs `trials` in sandboxes: a few at once, each in its own. With `--test-threads=1`, with
-/// `--nocapture` or for a single test, they run one after the other in the sandbox of this process.
-/// The output of a test is shown if it fails, and with `--nocapture` at once.
+/// Runs `trials` in sandboxes: a few at once, each in its own.
 ///
-/// The parts are fetched first, because there is no network inside. If one of them is not
-/// available, or the kernel forbids namespaces, every selected test fails with a message that says
-/// what to do. This must be the first call in `main`, whose file gives the suite its name in a list of tests.
+/// With `--test-threads=1`, with `--nocapture` or for a single test, they run sequentially in this
+/// process's sandbox. A test's output is shown if it fails, or immediately with `--nocapture`.
+///
+/// The third-party programs in `parts` are downloaded first, because the sandbox has no network. If
+/// one is unavailable, or the kernel forbids namespaces, every selected test fails with a message
+/// that explains what to do.
+///
+/// This must be the first call in `main`. The caller's file determines the suite's name in a test
+/// list.
 #[track_caller]
 pub fn main(parts: &[Part], trials: Vec<Trial>) -> ExitCode {
     run(parts, trials, || {})
 }
 
-/// Does the same with the `Nice=-10` of the shipped units, if that is allowed. Otherwise a build beside the tests can keep
-/// a store from answering for longer than a lease lasts.
+/// Like `main`, but with the `Nice=-10` of the packaged units, if permitted. Otherwise a concurrent
+/// build can stall the store for longer than a lease.
 ///
-/// This is not for tests with systemd: its services have sessions of their own, and would wait for the tests.
+/// Do not use this for tests with systemd: its services run in their own sessions at normal
+/// priority, and the tests would starve them.
 #[track_caller]
 pub fn main_with_priority(parts: &[Part], trials: Vec<Trial>) -> ExitCode {
     run(parts, trials, take_priority_of_units)
@@ -62,7 +67,8 @@ fn run(parts: &[Part], trials: Vec<Trial>, in_sandbox: fn()) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    // Anywhere else, such a test would leave the sandboxes empty until the longest one before it has ended.
+    // Run the exclusive tests first. Later, each would keep all other sandboxes idle until the
+    // slowest running test had finished.
     trials.sort_by_key(|trial| trial.kind() != ALONE);
     let mut arguments = Arguments::from_args();
     let selected = trials
@@ -83,7 +89,8 @@ fn run(parts: &[Part], trials: Vec<Trial>, in_sandbox: fn()) -> ExitCode {
             trials
         }
         Ok(_) => {
-            // Cargo prints the same path for `tests/netns` and `netlink/tests/netns`.
+            // Print the suite's name, because Cargo prints the same path for `tests/netns` and
+            // `netlink/tests/netns`.
             eprintln!("suite {suite}");
             trials.iter().map(apart::trial).collect()
         }
@@ -129,7 +136,8 @@ fn at_once(arguments: &Arguments, selected: usize) -> Result<usize, String> {
 fn prepare(parts: &[Part], at_once: usize) -> Result<(), String> {
     for part in parts {
         match part.path() {
-            // Each test that needs this part fails on its own, with the same message.
+            // Continue without a rarely needed program. Each test that needs it fails with the same
+            // error.
             Err(_) if part.is_of_few() => {}
             found => {
                 found.map_err(|error| chain(&error))?;

@@ -25,8 +25,7 @@ pub(super) fn render(outcomes: &[Outcome]) -> Vec<String> {
     align(&rows, FIRST_NUMBER)
 }
 
-/// Returns how long after the takeover all clients that keep a connection had reconnected, or how
-/// many have not.
+/// Formats how long after the takeover all TCP clients had reconnected, or how many never did.
 fn again(following: &Following) -> String {
     match following.took {
         Some(took) => milliseconds(took),

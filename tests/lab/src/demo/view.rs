@@ -1,4 +1,4 @@
-//! Driver: prints which host holds the lock, which has the address and which answers, whenever that
+//! Driver: prints which host holds the lock, which has the VIP and which answers, whenever that
 //! changes.
 
 use std::io;
@@ -13,9 +13,10 @@ use vip_lab::worker::{Stop, Worker};
 
 use crate::screen::Screen;
 
-/// How often the view looks for changes. The times that it prints are those of the observers.
+/// How often the view polls for changes. The printed times come from the observers, not from the
+/// polling.
 const PERIOD: Duration = Duration::from_millis(50);
-/// How long there must have been no answer before that is printed.
+/// How long the client must get no reply before an outage is printed.
 const SILENCE: Duration = Duration::from_millis(250);
 
 /// A running view. It stops when it is dropped.
@@ -82,7 +83,8 @@ struct Seen {
     answers: History<Answer>,
     addresses_seen: usize,
     answers_seen: usize,
-    /// The last answer of the host that was last printed as answering; `None` if that was nobody.
+    /// The latest reply of the host that was last printed as answering; `None` after an outage was
+    /// printed.
     answering: Option<Answer>,
 }
 

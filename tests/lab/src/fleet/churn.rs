@@ -1,4 +1,5 @@
-//! Driver: starts, stops, drains, reloads and switchovers in random order, and what they leave behind.
+//! Driver: runs starts, stops, drains, reloads and switchovers in random order, and checks for
+//! outages and leaks.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -8,32 +9,36 @@ use crate::growth::judge::{Judged, Measures};
 use crate::growth::{sample, table};
 use crate::table::milliseconds;
 
-/// For how long an address may be on no host.
+/// The longest time for which a VIP may be on no host.
 const GAP: Duration = Duration::from_secs(10);
 
-/// How often an address must have left each host, on average, before anything is sampled. A host remembers its
-/// last 16 sessions and changes of role for each group, and its memory grows until these lists are full.
+/// How often each VIP must have left each host, on average, before sampling starts. A daemon
+/// remembers its last 16 sessions and role changes per group, so its memory grows until these lists
+/// are full.
 const WARM_UP_MOVES: usize = 16;
 
-/// The longest that this may take.
+/// The maximum duration of the warm-up.
 const WARM_UP_LIMIT: Duration = Duration::from_secs(30 * 60);
 
 /// How many operations are drawn between two samples.
 const ROUND: usize = 12;
 
-/// The longest pause between two operations, in milliseconds. None waits until the cluster has settled.
+/// The longest pause between two operations, in milliseconds. Operations do not wait for the
+/// cluster to settle.
 const PAUSE: u64 = 1000;
 
-/// How long a daemon gets to set up its signals, which would end it before.
+/// The time that a new daemon gets to install its signal handlers. A signal before that would kill
+/// it.
 const START: Duration = Duration::from_millis(300);
 
-/// The daemons of the first hosts are never stopped, so that a leak adds up in them.
+/// The number of hosts whose daemons are never stopped, so that a leak accumulates in them.
 const LASTING: usize = 2;
 
-/// So many hosts are always running and not drained.
+/// The minimum number of hosts that are running and not drained.
 const FIT: usize = 2;
 
-/// Works for so many minutes after the warm-up. Returns whether no address was away for too long, and nothing grew.
+/// Runs random operations for `minutes` after the warm-up. Returns whether no VIP was unavailable
+/// for too long, and no resource leaked.
 pub(super) fn run(site: &mut Site, minutes: u64) -> anyhow::Result<bool> {
     let start = Instant::now();
     let (mut churn, mut measures) = (Churn::default(), Measures::of_many_groups());
@@ -82,7 +87,7 @@ struct Churn {
 }
 
 impl Churn {
-    /// Draws a host and an operation, and carries it out if it makes sense for that host.
+    /// Picks a random host and operation, and runs the operation if it applies to that host.
     fn operate(&mut self, site: &mut Site) -> anyhow::Result<()> {
         let (host, group) = (site.any_host(), site.any_group());
         let can_spare = site.hosts.len() - self.stopped.union(&self.drained).count() > FIT;

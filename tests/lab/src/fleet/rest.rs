@@ -1,4 +1,5 @@
-//! Driver: whether work on single groups leaves Consul with more requests than it had before.
+//! Driver: checks that switchovers and reloads of single groups do not permanently raise the idle
+//! request rate to Consul.
 
 use std::time::{Duration, Instant};
 
@@ -6,26 +7,27 @@ use vip_lab::usage::all_requests;
 
 use super::site::Site;
 
-/// How many groups are switched over, and how many are changed.
+/// The number of switchovers, and also the number of config changes.
 const TIMES: usize = 200;
 
 /// The pause after a reload, so that each is applied on its own.
 const RELOAD: Duration = Duration::from_millis(200);
 
-/// How long to wait before requests are counted, and for how long they are.
+/// The wait before counting requests, and the duration of the count.
 const CALM: Duration = Duration::from_secs(15);
 const COUNTED: Duration = Duration::from_secs(20);
 
-/// How many more requests each host may make in a second.
+/// The allowed increase in requests per second and host.
 const MORE: f64 = 1.0;
 
-/// Returns whether the requests at rest have come back to what they were.
+/// Runs the test. Returns whether the idle request rate went back to its initial level.
 pub(super) fn run(site: &mut Site) -> anyhow::Result<bool> {
     let limit = count(site, "at first")? + MORE * site.hosts.len() as f64;
     let start = Instant::now();
     for _ in 0..TIMES {
         let (host, group) = (site.any_host(), site.any_group());
-        // The host may lead the group already. What has moved is counted below.
+        // Ignore a refusal, since the host may already lead the group. The actual moves are counted
+        // below.
         site.command(&["switchover", &host, group.key()])?;
     }
     let moves = site.cluster.removals(start..Instant::now())?;
@@ -42,7 +44,7 @@ pub(super) fn run(site: &mut Site) -> anyhow::Result<bool> {
     Ok(most <= limit)
 }
 
-/// Returns the requests of all hosts in a second without events.
+/// Measures the total requests per second of all hosts while the cluster is idle.
 fn count(site: &Site, when: &str) -> anyhow::Result<f64> {
     site.settle()?;
     std::thread::sleep(CALM);

@@ -1,22 +1,26 @@
-//! Driver: a rolling restart, and how often it moves each address.
+//! Driver: performs a rolling restart, and checks how often it moves each VIP.
 
 use std::time::{Duration, Instant};
 
 use super::site::Site;
 use crate::table::milliseconds;
 
-/// How often an address may move on average. Each moves at least once, and those of the first host twice.
+/// The maximum average number of moves per VIP. Each VIP moves at least once, and those of the
+/// first host twice.
 const MOVES: f64 = 1.5;
 
-/// The shortest lock-delay. An address that is back sooner has not waited for one.
+/// The limit for the time that a VIP is on no host. It is the shortest lock-delay, so a shorter gap
+/// proves a handover instead of a failover.
 const GAP: Duration = Duration::from_millis(500);
 
 /// How long nothing happens before the first restart.
 const REST: Duration = Duration::from_secs(10);
 
-/// Restarts each host as soon as the last one is ready again. Returns whether that was within the limits.
+/// Restarts each host's daemon as soon as the previous one is ready again. Returns whether the VIP
+/// moves and gaps were within their limits.
 pub(super) fn run(site: &mut Site) -> anyhow::Result<bool> {
-    // Leaders that have been at rest have short leases, which a restart endangers most.
+    // Let the cluster idle first. Leaders then switch to short leases, which a restart is most
+    // likely to break.
     std::thread::sleep(REST);
     let quick = site.cluster.direct_lists()?;
     site.screen

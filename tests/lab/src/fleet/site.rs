@@ -1,4 +1,5 @@
-//! Applier: a cluster with many groups, and what operators do to it.
+//! Applier: a cluster with many groups, and the operator actions that the fleet tests perform on
+//! it.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -15,7 +16,7 @@ use crate::table::milliseconds;
 /// The time between two requests of a client. Moves are measured by the events of the kernels.
 const PROBE_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The pause between two looks at all keys, each of which is much work for Consul.
+/// The interval between listings of all keys, each of which is expensive for Consul.
 const PACE: Duration = Duration::from_millis(200);
 
 /// The host on which commands run.
@@ -76,7 +77,8 @@ impl Site {
     /// Lets every host lead as many groups as the others.
     pub(super) fn spread(&mut self) -> anyhow::Result<()> {
         self.settle()?;
-        // A group that starts over after a reload may hand over just then, to another host than was asked for.
+        // Retry once: a group that restarts after a reload may hand over at the same time, to a
+        // host other than the requested one.
         if let Some(refusal) = self.command(&["rebalance"])? {
             self.screen.fault(&refusal);
             self.settle()?;
@@ -86,7 +88,8 @@ impl Site {
         self.settle()
     }
 
-    /// Runs a command for all groups, and waits for it. Returns its last words if it has failed.
+    /// Runs an operator command for all groups, and waits for it. Returns its error message if it
+    /// failed.
     pub(super) fn command(&mut self, words: &[&str]) -> anyhow::Result<Option<String>> {
         self.cluster.run_command_for_all(CONSOLE, words)?;
         Ok(self.cluster.finish_commands()?.pop())
@@ -110,21 +113,23 @@ impl Site {
         groups[self.random.below(groups.len() as u64) as usize].clone()
     }
 
-    /// Changes the file of a group on a host, or changes it back, and reloads. The group starts over there.
+    /// Toggles a setting in a group's config file on `host`, and reloads the daemon, which restarts
+    /// that group.
     pub(super) fn change(&mut self, host: &str, group: &Group) -> anyhow::Result<()> {
         let file = self.cluster.host(host)?.directory().join(group.file());
         let mut text = group.yaml(host);
         if std::fs::read_to_string(&file)? == text {
             text.push_str("vip-elector:\n  announce-count: 4\n");
         }
-        // The last reload may still be reading.
+        // Replace the file atomically, because the previous reload may still be reading it.
         let new = file.with_extension("new");
         std::fs::write(&new, text)?;
         std::fs::rename(new, file)?;
         Ok(self.cluster.reload_daemon(host)?)
     }
 
-    /// Says for how long an address was on two hosts, muted or not. Returns whether none ever was.
+    /// Prints how long any VIP was on two hosts, even if muted. Returns `true` if that never
+    /// happened.
     pub(super) fn judge_overlap(&self) -> anyhow::Result<bool> {
         let overlap = self.cluster.overlap(self.started..Instant::now())?;
         let text = format!("overlap {}", milliseconds(overlap));

@@ -1,10 +1,10 @@
-//! Pure: judges whether a measured value grows.
+//! Pure: decides whether a sampled resource usage is growing.
 
 use std::collections::BTreeMap;
 
 use super::sample::Sample;
 
-/// How much larger a value may be at the end: by a share of itself, and by a fixed amount.
+/// The allowed growth of a value during a run: a fraction of its early value, plus a fixed amount.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Tolerance {
     share: f64,
@@ -28,17 +28,18 @@ const LOGGED: Tolerance = Tolerance {
     more: 0.0,
 };
 
-/// With many groups, the connections and the sessions of a process depend on what it has just done.
+/// The tolerance for open files and sessions with many groups, where their number depends on the
+/// daemon's recent activity.
 const A_FEW: Tolerance = Tolerance {
     share: 0.0,
     more: 5.0,
 };
 
-/// The warm-up is the first of this many equal parts of the samples.
+/// The first `1 / WARM` of the samples is discarded as warm-up.
 const WARM: usize = 4;
 
-/// The other samples are divided into this many parts, of which the first and the last are
-/// compared.
+/// The samples after the warm-up are split into this many parts, and the first part is compared
+/// with the last.
 const PARTS: usize = 3;
 
 /// The smallest number of samples that can be judged.
@@ -67,7 +68,7 @@ struct Point {
     value: f64,
 }
 
-/// The judgement of one value.
+/// The result of the growth check for one value.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Judged {
     /// The name of the value.
@@ -95,8 +96,8 @@ impl Judged {
 }
 
 impl Measures {
-    /// Returns the measures of daemons with many groups, to which different things happen between two
-    /// samples. What they log for an election is not compared.
+    /// Returns an empty set of measurements for daemons with many groups. Their activity varies
+    /// between samples, so the log size per election is not checked.
     pub(crate) fn of_many_groups() -> Self {
         Self {
             many_groups: true,

@@ -15,7 +15,7 @@ pub(super) struct Kernel {
 }
 
 impl Kernel {
-    /// Finds or fetches a kernel. A package of the user's is unpacked below `work`.
+    /// Finds or downloads a kernel. A `.deb` given by the user is unpacked below `work`.
     pub(super) fn find(name: &Path, work: &Path) -> anyhow::Result<Self> {
         match name.to_str() {
             Some("5.10") => return Self::unpacked(&Linux::Debian11.directory()?),
@@ -41,8 +41,9 @@ impl Kernel {
         Self::unpacked(&directory)
     }
 
-    /// Returns its release and the directory of its modules: those of `boot/vmlinuz-RELEASE` are in
-    /// `lib/modules/RELEASE`. Any other image must have everything built in.
+    /// Returns the kernel's release and module directory: `lib/modules/RELEASE` for
+    /// `boot/vmlinuz-RELEASE`. Returns `None` for any other image, which must have all drivers
+    /// built in.
     pub(super) fn modules(&self) -> Option<(&str, PathBuf)> {
         let (release, top) = (release(&self.image)?, self.image.parent()?.parent()?);
         let places = ["lib/modules", "usr/lib/modules"].map(|it| top.join(it).join(release));

@@ -1,4 +1,5 @@
-//! Applier: runs a guest without a network device, and takes what `init.sh` sends back.
+//! Applier: runs a QEMU guest without a network device, and collects the result and files that its
+//! `init.sh` sends back.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -13,10 +14,11 @@ use super::call;
 const MACHINE: &str = "-nodefaults -nic none -display none -no-reboot -m 3G \
     -serial stdio -serial file:written.tar -serial file:result";
 const KVM: &str = "-accel kvm -cpu host -smp 2";
-/// The guest's clock counts a nanosecond for each instruction, and skips idle time. So what is
-/// measured there depends neither on the speed of this machine nor on its load.
+/// QEMU's options without KVM. The guest's clock advances one nanosecond per instruction and skips
+/// idle time, so measurements do not depend on this machine's speed or load.
 const EMULATED: &str = "-accel tcg -cpu qemu64,+rdrand -icount shift=0,sleep=off";
-/// A panic ends QEMU. Kernels differ in their mitigations, which would blur a comparison.
+/// The guest's kernel command line. A panic exits QEMU, and CPU mitigations are off because they
+/// differ between kernels and would distort comparisons.
 const KERNEL: &str =
     "console=ttyS0 loglevel=3 panic=-1 mitigations=off cryptomgr.notests random.trust_cpu=on";
 

@@ -1,7 +1,7 @@
-//! Applier: collects a guest's files, and packs them as its initramfs.
+//! Applier: collects the files for a QEMU guest, and packs them into its initramfs.
 //!
-//! The guest has no disk and no shared directory. An emulated clock leaps while the guest is idle,
-//! so each wait for this machine would look like a long stall there.
+//! The guest has no disk and no shared directory. Its emulated clock jumps ahead while it is idle,
+//! so any wait for the host's I/O would look like a long stall.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -22,13 +22,13 @@ const MODULES: &str = "crypto lib fs/fuse drivers/net drivers/net/bonding driver
 pub(super) struct Root(PathBuf);
 
 impl Root {
-    /// Begins with what every guest needs: a shell, a user, and the modules of `kernel`.
+    /// Creates a guest root with the basics: a shell, `modprobe`, and the modules of `kernel`.
     pub(super) fn new(directory: PathBuf, kernel: &Kernel) -> anyhow::Result<Self> {
         let root = Self(directory);
         root.add_program_as(&needed("busybox")?, "/busybox/busybox".as_ref())?;
         root.add_program_as(&needed("modprobe")?, "/sbin/modprobe".as_ref())?;
         root.add_program("/bin/sh".as_ref())?;
-        // nft reads the names of protocols there.
+        // `nft` reads protocol names from this file.
         let protocols = Path::new("/etc/protocols");
         if protocols.exists() {
             root.link(protocols, protocols)?;
@@ -78,7 +78,7 @@ impl Root {
     fn add_program_as(&self, path: &Path, inside: &Path) -> anyhow::Result<()> {
         ensure!(path.is_file(), "cannot find the program {}", path.display());
         self.link(path, inside)?;
-        // It fails for a static program, which needs no library.
+        // Ignore the exit status: `ldd` fails for a static binary, which needs no libraries.
         let listed = Command::new("ldd")
             .arg(path)
             .output()
@@ -128,7 +128,8 @@ impl Root {
     }
 }
 
-/// Returns whether an environment variable tells the lab where its programs are, or how to work.
+/// Returns whether an environment variable configures the lab, and must therefore be passed to the
+/// guest.
 fn is_setting(name: &str) -> bool {
     ["PATH", "HOME", "XDG_CACHE_HOME"].contains(&name)
         || name.starts_with("VIP_LAB_")

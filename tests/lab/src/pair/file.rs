@@ -1,8 +1,9 @@
-//! Pure: a host's keepalived.conf, and the stand-ins for its scripts.
+//! Pure: generates a host's `keepalived.conf`, and stub check and notify scripts.
 
 use super::plan::{Block, Check, Group, Plan, Tracker};
 
-/// Each host has a directory of its name beside these, so both programs can get the same file.
+/// The stub scripts, by file name. They keep their state in a sibling directory named after the
+/// host, so both programs can use the same config file.
 pub(super) const SCRIPTS: [(&str, &str); 2] = [
     (
         "check",
@@ -23,7 +24,7 @@ echo "$*" >>"${0%/*}/$host/hooks/$record"
     ),
 ];
 
-/// Returns the file of a host whose scripts are in `directory`.
+/// Returns the `keepalived.conf` of a host whose scripts are in `directory`.
 pub(super) fn render(plan: &Plan, host: usize, directory: &str) -> String {
     let mut lines = braces(
         "global_defs",
@@ -87,7 +88,7 @@ fn election(group: &Group, instance: &Block, host: usize) -> Vec<String> {
 
 fn tracks(checks: &[Check], is_here: impl Fn(Tracker) -> bool) -> Vec<String> {
     let line = |check: &Check| {
-        // `reverse` can only follow a weight.
+        // keepalived only accepts `reverse` after a weight, so add a weight of 0 if there is none.
         let zero = (check.reverse && check.script_weight.is_none()).then_some(0);
         match weight(check, check.track_weight.or(zero)) {
             Some(weight) => format!("{} {weight}", check.name),
@@ -108,7 +109,8 @@ fn weight(check: &Check, weight: Option<i16>) -> Option<String> {
     weight.map(|weight| format!("weight {weight}{reverse}"))
 }
 
-/// keepalived runs the scripts of one change at once, so each block, and its `notify`, has a record of its own.
+/// Returns the `notify*` lines of a block. keepalived runs all scripts of a transition
+/// concurrently, so each block, and its generic `notify`, logs to its own file.
 fn hooks(block: &Block, directory: &str) -> Vec<String> {
     let command = format!("{directory}/hook {}", block.name());
     let own = block

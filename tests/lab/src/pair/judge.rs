@@ -1,19 +1,21 @@
-//! Pure: how the two programs differ after a step, and whether the import has named that.
+//! Pure: finds the differences between keepalived and vip-elector after a step, and checks whether
+//! the import warned about them.
 //!
-//! Only `[weight]` and `[hooks]` can excuse a settled state. No story stops a daemon or has a slow hook, and the
-//! files have no directive that may be lost.
+//! Only the import's `[weight]` and `[hooks]` warnings can excuse a difference. The others do not
+//! apply, because no scenario stops a daemon or has a slow hook, and the files contain no directive
+//! that the import drops.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use super::plan::{Block, Event, Group, HOSTS, Plan};
 
-/// What can be seen of a host from outside. Nothing, if it is dead.
+/// The externally observable state of a host. It is empty if the host is down.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Seen {
     pub(super) addresses: BTreeSet<Ipv4Addr>,
     pub(super) ran: BTreeSet<String>,
-    /// The last line of each record.
+    /// The last line that the stub hook wrote to each of its log files, by file name.
     pub(super) hooks: BTreeMap<String, String>,
 }
 
@@ -38,13 +40,13 @@ pub(super) struct Differences {
 
 pub(super) struct Judge<'a> {
     plan: &'a Plan,
-    /// For each group, whether both hosts were told `[weight]`.
+    /// For each group, whether the import printed a `[weight]` warning for both hosts.
     weighted: Vec<bool>,
-    /// Whether both were told `[hooks]`.
+    /// Whether the import printed a `[hooks]` warning for both hosts.
     names_hooks: bool,
     alive: [bool; 2],
     failing: [BTreeSet<usize>; 2],
-    /// How each earlier step has ended.
+    /// The state after each earlier step.
     pub(super) past: Vec<View>,
 }
 
@@ -122,14 +124,16 @@ impl<'a> Judge<'a> {
         found
     }
 
-    /// Returns who must have the address by the words of `[weight]`, or `None` where keepalived decides.
+    /// Returns the host that must have the VIP according to the import's `[weight]` warning, or
+    /// `None` if vip-elector must match keepalived.
     fn holder_by_weight(&self, group: &Group) -> Option<usize> {
         let before = self.past.last().filter(|_| self.alive == [true; 2])?;
         let fails = |host: usize| self.failing[host].iter().any(|check| *check < group.checks);
         if fails(0) != fails(1) {
             return Some(usize::from(fails(0)));
         }
-        // If keepalived began this step with another holder, it cannot show what ours must do.
+        // If the two programs had different leaders before this step, keepalived's result is no
+        // reference, so derive the expected leader from the priorities.
         let holder = *holders(&before.ours, &group.instances[0]).first()?;
         let moves = group.ranks[1 - holder].preempts(&group.ranks[holder]);
         before
@@ -171,7 +175,8 @@ impl<'a> Judge<'a> {
                 let (expected, excuse) =
                     match (due, theirs.as_ref().and_then(|line| line.rsplit_once(' '))) {
                         (Some(due), _) if is_apart => (Some(due), "[weight] holder"),
-                        // This state has no script, so the record is left from an earlier one.
+                        // The current state has no notify script, so the log's last line is from an
+                        // earlier state.
                         (None, _) if is_apart || was_apart => (
                             self.past.last().and_then(|view| last(&view.ours)),
                             "[weight] holder",

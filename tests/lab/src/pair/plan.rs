@@ -1,8 +1,9 @@
-//! Pure: what a seed decides: the settings of two hosts, and what happens to them.
+//! Pure: generates, from a seed, the keepalived settings of two hosts and a sequence of events.
 //!
-//! Of 18 public files, 12 have a check, 6 of these a weight, 4 notify scripts, 2 `nopreempt`, 1 two
-//! instances, and none a sync group or `preempt_delay`. The percentages here follow them, but
-//! what is rare is raised until it occurs several times in 100 pairs.
+//! The probabilities follow a survey of 18 public config files: 12 have a check (6 of them with a
+//! weight), 4 notify scripts, 2 `nopreempt`, 1 two instances, and none a sync group or
+//! `preempt_delay`. Rare features are made more likely, so that each occurs several times in 100
+//! pairs.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -11,13 +12,14 @@ use crate::random::Random;
 
 pub(super) const HOSTS: [&str; 2] = ["a", "b"];
 const SHORT_DELAY: u64 = 2;
-/// The longest `preempt_delay` that keepalived takes. No story lasts as long.
+/// The longest `preempt_delay` that keepalived accepts, in seconds. It outlasts every test run.
 const LONG_DELAY: u64 = 1000;
 
 pub(super) struct Plan {
     pub(super) checks: Vec<Check>,
     pub(super) groups: Vec<Group>,
-    /// In a scene, host 0 is the one that has the address when it begins.
+    /// Sequences of events, each with a host index. Index 0 means the host that has the VIP when
+    /// the sequence begins.
     pub(super) scenes: Vec<Vec<(usize, Event)>>,
 }
 
@@ -30,7 +32,7 @@ pub(super) struct Check {
     pub(super) script_weight: Option<i16>,
     pub(super) track_weight: Option<i16>,
     pub(super) reverse: bool,
-    /// Matters only in a sync group.
+    /// Which block of a sync group tracks this check. Ignored outside a sync group.
     pub(super) tracker: Tracker,
 }
 
@@ -41,12 +43,12 @@ pub(super) enum Tracker {
     EachInstance,
 }
 
-/// A sync group, or an instance that is in none.
+/// A keepalived sync group, or a single VRRP instance outside any sync group.
 pub(super) struct Group {
     pub(super) sync: Option<Block>,
     pub(super) tracking_weight: bool,
     pub(super) instances: Vec<Block>,
-    /// It tracks so many of the plan's checks, from the first on.
+    /// The number of checks that this group tracks, taken from the start of the plan's list.
     pub(super) checks: usize,
     pub(super) ranks: [Rank; 2],
 }
@@ -66,7 +68,8 @@ pub(super) struct Rank {
     pub(super) delay: Option<u64>,
 }
 
-/// A check "fails" when it counts against its host; with `reverse`, its script then exits with 0.
+/// An event on a host. `Fail` means that a check starts to disfavour its host; with `reverse`, its
+/// script then exits with 0.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Event {
     Start,
@@ -75,7 +78,7 @@ pub(super) enum Event {
     Recover(usize),
 }
 
-/// Returns one of `choices`, each of which has its percentage in front.
+/// Picks one of `choices` at random. Each is paired with its probability in percent.
 fn pick<T: Copy>(random: &mut Random, choices: &[(usize, T)]) -> T {
     let lots = choices
         .iter()
@@ -102,7 +105,8 @@ impl Plan {
         }
     }
 
-    /// Returns for how long the files' own timers may put off the effect of an event.
+    /// Returns how long the configured check intervals and preemption delay can postpone the effect
+    /// of an event.
     pub(super) fn timers(&self, event: Event) -> Duration {
         let most = |of: fn(&Check) -> u64| self.checks.iter().map(of).max().unwrap_or(0);
         let runs = match event {
@@ -117,7 +121,8 @@ impl Plan {
     }
 }
 
-/// Each step changes one thing on one host, so that no race decides the outcome.
+/// Generates the sequences of events. Each step changes one thing on one host, so that no race
+/// decides the outcome.
 fn story(random: &mut Random, checks: usize) -> Vec<Vec<(usize, Event)>> {
     use Event::{Die, Fail, Recover, Start};
     let first = usize::from(random.chance(50));
@@ -206,7 +211,7 @@ impl Group {
                 &[(80, None), (10, Some(SHORT_DELAY)), (10, Some(LONG_DELAY))],
             ),
         });
-        // VRRP breaks ties by the hosts' addresses.
+        // Shuffle the settings between the hosts, because VRRP breaks ties by IP address.
         random.shuffle(&mut ranks);
         Self {
             sync: (ids.len() > 1).then(|| Block::draw(random, 0)),
@@ -248,7 +253,8 @@ impl Block {
 }
 
 impl Rank {
-    /// Returns whether this host takes the address from an equally healthy one within the story.
+    /// Returns whether this host would preempt an equally healthy `holder` within the duration of a
+    /// test.
     pub(super) fn preempts(&self, holder: &Self) -> bool {
         let waits = self.nopreempt || self.delay == Some(LONG_DELAY);
         self.priority > holder.priority

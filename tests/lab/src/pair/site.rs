@@ -18,7 +18,7 @@ const STORE: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 1);
 
 pub(super) enum Program<'a> {
     Keepalived,
-    /// The daemon, and the imported files of each host.
+    /// vip-elector, with the path of its binary and each host's imported config files.
     Ours(&'a Path, &'a [Vec<String>]),
 }
 
@@ -92,7 +92,8 @@ impl<'a> Site<'a> {
         let port = self
             .switch
             .plug(&namespace, Ipv4Addr::new(10, 77, 0, [11, 12][number]))?;
-        // A machine returns with the hardware address that its neighbours remember.
+        // Use a fixed MAC address, so that the neighbours' ARP caches stay valid when the host
+        // reboots.
         namespace.ip(&[
             "link",
             "set",
@@ -166,7 +167,7 @@ impl<'a> Site<'a> {
                 .arg("--config")
                 .arg(file)
                 .arg(format!("--addr=http://{STORE}:8500"));
-            // Many pairs share the machine, so heartbeats are few and may be late.
+            // Use relaxed timings, because many tests share the machine and heartbeats may be late.
             command.args(["--lock-delay=2s", "--peer-interval=300ms"]);
             Ok(command)
         };
@@ -241,7 +242,7 @@ impl Host {
 
 /// Starts one Consul server, which keeps everything in memory, on the switch itself.
 fn start_store(switch: &Namespace, logs: &Path) -> Result<Process> {
-    // A bridge would otherwise change its hardware address with its ports.
+    // Set a fixed MAC address. A bridge otherwise changes it when ports are added or removed.
     switch.ip(&["link", "set", "network", "address", "02:00:00:00:00:01"])?;
     switch.ip(&["address", "add", &format!("{STORE}/24"), "dev", "network"])?;
     let mut command = switch.command(parts::consul()?);

@@ -52,7 +52,8 @@ pub(super) const ETCD_3_5: Program = Program {
     }],
 };
 
-/// No release of Debian has this version. A package leaves unstable when the next one comes, and testing some time later.
+/// The sources of etcd 3.5.30, which is in no Debian release. The package disappears from unstable
+/// when a newer one arrives, and from testing some time later.
 pub(super) const ETCD_3_5_30: [Program; 2] = [etcd_3_5_30("sid"), etcd_3_5_30("testing")];
 
 const fn etcd_3_5_30(suite: &'static str) -> Program {
@@ -97,8 +98,8 @@ pub(super) const PROMTOOL: Program = Program {
     }],
 };
 
-/// PostgreSQL with `initdb` and `psql`, and with the libraries of which later releases have other
-/// versions.
+/// PostgreSQL with `initdb` and `psql`, and the libraries whose versions differ in later Debian
+/// releases.
 pub(super) const POSTGRES: Program = Program {
     suite: BULLSEYE,
     path: "usr/lib/postgresql/13/bin/postgres",
@@ -156,7 +157,7 @@ pub(super) const LINUX_6_1: Program = Program {
     }],
 };
 
-/// The path that keeps every file of a single package.
+/// A value for `Program::path` that keeps all files of a single package.
 const WHOLE: &str = "";
 const BULLSEYE: &str = "bullseye";
 const BOOKWORM: &str = "bookworm";
@@ -181,7 +182,7 @@ struct Package {
 }
 
 impl Program {
-    /// Returns the name of the file or directory that is kept.
+    /// Returns the name of the file or directory in the cache.
     pub(super) fn file_name(&self) -> String {
         let program = match self.path {
             WHOLE => self.packages[0].name,
@@ -190,7 +191,7 @@ impl Program {
         format!("{program}-{}", self.packages[0].version)
     }
 
-    /// Returns the program's path, given the path of the file or directory that is kept.
+    /// Returns the program's path, given the path `kept` of its file or directory in the cache.
     pub(super) fn path_in(&self, kept: PathBuf) -> PathBuf {
         match self.packages {
             [_] => kept,

@@ -33,7 +33,8 @@ impl Release {
     }
 }
 
-/// Downloads an archive into `work`, and checks it against the `list` of sums at the same place.
+/// Downloads `archive` from the URL `place` into `work`, and verifies it against the checksum file
+/// `list` at the same URL.
 pub(super) fn download_checked(
     place: &str,
     archive: &str,

@@ -14,7 +14,7 @@ pub enum Linux {
 }
 
 impl Linux {
-    /// Returns the directory of its unpacked package, and fetches that if necessary.
+    /// Returns the directory of the unpacked kernel package, and downloads it if necessary.
     pub fn directory(self) -> Result<PathBuf, Error> {
         let source = Source::Debian(match self {
             Self::Debian11 => debian::LINUX_5_10,

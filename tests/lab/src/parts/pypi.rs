@@ -1,7 +1,8 @@
-//! Applier: fetches a program from PyPI into a directory, which leaves the machine's Python unchanged.
+//! Applier: installs a program from PyPI into a private directory, without changing the machine's
+//! Python.
 //!
-//! The versions of the program and of all its libraries are fixed. No sum is known for them, because pip chooses the build that
-//! fits the machine's Python.
+//! The versions of the program and all its dependencies are pinned. There are no checksums, because
+//! pip chooses the wheels that fit the machine's Python.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,14 +16,14 @@ use super::{hexadecimal, run};
 pub(super) struct Package {
     name: &'static str,
     version: &'static str,
-    /// All that it brings, as `pip freeze` prints it.
+    /// All dependencies, in the format of `pip freeze`.
     libraries: &'static str,
-    /// The program's path in the directory that is kept, and the module that has its `main`.
+    /// The program's path in the cached directory, and the Python module that has its `main`.
     pub(super) program: &'static str,
     module: &'static str,
 }
 
-/// With the libraries of `patroni[consul,etcd3]` and `psycopg2-binary`.
+/// Patroni, with the dependencies of `patroni[consul,etcd3]` and `psycopg2-binary`.
 pub(super) const PATRONI: Package = Package {
     name: "patroni",
     version: "4.1.5",
@@ -31,7 +32,7 @@ pub(super) const PATRONI: Package = Package {
     module: "patroni.__main__",
 };
 
-/// The newest series that runs on Python 3.11, and that of Debian 13.
+/// Ansible 2.19, which is the newest version that runs on Python 3.11, and the one in Debian 13.
 pub(super) const ANSIBLE: Package = Package {
     name: "ansible-core",
     version: "2.19.15",
@@ -40,10 +41,12 @@ pub(super) const ANSIBLE: Package = Package {
     module: "ansible.cli.playbook",
 };
 
-/// The machine's own Python. One on `PATH` may be in a home that other users cannot enter.
+/// The system's Python. One found on `PATH` may be in a home directory that other users cannot
+/// access.
 const PYTHON: &str = "/usr/bin/python3";
 
-/// Starts a program with the libraries of its own directory, wherever that has been moved to.
+/// A launcher script that loads libraries from its own directory, so that it still works after
+/// being moved into the cache.
 const LAUNCHER: &str = r#"
 import os, sys
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.realpath(__file__))))
@@ -53,7 +56,8 @@ if __name__ == "__main__":
 "#;
 
 impl Package {
-    /// Returns the name of the directory that is kept. It changes with the libraries, so that a cache has no others under it.
+    /// Returns the name of the directory in the cache. It includes a hash of the dependency list,
+    /// so that a changed list is not served from an old cache entry.
     pub(super) fn file_name(&self) -> String {
         let libraries = hexadecimal(&Sha256::digest(self.libraries)[..4]);
         format!("{}-{}-{libraries}", self.name, self.version)

@@ -9,7 +9,7 @@ use anyhow::Context;
 use nix::errno::Errno;
 use nix::pty::{Winsize, openpty};
 
-/// Wide enough for every line that is shown.
+/// The terminal's size, which is wide enough that no line wraps.
 const SIZE: Winsize = Winsize {
     ws_row: 50,
     ws_col: 110,

@@ -20,10 +20,11 @@ impl Console {
         self.namespace.name()
     }
 
-    /// Returns an operator's command on this machine. It is ended if it hangs.
+    /// Returns a vip-elector command that will run on this machine, with a timeout of 20 s.
     pub(crate) fn operate(&self, daemon: &Path, arguments: &[&str]) -> Command {
         let mut command = self.command("nice");
-        // An operator's command does not have the priority of the units, which the lab may have taken.
+        // `nice` drops the raised priority that the lab may have, since an operator's command would
+        // not have it.
         command.args(["timeout", "20"]).arg(daemon).args(arguments);
         command.arg("--config").arg(&self.configuration);
         command
@@ -36,7 +37,7 @@ impl Console {
             if let Ok(id) = process.file_name().to_string_lossy().parse()
                 && fs::metadata(process.path().join("ns/net")).is_ok_and(|it| it.ino() == own)
             {
-                // It may have ended meanwhile.
+                // Ignore errors, because the process may have exited meanwhile.
                 let _ = kill(Pid::from_raw(id), signal);
             }
         }

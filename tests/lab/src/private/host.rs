@@ -15,11 +15,11 @@ use vip_lab::process::{Log, Process, favour};
 use super::Console;
 use super::network::{CLIENTS, Network};
 
-/// What `join` writes, below the machine's root.
+/// The files that `vip-elector join` writes, relative to the machine's root directory.
 const CONFIGURATION: &str = "etc/vip-elector/vip.yml";
 const MACHINE: &str = "etc/vip-elector/etcd/machine.yml";
 const ETCD: &str = "etc/vip-elector/etcd";
-/// etcd's variables. The second file overrides the first, and is gone after a loss of power.
+/// etcd's environment files. The second overrides the first, and is lost on a power failure.
 const VARIABLES: [&str; 2] = ["etc/vip-elector/etcd/etcd.env", "run/vip-elector-etcd.env"];
 
 const ETCD_UNIT: &str = include_str!("../../../../systemd/vip-elector-etcd.service");
@@ -40,7 +40,7 @@ pub(crate) enum Software {
     },
 }
 
-/// A machine, whose root is a folder.
+/// A simulated machine, whose root is a directory.
 pub(crate) struct Host {
     pub(crate) namespace: Namespace,
     /// Its address for etcd and the heartbeats.
@@ -59,7 +59,8 @@ struct Cable {
 }
 
 impl Host {
-    /// Plugs in a machine on which nothing runs yet. etcd uses the last of the `networks`.
+    /// Creates a machine without running programs, and connects it to `networks`. etcd uses the
+    /// last network.
     pub(super) fn new(
         name: &str,
         number: u8,
@@ -89,7 +90,8 @@ impl Host {
         self.namespace.name()
     }
 
-    /// Runs `join` with this machine's file in `folder`. Of what it writes, only the paths are changed.
+    /// Runs `vip-elector join` with this machine's join file in `folder`, and rewrites the paths in
+    /// the generated files to the machine's root.
     pub(crate) fn join(&self, daemon: &Path, folder: &Path) -> anyhow::Result<()> {
         let file = folder.join(format!("{}.join", self.name()));
         output(
@@ -99,7 +101,7 @@ impl Host {
                 .arg("--output")
                 .arg(&self.root),
         )?;
-        // Released versions write no file for the machine.
+        // Older releases do not write `machine.yml`.
         let machine = self.root.join(MACHINE).exists().then_some(MACHINE);
         for file in VARIABLES.into_iter().chain([CONFIGURATION]).chain(machine) {
             let file = self.root.join(file);
@@ -138,8 +140,9 @@ impl Host {
     pub(super) fn shut_down(&mut self, software: &Software, logs: &Path) -> anyhow::Result<()> {
         stop(self.daemon.take(), DAEMON_STOP_TIMEOUT)?;
         if let (Software::Ours { daemon, .. }, Some(etcd)) = (software, self.etcd_id()) {
-            // The command does nothing unless it finds the groups and an enabled unit in /etc. For
-            // that, systemctl needs no running systemd.
+            // `before-etcd-stops` does nothing unless `/etc` has the group files and an enabled
+            // unit, so mount the machine's `etc` there. These systemctl calls need no running
+            // systemd.
             let script = r#"systemctl --root="$1" enable vip-elector-etcd.service &&
                 mount --bind "$1/etc" /etc && systemctl is-enabled vip-elector-etcd.service &&
                 exec "$2" before-etcd-stops"#;
@@ -200,17 +203,18 @@ impl Host {
         Ok(())
     }
 
-    /// Takes all its carriers away.
+    /// Takes the carrier away from all of the machine's interfaces.
     pub(crate) fn unplug(&self) -> anyhow::Result<()> {
-        // etcd's cable goes first, or the daemon would use it to hand over when it loses the other carrier.
+        // Unplug etcd's network first. Otherwise the daemon would use it to hand over when it loses
+        // the other carrier.
         for cable in self.cables.iter().rev() {
             cable.port.down()?;
         }
         Ok(())
     }
 
-    /// Cuts the power: first the cable, so that no connection is seen to end. The addresses and
-    /// `/run` are lost.
+    /// Simulates a power failure. The cables are unplugged first, so that peers see no connection
+    /// close. The VIPs and `/run` are lost.
     pub(crate) fn crash(&mut self) -> anyhow::Result<()> {
         self.unplug()?;
         (self.daemon, self.etcd) = (None, None);
@@ -241,13 +245,15 @@ impl Host {
         self.cable_to_clients().map(|cable| cable.address)
     }
 
-    /// Lets its port on the clients' network pass nothing. The carrier stays.
+    /// Makes the machine's port on the clients' network drop all traffic, while keeping its
+    /// carrier.
     pub(crate) fn isolate_port(&self) -> anyhow::Result<()> {
         let cable = self.cable_to_clients().context("it has no such port")?;
         Ok(cable.port.move_to(Bridge::Island)?)
     }
 
-    /// Returns where a roll call asks it, if it is on the clients' network.
+    /// Returns the machine's namespace and switch port for per-host pings, or `None` if it is not
+    /// on the clients' network.
     pub(crate) fn client_port(&self) -> Option<(Namespace, Port)> {
         Some((
             self.namespace.clone(),
@@ -255,14 +261,15 @@ impl Host {
         ))
     }
 
-    /// Adds an option to the section `vip-elector`, with which the file of `join` ends.
+    /// Appends an option to the `vip-elector` section, which is the last one in the config file
+    /// that `join` writes.
     pub(crate) fn configure(&self, option: &str, value: &str) -> anyhow::Result<()> {
         let file = self.root.join(CONFIGURATION);
         let text = fs::read_to_string(&file)?;
         Ok(fs::write(file, format!("{text}  {option}: {value}\n"))?)
     }
 
-    /// Removes these options from the file of `join`.
+    /// Removes these options from the config file that `join` wrote.
     pub(crate) fn unconfigure(&self, options: &[&str]) -> anyhow::Result<()> {
         let file = self.root.join(CONFIGURATION);
         let text = fs::read_to_string(&file)?;
@@ -282,7 +289,8 @@ impl Host {
         self.etcd.iter().try_for_each(|it| it.signal(signal))
     }
 
-    /// Lets each flush of its etcd wait, until the returned process is dropped.
+    /// Delays each `fsync` and `fdatasync` of this machine's etcd, until the returned strace
+    /// process is dropped.
     pub(crate) fn delay_flushes(&self, milliseconds: u32, logs: &Path) -> anyhow::Result<Process> {
         let etcd = self.etcd_id().context("its etcd does not run")?;
         let mut strace = Command::new("strace");
@@ -317,7 +325,8 @@ impl Host {
         }
     }
 
-    /// Fails unless the verdict on this machine is `ready`.
+    /// Runs `vip-elector status --check` on this machine, which fails unless the verdict is
+    /// `ready`.
     pub(super) fn check(&self, daemon: &Path) -> anyhow::Result<()> {
         output(&mut self.console().operate(daemon, &["status", "--check"])).map(drop)
     }

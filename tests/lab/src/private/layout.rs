@@ -1,9 +1,9 @@
-//! Pure: the ways in which sound sites differ.
+//! Pure: the variations of a correctly configured test cluster: its networks, firewall and service.
 
 use std::fmt;
 use std::time::Duration;
 
-/// How a site is built.
+/// The network layout and service of a test cluster.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) struct Layout {
     pub(crate) networks: Networks,
@@ -25,10 +25,10 @@ pub(crate) enum Networks {
     WitnessApart,
 }
 
-/// What the client gets from the address.
+/// The service that the client uses through the VIP.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Service {
-    /// Answers to UDP, which it sends at this interval. Nothing checks them.
+    /// A UDP echo service without a health check. The client sends a request at this interval.
     Datagrams(Duration),
     /// A TCP service that runs on both hosts, with a `health-port` check.
     Checked,
@@ -36,7 +36,7 @@ pub(crate) enum Service {
     StartedByHook,
 }
 
-/// What a machine does.
+/// The current role of a machine in the cluster.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Role {
     Leader,

@@ -46,7 +46,8 @@ impl Network {
         Ok(self.switch.plug_with(machine, self.interface, &[address])?)
     }
 
-    /// Lets the switch drop the frames between two machines that meet one of these matches of nftables.
+    /// Makes the switch drop the frames between two machines that satisfy any of the nftables
+    /// `matches`.
     pub(crate) fn drop_between(
         &self,
         [one, other]: [&str; 2],
@@ -65,7 +66,8 @@ impl Network {
         nft(self.switch.namespace(), &rules).map(drop)
     }
 
-    /// Lets the switch pass nothing from or to these machines, from now on and for so long. They keep their carrier.
+    /// Makes the switch drop all traffic from and to these machines for `time`. They keep their
+    /// carrier.
     pub(crate) fn silence(&self, machines: &[&str], time: Duration) -> anyhow::Result<()> {
         let element = |machine| format!("\"to-{machine}\" timeout {}ms", time.as_millis());
         let elements = Vec::from_iter(machines.iter().map(element)).join(", ");
@@ -78,7 +80,8 @@ impl Network {
         nft(self.switch.namespace(), &rules).map(drop)
     }
 
-    /// Lets the switch lose this share of all frames but those of the `spared` machine, and waits for the end of that `time`.
+    /// Makes the switch drop `percent` of all frames except those of the `spared` machine. Blocks
+    /// for `time`, and then removes the rule.
     pub(crate) fn lose(&self, percent: u8, spared: &str, time: Duration) -> anyhow::Result<()> {
         let rules = format!(
             "add table bridge loss; add chain bridge loss frames {{ type filter hook forward priority 0; }}; \
@@ -99,7 +102,7 @@ impl Network {
     }
 }
 
-/// Lets a machine's firewall drop the packets from the network that meet this match of nftables.
+/// Makes a machine's firewall drop incoming packets that satisfy the nftables match `packets`.
 pub(crate) fn drop_incoming(machine: &Namespace, packets: &str) -> anyhow::Result<()> {
     let rules = format!(
         "add table inet filter; add chain inet filter input {{ type filter hook input priority 0; }}; \
@@ -108,7 +111,7 @@ pub(crate) fn drop_incoming(machine: &Namespace, packets: &str) -> anyhow::Resul
     nft(machine, &rules).map(drop)
 }
 
-/// Removes all of a machine's rules, the daemon's fence included, as a loss of power does.
+/// Removes all nftables rules of a machine, including the daemon's, as a power failure does.
 pub(crate) fn flush_firewall(machine: &Namespace) -> anyhow::Result<()> {
     nft(machine, "flush ruleset").map(drop)
 }

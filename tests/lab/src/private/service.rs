@@ -11,7 +11,7 @@ use vip_lab::worker::Worker;
 
 use super::{Host, Service};
 
-/// How long a service takes at most to start after its hook.
+/// The maximum delay between the hook's run and the start of the simulated service.
 const START: Duration = Duration::from_millis(40);
 
 /// The service on one host. It ends when this is dropped.
@@ -21,10 +21,10 @@ pub(super) enum Server {
     OnDemand { _manager: Worker },
 }
 
-/// The program of a host's `on-leader`.
+/// The script that a host runs as its `on-leader` hook.
 pub(crate) struct Hook {
     pub(crate) program: PathBuf,
-    /// The service runs while this file exists.
+    /// A marker file that the hook creates. The simulated service runs while it exists.
     started: PathBuf,
     failed: PathBuf,
 }
@@ -62,7 +62,7 @@ impl Hook {
         Ok(())
     }
 
-    /// Lets the program fail from now on.
+    /// Replaces the hook script with one that fails.
     pub(crate) fn spoil(&self) -> io::Result<()> {
         self.write(&format!(": >'{}'; exit 1", self.failed.display()))
     }

@@ -18,21 +18,22 @@ use super::layout::{Layout, Networks, Service};
 use super::network::{Network, drop_incoming};
 use super::service::Server;
 
-/// The witness's place among the hosts.
+/// The index of the witness in `Site::hosts`.
 pub(crate) const WITNESS: usize = 2;
 
 /// The last byte of the gateway's address.
 const GATEWAY: u8 = 254;
 
-/// How long a site may take to become whole.
+/// The timeout for a cluster to become healthy.
 const SETTLE_LIMIT: Duration = Duration::from_secs(60);
 
-/// The pause between two looks. Each starts programs, which take the processor from other sites.
+/// The interval between polls. Each poll starts processes, which take CPU time from the other test
+/// clusters.
 const POLL_PAUSE: Duration = Duration::from_millis(500);
 
 type Edit<'a> = &'a dyn Fn(&[Host]) -> anyhow::Result<()>;
 
-/// Two hosts, and with vip-elector a witness.
+/// A test cluster of two hosts, plus a witness if it runs vip-elector.
 pub(crate) struct Site {
     pub(crate) hosts: Vec<Host>,
     pub(crate) probe: Probe,
@@ -48,7 +49,8 @@ pub(crate) struct Site {
 }
 
 impl Site {
-    /// Sets a site up and boots it. Its names end with `suffix`, and etcd's data is below `disk`.
+    /// Creates and boots a cluster. Its host names end with `suffix`, and etcd's data is stored
+    /// below `disk`.
     pub(crate) fn start(
         suffix: &str,
         software: &Software,
@@ -59,7 +61,8 @@ impl Site {
         Self::start_with(suffix, software, layout, (&[], &|_| Ok(())), disk, logs)
     }
 
-    /// Does the same, with more flags for `init`, and an edit of what `join` has written on the machines.
+    /// Like `start`, but passes extra `flags` to `init`, and calls `edit` to modify the files that
+    /// `join` has written.
     pub(crate) fn start_with(
         suffix: &str,
         software: &Software,
@@ -148,7 +151,8 @@ impl Site {
         self.hosts[host].shut_down(&self.software, &self.logs)
     }
 
-    /// Waits until one host has the address and answers, and every verdict is `ready`.
+    /// Waits until exactly one host has the VIP and answers, and every machine's verdict is
+    /// `ready`.
     pub(crate) fn settle(&self) -> anyhow::Result<()> {
         patiently("the site to be ready", || {
             self.leader()?;
@@ -162,7 +166,7 @@ impl Site {
         })
     }
 
-    /// Returns the one host that has the address.
+    /// Returns the index of the host that has the VIP. Fails unless exactly one has it.
     pub(crate) fn leader(&self) -> anyhow::Result<usize> {
         let holders = self.addresses.holders(VIP.into());
         let alone = |host: &Host| matches!(&*holders, [one] if **one == *host.name());
@@ -172,7 +176,7 @@ impl Site {
             .with_context(|| format!("the address is on {holders:?}"))
     }
 
-    /// Returns the host with etcd's leader, and its term.
+    /// Returns the index of the host with etcd's Raft leader, and the Raft term.
     pub(crate) fn raft_leader(&self) -> anyhow::Result<(usize, u64)> {
         patiently("etcd's leader", || {
             for host in 0..self.hosts.len() {
@@ -209,12 +213,12 @@ impl Site {
         measure::longest(&self.probe.silences(start..Instant::now()))
     }
 
-    /// Returns when each host had the address.
+    /// Returns the periods during which each host had the VIP.
     pub(crate) fn tenures(&self) -> anyhow::Result<Vec<Span>> {
         Ok(measure::tenures(&self.addresses.events()?, VIP.into()))
     }
 
-    /// Says when a host got or lost the address, in order.
+    /// Returns a log of when each host got or lost the VIP, sorted by time.
     pub(crate) fn moves(&self) -> anyhow::Result<Vec<(Instant, String)>> {
         let mut moves = Vec::new();
         for Span { host, from, until } in self.tenures()? {
@@ -258,7 +262,7 @@ fn add_gateway(name: &str, network: &Network) -> anyhow::Result<Namespace> {
     Ok(gateway)
 }
 
-/// Looks until there is no error, for as long as a site may take to become whole.
+/// Retries `look` until it succeeds, for up to `SETTLE_LIMIT`.
 pub(crate) fn patiently<T>(what: &str, look: impl Fn() -> anyhow::Result<T>) -> anyhow::Result<T> {
     let look = || look().inspect_err(|_| std::thread::sleep(POLL_PAUSE));
     Ok(until(what, SETTLE_LIMIT, || {

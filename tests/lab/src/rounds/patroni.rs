@@ -1,5 +1,5 @@
-//! Driver: `cargo lab chaos --patroni`: in each round, one fault of a follower meets one of Patroni,
-//! a host or the store.
+//! Driver: `cargo lab chaos --patroni`. Each round combines a fault of a vip-elector daemon with a
+//! fault of Patroni, a host or the store.
 
 use std::collections::BTreeMap;
 use std::thread::sleep;
@@ -18,13 +18,13 @@ use crate::logs;
 use crate::screen::Screen;
 use crate::table::{align, milliseconds};
 
-/// How long a write through the address may take once that is on the primary.
+/// The timeout for a write through the VIP, once the VIP is on the primary.
 const WRITE_LIMIT: Duration = Duration::from_secs(10);
 
-/// Longer than a follower's lease.
+/// A time that is longer than the daemon's lease in Patroni mode.
 const LEASE: Duration = Duration::from_secs(5);
 
-/// How often a fault hits the primary's host, and not any of the three, in percent.
+/// The probability, in percent, that a fault targets the primary's host instead of a random host.
 const AIMED: u8 = 70;
 
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -62,7 +62,8 @@ const OF_FOLLOWERS: [Option<Fault>; 9] = [
     Some(Fault::DatagramsDropped),
 ];
 
-/// Switchovers are short, and only they hand the address over, so there are more of them.
+/// The faults of Patroni, the hosts and the store. Switchovers are repeated because they are quick,
+/// and are the only case in which the VIP is handed over.
 const OF_THE_REST: [Fault; 16] = [
     Fault::Switchover,
     Fault::Switchover,
@@ -82,21 +83,23 @@ const OF_THE_REST: [Fault; 16] = [
     Fault::UpgradeWithoutStore,
 ];
 
-/// What the rounds so far have done.
+/// Statistics of the rounds so far.
 #[derive(Default)]
 struct Tally {
     rounds: usize,
     moves: usize,
-    /// The rounds in which the store was away, no follower had a fault, and Patroni kept its primary.
+    /// The number of rounds in which the store was down, no daemon had a fault, and Patroni kept
+    /// its primary.
     store_outages: usize,
-    /// Those of them in which the address was removed all the same.
+    /// The number of `store_outages` in which the VIP was removed nevertheless.
     losses: usize,
     faults: BTreeMap<Fault, usize>,
 }
 
-/// Enters the sandbox, and runs rounds until the time is up or one fails. Returns whether two hosts
-/// never answered for the address, the primary kept it where it has to and took a write through it after
-/// each round, and no follower died by itself.
+/// Enters the sandbox, and runs rounds until the time is up or one fails.
+///
+/// Returns `true` if there was no split brain or daemon crash, the primary kept the VIP where
+/// required, and a write through the VIP succeeded after each round.
 pub(crate) fn run(daemon: &std::path::Path, arguments: &Arguments) -> anyhow::Result<bool> {
     let (screen, store, build) = (Screen::new(), arguments.store, build(daemon)?);
     let seed = arguments.seed.unwrap_or_else(clock);
@@ -150,7 +153,8 @@ fn rounds(
     while Instant::now() < end {
         let first = draw(&mut of_followers, &OF_FOLLOWERS, &mut random);
         let second = draw(&mut of_the_rest, &OF_THE_REST, &mut random);
-        // A follower that is frozen or dead cannot be upgraded.
+        // Skip the daemon's fault in an upgrade round, because a frozen or dead daemon cannot be
+        // upgraded.
         let first = first.filter(|_| second != Fault::UpgradeWithoutStore);
         let start = Instant::now();
         let mut done = Vec::new();
@@ -169,7 +173,8 @@ fn rounds(
             screen.fault(&format!("{fault:?}, {host}; the primary is {primary}"));
             match fault.inject(cluster, &host, &primary) {
                 Ok(()) => *tally.faults.entry(fault).or_default() += 1,
-                // A switchover that Patroni has not confirmed is no failure of a follower.
+                // If Patroni does not confirm a switchover, that is not the daemon's fault, so the
+                // round continues.
                 Err(error @ Error::Patroni { .. }) => screen.note(&format!("not counted: {error}")),
                 Err(error) => return Err(error.into()),
             }
@@ -183,7 +188,8 @@ fn rounds(
         if first.is_none() && second.is_ridden_out() {
             check_kept(cluster, &primary, start, screen)?;
         }
-        // In reverse order, because nothing can be repaired on a host that is down.
+        // Repair in reverse order, because a crashed host must be rebooted before its daemon can be
+        // repaired.
         for (fault, host) in done.iter().rev() {
             screen.note(&format!("the end of {fault:?}"));
             fault.repair(cluster, host)?;
@@ -193,7 +199,8 @@ fn rounds(
         writer.wait_for(&next, Instant::now(), WRITE_LIMIT)?;
         tally.rounds += 1;
         tally.moves += usize::from(next != primary);
-        // Unlike the check above, this covers the store's return.
+        // Count VIP losses over the whole round. Unlike `check_kept`, this includes the time when
+        // the store comes back.
         if first.is_none()
             && second.stops_store()
             && next == primary
@@ -228,7 +235,7 @@ fn rounds(
     Ok(())
 }
 
-/// Fails if the address has been removed since `start`, although Patroni has kept its primary.
+/// Fails if the VIP has been removed since `start`, although Patroni has kept its primary.
 fn check_kept(
     cluster: &Cluster,
     primary: &str,
@@ -236,7 +243,7 @@ fn check_kept(
     screen: Screen,
 ) -> anyhow::Result<()> {
     if cluster.has_lost_an_address(start..Instant::now())? {
-        // The follower may be ahead of Patroni's next round.
+        // The daemon may remove the VIP before Patroni demotes, so give Patroni time to do that.
         sleep(PATRONI_TTL);
         ensure!(
             cluster.has_demoted(primary, start)?,
@@ -247,7 +254,7 @@ fn check_kept(
     Ok(())
 }
 
-/// Takes the next card of a shuffled deck, so that each comes up before any comes again.
+/// Draws the next item from a shuffled deck, so that every item occurs before any repeats.
 fn draw<T: Copy>(deck: &mut Vec<T>, all: &[T], random: &mut Random) -> T {
     if deck.is_empty() {
         deck.extend(all);
@@ -257,7 +264,7 @@ fn draw<T: Copy>(deck: &mut Vec<T>, all: &[T], random: &mut Random) -> T {
 }
 
 impl Fault {
-    /// Returns whether a key of Patroni may expire while this fault lasts.
+    /// Returns whether this fault can last long enough for one of Patroni's keys to expire.
     fn lasts(self) -> bool {
         matches!(
             self,
@@ -271,7 +278,7 @@ impl Fault {
         )
     }
 
-    /// Returns whether the primary has to keep the address, if this is the only fault.
+    /// Returns whether the primary must keep the VIP if this is the only fault.
     fn is_ridden_out(self) -> bool {
         matches!(
             self,

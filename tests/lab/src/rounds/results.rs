@@ -99,8 +99,8 @@ impl Results {
         others
     }
 
-    /// Returns the seed of the last series that equals `series` except for the seed, and how many
-    /// of its rounds are done. If the user `asked` for a seed, only rounds with that seed count.
+    /// Finds where to resume: returns the seed and the last round of the latest series that matches
+    /// `series` apart from the seed. If `asked` is set, the seed must match too.
     pub(crate) fn so_far(&self, series: &Series, asked: bool) -> Option<(u64, usize)> {
         let of_seed = |seed: u64| Series {
             seed,
@@ -154,7 +154,7 @@ mod tests {
     fn a_run_that_was_killed_goes_on_where_it_stopped() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("results");
-        // The other lines are of a version that knew only one store.
+        // The other lines have no `store` field, like those written by older versions of the lab.
         let half = line("new", 1, 3).replace(r#""round""#, r#""store":"consul","round""#);
         let text = [line("old", 5, 9), line("new", 1, 1), line("new", 1, 2)].join("\n");
         for end in 0..half.len() {

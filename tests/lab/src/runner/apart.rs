@@ -12,7 +12,8 @@ use super::{ALONE, instead, said};
 use crate::cluster::AGAIN;
 use crate::netns::before_exec;
 
-/// Tests share it, except those of the kind [`ALONE`].
+/// A lock on the machine's CPUs. Tests of the kind [`ALONE`] take it exclusively, and all others
+/// share it.
 static MACHINE: RwLock<()> = RwLock::new(());
 
 /// Returns a trial that starts this binary again, for this `trial` only, and prints how long it ran.
@@ -24,7 +25,7 @@ pub(super) fn trial(trial: &Trial) -> Trial {
         let _share = (!is_alone).then(|| MACHINE.read());
         let start = Instant::now();
         let result = run(&name);
-        // In one write, so that the harness cannot print into the line.
+        // Print the line in one write, so that the harness's output cannot interleave with it.
         let line = format!("took {:.1} s: {name}\n", start.elapsed().as_secs_f64());
         eprint!("{line}");
         result
@@ -49,7 +50,7 @@ fn run(name: &str) -> Result<(), Failed> {
     let mut process = command.spawn()?;
     drop(command);
     let mut printed = Vec::new();
-    // Reading ends when no process is left inside.
+    // The read ends when all processes in the test's sandbox have exited.
     output.read_to_end(&mut printed)?;
     let status = process.wait()?;
     let printed = String::from_utf8_lossy(&printed);
