@@ -136,7 +136,7 @@
           {% for path in shared_files %}
             {% set settings = lookup('file', path) | regex_replace('#.*', '') %}
             {% if 'machine-file' not in settings %}
-              {{ path }} lacks machine-file, so it is for one machine only; see docs/older-sites.md
+              {{ path }} lacks machine-file, so it is for one machine only; see "Convert a site to shared files" in the changelog
             {% endif %}
             {% for address in retirals | intersect(settings | regex_findall('[0-9A-Fa-f.:]+')) %}
               {{ path }} has {{ address }}; take it out of that file, or out of retire_ips

@@ -91,10 +91,10 @@ fn recipes(hosts: &mut Hosts) -> Outcome {
     hosts.open_cloud()?;
     for recipe in [
         "Before you begin",
-        "An address that a cloud's API moves",
-        "A service that binds to the address",
+        "A floating IP in a cloud",
+        "A service that binds to the VIP",
         "HAProxy on both hosts",
-        "Stop a service after the address has left",
+        "Stop a service after the VIP has moved",
     ] {
         hosts.follow(recipe)?;
         hosts.everywhere(IS_KEPT)?;

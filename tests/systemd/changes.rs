@@ -147,7 +147,7 @@ fn follow_the_page(hosts: &mut Hosts) -> Outcome {
     is_ready(hosts)?;
     assert_eq!(hosts.run("lb2", files)?, before.replace("227.12", "227.22"));
 
-    follow_for_older_sites(hosts, "Bring an older site to the shared file")?;
+    convert_to_shared_files(hosts)?;
     for name in ["arb", "lb2"] {
         copy_file(hosts, "vip", name)?;
         hosts.run(
@@ -193,9 +193,10 @@ fn join_in_turn(hosts: &Hosts, [arb, lb2]: [&str; 2]) -> Outcome {
     hosts.shows("lb1", "vip-elector join lb1.join", "...READY: ...")
 }
 
-pub(crate) fn follow_for_older_sites(hosts: &mut Hosts, section: &str) -> Outcome {
-    let page = std::mem::replace(&mut hosts.page, "older-sites.md");
-    let followed = hosts.follow(section);
+/// Runs the changelog's steps that convert a site of 0.6 to shared files.
+pub(crate) fn convert_to_shared_files(hosts: &mut Hosts) -> Outcome {
+    let page = std::mem::replace(&mut hosts.page, "../CHANGELOG.md");
+    let followed = hosts.follow("0.7.0");
     hosts.page = page;
     followed
 }

@@ -133,7 +133,7 @@ fn switch_over(hosts: &Hosts, from: &str, to: &str) -> Outcome {
 }
 
 fn new_address(hosts: &Hosts) -> Outcome {
-    hosts.follow("A new address")?;
+    hosts.follow("A new VIP")?;
     writes_to(hosts, "db1")?;
     // A reload keeps the address, and so does what an upgrade does.
     hosts.stay_connected_during(|| {

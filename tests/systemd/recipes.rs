@@ -45,13 +45,13 @@ pub(crate) fn trials() -> Vec<Trial> {
             Some("/usr/sbin/haproxy"),
             |hosts| {
                 hosts.everywhere(SERVERS)?;
-                hosts.follow("A service that binds to the address")?;
+                hosts.follow("A service that binds to the VIP")?;
                 hosts.follow("HAProxy on both hosts")?;
                 hosts.fail_over("haproxy")?;
                 let ask = "curl --silent --head http://192.168.227.200/";
                 hosts.shows("client", ask, "HTTP/1.1 200 OK ... x-proxy: web2")?;
                 hosts.run("web1", "systemctl start haproxy")?;
-                hosts.follow("Stop a service after the address has left")?;
+                hosts.follow("Stop a service after the VIP has moved")?;
                 hosts.shut_down("web2", "vip-elector@vip.service", "haproxy.service")
             },
         ),
@@ -59,7 +59,7 @@ pub(crate) fn trials() -> Vec<Trial> {
             "nginx_answers_where_the_address_is",
             Some("/usr/sbin/nginx"),
             |hosts| {
-                hosts.follow("A service that binds to the address")?;
+                hosts.follow("A service that binds to the VIP")?;
                 hosts.follow("nginx on both hosts")?;
                 hosts.fail_over("nginx")?;
                 hosts.shows("client", "curl --silent http://192.168.227.200/", "web2")
@@ -76,7 +76,7 @@ pub(crate) fn trials() -> Vec<Trial> {
             |hosts| {
                 hosts.everywhere("echo 127.0.0.1 cloud.example >>/etc/hosts")?;
                 hosts.open_cloud()?;
-                hosts.follow("An address that a cloud's API moves")
+                hosts.follow("A floating IP in a cloud")
             },
         ),
         trial("groups_are_spread_by_priority_or_evenly", None, |hosts| {
@@ -101,7 +101,7 @@ fn postgres(hosts: &Hosts) -> Outcome {
         hosts.shows("web1", &hook, "not promoted: there was a newer primary")
     };
     hosts.everywhere(POSTGRES)?;
-    let blocks = hosts.blocks("PostgreSQL that is promoted with the address")?;
+    let blocks = hosts.blocks("PostgreSQL that is promoted with the VIP")?;
     let (until_switchover, copy) = blocks.split_at(blocks.len() - 2);
     hosts.run_blocks(until_switchover)?;
     // The old primary lacks the newer writes, whatever its term. After a reboot, the daemon's hook stops it again.

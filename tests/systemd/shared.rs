@@ -40,7 +40,7 @@ fn page(hosts: &mut Hosts) -> Outcome {
     let addresses = watch(hosts)?;
     hosts.run("client", "mv ca first")?;
     hosts.follow("Change a setting")?;
-    hosts.follow("Add an address")?;
+    hosts.follow("Add a VIP")?;
     // The doctor tries a command in the sandbox of one daemon, and must still reach the next one.
     let add = "cd /etc/vip-elector; mkdir -p local; for name in api vip; do
         echo 'vip-elector: {health-command: exit 0}' >local/$name.yml; systemctl reload vip-elector@$name; done";
@@ -60,7 +60,7 @@ fn page(hosts: &mut Hosts) -> Outcome {
         "vip-elector switchover lb1 --daemon=vip/api || true; ip -brief address",
         "...227.201/32...",
     )?;
-    hosts.follow("Change an address")?;
+    hosts.follow("Change a VIP")?;
     assert_eq!([holders(hosts, 201)?, holders(hosts, 202)?], [0, 1]);
 
     // A copy is refused. A renamed file is the same group.
@@ -81,7 +81,7 @@ fn page(hosts: &mut Hosts) -> Outcome {
     );
     hosts.run("lb2", &rename("web", "api"))?;
 
-    hosts.follow("Remove an address")?;
+    hosts.follow("Remove a VIP")?;
     is_ready(hosts)?;
     assert_eq!(holders(hosts, 202)?, 0);
     assert_eq!(measure::tenures(&addresses.events()?, VIP).len(), 1);

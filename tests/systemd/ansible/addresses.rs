@@ -61,8 +61,8 @@ pub(super) fn old_release_site(hosts: &mut Hosts) -> Outcome {
     play(hosts, "rmdir addresses", "")?;
     assert_eq!(hosts.run("lb1", FILES)?, before);
 
-    hosts.page = "older-sites.md";
-    hosts.follow("Bring an older site to the shared file")?;
+    hosts.page = "../CHANGELOG.md";
+    hosts.follow("0.7.0")?;
     let copy =
         "mkdir addresses; /run/ssh lb1 'cd /etc/vip-elector; tar -c *.yml' | tar -xC addresses";
     play(hosts, copy, "")?;
