@@ -1,5 +1,6 @@
-//! Sets up machines that have no store: `init` plans them, and `join` installs a private etcd and the daemon's files on each.
-//! `import` reads keepalived's configuration. The daemon uses nothing of this.
+//! The commands that set up machines without an existing Consul or etcd. `init` generates a file
+//! for each machine, and `join` uses it to install a private etcd and the daemon's configuration.
+//! `import` converts a keepalived configuration. The daemon itself does not use this module.
 
 mod certificates;
 mod change;
@@ -47,7 +48,7 @@ use crate::cli::setup::Setup;
 use crate::cli::{Cli, output};
 use crate::config::capped;
 
-/// Runs the command, if it is one of these.
+/// Runs the command if it is a setup command, such as `init` or `join`; otherwise returns `None`.
 pub fn run(cli: &Cli) -> Option<ExitCode> {
     Some(match carry_out(cli.setup.clone()?) {
         Ok(()) => ExitCode::SUCCESS,
@@ -83,7 +84,7 @@ fn carry_out(command: Setup) -> anyhow::Result<()> {
         Setup::Import { file, name } => {
             let import = keepalived::import(&file)?;
             output::print(&import.text(name.as_deref())?).context("printing the result")?;
-            // The output often goes straight into a file.
+            // Also warn on stderr, because stdout is often redirected straight into a file.
             if import.notes.iter().any(|note| note.difference.is_some()) {
                 let _ = writeln!(
                     io::stderr(),
@@ -95,17 +96,19 @@ fn carry_out(command: Setup) -> anyhow::Result<()> {
     }
 }
 
-/// Prints a line. A reader that has gone is no reason to stop half way.
+/// Prints a line to stdout. Write errors are ignored, so that a closed pipe does not abort the
+/// setup halfway.
 fn say(line: impl std::fmt::Display) {
     let _ = output::print(&format!("{line}\n"));
 }
 
-/// Adds the advice for a command that has stopped half way.
+/// Appends advice to fix the error and rerun the command, for a command that failed partway
+/// through.
 fn try_again(error: anyhow::Error) -> anyhow::Error {
     anyhow::anyhow!("{error:#}\nmend that, and run the same command again")
 }
 
-/// Fails with all problems at once, if there are any.
+/// Returns an error that lists all `problems` without duplicates, or `Ok` if there are none.
 fn refuse(problems: &[String]) -> anyhow::Result<()> {
     let mut seen = BTreeSet::new();
     let lines = problems.iter().map(|problem| printable(problem));

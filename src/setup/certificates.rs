@@ -1,4 +1,4 @@
-//! Applier: makes a site's CA and the certificates of its machines, with OpenSSL.
+//! Applier: creates a site's CA and its machines' certificates, using OpenSSL.
 
 use std::net::IpAddr;
 
@@ -19,7 +19,8 @@ use super::site::JoinFile;
 use crate::private_etcd::address_in;
 use crate::status::checks::backdated_start;
 
-/// etcd reads its CA only at the start, so it is made to outlast the site.
+/// The CA's validity period. etcd loads its CA only at startup, so the CA is made to last longer
+/// than any installation.
 const CA_DAYS: u32 = 50 * 365;
 
 /// A certificate and its key.
@@ -33,7 +34,8 @@ impl KeyPair {
         Self::ca(name, new_key()?)
     }
 
-    /// Returns this CA, valid from 1970 on. Its name and key stay, so each of the two accepts what the other has issued.
+    /// Returns this CA re-issued with a start date of 1970. The name and key are unchanged, so
+    /// certificates issued by the old and the new CA are valid under both.
     pub(super) fn backdated(self) -> anyhow::Result<Self> {
         if self.certificate.not_before() == Asn1Time::from_unix(0)? {
             return Ok(self);
@@ -58,7 +60,7 @@ impl KeyPair {
         })
     }
 
-    /// Makes the certificate that a machine shows as a server, as a peer and as a client.
+    /// Issues a machine's certificate, which it uses as an etcd server, peer and client.
     pub(super) fn issue(&self, name: &str, address: IpAddr, days: u32) -> anyhow::Result<Self> {
         let key = new_key()?;
         let mut builder = begin(name, &key, days)?;
@@ -86,10 +88,10 @@ impl KeyPair {
         })
     }
 
-    /// Reads a pair, which has to be valid now.
+    /// Parses a PEM certificate and key, and checks that they match and are currently valid.
     pub(super) fn from_pem(certificate: &str, key: &str) -> anyhow::Result<Self> {
         let certificate = X509::from_pem(certificate.as_bytes())?;
-        // Without a passphrase, OpenSSL would wait for one at the terminal.
+        // Pass an empty passphrase, or OpenSSL would prompt on the terminal for an encrypted key.
         let key = PKey::private_key_from_pem_passphrase(key.as_bytes(), b"")?;
         ensure!(
             certificate.public_key()?.public_eq(&key),
@@ -99,7 +101,7 @@ impl KeyPair {
         Ok(Self { certificate, key })
     }
 
-    /// Returns the certificate and the key.
+    /// Returns the certificate and the private key in PEM format.
     pub(super) fn to_pem(&self) -> anyhow::Result<(String, String)> {
         let key = self.key.private_key_to_pem_pkcs8()?;
         Ok((
@@ -109,7 +111,8 @@ impl KeyPair {
     }
 }
 
-/// Whom a certificate was issued to. A renewal changes nothing of it.
+/// The identity in a machine's certificate: its name, site (the issuing CA) and IP address. Renewal
+/// does not change any of these.
 #[derive(PartialEq, Eq)]
 pub(super) struct Holder {
     pub(super) name: String,
@@ -144,7 +147,7 @@ pub(super) fn check(join: &JoinFile) -> anyhow::Result<()> {
 fn check_dates(certificate: &X509) -> anyhow::Result<()> {
     let (from, until) = (certificate.not_before(), certificate.not_after());
     let now = Asn1Time::days_from_now(0)?;
-    // A date that OpenSSL cannot read cannot be printed either.
+    // Reject unparsable dates first, because the next error message could not format them.
     ensure!(from.diff(until).is_ok(), "its dates are damaged");
     ensure!(
         from <= now && until > now,
@@ -167,8 +170,9 @@ fn new_key() -> anyhow::Result<PKey<Private>> {
     Ok(PKey::from_ec_key(EcKey::generate(&curve)?)?)
 }
 
-/// Begins a certificate with itself as the issuer. It is valid from 1970 on: a board without a battery starts with any earlier
-/// date, and may need the virtual IP to reach its time server.
+/// Starts building a certificate whose issuer is its own subject. Its validity starts in 1970,
+/// because a machine without an RTC battery may boot with a date far in the past, and may need the
+/// VIP to reach its time server.
 fn begin(name: &str, key: &PKey<Private>, days: u32) -> anyhow::Result<X509Builder> {
     let mut subject = X509Name::builder()?;
     subject.append_entry_by_nid(Nid::COMMONNAME, name)?;

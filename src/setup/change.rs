@@ -1,4 +1,5 @@
-//! Pure: the removal or change of a virtual IP. `init` makes it in the site, and `join` repeats it in the owner's files.
+//! Pure: the removal or replacement of a VIP. `init --update` applies such a change to the site
+//! description, and `join` applies it to the config files on each machine.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -13,7 +14,8 @@ use crate::status::mistakes::list;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Change {
     pub(super) group: String,
-    /// The hosts that the site had then, and that may have the old address until they join.
+    /// The hosts that the site had when the change was made. Each may still have the old VIP until
+    /// `join` is run there.
     pub(super) hosts: Vec<String>,
     #[serde(flatten)]
     pub(super) kind: Kind,
@@ -22,16 +24,17 @@ pub(super) struct Change {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub(super) enum Kind {
-    /// All addresses go, and the group's service with them.
+    /// Removes all VIPs of the group, and the group's systemd service.
     RemoveGroup { addresses: Vec<IpAddr>, port: u16 },
-    /// One of the addresses that move with the first one goes.
+    /// Removes one VIP from the group's `addresses` list; the group's first VIP stays.
     Remove { address: IpAddr },
-    /// Both may have a prefix length.
+    /// Replaces the VIP `old` with `new`. Either may include a prefix length.
     Replace { old: String, new: String },
 }
 
 impl Change {
-    /// Returns whether its texts can go into a path and a configuration as they are.
+    /// Returns whether the group name and IPs are safe to put into a file path or a config file
+    /// without escaping.
     pub(super) fn is_valid(&self) -> bool {
         is_name(&self.group)
             && match &self.kind {
@@ -40,7 +43,7 @@ impl Change {
             }
     }
 
-    /// Returns the name and the port of the group, if the whole group goes.
+    /// Returns the group's name and heartbeat port if this change removes the whole group.
     pub(super) fn removed_group(&self) -> Option<(&str, u16)> {
         match self.kind {
             Kind::RemoveGroup { port, .. } => Some((&self.group, port)),
@@ -48,7 +51,7 @@ impl Change {
         }
     }
 
-    /// Returns the addresses that the group no longer has afterwards.
+    /// Returns the VIPs that the group no longer has after this change.
     pub(super) fn given_up(&self) -> Vec<IpAddr> {
         match &self.kind {
             Kind::RemoveGroup { addresses, .. } => addresses.clone(),
@@ -59,7 +62,7 @@ impl Change {
         }
     }
 
-    /// Returns the prefix length of a new address, if the old one had another.
+    /// Returns the new VIP's prefix length, if this change is a replacement that alters it.
     pub(super) fn new_prefix(&self) -> Option<u8> {
         let Kind::Replace { old, new } = &self.kind else {
             return None;
@@ -68,7 +71,8 @@ impl Change {
         prefix(new).filter(|new| Some(*new) != prefix(old))
     }
 
-    /// Returns the group's configuration afterwards, if it has one.
+    /// Applies this change to the text of the group's config file. Returns `None` if the whole
+    /// group is removed.
     pub(super) fn edit(&self, text: &str) -> Option<String> {
         match &self.kind {
             Kind::RemoveGroup { .. } => None,
@@ -83,7 +87,7 @@ impl Change {
         }
     }
 
-    /// Changes a group of the site, and returns whether it stays.
+    /// Applies this change to `group`. Returns `false` if the whole group is to be removed.
     pub(super) fn apply(&self, group: &mut Group) -> bool {
         match &self.kind {
             Kind::RemoveGroup { .. } => return false,

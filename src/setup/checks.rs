@@ -1,4 +1,4 @@
-//! Applier: what `join` finds out before it changes anything.
+//! Applier: the preflight checks that `join` runs before it changes anything.
 
 use std::net::{IpAddr, TcpListener, UdpSocket};
 use std::path::Path;
@@ -16,7 +16,8 @@ use crate::system::keepalived::{CONF, addresses_in, named_addresses};
 use crate::system::unit::{has_systemd, is_missing};
 use crate::vip::fence;
 
-/// Checks that this is the named machine, and chooses the interface of each of the `new` groups.
+/// Checks that this machine has the IP address in its `.join` file, and selects the interface for
+/// each of the `new` groups. Returns the problems found.
 pub(super) async fn network(join: &JoinFile, new: &mut [Group]) -> anyhow::Result<Vec<String>> {
     let (name, address) = (&join.machine.name, join.machine.address);
     let look = |tables: &Tables| {
@@ -46,7 +47,8 @@ pub(super) async fn network(join: &JoinFile, new: &mut [Group]) -> anyhow::Resul
     Ok(Netlink::open()?.look(look).await?)
 }
 
-/// Checks that a changed address does not leave the networks of its interface, as a mistyped one would.
+/// Fails if the old VIP was in one of its interface's subnets but the new VIP is not, which
+/// suggests a typo.
 pub(super) async fn interface(old: &Vip, new: &Vip) -> anyhow::Result<()> {
     let leaves = |tables: &Tables| {
         let link = tables.link(&new.interface)?;
@@ -76,7 +78,7 @@ fn choose_interface(
     tables: &Tables,
 ) -> Result<(), Vec<String>> {
     if join.machine.is_witness {
-        // The file needs one, and a witness does not use it.
+        // The config file requires an interface, but a witness never uses it, so any name will do.
         group.interface.get_or_insert_with(|| "eth0".to_owned());
         return vips(join, group).map(drop);
     }
@@ -85,7 +87,8 @@ fn choose_interface(
             .links()
             .filter(|link| is_covered(vip.address, tables.networks(link.index)));
         match Vec::from_iter(links).as_slice() {
-            // The daemon finds it in the same way.
+            // Leave the interface out of a shared config file; the daemon detects it in the same
+            // way.
             [_] if join.site.shares_files => return Ok(()),
             [only] => group.interface = Some(only.name.clone()),
             links => {
@@ -121,7 +124,8 @@ fn vips(join: &JoinFile, group: &Group) -> Result<Vec<Vip>, Vec<String>> {
         .collect())
 }
 
-/// Checks systemd, and that nothing that belongs to something else would be replaced.
+/// Checks that systemd and the required ports are available, and that `join` would not overwrite
+/// another installation. Returns the problems found.
 pub(super) fn installation(join: &JoinFile, new: &[Group]) -> Vec<String> {
     let mut problems = Vec::new();
     if !nix::unistd::geteuid().is_root() {
@@ -182,7 +186,8 @@ pub(super) fn installation(join: &JoinFile, new: &[Group]) -> Vec<String> {
             problems.push(format!("{path} is for another store; stop its service and move it away, or give init another --name"));
         }
         problems.extend(missing_units(group));
-        // A daemon outlives its file, and keeps its port.
+        // Skip the port check if the group's daemon is running: it still has the port, even if its
+        // config file was deleted.
         if !system::is_active(&files::unit(&group.name)) {
             ports.push(("UDP", socket.port(), UdpSocket::bind(socket).err()));
         }
@@ -197,7 +202,8 @@ pub(super) fn installation(join: &JoinFile, new: &[Group]) -> Vec<String> {
     problems
 }
 
-/// Returns a warning if this machine has no fence, and will therefore raise the site's lock-delay.
+/// Returns a warning if the kernel does not support the nftables fence, in which case this host
+/// raises the configured lock-delay to 3 s.
 pub(super) fn kernel(join: &JoinFile, new: &[Group]) -> Option<String> {
     let mut configs = new.iter().flat_map(|group| files::load(join, group));
     let needs_fence = configs.any(|config| {
@@ -211,7 +217,8 @@ pub(super) fn kernel(join: &JoinFile, new: &[Group]) -> Option<String> {
     ))
 }
 
-/// Says which lines keep a group's check from failing.
+/// Returns a problem for each line of the group's health check script that stops keepalived. Such a
+/// script does not report a failure through its exit status.
 pub(super) fn scripts(group: &Group) -> impl Iterator<Item = String> {
     let command = group
         .option("health-command")
@@ -220,12 +227,14 @@ pub(super) fn scripts(group: &Group) -> impl Iterator<Item = String> {
     stops.map(|stop| format!("health-command: {stop}; {}", script::ADVICE))
 }
 
-/// Names the scripts that the keepalived of this host runs when it stops.
+/// Returns the locations in this host's `keepalived.conf` of the scripts that keepalived runs when
+/// it stops.
 pub(super) fn stop_scripts() -> Vec<String> {
     keepalived::stop_scripts(Path::new(CONF))
 }
 
-/// A host whose `health-unit` is misspelt would never lead.
+/// Returns a problem for each `health-unit` that does not exist. With a misspelled unit name, the
+/// host would never lead.
 fn missing_units(group: &Group) -> impl Iterator<Item = String> {
     let values = group.option("health-unit").into_iter().flat_map(|value| {
         value
@@ -239,8 +248,9 @@ fn missing_units(group: &Group) -> impl Iterator<Item = String> {
     units.filter(|unit| is_missing(unit)).map(|unit| format!("there is no unit {unit} for the health check; install it, or run init again with the right name"))
 }
 
-/// Returns the groups whose addresses keepalived holds here. As a backup, it would take them when its master stops, and so would
-/// our first leader: that is a problem.
+/// Returns the groups whose VIPs keepalived currently holds on this host. If keepalived is
+/// configured for a VIP but is only a backup, a problem is added instead: when the master stops,
+/// both it and vip-elector's first leader would add the VIP.
 pub(super) async fn keepalived<'a>(
     join: &JoinFile,
     groups: impl Iterator<Item = &'a Group>,

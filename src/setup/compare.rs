@@ -1,4 +1,5 @@
-//! Applier: tells a machine that has joined how it differs from those that run. `init` does not know their owner's edits.
+//! Applier: after `join`, reports how this machine's configuration differs from that of the other
+//! running machines. `init` cannot check this, because it does not see the operator's later edits.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -21,11 +22,12 @@ use crate::status::mistakes::list;
 use crate::status::verdict::drift::{self, Settings};
 use crate::status::verdict::{HostReport, State};
 
-/// Says which machine lacks a group that another one runs, because its file is older.
+/// Prints which groups run on some machines but not on others, typically because a machine joined
+/// with an older file.
 pub(super) async fn groups(join: &JoinFile, etcd: &Etcd<'_>, services: &Services) {
     let texts = system::installed_groups();
     let is_shared = join.site.shares_files || texts.values().any(|text| files::is_shared(text));
-    // A file may have been renamed.
+    // Compare trigger keys instead of file names, since a config file may have been renamed.
     let key_of = |(name, text): (&String, &String)| {
         system::load_group(name, text)
             .map_or_else(|_| trigger_key(name), |it| it.trigger_key.clone())
@@ -69,7 +71,8 @@ pub(super) async fn groups(join: &JoinFile, etcd: &Etcd<'_>, services: &Services
     }
 }
 
-/// Says which machines have yet to join with the files of an `init --update`. The verdict may well be ready without them.
+/// Prints which machines have not yet run `join` with the files from the latest `init --update`.
+/// The failover verdict would not reveal this, since it can be `ready` regardless.
 pub(super) async fn join_files(join: &JoinFile, etcd: &Etcd<'_>) {
     let behind = etcd.with_earlier_files().await.join(" and ");
     if !behind.is_empty() {
@@ -77,7 +80,8 @@ pub(super) async fn join_files(join: &JoinFile, etcd: &Etcd<'_>) {
             "Not done yet: join {behind}, too, with the files of the same `init --update`."
         ));
     }
-    // They run no member that could be asked.
+    // Hosts added with `--add-host` run no etcd member whose certificate could be checked, so
+    // always remind the operator of them.
     let added = join.neighbours().filter(|it| !join.site.is_member(it));
     let added = Vec::from_iter(added.map(|it| it.name.as_str())).join(" and ");
     if !added.is_empty() {
@@ -87,7 +91,8 @@ pub(super) async fn join_files(join: &JoinFile, etcd: &Etcd<'_>) {
     }
 }
 
-/// Returns whether an address is being added, and a machine that runs the earlier ones lacks it so far.
+/// Returns whether this `join` adds a group to an existing installation, and another running
+/// machine does not have that group yet.
 pub(super) async fn is_ahead(join: &JoinFile, etcd: &Etcd<'_>, new: &[Group]) -> bool {
     if new.is_empty() || new.len() == join.machine.groups.len() {
         return false;
@@ -106,7 +111,7 @@ pub(super) async fn is_ahead(join: &JoinFile, etcd: &Etcd<'_>, new: &[Group]) ->
     })
 }
 
-/// Returns a warning for each group in which another host has other addresses.
+/// Returns a warning for each group in which another host has different VIPs.
 pub(super) async fn addresses(
     join: &JoinFile,
     etcd: &Etcd<'_>,
@@ -133,7 +138,7 @@ pub(super) async fn addresses(
             None => left_behind(join, etcd, &name, &read).await,
             found => found,
         };
-        // A witness holds no address, so the owner need not edit its file.
+        // A witness never adds the VIP, so outdated VIPs in its config file do not matter.
         if let Some((host, theirs)) = differing.filter(|_| !join.machine.is_witness) {
             warnings.push(printable(&format!(
                 "warning: {name} has {} here, but {} on {host}; if you are changing the address, that ends some seconds after {host} has joined; otherwise {}",
@@ -146,7 +151,9 @@ pub(super) async fn addresses(
     warnings
 }
 
-/// Returns a host that has yet to replace an address, and that address. With no other one, it is no candidate any more.
+/// Returns a host that has not yet applied the group's latest VIP replacement, together with the
+/// old VIP. If that was its only VIP, the host has dropped out of the candidates, so comparing
+/// candidates would miss it.
 async fn left_behind<'a>(
     join: &JoinFile,
     etcd: &Etcd<'_>,
@@ -166,7 +173,8 @@ async fn left_behind<'a>(
     Some((host, old.into()))
 }
 
-/// Returns warnings of the settings in which the hosts differ: those that keep the site from being ready, and the others.
+/// Returns warnings about settings that differ between the hosts: first those that keep the verdict
+/// from being `ready`, then the harmless ones.
 pub(super) async fn settings(services: &Services) -> (Vec<String>, Vec<String>) {
     let (mut risks, mut notes) = (Vec::new(), Vec::new());
     for name in system::installed_groups().into_keys() {
@@ -205,7 +213,8 @@ fn correct(group: &str) -> String {
     )
 }
 
-/// Returns this machine's settings of a group, and what etcd has of it. The verdict says why that fails.
+/// Returns this machine's configuration of the group `name`, and the group's entries in etcd.
+/// Errors yield `None`, because the verdict printed by `join` reports them.
 async fn read(name: &str) -> Option<(config::Group, Settings, GroupRead)> {
     let config = system::load_installed(name).ok()?;
     let own = config.groups.first()?;

@@ -1,14 +1,16 @@
-//! Pure: changes an address in a file that its owner may have edited, and keeps every other byte.
+//! Pure: replaces or removes an IP address in a config file that the operator may have edited,
+//! leaving all other bytes unchanged.
 
 use std::net::IpAddr;
 use std::ops::Range;
 
 use super::group::address_of;
 
-/// The settings that are names, even if they look like an address. Under another trigger key, a host would elect a second leader.
+/// Settings whose values are names, and are never rewritten even if they contain the IP address.
+/// With a changed trigger key, a host would elect a second leader.
 const NAMES: [&str; 3] = ["trigger-key", "trigger-value", "ETCD_NAME"];
 
-/// Returns where a text has an address as a whole word, however it is spelt.
+/// Returns the byte ranges where `address` occurs in `text` as a whole word, in any valid spelling.
 fn places(text: &str, address: IpAddr) -> Vec<Range<usize>> {
     let is_part = |byte: u8| {
         byte.is_ascii_alphanumeric() || b".-_".contains(&byte) || byte == b':' && address.is_ipv6()
@@ -23,13 +25,14 @@ fn places(text: &str, address: IpAddr) -> Vec<Range<usize>> {
     found
 }
 
-/// Returns the prefix length with which a text begins, with its slash.
+/// Returns the prefix length at the start of `text`, such as `/24`, or an empty string.
 fn leading_prefix(text: &str) -> &str {
     let digits = |rest: &str| rest.bytes().take_while(u8::is_ascii_digit).count();
     &text[..text.strip_prefix('/').map_or(0, |rest| 1 + digits(rest))]
 }
 
-/// Replaces an address everywhere but in names. If `old` and `new` have prefix lengths, that of `old` is replaced, too.
+/// Replaces the IP address `old` with `new` everywhere except in the settings listed in `NAMES`. If
+/// both have a prefix length, a matching prefix length in the text is replaced too.
 pub(super) fn replace(text: &str, old: &str, new: &str) -> String {
     let old_prefix = old.find('/').map(|slash| &old[slash..]);
     let bare = new.split_once('/').map_or(new, |(address, _)| address);
@@ -49,7 +52,8 @@ pub(super) fn replace(text: &str, old: &str, new: &str) -> String {
     edited
 }
 
-/// Sets the `netmask` that stands beside the `ip` with this address, if one does. The caller checks the result.
+/// Sets the `netmask` key in the same YAML mapping as `ip: address`, if there is one. This is a
+/// best-effort text edit, so the caller must verify the result.
 pub(super) fn with_netmask(text: &str, address: IpAddr, prefix: u8) -> String {
     let mut edited = text.to_owned();
     let mut found = places(text, address).into_iter();
@@ -59,14 +63,15 @@ pub(super) fn with_netmask(text: &str, address: IpAddr, prefix: u8) -> String {
     edited
 }
 
-/// Returns where the number of that `netmask` is, if the value of an `ip` begins at `value`.
+/// Returns the byte range of the `netmask` value that belongs to the `ip` whose value starts at
+/// offset `value`.
 fn netmask_beside(text: &str, value: usize) -> Option<Range<usize>> {
     const PADDING: [char; 3] = [' ', '"', '\''];
     let before_key = text[..value]
         .trim_end_matches(PADDING)
         .strip_suffix("ip:")?;
     let own = mapping_at(text, before_key.len())?;
-    // `mask` is its older name.
+    // `mask` is a legacy alias of `netmask`.
     let mut keys = text
         .match_indices("netmask:")
         .chain(text.match_indices("mask:"));
@@ -76,7 +81,8 @@ fn netmask_beside(text: &str, value: usize) -> Option<Range<usize>> {
     Some(text.len() - rest.len()..text.len() - after.len())
 }
 
-/// Returns where the mapping begins that has a key at this place: at its brace, at the dash of its item, or with the file.
+/// Returns the start offset of the YAML mapping that contains the key at offset `key`: its opening
+/// brace, the line of its list item, or 0 for the top level.
 fn mapping_at(text: &str, key: usize) -> Option<usize> {
     let line = text[..key].rsplit('\n').next()?;
     if line.is_empty() {
@@ -90,7 +96,8 @@ fn mapping_at(text: &str, key: usize) -> Option<usize> {
     }
 }
 
-/// Takes an address out of the list `addresses`, if its item is on one line. The caller checks the result.
+/// Removes a VIP from the `addresses` list, provided that its item is on a single line. This is a
+/// best-effort text edit, so the caller must verify the result.
 pub(super) fn without_item(text: &str, address: IpAddr) -> String {
     let edit = |line: &str| {
         let place = places(line, address).into_iter().next()?;

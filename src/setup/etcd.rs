@@ -1,4 +1,5 @@
-//! Applier: asks the members of a private etcd, and changes their list, through etcd's JSON gateway.
+//! Applier: a client for the private etcd, which queries its members and changes its membership
+//! through etcd's JSON gateway.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -24,7 +25,7 @@ use crate::system::etcd::Version;
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 const MAX_BODY: usize = 4 << 20;
 
-/// The names of hosts, by the name of their group.
+/// A map from group names to sets of host names.
 pub(super) type Hosts = BTreeMap<String, BTreeSet<String>>;
 
 pub(super) struct Etcd<'a> {
@@ -46,11 +47,13 @@ impl<'a> Etcd<'a> {
             identity: Some(identity),
             server_name: None,
         };
-        // As for any URL: the port for peers speaks no HTTP/2.
+        // Use the generic HTTPS settings of `HealthUrl` instead of etcd's, because etcd's peer port
+        // does not support HTTP/2.
         let certificates =
             Certificates::new(Server::HealthUrl, &tls, None).map_err(|error| anyhow!(error))?;
         let client = pool::builder(Some(&certificates))
-            // The port for peers closes an idle connection after 5 s, which may be just as it is used again.
+            // Disable connection reuse: etcd's peer port closes idle connections after 5 s, which
+            // could race with the next request.
             .pool_max_idle_per_host(0)
             .timeout(REQUEST_TIMEOUT)
             .build()?;
@@ -62,7 +65,8 @@ impl<'a> Etcd<'a> {
         })
     }
 
-    /// Returns the answer of each other machine, in their order.
+    /// Requests the etcd member list from every other machine. The results are in the order of
+    /// `JoinFile::others`.
     pub(super) async fn survey(&self) -> Vec<Answer> {
         let is_closed = |error: &anyhow::Error| {
             let cause = error.root_cause().downcast_ref::<io::Error>();
@@ -82,7 +86,8 @@ impl<'a> Etcd<'a> {
         .await
     }
 
-    /// Returns the members that have been part of a quorum, as often as the other machines list them.
+    /// Returns the etcd members that have been part of a quorum. A member appears once for each
+    /// other machine that lists it.
     pub(super) async fn served(&self) -> Vec<Member> {
         let lists = self
             .survey()
@@ -95,12 +100,12 @@ impl<'a> Etcd<'a> {
         lists.flatten().filter(Member::has_served).collect()
     }
 
-    /// A member answers this without a quorum, too.
+    /// Fetches the member list from the etcd member at `peer_url`. This works without a quorum.
     pub(super) async fn members(&self, peer_url: &str) -> anyhow::Result<Vec<Member>> {
         send(self.client.get(format!("{peer_url}/members"))).await
     }
 
-    /// Returns the versions of the members that answer. A member does that without a quorum, too.
+    /// Returns the etcd versions of those `machines` that respond. This works without a quorum.
     pub(super) async fn versions(&self, machines: &[&Machine]) -> Vec<Running> {
         let answers = join_all(machines.iter().map(async |machine| {
             let url = format!("{}/version", self.join.site.peer_url(machine));
@@ -115,9 +120,12 @@ impl<'a> Etcd<'a> {
         answers.await.into_iter().flatten().collect()
     }
 
-    /// Returns the other members whose certificates end before that of the file. Each `init --update` issues later ones.
+    /// Returns the other etcd members whose certificates expire earlier than the one in this
+    /// `.join` file. Each `init --update` issues later ones, so those members joined with older
+    /// files.
     pub(super) async fn with_earlier_files(&self) -> Vec<&'a str> {
-        // One `init` reads the clock for each certificate.
+        // Certificates from one `init` run can differ by this much, because it reads the clock for
+        // each of them.
         const SAME_RUN: Duration = Duration::from_secs(1);
         let own = Validity::of_client(&self.tls);
         let answers = join_all(self.join.others().map(async |machine| {
@@ -129,7 +137,8 @@ impl<'a> Etcd<'a> {
         answers.await.into_iter().flatten().collect()
     }
 
-    /// Reads a key from one member's own data, once that has all that the quorum has committed.
+    /// Reads a key from the etcd member on `machine`. The read is linearizable, so the member first
+    /// catches up with all that the quorum has committed.
     pub(super) async fn read(&self, machine: &Machine, key: &str) -> anyhow::Result<Value> {
         send(self.request(
             machine,
@@ -139,7 +148,8 @@ impl<'a> Etcd<'a> {
         .await
     }
 
-    /// Asks one member for something that rewrites its data.
+    /// Sends a slow maintenance request, such as a compaction or defragmentation, to the member on
+    /// `machine`, with a longer timeout.
     pub(super) async fn maintain(
         &self,
         machine: &Machine,
@@ -149,14 +159,15 @@ impl<'a> Etcd<'a> {
         send(self.request(machine, call, &body).timeout(WAIT_LIMIT)).await
     }
 
-    /// Reads a key, which fails without a quorum.
+    /// Checks that etcd has a quorum, by making a linearizable read.
     pub(super) async fn check_quorum(&self) -> anyhow::Result<()> {
         self.post("kv/range", json!({"key": "AA=="}))
             .await
             .map(drop)
     }
 
-    /// Returns the JSON in the keys of a folder, by the keys' names.
+    /// Reads all keys under the prefix `folder/`. Returns their values, parsed as JSON, by the last
+    /// segment of the key.
     pub(super) async fn values<T: DeserializeOwned>(
         &self,
         folder: &str,
@@ -186,17 +197,18 @@ impl<'a> Etcd<'a> {
             .map(drop)
     }
 
-    /// Returns the hosts that have an entry in each group.
+    /// Returns, for each group, the hosts whose daemon is registered in etcd as a candidate, an
+    /// unfit host or a witness.
     pub(super) async fn running(&self) -> anyhow::Result<Hosts> {
         self.hosts(&["candidates", "members", "witnesses"]).await
     }
 
-    /// Returns the hosts that could lead each group.
+    /// Returns, for each group, the hosts that are currently able to lead.
     pub(super) async fn candidates(&self) -> anyhow::Result<Hosts> {
         self.hosts(&["candidates"]).await
     }
 
-    /// Returns the hosts that have ever run each group, and were not retired.
+    /// Returns, for each group, the hosts that have ever run it and have not been retired.
     pub(super) async fn known(&self) -> anyhow::Result<Hosts> {
         self.hosts(&["hosts"]).await
     }
@@ -239,7 +251,8 @@ impl<'a> Etcd<'a> {
         .map(drop)
     }
 
-    /// Tries one other machine after the next. etcd refuses a change of its members that it has made already.
+    /// Sends a request to each other machine in turn until one succeeds. Retrying a membership
+    /// change is safe, because etcd rejects one that it has already applied.
     pub(super) async fn post(&self, call: &str, body: Value) -> anyhow::Result<Value> {
         let mut failures = Vec::new();
         let alone = self
@@ -263,7 +276,8 @@ impl<'a> Etcd<'a> {
     }
 }
 
-/// Says why a request has failed, with what the TLS library's words mean at a site of `init`.
+/// Describes why a request failed, adding the likely cause of TLS errors on a site set up by
+/// `init`.
 pub(super) fn cause(error: &anyhow::Error) -> String {
     let why = error.root_cause().to_string();
     if why.contains("UnknownIssuer") {

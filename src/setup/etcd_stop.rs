@@ -1,7 +1,10 @@
-//! Driver: warns the leaders before this machine's member of etcd stops, if that takes the quorum away.
+//! Driver: warns the group leaders before this machine's etcd member stops, if etcd would lose its
+//! quorum as a result.
 //!
-//! etcd's unit runs this, and at a shutdown that is after the daemons have stopped and handed over. A daemon that stops alone
-//! never gets here. `core/src/election/machine/voters/support/alone.rs` has what a leader does with the warning.
+//! etcd's systemd unit runs this when it stops. During a system shutdown, that is after the local
+//! daemons have stopped and handed over. Stopping only a daemon does not trigger it.
+//! `core/src/election/machine/voters/support/alone.rs` describes how a leader reacts to the
+//! warning.
 
 use std::time::Duration;
 
@@ -18,13 +21,15 @@ use super::{files, say, system};
 use crate::config::Group;
 use crate::daemon::store;
 
-/// How long a shutdown is held up at most. A leader needs 2 s to miss its last voter, and up to 1 s to change its list.
+/// The maximum time by which a shutdown is delayed. A leader needs 2 s to notice that its last
+/// voter (a peer that extends its lease) is gone, and up to 1 s to update its voter list.
 const WAIT_LIMIT: Duration = Duration::from_secs(8);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_PAUSE: Duration = Duration::from_millis(100);
 
 pub(super) async fn run() {
-    // systemd also runs this after etcd has ended by itself. A member that was disabled, as by `leave`, does not return.
+    // Do nothing if etcd has already exited (systemd then sets no `MAINPID`), or if its unit was
+    // disabled, as by `leave`, so that the member will not return.
     if std::env::var_os("MAINPID").is_none()
         || system::systemctl(&["is-enabled", files::ETCD]).is_err()
     {
@@ -60,13 +65,16 @@ async fn warn_leaders(name: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A member counts as up only while it has a raft leader, and so a quorum.
+/// Returns whether stopping the member named `own` would cost etcd its quorum. A member is reported
+/// as up only while it has a raft leader, so this is `false` if the quorum is already lost.
 fn takes_quorum(servers: &[Server], own: &str) -> bool {
     let up = Vec::from_iter(servers.iter().filter(|server| server.is_up == Some(true)));
     up.iter().any(|server| server.name == own) && 2 * (up.len() - 1) <= servers.len()
 }
 
-/// Returns whether the leader has deleted the `warning` with this index, or no other host leads or is about to.
+/// Sends the quorum warning to the group's leader, or polls for its acknowledgement. `warning`
+/// holds the store index of the warning once it is sent. Returns `true` when the leader has deleted
+/// the warning, or if no other host leads or is about to.
 async fn take_step(
     store: &impl Admin,
     group: &Group,

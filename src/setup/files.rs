@@ -14,20 +14,24 @@ use crate::config::{self, Config, Flags, Problem, Sources};
 pub(super) use crate::private_etcd::{CA, CERTIFICATE, DATA, ETCD, KEY, SETTINGS};
 
 pub(super) const FOLDER: &str = "/etc/vip-elector/etcd";
-/// What belongs to this machine, for the files of the addresses to name.
+/// The machine file, with the host-specific settings. Shared config files refer to it through
+/// `machine-file`.
 pub(super) const MACHINE: &str = "/etc/vip-elector/etcd/machine.yml";
-/// The groups that `join` has started here, one on each line. It is in [`FOLDER`], so `leave` and a purge delete it.
+/// A file that lists the groups that `join` has started on this machine, one per line. It is in
+/// [`FOLDER`], so `leave` and a package purge delete it.
 pub(super) const STARTED: &str = "/etc/vip-elector/etcd/started";
-/// The changes of virtual IPs that `join` has made here.
+/// A file that records the VIP changes that `join` has applied on this machine.
 pub(super) const CHANGES: &str = "/etc/vip-elector/etcd/changes.json";
-/// With a number. It is below [`DATA`], which may be a disk of its own, and which `leave` and a purge delete.
+/// The path prefix of old etcd data that was moved aside; a number is appended. It is inside
+/// [`DATA`], which may be a separate filesystem, and which `leave` and a package purge delete.
 pub(super) const SET_ASIDE: &str = "/var/lib/vip-elector-etcd/set-aside-";
 pub(super) const USER: &str = "/etc/sysusers.d/vip-elector-etcd.conf";
 pub(super) const DROP_IN: &str = "/etc/systemd/system/vip-elector@.service.d/private-etcd.conf";
-/// The unit starts an etcd without data only with this file, and deletes it.
+/// The environment file for etcd's first start. Without existing data, the unit starts etcd only if
+/// this file exists, and then deletes it.
 pub(super) const FIRST_START: &str = "/run/vip-elector-etcd.env";
 
-/// A path and its text.
+/// A file to install, as its path and content.
 pub(super) type File = (String, String);
 
 pub(super) fn unit(group: &str) -> String {
@@ -43,12 +47,14 @@ pub(super) fn local(group: &str) -> String {
     path.to_string_lossy().into_owned()
 }
 
-/// Returns whether a configuration is for the private etcd, even if the daemon would refuse it.
+/// Returns whether a config file's text refers to the private etcd. This is a text search, so it
+/// also works on an invalid file.
 pub(super) fn is_for_site(text: &str) -> bool {
     names(text, CA) || is_shared(text)
 }
 
-/// Returns whether a configuration is the same on all machines. It may name the machine's file by a relative path.
+/// Returns whether a config file is shared (identical on all machines), that is, whether it refers
+/// to the machine file. The reference may be a relative path.
 pub(super) fn is_shared(text: &str) -> bool {
     names(text, "etcd/machine.yml")
 }
@@ -76,7 +82,8 @@ pub(super) fn changes(made: &[Change]) -> File {
     )
 }
 
-/// Returns what each `join` writes anew.
+/// Returns the files that give the daemon access to etcd: the systemd drop-in, CA, key and
+/// certificate. Every `join` rewrites them.
 pub(super) fn access(join: &JoinFile) -> [File; 4] {
     let drop_in = format!(
         "# The daemon stops before its etcd does, and may read {KEY}.\n\
@@ -91,7 +98,7 @@ pub(super) fn access(join: &JoinFile) -> [File; 4] {
     .map(|(path, text)| (path.to_owned(), text.clone()))
 }
 
-/// Returns the lines of etcd's settings that say whose its data is.
+/// Returns the lines of `etcd.env` that identify the member: its name, cluster token and peer URL.
 pub(super) fn identity(join: &JoinFile) -> String {
     format!(
         "ETCD_NAME={}\nETCD_INITIAL_CLUSTER_TOKEN={}\nETCD_INITIAL_ADVERTISE_PEER_URLS={}",
@@ -147,7 +154,7 @@ ETCD_LOG_LEVEL=error
     (SETTINGS.to_owned(), text)
 }
 
-/// Returns the machine's file. An address's file has its own port for the heartbeats.
+/// Returns the machine file. Each group's config file overrides the heartbeat port given here.
 pub(super) fn machine(join: &JoinFile) -> File {
     let heartbeats = SocketAddr::new(join.machine.address, group::FIRST_PORT);
     let (top, own) = of_machine(join, heartbeats);
@@ -165,7 +172,7 @@ pub(super) fn machine(join: &JoinFile) -> File {
 
 type Pairs = Vec<(&'static str, Value)>;
 
-/// Returns the machine's keys at the top of a configuration, and those below `vip-elector:`.
+/// Returns the host-specific settings: the top-level keys, and those under `vip-elector:`.
 fn of_machine(join: &JoinFile, heartbeats: SocketAddr) -> (Pairs, Pairs) {
     let top = vec![
         ("trigger-value", join.machine.name.as_str().into()),
@@ -181,7 +188,8 @@ fn of_machine(join: &JoinFile, heartbeats: SocketAddr) -> (Pairs, Pairs) {
     (top, own)
 }
 
-/// Returns a group's files. The configuration comes last, because it marks the group as installed.
+/// Returns the files to install for a group. The config file comes last, because its existence
+/// marks the group as installed.
 pub(super) fn of_group(join: &JoinFile, group: &Group) -> Vec<File> {
     let (site, name) = (&join.site, &group.name);
     let mut files = Vec::new();
@@ -204,7 +212,8 @@ pub(super) fn shared_text(site: &Site, group: &Group) -> String {
     shared::text(site, group, MACHINE)
 }
 
-/// Returns a configuration that has the machine's settings, too, as on the sites of 0.6 and earlier.
+/// Returns a self-contained config file that includes the host-specific settings, as used by sites
+/// set up with 0.6 or earlier.
 fn whole_text(join: &JoinFile, group: &Group) -> String {
     let (top, mut own) = of_machine(join, heartbeats(join, group));
     own.extend(join.machine.is_witness.then(|| ("witness", true.into())));
@@ -219,7 +228,8 @@ pub(super) const fn heartbeats(join: &JoinFile, group: &Group) -> SocketAddr {
     SocketAddr::new(join.machine.address, group.port)
 }
 
-/// Returns an installed configuration with the present endpoints, unless somebody has given them another form.
+/// Returns a config file's text with `dcs-endpoints` updated; `None` if the operator has changed
+/// the format of that line.
 pub(super) fn with_endpoints(join: &JoinFile, text: &str) -> Option<String> {
     let is_ours =
         |line: &&str| line.starts_with("dcs-endpoints: [") && line.trim_end().ends_with(']');
@@ -227,14 +237,15 @@ pub(super) fn with_endpoints(join: &JoinFile, text: &str) -> Option<String> {
     Some(text.replace(old, &group::line("dcs-endpoints", &endpoints(join))))
 }
 
-/// The machine's own member comes first.
+/// Returns the client URLs of all etcd members, with this machine's own member first.
 fn endpoints(join: &JoinFile) -> Value {
     let own = join.is_member().then_some(&join.machine);
     let all = own.into_iter().chain(join.others());
     all.map(|machine| join.site.client_url(machine)).collect()
 }
 
-/// Loads a group's settings, before any file exists, and on any machine.
+/// Validates a group's settings by loading them from in-memory files, so that it works on any
+/// machine and before anything is installed.
 pub(super) fn load(join: &JoinFile, group: &Group) -> Result<Config, Vec<String>> {
     let mut group = group.clone();
     group.interface.get_or_insert_with(|| "eth0".to_owned());

@@ -1,4 +1,5 @@
-//! Applier: finds out whether a member could start on this machine and harm no other, before anything is changed for it.
+//! Applier: preflight checks that an etcd member can start on this machine without harming the
+//! other members.
 
 use std::path::Path;
 
@@ -10,10 +11,11 @@ use crate::private_etcd::{Trouble, closed_program, series};
 use crate::system::disk::Disk;
 use crate::system::etcd::installed_version;
 
-/// etcd reserves two logs of 64 MB at its start. The rest is for its database.
+/// The free disk space that a new member needs. etcd preallocates two 64 MB WAL files at startup,
+/// and the rest is for its database.
 const NEEDED_MB: u128 = 140;
 
-/// Says why the disk cannot take a new member's data.
+/// Returns a problem if etcd's data directory is on a read-only or nearly full disk.
 pub(super) fn disk() -> Option<String> {
     let disk = Disk::of(DATA)?;
     if disk.is_read_only {
@@ -32,10 +34,13 @@ pub(super) fn disk() -> Option<String> {
     })
 }
 
-/// Says why this machine's program etcd does not fit the site. `is_added` is false for a member that stays on the others' list.
+/// Returns a problem if the etcd version installed here is incompatible with the cluster.
+/// `is_added` is true if this machine will be added as a new member, and false if it is already in
+/// the member list.
 pub(super) async fn version(join: &JoinFile, etcd: &Etcd<'_>, is_added: bool) -> Option<String> {
     let keeps_data = !is_added && system::has_data();
-    // This machine's member may still run an earlier program.
+    // If the local member keeps its data, query it too: it may still be running an older binary
+    // than the installed one.
     let asked = Vec::from_iter(join.others().chain(keeps_data.then_some(&join.machine)));
     let running = etcd.versions(&asked).await;
     let site = series::Site {

@@ -1,4 +1,4 @@
-//! Pure: a group that is to be set up, and the text of its configuration file.
+//! Pure: describes a group that `init` or `import` sets up, and generates its config file.
 
 use std::net::IpAddr;
 
@@ -8,37 +8,42 @@ use serde_json::Value;
 /// Keys of a configuration file with their values, in the order in which they are written.
 pub(super) type Keys = Vec<(String, Value)>;
 
-/// The times of a new site. With that lock-delay, fewer heartbeats and renewals do.
+/// The timing options for a new site. The longer lock-delay allows less frequent heartbeats and
+/// liveness renewals.
 pub(super) const PATIENT: [(&str, &str); 3] = [
     ("lock-delay", "2s"),
     ("peer-interval", "150ms"),
     ("liveness-ttl", "4s"),
 ];
 
-/// What that lock-delay buys.
+/// Explains the effect of the 2 s lock-delay to operators.
 pub(super) const PATIENT_MEANS: &str =
     "a pause of up to 1.5 s, as for a snapshot, moves nothing, and a dead host costs 2 s";
 
-/// The UDP port of the first group.
+/// The UDP heartbeat port of the first group.
 pub(super) const FIRST_PORT: u16 = 8547;
 
-/// The addresses that move together. One file and one service run them.
+/// A set of VIPs that move together. Each group has one config file and one systemd service.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Group {
-    /// The file is `NAME.yml`, and the service `vip-elector@NAME`. See [`is_name`].
+    /// The group's name, which determines its file `NAME.yml` and its service `vip-elector@NAME`.
+    /// Must satisfy [`is_name`].
     pub(super) name: String,
-    /// The first address, with its prefix length.
+    /// The group's first VIP, with its prefix length.
     pub(super) ip: String,
-    /// Without one, `join` looks for the interface in the address's network.
+    /// The VIP's interface. If `None`, `join` selects the interface whose subnet contains the VIP.
     pub(super) interface: Option<String>,
-    /// The UDP port of its heartbeats. It is 0 until [`give_ports`], as in the files of 0.5 and earlier.
+    /// The group's UDP heartbeat port. It is 0 until [`give_ports`] assigns one, also when read
+    /// from a file written by 0.5 or earlier.
     #[serde(default)]
     pub(super) port: u16,
-    /// What stands below `vip-elector:`, other than `manage-vip`, `peer-listen` and the store's options.
+    /// The options under `vip-elector:`, except for `manage-vip`, `peer-listen` and the store's
+    /// options.
     pub(super) options: Keys,
-    /// Whether its commands need the drop-in `scripts.conf`.
+    /// Whether the group's hooks or health command need root, which the systemd drop-in
+    /// `scripts.conf` grants.
     pub(super) runs_as_root: bool,
-    /// What works differently than under keepalived, for `join` to repeat.
+    /// Warnings from the keepalived import about changed behaviour, which `join` prints again.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) warnings: Vec<String>,
 }
@@ -49,7 +54,7 @@ impl Group {
         found.map(|(_, value)| value)
     }
 
-    /// Returns all its addresses as they are written, usually with a prefix length.
+    /// Returns all VIPs of the group as strings, usually with a prefix length.
     pub(super) fn ips(&self) -> impl Iterator<Item = &str> {
         let more = self.option("addresses").and_then(Value::as_array);
         let more = more.into_iter().flatten().filter_map(ip_of);
@@ -72,7 +77,8 @@ impl Group {
         trigger_key(&self.name)
     }
 
-    /// Returns its file, with further keys at the top and below `vip-elector:`.
+    /// Generates the group's config file, with the additional keys `top` at the top level and `own`
+    /// under `vip-elector:`.
     pub(super) fn file(&self, top: &[(&str, Value)], own: &[(&str, Value)]) -> String {
         let mut text = line("ip", &self.ip.as_str().into());
         if let Some(interface) = &self.interface {
@@ -99,7 +105,8 @@ pub(super) fn trigger_key(name: &str) -> String {
     format!("vip/{name}")
 }
 
-/// Returns whether a text can name a file, a unit, a key and a member of etcd as it is.
+/// Returns whether `text` can be used without escaping as the name of a file, systemd unit, store
+/// key and etcd member.
 pub(super) fn is_name(text: &str) -> bool {
     text.len() <= 63
         && text.starts_with(|letter: char| letter.is_ascii_alphanumeric())
@@ -109,17 +116,19 @@ pub(super) fn is_name(text: &str) -> bool {
             .all(|letter| letter.is_ascii_alphanumeric() || "-_.".contains(letter))
 }
 
-/// Returns the address of an item of `addresses`, as it is written.
+/// Returns the VIP string from an item of the `addresses` list, which is either a string or a
+/// mapping with `ip`.
 pub(super) fn ip_of(item: &Value) -> Option<&str> {
     item.as_str().or_else(|| item["ip"].as_str())
 }
 
-/// Reads an address that may have a prefix length.
+/// Parses an IP address, ignoring any prefix length.
 pub(super) fn address_of(ip: &str) -> Option<IpAddr> {
     ip.split('/').next()?.parse().ok()
 }
 
-/// Returns the UDP port of a host's group at this position. The manual keeps 8548 for the status page.
+/// Returns the UDP heartbeat port for the group at index `position`. Port 8548 is skipped, because
+/// the manual uses it for the status page.
 pub(super) const fn heartbeat_port(position: usize) -> usize {
     if position == 0 {
         FIRST_PORT as usize
@@ -128,7 +137,8 @@ pub(super) const fn heartbeat_port(position: usize) -> usize {
     }
 }
 
-/// Gives each group without a port the next one, or else the one that a `removed` group of its name had.
+/// Assigns a heartbeat port to each group that has none: the port of a `removed` group with the
+/// same name, or else the next free one.
 pub(super) fn give_ports(groups: &mut [Group], removed: &[(&str, u16)]) {
     let used = groups.iter().map(|group| group.port);
     let used = Vec::from_iter(used.chain(removed.iter().map(|(_, port)| *port)));
@@ -146,7 +156,8 @@ pub(super) fn line(key: &str, value: &Value) -> String {
     format!("{key}: {}\n", yaml(value))
 }
 
-/// JSON is YAML too, so whatever could be misread is written as JSON.
+/// Formats a value as inline YAML. Strings that YAML could misinterpret are quoted as JSON, which
+/// is valid YAML.
 fn yaml(value: &Value) -> String {
     match value {
         Value::String(text) if is_plain(text) => text.clone(),
@@ -163,7 +174,7 @@ fn yaml(value: &Value) -> String {
     }
 }
 
-/// JSON leaves some characters as they are that YAML refuses, or reads as the end of a line.
+/// Escapes the characters that JSON allows in a string but YAML rejects or treats as line breaks.
 fn escaped(character: char) -> String {
     match character {
         '\u{7f}'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}' => {

@@ -1,4 +1,4 @@
-//! Driver: `init`, from the command line to a file for each machine.
+//! Driver: the `init` command, which turns its flags into a `.join` file for each machine.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -26,7 +26,8 @@ pub(super) fn run(flags: &Init) -> anyhow::Result<()> {
     };
     let before = site.clone();
     let mut problems = add_machines(&mut site, flags);
-    // A machine that was mistyped is not missing.
+    // Check the number of machines only if all of them parsed, so that a mistyped one is not also
+    // reported as missing.
     let can_count = problems.is_empty();
     let (mut warnings, more) = init_groups::add(&mut site, flags, can_count);
     problems.extend(more);
@@ -36,9 +37,11 @@ pub(super) fn run(flags: &Init) -> anyhow::Result<()> {
     if !site.excess().is_empty() {
         return refuse(&[problems, site.excess()].concat());
     }
-    // These come before the changes, which would hide that a new address repeats an old one.
+    // Validate before applying `--remove-ip` and `--change-ip`, which could hide that a new VIP
+    // duplicates an old one.
     problems.extend(site.problems());
-    // `problems` has checked the format of a site that was read for an update.
+    // Upgrade the format only now, after `problems` has validated that of a site loaded by
+    // `--update`.
     site.format = FORMAT;
     site.give_ports();
     problems.extend(init_changes::make_all(&mut site, flags));
@@ -117,7 +120,8 @@ fn read_site(folder: &Path) -> anyhow::Result<(Site, KeyPair)> {
     Ok((site, ca))
 }
 
-/// Adds the machines that were typed, or with `--update` changes their addresses. Returns the problems.
+/// Adds the machines named by flags to the site or, with `--update`, changes their IP addresses.
+/// Returns the problems found.
 fn add_machines(site: &mut Site, flags: &Init) -> Vec<String> {
     let mut problems = Vec::new();
     for name in &flags.remove_host {
@@ -184,7 +188,8 @@ fn name_and_address<'a>(
     parsed
 }
 
-/// Returns the files of the new addresses, for the owner to keep. One that he has already stays as it is.
+/// Returns the shared config files of the new groups, for the operator to keep. An existing file is
+/// not overwritten; if it differs, a warning is added.
 fn shared_files(
     site: &Site,
     before: &Site,
@@ -207,7 +212,8 @@ fn shared_files(
     shared
 }
 
-/// A machine that is renumbered still has its address from `before`.
+/// Validates a machine's groups, and checks that no VIP equals another VIP or a machine's address.
+/// The addresses in `before` are included, because a renumbered machine still has its old one.
 fn configuration_problems(
     join: &JoinFile,
     before: &Site,
@@ -244,7 +250,8 @@ fn configuration_problems(
     problems
 }
 
-/// Creates all files or none. Only the `shared` ones are for others to read: they get copied with their mode.
+/// Creates all files, or none if one fails. The `private` files get mode 0600. The `shared` ones
+/// are world-readable, because they keep their mode when they are copied to the machines.
 fn create_all(
     output: &Path,
     private: &[(PathBuf, String)],

@@ -1,4 +1,5 @@
-//! Pure: turns `--remove-ip` and `--change-ip` into changes of the site.
+//! Pure: applies the `--remove-ip` and `--change-ip` flags of `init --update` to the site
+//! description.
 
 use std::net::IpAddr;
 
@@ -8,7 +9,7 @@ use super::group::{Group, address_of};
 use super::site::Site;
 use crate::cli::setup::Init;
 
-/// Makes the changes in the site, and returns the problems.
+/// Applies and records all VIP changes requested by the flags. Returns the problems found.
 pub(super) fn make_all(site: &mut Site, flags: &Init) -> Vec<String> {
     let groups = site
         .machines
@@ -97,7 +98,8 @@ fn replacement(groups: &[Group], typed: &str) -> Result<(String, Kind), String> 
     Ok((group.name.clone(), Kind::Replace { old, new }))
 }
 
-/// Returns the group that has a typed address, how it writes that address, and the address.
+/// Finds the VIP given on the command line. Returns its group, its spelling in that group, and the
+/// parsed address.
 fn find<'a>(groups: &'a [Group], typed: &str) -> Result<(&'a Group, &'a str, IpAddr), String> {
     if typed.contains(',') || address_of(typed).is_some() && !is_ip(typed) {
         return Err(

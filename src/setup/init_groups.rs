@@ -1,4 +1,4 @@
-//! Driver: gives the machines of `init` their groups, from its flags or from keepalived's files.
+//! Driver: builds each machine's groups for `init`, from its flags or from keepalived config files.
 
 use std::collections::BTreeSet;
 
@@ -49,14 +49,16 @@ pub(super) fn add(
             warnings.push(unchecked);
         }
     }
-    // A group's position decides its port, which a shared file has once for all hosts.
+    // Put the groups in the same order on every host: the order determines the heartbeat ports, and
+    // a shared config file has one port for all hosts.
     if let (Some((first, others)), true) = (lists.split_first_mut(), site.shares_files) {
         for list in others {
             list.sort_by_key(|group| first.iter().position(|it| it.name == group.name));
         }
     }
     if let Some(first) = lists.first() {
-        // Under two names, one address would have two leaders.
+        // All hosts must map each VIP to the same group name, or the VIP would have two elections
+        // and two leaders.
         if lists.iter().any(|list| addresses(list) != addresses(first)) {
             problems.push("the hosts' files differ in the names of their instances or in their addresses; make those the same".to_owned());
         }
@@ -73,7 +75,8 @@ pub(super) fn add(
     (warnings, problems)
 }
 
-/// Returns the times of a new group. All hosts must agree on them, so an update repeats those of the site's first group.
+/// Returns the timing options for a new group. All hosts must agree on them, so `--update` copies
+/// those of the site's first group.
 fn times(site: &Site, flags: &Init) -> Keys {
     if flags.update.is_some() {
         let first = site.all().flat_map(|machine| &machine.groups).next();
@@ -87,7 +90,7 @@ fn times(site: &Site, flags: &Init) -> Keys {
     }
 }
 
-/// Says which lock-delay the new groups get, if there are any.
+/// Returns a message that explains the lock-delay of the new groups; `None` if no group is added.
 pub(super) fn explain_lock_delay(site: &Site, flags: &Init) -> Option<String> {
     let times = times(site, flags);
     let chosen = times.iter().find(|(key, _)| key == PATIENT[0].0);
@@ -111,7 +114,7 @@ fn is_time(option: &str) -> bool {
     PATIENT.iter().any(|(key, _)| *key == option)
 }
 
-/// Returns the groups of each host.
+/// Imports the keepalived files given by `--from`, and returns the groups of each host.
 fn imported(
     flags: &Init,
     hosts: &[&str],
@@ -143,7 +146,9 @@ fn imported(
     imports.into_iter().map(with_warnings).collect()
 }
 
-/// `join` repeats the warnings. It finds out by itself whether the daemon runs as root, and what keepalived runs at its stop.
+/// Attaches the import's warnings to the first group, so that `join` prints them again. Warnings
+/// about running as root and about keepalived's stop scripts are omitted, because `join` detects
+/// those itself.
 fn with_warnings(Import { mut groups, notes }: Import) -> Vec<Group> {
     let (mut changes, _) = keepalived::apart(&notes);
     changes
@@ -177,7 +182,8 @@ fn typed(flags: &Init, problems: &mut Vec<String>) -> Option<Group> {
     })
 }
 
-/// Returns each imported address with the name of its group. Their order, interfaces and labels may differ between hosts.
+/// Returns the set of `(group name, VIP)` pairs, for comparing hosts. It ignores order, interfaces
+/// and labels, which may differ between hosts.
 fn addresses(groups: &[Group]) -> BTreeSet<(&str, &str)> {
     let all = groups
         .iter()

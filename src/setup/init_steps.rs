@@ -1,10 +1,11 @@
-//! Pure: what `init` tells the administrator to do next.
+//! Pure: the next steps that `init` prints for the operator.
 
 use super::init_groups;
 use super::site::{ADDRESSES, Machine, Site};
 use crate::cli::setup::Init;
 
-/// `before` is the site as `init` has found it.
+/// Returns the instructions to print at the end of `init`. `before` is the site as it was before
+/// this run.
 pub(super) fn text(before: &Site, site: &Site, flags: &Init) -> String {
     let has_moved = |new: &&Machine| {
         before

@@ -1,4 +1,5 @@
-//! Driver: `join`. Each step looks at what is there, so the command can be interrupted and run again.
+//! Driver: the `join` command. Every step is idempotent, so the command can be interrupted and run
+//! again.
 
 use std::path::Path;
 
@@ -112,8 +113,9 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A failure is only a warning, because etcd may get its quorum from the next `join`. But no daemon may start on the keys of
-/// a removed group.
+/// Writes the tombstones of removed VIPs to etcd. A failure is normally only a warning, because
+/// etcd may lack a quorum until the next machine joins. It is an error if a daemon would otherwise
+/// start on the stale keys of a removed group with the same name.
 async fn write_marks(
     join: &JoinFile,
     etcd: &Etcd<'_>,
@@ -121,7 +123,8 @@ async fn write_marks(
     pending: &Pending<'_>,
     is_first_time: bool,
 ) -> anyhow::Result<()> {
-    // A witness checks no new address, so the hosts may yet refuse its changes.
+    // A witness writes no tombstones: it does not check new VIPs, so the other hosts may still
+    // reject the changes.
     if join.machine.is_witness {
         return Ok(());
     }
@@ -148,7 +151,8 @@ fn read(file: &Path) -> anyhow::Result<JoinFile> {
     Ok(join)
 }
 
-/// Returns the groups whose files are to be written, each with its interface, and their problems.
+/// Returns the groups to install, with their interfaces selected, and the problems found by the
+/// preflight checks.
 async fn prepare(
     join: &JoinFile,
     flags: &Join,
@@ -164,12 +168,14 @@ async fn prepare(
     Ok((new, problems))
 }
 
-/// Returns whether a path is that of a local file which is there already.
+/// Returns whether `path` is an existing local override file of one of `groups`. It belongs to the
+/// operator, and must not be overwritten.
 fn is_owners(path: &str, groups: &[Group]) -> bool {
     groups.iter().any(|it| files::local(&it.name) == path) && Path::new(path).exists()
 }
 
-/// Returns what a group still needs whose file the owner has edited and copied here: an imported priority, or a drop-in.
+/// Returns the files still missing for a group whose shared config file the operator has already
+/// copied here: a local override with an imported priority, or a systemd drop-in.
 fn beside_owners_file(join: &JoinFile, flags: &Join, name: &str) -> Vec<files::File> {
     let Some(mut group) = join
         .machine
@@ -250,7 +256,8 @@ fn install(join: &JoinFile, of_groups: &[files::File]) -> anyhow::Result<()> {
     systemctl(&["daemon-reload"])
 }
 
-/// Says what is left to do, or else the verdict. That of half a site would only alarm.
+/// Prints the remaining steps or, once all machines have joined, the failover verdict. A verdict
+/// for a half-installed site would only be a false alarm.
 async fn report(
     join: &JoinFile,
     etcd: &Etcd<'_>,

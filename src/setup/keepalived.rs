@@ -1,6 +1,7 @@
-//! Driver: reads a `keepalived.conf` with what it includes, and returns the groups that say the same. Nothing is run.
+//! Driver: converts a `keepalived.conf` and its includes into equivalent groups. No script from the
+//! file is executed.
 //!
-//! What a directive means is taken from keepalived 2's `lib/parser.c` and `keepalived/vrrp/`.
+//! The semantics of the directives follow keepalived 2's `lib/parser.c` and `keepalived/vrrp/`.
 
 mod checks;
 mod command;
@@ -26,21 +27,23 @@ use super::group::{Group, heartbeat_port};
 use crate::config::{self, Flags, Problem, Sources};
 use crate::health::script;
 
-/// How many names the patterns of all includes may be compared with.
+/// The maximum number of directory entries examined while expanding all `include` patterns.
 const MOST_NAMES: usize = 20_000;
 
-/// What a `keepalived.conf` has become.
+/// The result of converting a `keepalived.conf`: the groups, and notes for the operator.
 pub(super) struct Import {
     pub groups: Vec<Group>,
     pub notes: Vec<Note>,
 }
 
-/// Reads a file as keepalived would on this host, and the scripts of its checks. The error has a line for each problem.
+/// Imports a `keepalived.conf` as keepalived would read it on this host, and inspects the scripts
+/// that it refers to. The error has one line per problem.
 pub(super) fn import(path: &Path) -> anyhow::Result<Import> {
     translate(path, &read(path, Host::local(&host_name()))?, &inspect)
 }
 
-/// Does the same for one of `all` hosts. Its scripts are left to `join`.
+/// Imports a `keepalived.conf` for the host `name`, one of the site's hosts in `all`. Scripts are
+/// not inspected; `join` does that on the host itself.
 pub(super) fn import_for(path: &Path, name: &str, all: &[&str]) -> anyhow::Result<Import> {
     translate(
         path,
@@ -49,7 +52,8 @@ pub(super) fn import_for(path: &Path, name: &str, all: &[&str]) -> anyhow::Resul
     )
 }
 
-/// Returns the place of each script that keepalived runs when it stops, also in a file that cannot be imported.
+/// Returns the file and line of each script that keepalived runs when it stops. This works even if
+/// the file cannot be imported.
 pub(super) fn stop_scripts(path: &Path) -> Vec<String> {
     let root = read(path, Host::local(&host_name())).unwrap_or_default();
     translation::groups(&root, &|_| Vec::new(), &|_, _| {});
@@ -102,7 +106,8 @@ fn inspect(line: &Directive, words: &[String]) {
     }
 }
 
-/// Returns the file of each group, the first with the notes, for the fuzzer. No file is read, so `include` is refused.
+/// The fuzzing entry point: imports `bytes` and returns each group's config file, the first one
+/// with the notes. It never accesses the disk, so `include` is rejected.
 pub fn import_bytes(bytes: &[u8]) -> Result<Vec<String>, String> {
     let path = Path::new("keepalived.conf");
     let root =
@@ -121,7 +126,8 @@ pub fn import_bytes(bytes: &[u8]) -> Result<Vec<String>, String> {
 }
 
 impl Import {
-    /// Returns the file of each group, or of the one that is named. What changes behaviour stands above, the other notes below.
+    /// Returns the config files of all groups, or only of the group `only`. Notes about changed
+    /// behaviour are put at the top as comments, and the other notes at the bottom.
     pub(super) fn text(&self, only: Option<&str>) -> anyhow::Result<String> {
         let names = Vec::from_iter(self.groups.iter().map(|group| group.name.as_str()));
         let all = names.join(", ");
@@ -143,7 +149,8 @@ impl Import {
                 "# Each group needs a file of its own, which `--name GROUP` prints: {all}\n"
             );
         }
-        // No `---` stands between them: saved as one file, they are refused for their repeated keys.
+        // The groups are deliberately not separated by `---`, so that saving them as one file fails
+        // with a duplicate-key error.
         for (position, group) in self.groups.iter().enumerate() {
             if only.is_none_or(|name| name == group.name) {
                 text += &format!("\n# /etc/vip-elector/{}.yml\n", group.name);
@@ -180,7 +187,8 @@ fn translate(path: &Path, root: &Directive, inspect: Inspect<'_>) -> anyhow::Res
     Ok(Import { groups, notes })
 }
 
-/// Returns what `check-config` would refuse on a host that has the interfaces.
+/// Returns the errors that `check-config` would report for `group`, assuming that its interfaces
+/// exist.
 fn objections(group: &Group) -> Vec<String> {
     let file = group.file(&[("dcs-type", "consul".into())], &[]);
     let read = |_: &Path| Ok(file.clone().into());
@@ -195,14 +203,15 @@ struct Disk {
 
 impl Files for Disk {
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
-        // A pipe or a device may never end.
+        // Read only regular files, since a pipe or device may never reach end of file.
         if !fs::metadata(path)?.is_file() {
             return Err(io::Error::other("it is no regular file"));
         }
         vip_base::file::read_start(&File::open(path)?, MOST_BYTES + 1)
     }
 
-    // The library's own walk cannot be stopped in a circle of links.
+    // Walk the directories manually, because the `glob` crate's traversal cannot be stopped in a
+    // symlink loop.
     fn find(&mut self, folder: &Path, pattern: &str) -> io::Result<Vec<PathBuf>> {
         let mut found = vec![folder.to_owned()];
         for part in Path::new(pattern).iter().map(|part| part.to_string_lossy()) {

@@ -1,4 +1,5 @@
-//! Applier: `leave` undoes `join` on this machine. To the others, a member is then a machine that has died; a further host is forgotten.
+//! Applier: the `leave` command, which undoes `join` on this machine. If the machine runs an etcd
+//! member, the others then see it as dead; a host without a member is retired from its groups.
 
 use std::path::Path;
 use std::time::Duration;
@@ -23,7 +24,7 @@ pub(super) async fn run(is_forced: bool) -> anyhow::Result<()> {
     let further_host = system::holder()
         .ok()
         .filter(|_| !Path::new(files::SETTINGS).exists() && !system::has_data());
-    // The daemons go first, so that they can hand over.
+    // Stop the daemons before etcd, so that they can still hand over.
     let units = Vec::from_iter(
         groups
             .iter()
@@ -86,7 +87,7 @@ pub(super) async fn run(is_forced: bool) -> anyhow::Result<()> {
     {
         say(format!("warning: the user {ETCD} stays: {why:#}"));
     }
-    // userdel takes the user's group along only where login.defs says so.
+    // Whether `userdel` also deletes the user's group depends on `login.defs`.
     if nix::unistd::Group::from_name(ETCD)?.is_some()
         && let Err(why) = system::run("groupdel", &[ETCD])
     {
@@ -97,7 +98,8 @@ pub(super) async fn run(is_forced: bool) -> anyhow::Result<()> {
     system::clear_runtime_files()
 }
 
-/// Deletes the fence's tables, unless a service that `join` has not set up still uses them.
+/// Deletes the fence's nftables tables, unless another vip-elector service, not set up by `join`,
+/// is still running.
 fn delete_fence() -> anyhow::Result<()> {
     let units = show(&DAEMONS).map_err(|why| anyhow!(why))?;
     let is_stopped = |unit: &Unit| matches!(unit.get("ActiveState"), "inactive" | "failed");
@@ -107,7 +109,8 @@ fn delete_fence() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Has the others forget this host and its drain, while it still has its key. It does no harm to repeat that.
+/// Retires this host from its groups, and clears any drain. Must run before the host's TLS key is
+/// deleted. Idempotent.
 async fn retire(groups: &[String]) -> anyhow::Result<()> {
     for name in groups {
         let config = system::load_installed(name)?;

@@ -1,8 +1,10 @@
-//! Applier: writes into the keys of each group which addresses it has given up, and makes a name that is used again new.
+//! Applier: writes a tombstone to etcd for each VIP that a group has given up, and resets the lock
+//! of a removed group whose name is reused.
 //!
-//! A file does not show that a later one has added an address again, and machines may join with files of any age. So each write
-//! has a number that follows from the site's changes, and [`STEPS`] has the highest one so far: no write is repeated, or undone
-//! by an older one. Daemons read only the marks.
+//! Machines may join with files of any age, and an old file does not show that a later one has
+//! added the VIP again. Each write therefore has a sequence number derived from the site's list of
+//! changes, and [`STEPS`] stores the highest number applied so far. No write is repeated, or undone
+//! by an older one. Daemons read only the tombstones, not these numbers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -23,19 +25,22 @@ use super::site::JoinFile;
 use super::{files, system};
 use crate::status::verdict::{HostReport, Kind, Reason};
 
-/// It has a folder for each group, with a key for each address that was ever given up, and one for the group's name.
+/// The key prefix of the sequence numbers. Each group has one key for every VIP that it has ever
+/// given up, and one (`name`) for the reuse of its name.
 const STEPS: &str = "vip-elector-steps";
 
-/// etcd takes 128 operations at once, nested ones included.
+/// The number of steps per transaction. etcd allows 128 operations in a transaction, including
+/// nested ones.
 const AT_ONCE: usize = 16;
 
-/// Returns the position of the last change that has removed a whole group of this name.
+/// Returns the index in the site's changes of the last removal of a whole group called `name`.
 pub(super) fn last_removal(join: &JoinFile, name: &str) -> Option<usize> {
     let mut changes = join.site.changes.iter();
     changes.rposition(|it| it.group == name && it.removed_group().is_some())
 }
 
-/// Brings the marks up to this file, once this host has made its changes. Those before the position `first` are not this run's.
+/// Updates the tombstones in etcd to match the `.join` file. Call it after this host has applied
+/// its VIP changes. `first` is the index of the first change that the current run has applied.
 pub(super) async fn write(join: &JoinFile, etcd: &Etcd<'_>, first: usize) -> anyhow::Result<()> {
     let mut steps = Vec::new();
     for group in &join.machine.groups {
@@ -63,7 +68,8 @@ pub(super) async fn write(join: &JoinFile, etcd: &Etcd<'_>, first: usize) -> any
     carry_out(etcd, &steps).await
 }
 
-/// Returns whether the group's file here or its leader has an address. The owner may have brought it back by an edit.
+/// Returns whether a removed VIP is in use again, according to the local config file or the group's
+/// leader. The operator may have re-added it manually.
 async fn is_in_use(
     join: &JoinFile,
     etcd: &Etcd<'_>,
@@ -75,14 +81,17 @@ async fn is_in_use(
     }
     let keys = retry_briefly(async || GroupKeys::read(etcd, name).await).await?;
     Ok(match keys.leader() {
-        // This host's daemon is about to get that file, as when an interrupted run is repeated.
+        // Ignore this host's own tenure: its daemon is about to reload the config file without the
+        // VIP, as when an interrupted `join` is repeated.
         Some(host) => host != join.machine.name && Leader::of(&keys).may_have(address),
-        // The last leader may go on without a session, and the next one is among the candidates.
+        // With no lock holder, check the last leader, which may still have the VIP without a
+        // session, and the candidates, one of which will lead next.
         None => keys.named_addresses(true).contains(&address),
     })
 }
 
-/// Lifts the marks of changes that only a replaced machine had made.
+/// Deletes the tombstones and sequence numbers of `changes`, which had been applied only by a
+/// machine that has since been replaced.
 pub(super) async fn take_back(etcd: &Etcd<'_>, changes: &[Change]) -> anyhow::Result<()> {
     let mut operations = Vec::new();
     for change in changes {
@@ -94,7 +103,8 @@ pub(super) async fn take_back(etcd: &Etcd<'_>, changes: &[Change]) -> anyhow::Re
     carry_out(etcd, &operations).await
 }
 
-/// The address may have gone to another server while it was marked, so the record that the group has held it goes, too.
+/// Returns a transaction that deletes a VIP's tombstone. It also clears the record that the group
+/// has held the VIP, because another server may have been given the VIP in the meantime.
 fn lift(name: &str, address: IpAddr) -> Value {
     let [mark, held] = [removed_key, held_key].map(|key| key(&trigger_key(name), address));
     json!({"request_txn": {
@@ -104,7 +114,8 @@ fn lift(name: &str, address: IpAddr) -> Value {
     }})
 }
 
-/// The owner may also have written the address into the installed file again. A shared file may be an old copy, so it does not count.
+/// Returns whether a removed VIP was added to the group again, in the `.join` file or manually in
+/// the installed config file. A shared config file is ignored, since it may be an outdated copy.
 fn is_back(join: &JoinFile, name: &str, address: IpAddr) -> bool {
     let mut listed = join.machine.groups.iter().filter(|it| it.name == name);
     listed.any(|group| group.addresses().any(|it| it == address))
@@ -119,9 +130,10 @@ fn is_installed(name: &str, address: IpAddr, counts: fn(&str) -> bool) -> bool {
         .is_some_and(|group| group.addresses().contains(&address))
 }
 
-/// Leaves a lock as if nobody had led, so that the next host waits as a first leader does. The lock must be released, or
-/// abandoned by one of `hosts` without voters: a vacant lock is waited out in the same way. Any other lock stays as it is,
-/// because its leader may go on.
+/// Returns a transaction that resets a group's lock to vacant, so that the next leader first waits
+/// for the VIP to be unused, as in a new group. It applies only if the lock was released, or
+/// abandoned by one of `hosts`; the voter list is deleted too. A vacant lock enforces the same wait
+/// as an abandoned one. Any other lock is left unchanged, because its leader may still be active.
 fn forget_leader(name: &str, hosts: &[String]) -> Value {
     let key = trigger_key(name);
     let LockNames { holder, lock, .. } = LockNames::of(&key);
@@ -142,10 +154,12 @@ fn forget_leader(name: &str, hosts: &[String]) -> Value {
     })
 }
 
-/// Wraps an operation so that it is left out if its subject has had one with this number, or with a higher one.
+/// Wraps `operation` in a transaction that skips it if a step with this `number` or a higher one
+/// was already applied to `subject` (a VIP or the group's name).
 fn once(group: &str, subject: &str, number: usize, operation: &Value) -> Value {
     let key = format!("{STEPS}/{group}/{subject}");
-    // etcd compares bytes, and no comparison holds for a missing key.
+    // Zero-pad the numbers, because etcd compares values bytewise. The write is in the failure
+    // branch, because any comparison with a missing key fails.
     let [this, next] = [number, number + 1].map(|number| format!("{number:08}"));
     json!({"request_txn": {
         "compare": [{"key": encode(&key), "target": "VALUE", "result": "GREATER", "value": encode(&this)}],
@@ -160,7 +174,8 @@ async fn carry_out(etcd: &Etcd<'_>, operations: &[Value]) -> anyhow::Result<()> 
     Ok(())
 }
 
-/// The keys below a trigger key, each with its content if that is JSON, and else with whether it has any.
+/// The keys under a group's trigger key, by relative name. Each value is the parsed JSON, `true`
+/// for other content, or null if the key is empty.
 pub(super) struct GroupKeys(BTreeMap<String, Value>);
 
 impl GroupKeys {
@@ -170,7 +185,7 @@ impl GroupKeys {
         let decode = |field: &Value| BASE64_STANDARD.decode(field.as_str()?).ok();
         let read = |entry: &Value| {
             let name = String::from_utf8(decode(&entry["key"])?).ok()?;
-            // etcd leaves an empty value out.
+            // etcd omits the `value` field if the value is empty.
             let content = decode(&entry["value"]).filter(|it| !it.is_empty());
             let content =
                 content.map(|it| serde_json::from_slice(&it).unwrap_or(Value::Bool(true)));
@@ -187,12 +202,13 @@ impl GroupKeys {
         self.0.contains_key(&format!("{REMOVED}{address}"))
     }
 
-    /// Returns whether a leader has had a shared file.
+    /// Returns whether a leader has recorded any VIP under `held/` as served by this group.
     pub(super) fn has_records(&self) -> bool {
         self.0.keys().any(|name| name.starts_with(HELD))
     }
 
-    /// Returns whether hosts with a shared file would wait for an address.
+    /// Returns whether `address` is missing from the group's `held/` records, so that a host with a
+    /// shared config file would probe for conflicts before adding it.
     pub(super) fn is_new(&self, address: IpAddr) -> bool {
         let record = self.0.get(&format!("{HELD}{address}"));
         self.has_records() && record.is_none_or(Value::is_null)
@@ -202,20 +218,23 @@ impl GroupKeys {
         self.0.get("lock").and(self.0.get("holder"))?["value"].as_str()
     }
 
-    /// Returns whether a host could lead with this address. One with very many names none.
+    /// Returns whether `host` is a candidate that has `address` among its VIPs. A candidate with
+    /// very many VIPs lists none, and is assumed to have it.
     pub(super) fn stands_with(&self, host: &str, address: IpAddr) -> bool {
         let entry = self.0.get(&format!("candidates/{host}"));
         entry.is_some_and(|it| vips(it).is_none_or(|all| all.contains(&address)))
     }
 
-    /// Returns the reason of this kind in a host's report.
+    /// Returns the verdict reason of the given `kind` from the report that `host` has published, if
+    /// there is one.
     pub(super) fn reason(&self, host: &str, kind: Kind) -> Option<Reason> {
         let report = self.0.get(&format!("reports/{host}"))?;
         let report: HostReport = serde_json::from_value(report.clone()).ok()?;
         report.reasons.into_iter().find(|it| it.is(kind))
     }
 
-    /// Returns the addresses of the hosts that could lead, in their order, and if wanted those of the last leader.
+    /// Returns the sorted VIPs that the group's candidates list and, if `with_leader` is set, also
+    /// those in the last leader's voter list.
     pub(super) fn named_addresses(&self, with_leader: bool) -> Vec<IpAddr> {
         let keys = self
             .0
@@ -230,13 +249,16 @@ fn vips(content: &Value) -> Option<Vec<IpAddr>> {
     serde_json::from_value(content.get("vips")?.clone()).ok()
 }
 
-/// What the keys of a group say about who has its addresses.
+/// The state of a group's leader according to etcd, used to decide whether the group itself may be
+/// holding a VIP.
 pub(super) enum Leader {
-    /// Nobody has led, or the last leader has said that its addresses are off.
+    /// The group has never had a leader, or its last leader has released the lock after removing
+    /// its VIPs.
     Nobody,
-    /// A host holds the lock. Contains its addresses, if it has named them.
+    /// A host holds the lock. Contains that host's VIPs, if it has published them.
     With(Option<Vec<IpAddr>>),
-    /// The last leader's session has ended. It may be dead, so an answer need not be its own.
+    /// The last leader's session ended without a release. That host may be dead, so a reply from
+    /// the VIP may come from another machine.
     Lost,
 }
 

@@ -1,4 +1,4 @@
-//! Driver: starts this machine's member of etcd, with its data or as a new one.
+//! Driver: starts this machine's etcd member, either from its existing data or as a new member.
 
 use anyhow::{Context, anyhow, bail, ensure};
 
@@ -11,21 +11,24 @@ use super::system::{self, systemctl};
 use super::{fitness, say};
 use crate::private_etcd::local_trouble;
 
-/// Gives a member the time to write its first data. An interrupted `join` may have just started it.
+/// Waits briefly for a running etcd member to write its first data. An interrupted `join` may have
+/// only just started it.
 pub(super) async fn wait_for_first_start() {
     let is_settled = || system::has_data() || !system::is_active(ETCD);
     let _ =
         retry_briefly(async || is_settled().then_some(()).context("etcd has no data yet")).await;
 }
 
-/// Checks that a machine without data can become a member.
-/// Returns whether a quorum has to admit it, which is not so for a member that has never started.
+/// Checks that this machine, which has no etcd data, can become a member. Returns whether it must
+/// be added through the cluster's quorum, which is unnecessary if it is an initial member that has
+/// never started.
 pub(super) async fn check_cluster(
     join: &JoinFile,
     etcd: &Etcd<'_>,
     is_first_time: bool,
 ) -> anyhow::Result<bool> {
-    // It still votes, and only a repair proves that the others can do without that.
+    // A running member still votes after its data was deleted. Only `join --repair` verifies that
+    // the cluster keeps its quorum without it.
     ensure!(
         !(join.has_cluster && system::is_active(ETCD)),
         "etcd still runs here, and its data is gone; first run: sudo vip-elector join --repair"
@@ -68,14 +71,16 @@ pub(super) async fn check_cluster(
     Ok(is_added)
 }
 
-/// Enables the unit. Its start fails if a damaged member ends soon enough, which the caller finds out by asking it.
+/// Enables and starts etcd's unit. A failed start is ignored: a damaged member may exit before or
+/// after `systemctl start` returns, so the caller must query the member anyway.
 pub(super) fn try_to_start() -> anyhow::Result<()> {
     systemctl(&["enable", ETCD])?;
     let _ = systemctl(&["start", ETCD]);
     Ok(())
 }
 
-/// Stops the member, and sets its data aside. Without that, the unit does not start it again.
+/// Stops the etcd member and moves its data aside. The unit does not start etcd without data, so
+/// the member stays down.
 pub(super) fn stop_for_good() -> anyhow::Result<()> {
     systemctl(&["stop", ETCD])?;
     if let Some(path) = system::set_data_aside()? {
@@ -86,12 +91,13 @@ pub(super) fn stop_for_good() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Starts a member that has data.
+/// Starts the etcd member from its existing data, and waits until it responds.
 pub(super) async fn resume(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<()> {
     try_to_start()?;
     let works = retry(async || {
         etcd.members(&join.peer_url()).await?;
-        // One whose data was rolled back answers its peers for a moment after each start.
+        // Also require a successful read: a member whose data was rolled back responds on its peer
+        // port for a moment after each start.
         if etcd.check_quorum().await.is_ok() {
             etcd.read(&join.machine, "any").await?;
         }
@@ -110,7 +116,7 @@ pub(super) async fn resume(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<(
     Ok(())
 }
 
-/// Starts a member from nothing. What is left of its data is set aside.
+/// Starts this machine as a new etcd member. Any remaining old data is moved aside.
 pub(super) async fn start_anew(
     join: &JoinFile,
     etcd: &Etcd<'_>,
@@ -118,7 +124,8 @@ pub(super) async fn start_anew(
 ) -> anyhow::Result<()> {
     stop_for_good()?;
     systemctl(&["enable", ETCD])?;
-    // A first start fails if the list of members changes under it, as when all machines join at once.
+    // Retry, because a first start fails if the member list changes concurrently, as when all
+    // machines join at once.
     retry(async || {
         if !system::is_active(ETCD) {
             if !system::has_data() {
@@ -135,7 +142,7 @@ pub(super) async fn start_anew(
     Ok(())
 }
 
-/// Says that this machine's member does not answer.
+/// Returns the error message for a local etcd member that does not respond.
 fn silence(error: &anyhow::Error) -> String {
     format!(
         "etcd does not answer on this machine ({}); see `journalctl -u {ETCD}`",
@@ -143,7 +150,9 @@ fn silence(error: &anyhow::Error) -> String {
     )
 }
 
-/// Takes one step. Returns the settings for the first start, or else an error, so that the members are asked again.
+/// Performs one step towards etcd membership. Returns the settings for the first start once the
+/// member can start. After any other step it returns an error, so that the caller retries with a
+/// fresh member list.
 async fn become_member(
     join: &JoinFile,
     etcd: &Etcd<'_>,

@@ -1,14 +1,15 @@
-//! Pure: how a machine without data becomes a member of etcd.
+//! Pure: decides how a machine without etcd data becomes a cluster member.
 //!
-//! Two clusters would elect two leaders, so a new one is begun only with the first files, on a machine that has never joined, and if
-//! every other machine has shown that it runs none. A member
-//! that has lost its data has forgotten its votes, so it never comes back as itself: it is removed, and added as a new one.
+//! Two etcd clusters would elect two leaders for the VIP. A new cluster is therefore bootstrapped
+//! only from the first `init`'s files, on a machine that has never joined, and only if every other
+//! machine has shown that it runs no cluster. A member that has lost its data has forgotten its
+//! Raft votes, so it never rejoins under its old ID: it is removed and added as a new member.
 
 use serde::Deserialize;
 
 use super::site::JoinFile;
 
-/// A member, as etcd lists it to its peers.
+/// An etcd member, as returned by `/members` on the peer port.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq)]
 #[serde(default)]
 pub(super) struct Member {
@@ -20,34 +21,37 @@ pub(super) struct Member {
     client_urls: Vec<String>,
 }
 
-/// What another machine says at the port for peers.
+/// The result of requesting the member list from another machine's etcd peer port.
 #[derive(Clone, Debug)]
 pub(super) enum Answer {
     Members(Vec<Member>),
-    /// The machine is up, and runs no member.
+    /// The connection was refused: the machine is up, but runs no etcd member.
     Closed,
-    /// Says which machine it is, and what has failed.
+    /// The request failed in another way. Contains the machine's name and the error.
     Unknown(String),
 }
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// For these machines, which may have a cluster.
+    /// Wait for the listed machines, which may already run a cluster.
     Wait(Vec<String>),
     Remove(Member),
     Add,
-    /// With these settings.
+    /// Start the member with these `ETCD_INITIAL_CLUSTER*` settings.
     Start(String),
 }
 
 impl Member {
-    /// A member publishes its client URLs through the cluster's log, which needs a quorum.
+    /// Returns whether the member has ever been part of a quorum. It has if it lists client URLs,
+    /// which it can publish only through the Raft log.
     pub(super) const fn has_served(&self) -> bool {
         !self.client_urls.is_empty()
     }
 }
 
-/// Returns the next step. `is_first_time` is the operator's word that the machines that do not answer have never joined.
+/// Returns the next step towards membership, given the other machines' `answers`. With
+/// `is_first_time` (`--first-time`), the operator asserts that unreachable machines have never
+/// joined.
 pub(super) fn next(join: &JoinFile, answers: &[Answer], is_first_time: bool) -> Step {
     let (mut clusters, mut unknown) = (Vec::new(), Vec::new());
     for (machine, answer) in join.others().zip(answers) {
@@ -69,14 +73,14 @@ pub(super) fn next(join: &JoinFile, answers: &[Answer], is_first_time: bool) -> 
     };
     let url = join.peer_url();
     let is_here = |member: &Member| member.peer_urls.contains(&url);
-    // In any list, because one may be behind.
+    // Search the member lists of all machines, because any one of them may be stale.
     let mut listed = clusters.iter().copied().flatten();
     if let Some(old) = listed.find(|member| {
         member.name == join.machine.name && (member.has_served() || !is_here(member))
     }) {
         return Step::Remove(old.clone());
     }
-    // A member has no name between its addition and its start.
+    // Match by peer URL, because a member that was added but has not started yet has no name.
     if !members
         .iter()
         .any(|member| is_here(member) && !member.has_served())
@@ -84,7 +88,8 @@ pub(super) fn next(join: &JoinFile, answers: &[Answer], is_first_time: bool) -> 
         return Step::Add;
     }
     let entries = members.iter().flat_map(|member| {
-        // etcd compares only the URLs of the others.
+        // The other members' IDs will do as their names, because etcd compares only their peer
+        // URLs.
         let name = if is_here(member) {
             join.machine.name.clone()
         } else {
@@ -118,7 +123,7 @@ mod tests {
     use super::Answer::{Closed, Members, Unknown};
     use super::*;
 
-    /// What the first of three machines does.
+    /// Returns the next step for the first of three machines, given the responses of the other two.
     fn step(answers: [Answer; 2], is_first_time: bool) -> Step {
         next(&first_file(), &answers, is_first_time)
     }

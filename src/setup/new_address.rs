@@ -1,7 +1,8 @@
-//! Driver: keeps a leader's `join` from giving an address up before a standby could add the one that replaces it.
+//! Driver: makes `join` on a leader wait with replacing a VIP until a standby is ready to add the
+//! new one.
 //!
-//! `join` records no address as held, because its one question would miss a server that is rebooting. The standby's daemon
-//! asks for long enough.
+//! `join` does not itself record the new VIP as safe to add, because its single probe would miss a
+//! server that is rebooting. The standby's daemon probes for long enough.
 
 use std::net::IpAddr;
 
@@ -16,7 +17,8 @@ use super::say;
 use super::site::JoinFile;
 use crate::status::verdict::Kind;
 
-/// Waits for that in each group that this host leads. Fails if a standby still waits then.
+/// For each group that this host leads, waits until a standby has found the new VIP unused. Fails
+/// if a standby is still waiting at the timeout, and only warns if no standby has the new VIP.
 pub(super) async fn wait_for_standby(
     join: &JoinFile,
     etcd: &Etcd<'_>,
@@ -24,7 +26,8 @@ pub(super) async fn wait_for_standby(
 ) -> anyhow::Result<()> {
     let own = &join.machine.name;
     for (position, group, address) in pending.new_addresses() {
-        // Without etcd, nobody could take over anyway, and this `join` may be what etcd needs.
+        // Do not wait if etcd is unreachable: no standby could take over anyway, and this `join`
+        // may be needed to restore etcd.
         let Ok(keys) = GroupKeys::read(etcd, group).await else {
             continue;
         };
@@ -45,7 +48,8 @@ pub(super) async fn wait_for_standby(
     Ok(())
 }
 
-/// Returns whether one of these standbys has found the address free, or `false` if none is asking for it.
+/// Waits until one of `standbys` has found the VIP unused, and returns `true`. At the timeout,
+/// fails if a standby is still probing, and otherwise returns `false`.
 async fn until_free(
     etcd: &Etcd<'_>,
     group: &str,

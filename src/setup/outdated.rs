@@ -1,6 +1,8 @@
-//! Applier: finds the addresses of a `.join` file that the owner has changed or removed since, by editing their shared files.
+//! Applier: finds the groups in a `.join` file that are outdated, because the operator has since
+//! changed or removed their VIPs by editing the shared config files.
 //!
-//! A folder `ca` knows nothing of such edits, and any one with the right machines must do for `join`.
+//! The `ca` directory written by `init` does not reflect such edits, yet `join` must accept files
+//! from any `ca` directory that lists the right machines.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +16,8 @@ use super::{files, system};
 use crate::config::Config;
 use crate::status::mistakes::list;
 
-/// Returns why each group that is not among the `installed` ones must not be installed as the file has it.
+/// Returns the outdated groups of the `.join` file, each with the reason why it must not be
+/// installed. Groups that are already `installed` are not checked.
 pub(super) async fn find(
     join: &JoinFile,
     etcd: &Etcd<'_>,
@@ -35,11 +38,12 @@ pub(super) async fn find(
             found.extend(repeated(own, &config).map(|what| (own.name.clone(), why(what))));
         }
     }
-    // Before there is a cluster, a read would only wait for its timeout.
+    // Skip the reads if the etcd cluster has not formed yet, since they would only time out.
     if etcd.served().await.is_empty() {
         return found;
     }
-    // The marks of a change that only a replaced machine had made are about to be lifted.
+    // Skip groups whose changes were applied only by a machine that this one replaces, because
+    // their tombstones are about to be deleted.
     let progress = Progress::read(join, etcd).await;
     missing.retain(|group| {
         progress
@@ -83,7 +87,8 @@ fn in_store(
     keys: &GroupKeys,
     progress: &Progress<'_>,
 ) -> Option<String> {
-    // What `init --update` changes, `join` checks and marks itself.
+    // Differences caused by `init --update` do not make a group outdated; `join` checks those
+    // changes and writes their tombstones elsewhere.
     let changes = (0..)
         .zip(&join.site.changes)
         .filter(|(_, it)| it.group == group.name);
@@ -105,7 +110,8 @@ fn in_store(
             join.neighbours().any(|it| it.name == *host) && progress.is_behind(host, position)
         })
     });
-    // The last leader of a name that is used again was that of another group.
+    // If the group's name is being reused, ignore the last leader's VIPs, which belonged to the
+    // removed group.
     let mut theirs = keys.named_addresses(marks::last_removal(join, &group.name).is_none());
     theirs.retain(|it| own.contains(it) || !keys.is_removed(*it));
     let has_changed = !theirs.is_empty() && theirs != own && !is_under_way;

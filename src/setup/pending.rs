@@ -1,7 +1,8 @@
-//! Applier: makes those changes of the site's virtual IPs that this machine has not made yet.
+//! Applier: applies the site's VIP changes that this machine has not applied yet.
 //!
-//! [`CHANGES`] lists the ones that it has made, and gets each as soon as it is done. So an interrupted `join` repeats at most one
-//! change, which does no harm, and a file from before a change cannot bring the old address back.
+//! Each change is appended to [`CHANGES`] as soon as it is done. An interrupted `join` therefore
+//! repeats at most one change, which is harmless, and a `.join` file from before a change cannot
+//! bring the old VIP back.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -23,7 +24,8 @@ use crate::operate::failover::place_of;
 pub(super) struct Pending<'a> {
     join: &'a JoinFile,
     done: usize,
-    /// The files on such a machine are the owner's copies, which have the changes already.
+    /// Whether this machine joins for the first time. Any config files on it were copied by the
+    /// operator, and already include all changes.
     is_new_machine: bool,
 }
 
@@ -51,7 +53,7 @@ impl<'a> Pending<'a> {
         &self.join.site.changes[self.done..]
     }
 
-    /// Returns the position of the first change that this run makes in a file.
+    /// Returns the index of the first change that this run applies to the config files.
     pub(super) const fn first(&self) -> usize {
         match self.is_new_machine {
             true => self.join.site.changes.len(),
@@ -59,7 +61,8 @@ impl<'a> Pending<'a> {
         }
     }
 
-    /// Returns each address that this run writes into a shared file in place of another, with its change's position and group.
+    /// Returns each replacement VIP that this run writes into a shared config file, as
+    /// `(change index, group name, new VIP)`.
     pub(super) fn new_addresses(&self) -> Vec<(usize, &'a str, IpAddr)> {
         let files = self.installed_afterwards();
         let changes = self.join.site.changes.iter().enumerate();
@@ -74,13 +77,15 @@ impl<'a> Pending<'a> {
         new.collect()
     }
 
-    /// Returns whether a group is about to be removed here. The file may list a new one of that name.
+    /// Returns whether this run removes `group` from this machine. The `.join` file may still list
+    /// a new group with the same name.
     pub(super) fn removes(&self, group: &str) -> bool {
         let mut removed = self.changes().iter().filter_map(Change::removed_group);
         !self.is_new_machine && removed.any(|(name, _)| name == group)
     }
 
-    /// Returns the files of the groups as they will be after the changes.
+    /// Returns each installed group's config text as it will be after the pending changes, by group
+    /// name.
     pub(super) fn installed_afterwards(&self) -> BTreeMap<String, String> {
         let mut texts = system::installed_groups();
         for change in self.changes().iter().filter(|_| !self.is_new_machine) {
@@ -90,7 +95,7 @@ impl<'a> Pending<'a> {
         texts
     }
 
-    /// Returns the files that the changes are made in.
+    /// Returns the config files to which the pending changes apply; none on a new machine.
     fn installed(&self) -> BTreeMap<String, String> {
         match self.is_new_machine {
             true => BTreeMap::new(),
@@ -98,7 +103,8 @@ impl<'a> Pending<'a> {
         }
     }
 
-    /// Finds out whether the file's addresses are safe to use, and tries the changes on copies of the installed files.
+    /// Checks that the VIPs in the `.join` file are safe to use, and dry-runs the pending changes
+    /// on the installed config files. Returns the problems found.
     pub(super) async fn problems(&self, etcd: &Etcd<'_>, new: &[Group]) -> Vec<String> {
         let mut texts = self.installed();
         let mut problems = Vec::new();
@@ -138,7 +144,8 @@ impl<'a> Pending<'a> {
         problems.iter().map(|why| format!("{why:#}")).collect()
     }
 
-    /// Checks that a change does to a file what it says, and nothing else. `others` are the files of the other groups.
+    /// Checks that applying the change at index `position` to the config file `text` has the
+    /// intended effect and no other. `others` are the config files of the other groups.
     async fn check(
         &self,
         position: usize,
@@ -195,12 +202,14 @@ impl<'a> Pending<'a> {
                 .vips
                 .iter()
                 .find(|old| given_up.contains(&old.address));
-            // The owner may have made the change by hand, and a later change may correct this one.
+            // Skip the network checks if the operator has already made the change manually, or a
+            // later change supersedes it.
             if let Some(old) = old
                 && wanted.any(|address| address == vip.address)
             {
                 checks::interface(old, vip).await?;
-                // The group's own leader may answer, as when a change is taken back half way.
+                // A reply from the new VIP is acceptable if it can come from the group's own
+                // leader, as when a half-applied change is reverted.
                 let given_up_at = earlier.iter().rposition(|it| {
                     it.group == change.group && it.given_up().contains(&vip.address)
                 });
@@ -219,8 +228,10 @@ impl<'a> Pending<'a> {
         Ok(())
     }
 
-    /// Checks the addresses of a group that this machine installs, unless its next leader will wait for them to be free. They
-    /// are in doubt if the group was removed, gets one back, or has a new one that no other host has checked.
+    /// Checks that no other machine uses the VIPs of a group that is about to be installed. Only
+    /// doubtful VIPs are probed: those of a group that was removed before or whose change was
+    /// reverted, and replacement VIPs that no other host has checked. A VIP in use is accepted if
+    /// it may be on the group's own leader, or if the next leader will wait for it to be free.
     async fn check_return(
         &self,
         group: &Group,
@@ -244,7 +255,8 @@ impl<'a> Pending<'a> {
                 continue;
             };
             let is_safe = match tokio::try_join!(Leader::read(etcd, name), etcd.running()) {
-                // A daemon from before the removal remembers that the key has had a leader.
+                // A daemon that has been running since before the group's removal remembers a
+                // previous leader, and so would skip the first leader's wait.
                 Ok((Leader::Nobody, running)) => {
                     !is_taken_back
                         && removal.is_none_or(|position| {
@@ -253,7 +265,8 @@ impl<'a> Pending<'a> {
                         })
                 }
                 Ok((leader, _)) => leader.may_have(address),
-                // A site that is only being set up has no old keys.
+                // An etcd error is acceptable only during the initial setup, when etcd cannot
+                // contain old keys.
                 Err(_) => !system::has_data() && etcd.served().await.is_empty(),
             };
             ensure!(
@@ -264,7 +277,8 @@ impl<'a> Pending<'a> {
         Ok(())
     }
 
-    /// Returns an address that a change has given up, and that this `join` would give to another group.
+    /// Returns a VIP that `change` removed from one group, and that this `join` would add to a
+    /// different group.
     fn taken_over(&self, change: &Change, installed: &BTreeMap<String, String>) -> Option<IpAddr> {
         let (groups, given_up) = (self.join.machine.groups.iter(), change.given_up());
         groups
@@ -281,7 +295,8 @@ impl<'a> Pending<'a> {
             })
     }
 
-    /// Edits and removes the files. The daemons that stay have to be reloaded afterwards.
+    /// Applies the pending changes by editing or removing config files. The caller must then reload
+    /// the remaining daemons.
     pub(super) async fn apply(&self) -> anyhow::Result<()> {
         ensure!(
             Self::find(self.join)?.done == self.done,
@@ -305,10 +320,12 @@ fn has(group: &str, text: &str, address: IpAddr) -> bool {
     system::load_group(group, text).is_ok_and(|group| group.addresses().contains(&address))
 }
 
-/// Stops a group's daemon for good, and sets its configuration aside.
+/// Stops and disables a removed group's service, and moves its config file to a backup.
 async fn remove(change: &Change, text: Option<String>) -> anyhow::Result<()> {
     let (name, unit) = (&change.group, files::unit(&change.group));
-    // A daemon outlives its file. But with a file for another store, it is not this site's.
+    // A daemon can still run after its config file was deleted, so a missing file does not end this
+    // function. But if the file exists and is for another store, the service is not this site's,
+    // and is left alone.
     if text.is_none() && system::has_configuration(name) {
         return Ok(());
     }

@@ -1,7 +1,9 @@
-//! Applier: tells etcd which changes of virtual IPs this machine has made, and checks a file against those of the others.
+//! Applier: records in etcd which VIP changes this machine has applied, and checks a `.join` file
+//! against the other machines' records.
 //!
-//! Within a group, the lock keeps the old and the new address on one host. But two groups with one address would have two
-//! leaders. So an address enters another group only when all hosts of its earlier group have said that they have given it up.
+//! Within a group, the lock keeps the old and the new VIP on one host. But a VIP that is in two
+//! groups would have two leaders. A VIP may therefore move to another group only after all hosts of
+//! its previous group have recorded that they gave it up.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +16,7 @@ use super::retry::retry_briefly;
 use super::site::{JoinFile, Machine};
 use super::{files, marks, say, system};
 
-/// It has a key for each machine.
+/// The etcd key prefix under which each machine records the VIP changes that it has applied.
 const FOLDER: &str = "vip-elector-changes";
 
 const ASK_STATUS: &str =
@@ -22,14 +24,15 @@ const ASK_STATUS: &str =
 
 pub(super) struct Progress<'a> {
     join: &'a JoinFile,
-    /// The changes of each machine. Without an answer of etcd, none has made any.
+    /// The changes that each machine has applied, by machine name. Empty if etcd could not be read.
     made: BTreeMap<String, Vec<Change>>,
 }
 
 impl<'a> Progress<'a> {
-    /// A failure is only a warning, because etcd may need this `join` to get its quorum back.
+    /// Reads from etcd which changes each machine has applied. A failure is only a warning, because
+    /// this `join` may be needed to restore etcd's quorum.
     pub(super) async fn read(join: &'a JoinFile, etcd: &Etcd<'_>) -> Self {
-        // Before there is a cluster, the read would only wait for its timeout.
+        // Skip the read if the etcd cluster has not formed yet, since it would only time out.
         let made = match etcd.served().await.is_empty() {
             true => BTreeMap::new(),
             false => etcd.values(FOLDER).await.unwrap_or_else(|why| {
@@ -42,8 +45,9 @@ impl<'a> Progress<'a> {
         Self { join, made }
     }
 
-    /// Checks that the file comes from the same line of `init --update` as those of the others. A machine that runs may be
-    /// behind them, but a new one must not start an address that they have given up.
+    /// Checks that the `.join` file's list of changes does not diverge from what the other machines
+    /// have applied. An installed machine may lag behind them, but a new machine may not, or it
+    /// would start a VIP that they have given up.
     pub(super) fn check_file(&self, is_new_machine: bool) -> anyhow::Result<()> {
         let is_other = |name: &str| self.join.neighbours().any(|other| other.name == name);
         for (machine, made) in self.made.iter().filter(|(name, _)| is_other(name)) {
@@ -62,8 +66,9 @@ impl<'a> Progress<'a> {
         Ok(())
     }
 
-    /// Returns whether another host may have the address that the change at this position brings: it has made that change, or
-    /// has not made an earlier one that gave the address up.
+    /// Returns whether another host may legitimately have the VIP that the change at index
+    /// `position` introduces. That is so if the host has applied this change, or has not yet
+    /// applied the earlier one (`given_up_at`) that removed the same VIP.
     pub(super) fn expects(&self, position: usize, given_up_at: Option<usize>) -> bool {
         let mut hosts = self.join.neighbours().filter(|other| !other.is_witness);
         hosts.any(|Machine { name, .. }| {
@@ -71,7 +76,7 @@ impl<'a> Progress<'a> {
         })
     }
 
-    /// Checks that all other hosts have made a change.
+    /// Checks that all other hosts have applied the change at index `position`.
     pub(super) async fn check_hosts(&self, position: usize, etcd: &Etcd<'_>) -> anyhow::Result<()> {
         let (known, running) = tokio::try_join!(etcd.known(), etcd.running())
             .context("asking etcd whether all hosts have given it up")?;
@@ -88,10 +93,12 @@ impl<'a> Progress<'a> {
         bail!("{host} may still hold it; {remedy}")
     }
 
-    /// Returns another host that may not have made the change at this position.
+    /// Returns another host that may not have applied the change at index `position`.
     fn host_behind(&self, position: usize, known: &Hosts, running: &Hosts) -> Option<String> {
         let change = &self.join.site.changes[position];
-        // A host that the site no longer lists may still run, until it has left or was retired. Neither reaches a removed group.
+        // A host that was dropped from the site may still run until it leaves or is retired. Look
+        // for it in the current groups, because neither `leave` nor `retire` updates a removed
+        // group.
         let groups = self.join.machine.groups.iter();
         let unretired = Vec::from_iter(groups.filter_map(|group| known.get(&group.name)).flatten());
         let stays = |host: &&String| self.machine(host).is_some() || unretired.contains(host);
@@ -110,7 +117,8 @@ impl<'a> Progress<'a> {
         self.join.site.all().find(|machine| machine.name == name)
     }
 
-    /// Returns the changes that an earlier machine of this name has made, and that the file lacks.
+    /// Returns the changes that a previous machine with this name had applied, but that are not in
+    /// the `.join` file.
     pub(super) fn taken_back(&self) -> &[Change] {
         let made = self.made.get(&self.join.machine.name);
         let made = made.map_or(&[][..], Vec::as_slice);
@@ -118,7 +126,8 @@ impl<'a> Progress<'a> {
         &made[pairs.take_while(|(made, listed)| made == listed).count()..]
     }
 
-    /// Returns whether another host, and no witness, has yet to make the change at this position.
+    /// Returns whether `host` has not yet applied the change at index `position`. Always `false`
+    /// for this machine and for witnesses.
     pub(super) fn is_behind(&self, host: &str, position: usize) -> bool {
         host != self.join.machine.name
             && !self.machine(host).is_some_and(|machine| machine.is_witness)
@@ -132,14 +141,15 @@ impl<'a> Progress<'a> {
     }
 }
 
-/// Checks the file of a new machine, and takes back what an earlier machine of its name has said. That one may have made changes
-/// which this file lacks.
+/// Checks a new machine's `.join` file against etcd, and resets the record left by a previous
+/// machine with the same name. That machine may have applied changes that this file lacks.
 pub(super) async fn start_anew(
     join: &JoinFile,
     etcd: &Etcd<'_>,
     needs_quorum: bool,
 ) -> anyhow::Result<()> {
-    // A member that has never started may be the one that the others need for their quorum.
+    // Skip the check if etcd has no quorum and this is an initial member, since the quorum may
+    // depend on this member starting.
     if !needs_quorum && (etcd.served().await.is_empty() || etcd.check_quorum().await.is_err()) {
         return Ok(());
     }
@@ -170,10 +180,11 @@ fn key(join: &JoinFile) -> String {
     format!("{FOLDER}/{}", join.machine.name)
 }
 
-/// Tells the other machines that this one's daemons run with all changes.
+/// Records in etcd that this machine's daemons now run with all VIP changes applied.
 pub(super) async fn publish(join: &JoinFile, etcd: &Etcd<'_>, is_left_off: impl Fn(&str) -> bool) {
     let changes = &join.site.changes;
-    // `join` does not make sure that a daemon which it leaves off has read its file.
+    // A running daemon that `join` does not manage, such as a disabled one, may not have reloaded
+    // its config file, so record nothing then.
     let may_be_behind = |change: &Change| {
         is_left_off(&change.group) && system::is_active(&files::unit(&change.group))
     };
@@ -198,7 +209,9 @@ mod tests {
         json!([{"group": "api", "hosts": ["lb1"], "kind": "remove", "address": address}])
     }
 
-    /// The site has dropped lb3, and then an address of `api`. Takes the groups that still know lb3, and lb3's own changes.
+    /// Returns whether a site that dropped the host lb3, and then a VIP of the group `api`, still
+    /// waits for lb3. `known_in` are the groups in which lb3 is not retired, and `made` the changes
+    /// that lb3 has applied.
     fn waits_for_lb3(known_in: &[&str], made: &Value) -> bool {
         let file = include_str!("../../tests/released/280bdfea/setup/lb1.join");
         let mut join: JoinFile = serde_json::from_str(file).unwrap();

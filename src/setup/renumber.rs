@@ -1,9 +1,11 @@
-//! Applier: lets a machine that has joined go on at another IP address.
+//! Applier: moves a machine that has already joined to a new IP address.
 //!
-//! Its member of etcd is replaced as in a [repair], under the same proof. If the member kept its id, a copy of the
-//! machine at the old address could vote in its name.
+//! Its etcd member is replaced as in a [repair], after the same check that the cluster works
+//! without it. If the member kept its ID, a clone of the machine at the old address could vote in
+//! its name.
 //!
-//! The installed certificate names the old address until all other files have the new one. So an interrupted `join` begins here again.
+//! The installed certificate is updated last, so it has the old address until all other files have
+//! the new one. An interrupted `join` therefore starts the renumbering again.
 
 use std::net::IpAddr;
 
@@ -17,21 +19,24 @@ use super::site::JoinFile;
 use super::system::{self, systemctl};
 use super::{edit, fitness, repair, say, try_again};
 
-/// Returns the address at which this machine has joined, if the file only gives it another one.
+/// Returns this machine's previous IP address if the `.join` file renumbers it, that is, if the
+/// file has the same name and site as the installed certificate but another address.
 pub(super) fn old_address(join: &JoinFile) -> Option<IpAddr> {
     let (old, new) = (system::holder().ok()?, Holder::of(&join.certificate).ok()?);
     old.address
         .filter(|_| old != new && (&old.name, &old.site) == (&new.name, &new.site))
 }
 
-/// Returns whether the others know this machine's member at another address, as when it is replaced by one that has a new one.
+/// Returns whether etcd lists this machine's member at a different address, as when the machine
+/// replaces one that had another IP.
 pub(super) async fn is_known_elsewhere(join: &JoinFile, etcd: &Etcd<'_>) -> bool {
     let members = etcd.served().await;
     let mut own = members.iter().filter(|it| it.name == join.machine.name);
     own.any(|member| !member.peer_urls.contains(&join.peer_url()))
 }
 
-/// Says which other machine runs its member at another address than the file has. This machine would lose its way to it.
+/// Returns a problem if another machine's etcd member runs at a different address than the `.join`
+/// file gives. After joining with that file, this machine could no longer reach the member.
 pub(super) async fn contradiction(join: &JoinFile, etcd: &Etcd<'_>) -> Option<String> {
     for member in etcd.served().await {
         if let Some(other) = join.others().find(|other| other.name == member.name)
@@ -49,7 +54,8 @@ pub(super) async fn contradiction(join: &JoinFile, etcd: &Etcd<'_>) -> Option<St
     None
 }
 
-/// Stops the daemons and the member, and gives their settings the new address. `join` then goes on as on a machine without data.
+/// Stops the daemons and the etcd member, and writes the new IP address into their settings. `join`
+/// then continues as on a machine without etcd data.
 pub(super) async fn leave_address(
     join: &JoinFile,
     etcd: &Etcd<'_>,
@@ -101,14 +107,14 @@ async fn check(join: &JoinFile, etcd: &Etcd<'_>, old: IpAddr) -> anyhow::Result<
     problem.map_or(Ok(()), |problem| Err(anyhow::Error::msg(problem)))
 }
 
-/// Returns a file's text with the machine's new address.
+/// Returns `text` with the machine's `old` IP address replaced by its new one.
 pub(super) fn edit(join: &JoinFile, old: IpAddr, text: &str) -> String {
     edit::replace(text, &old.to_string(), &join.machine.address.to_string())
 }
 
 fn rewrite(join: &JoinFile, old: IpAddr) -> anyhow::Result<()> {
     for (name, text) in system::installed_groups() {
-        // A reload does not move the heartbeats to another address.
+        // Stop the daemon, because a reload cannot change the heartbeat address.
         systemctl(&["stop", &files::unit(&name)])?;
         if !files::is_shared(&text) {
             system::put(&(files::configuration(&name), edit(join, old, &text)))?;

@@ -1,16 +1,22 @@
-//! Driver: `join --repair`, which replaces this machine's member of etcd by a new one if it does not work.
+//! Driver: `join --repair`, which replaces this machine's etcd member with a new one if it is
+//! broken. It guarantees the following:
 //!
-//! - **Nothing that was committed is lost.** A member without its data has forgotten its votes and what it has acknowledged. As
-//!   itself it could elect a second leader of etcd, or one that lacks the lock. So its id is removed for good *before* its data
-//!   is moved, and it is added under a new one.
-//! - **The others can do without it.** It is removed only after they have committed a write while it was stopped. Their leader
-//!   then has all that was ever committed. [`proof`] has why that is this same cluster.
-//! - **The quorum stays.** A member that works is left alone. Any other is stopped only while a majority works without it, and
-//!   by one machine at a time ([`turn`]). To remove a stopped member takes no vote away, and etcd adds one only while all others run.
-//!   Only a member that etcd itself calls corrupt is stopped and loses its data at once: until then, no member serves anything.
-//! - **No cluster is formed.** `membership::next` begins none where there has been one and there are other machines.
-//! - **It can be interrupted.** It keeps no notes. After each step the member either has its id and its data, or does not work,
-//!   which the next repair finds.
+//! - **No committed write is lost.** A member without its data has forgotten its votes and
+//!   acknowledgements. Under its old ID, it could help elect a second raft leader, or one that
+//!   lacks the lock. Its ID is therefore removed permanently *before* its data is moved, and it is
+//!   added again under a new ID.
+//! - **The cluster works without the member.** It is removed only after the others have committed a
+//!   write while it was stopped. Their raft leader then has everything that was ever committed.
+//!   [`proof`] explains why they must be the original cluster.
+//! - **The quorum is preserved.** A working member is left alone. A broken one is stopped only
+//!   while a majority works without it, and on one machine at a time ([`turn`]). Removing a stopped
+//!   member costs no vote, and etcd adds a member only while all others run. The exception is a
+//!   member that etcd itself reports as corrupt: it is stopped and its data moved aside at once,
+//!   because until then no member serves requests.
+//! - **No new cluster is formed.** `membership::next` never bootstraps one if a cluster has existed
+//!   and there are other machines.
+//! - **The repair can be interrupted.** It stores no progress. After each step, the member either
+//!   still has its ID and data, or is broken in a way that the next repair detects.
 
 mod alarms;
 mod installed;
@@ -38,7 +44,8 @@ pub(super) async fn run() -> anyhow::Result<()> {
     let (join, members) = installed::read().await.context("nothing has changed")?;
     let etcd = Etcd::new(&join)?;
     refuse(fitness::version(&join, &etcd, false).await.as_slice())?;
-    // It may only be stopped, also by a repair that was interrupted.
+    // Try to start the member first: it may merely be stopped, for example by an interrupted
+    // repair.
     if system::has_data() {
         member::try_to_start()?;
     }
@@ -77,7 +84,8 @@ async fn works(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<()> {
     Proof::ask(join, etcd).await?.with_this_machine()
 }
 
-/// Stops the member for good, once the others have shown that they do without it. It stays on their list.
+/// Stops the etcd member and moves its data aside, after verifying that the cluster works without
+/// it. It is not removed from the member list.
 pub(super) async fn set_member_aside(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<()> {
     turn::take(join, etcd).await?;
     let stopped = stop(join, etcd).await;
@@ -85,7 +93,8 @@ pub(super) async fn set_member_aside(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow
     stopped.and_then(|_| member::stop_for_good())
 }
 
-/// Stops the member if a majority commits without it, before and afterwards. Returns the site with only that majority.
+/// Stops the etcd member, verifying both before and after that a majority commits writes without
+/// it. Returns the site reduced to the machines of that majority.
 async fn stop(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<JoinFile> {
     let prove = async || Proof::ask(join, etcd).await?.without_this_machine();
     retry_briefly(prove).await.map_err(no_quorum)?;
@@ -108,7 +117,8 @@ async fn replace(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<()> {
     replaced.await.map_err(try_again)
 }
 
-/// Succeeds once nobody lists a member at this address. Even one that has never served may have voted.
+/// Removes the etcd member at this machine's address, and succeeds only once no machine lists it
+/// any more. Even a member that never served clients must be removed, since it may have voted.
 async fn remove(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<()> {
     let is_here = |member: &&Member| member.peer_urls.contains(&join.peer_url());
     for (machine, answer) in join.others().zip(etcd.survey().await) {

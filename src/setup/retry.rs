@@ -1,16 +1,16 @@
-//! Driver: tries something until it works, for a limited time.
+//! Driver: retries an operation until it succeeds or a timeout expires.
 
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-/// How long a command waits for any one thing.
+/// How long a setup command retries any single operation.
 pub(super) const WAIT_LIMIT: Duration = Duration::from_secs(30);
-/// The same, where a failure is an ordinary answer.
+/// The shorter retry timeout, for operations whose failure is an expected outcome.
 const BRIEF_LIMIT: Duration = Duration::from_secs(8);
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Returns the first success, or the last failure.
+/// Retries `attempt` for up to `WAIT_LIMIT`. Returns the first success, or the last error.
 pub(super) async fn retry<T>(attempt: impl AsyncFnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
     within(WAIT_LIMIT, attempt).await
 }

@@ -1,7 +1,8 @@
-//! Applier: starts the daemons of this machine, but none that the owner has disabled or removed.
+//! Applier: starts this machine's daemons, except those that the operator has disabled or removed.
 //!
-//! A file of `init` still lists an address that the owner has given up by hand, and that may be another server's by now. systemd
-//! cannot tell a service that was disabled from one that was never enabled, so [`STARTED`] lists the groups that `join` is done with.
+//! A `.join` file may still list a VIP that the operator has given up manually, and that may now
+//! belong to another server. systemd cannot distinguish a disabled service from one that was never
+//! enabled, so [`STARTED`] lists the groups that `join` has already started once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -18,11 +19,13 @@ use crate::system::unit::Unit;
 
 pub(super) struct Services {
     started: BTreeSet<String>,
-    /// For each group that stays off, the sentence that says why, and how to get it back.
+    /// The groups that `join` does not start, each with a message that explains why and how to
+    /// enable it again.
     left_off: BTreeMap<String, String>,
 }
 
-/// Returns whether a join has come to its last step on this machine.
+/// Returns whether an earlier `join` on this machine got as far as its last step, starting the
+/// daemons.
 pub(super) fn has_started_any() -> bool {
     noted(STARTED).is_some_and(|started| !started.is_empty())
         || Path::new(files::CERTIFICATE).exists()
@@ -32,7 +35,7 @@ pub(super) fn has_started_any() -> bool {
 }
 
 impl Services {
-    /// Changes nothing.
+    /// Determines which groups to start and which to leave stopped, without changing anything.
     pub(super) async fn find(join: &JoinFile, etcd: &Etcd<'_>, pending: &Pending<'_>) -> Self {
         let is_new_machine = system::is_new_machine(&system::installed_groups());
         let installed = pending.installed_afterwards();
@@ -61,7 +64,8 @@ impl Services {
                 left_off.insert(name.clone(), sentence);
                 continue;
             }
-            // The owner has copied such a file here for the first join to start it.
+            // The first `join` also starts shared config files that the operator has copied here,
+            // even if the `.join` file does not list them.
             let is_wanted = listed.contains(name)
                 || started.is_empty() && installed.get(name).is_some_and(|it| files::is_shared(it));
             let why = if is_masked {
@@ -101,12 +105,15 @@ impl Services {
         self.left_off.contains_key(group)
     }
 
-    /// Returns whether this `join` starts a group here for the first time, if it has a file.
+    /// Returns whether this `join` will start `group` on this machine for the first time, provided
+    /// that it has a config file.
     pub(super) fn starts_anew(&self, group: &str) -> bool {
         !self.started.contains(group) && !self.is_left_off(group)
     }
 
-    /// Returns whether the verdict can get ready. It covers every file and every daemon, also those of a group that is left off.
+    /// Returns whether the failover verdict can become `ready`. It cannot if a group that `join`
+    /// leaves stopped still has a config file or a running daemon, since the verdict covers those
+    /// too.
     pub(super) fn can_be_ready(&self) -> bool {
         let installed = system::installed_groups();
         let counts =
@@ -120,14 +127,16 @@ impl Services {
         }
     }
 
-    /// Writes the list. It has to be there before any other file, or an interrupted join would look like an earlier version's.
+    /// Writes the list of started groups. It must exist before any other file is installed, or an
+    /// interrupted `join` would look like an installation by 0.5 or earlier, which kept no list.
     pub(super) fn note(&self) -> anyhow::Result<()> {
         let lines = String::from_iter(self.started.iter().map(|name| format!("{name}\n")));
         system::write(STARTED.as_ref(), &lines, 0o644, None)
     }
 
     pub(super) fn start(&mut self, join: &JoinFile) -> anyhow::Result<()> {
-        // A daemon has to give an address up before another one of this machine can have it.
+        // Reload in the order of the groups' VIP changes, so that one daemon gives up a VIP before
+        // another daemon on this machine gets it.
         let mut names = Vec::from_iter(system::installed_groups().into_keys());
         let last_change = |name: &String| {
             join.site
@@ -145,7 +154,8 @@ impl Services {
                 self.note()?;
             }
             if is_left_off {
-                // A daemon that still runs needs the new endpoints. This fails for one that does not, and starts nothing.
+                // Reload the daemon if it still runs, so that it gets the new etcd endpoints. For a
+                // stopped one, this fails harmlessly and starts nothing.
                 let _ = systemctl(&["reload", &unit]);
             } else {
                 systemctl(&["reload-or-restart", &unit])?;
@@ -165,8 +175,9 @@ fn is_enabled(group: &str) -> bool {
     system::is_enabled(&files::unit(group))
 }
 
-/// Versions up to 0.5 kept no list, so this looks for the traces of each group's daemon. If etcd cannot be asked, all groups count
-/// as started, and the second value is true.
+/// Infers which groups were started by version 0.5 or earlier, which kept no list, from etcd,
+/// systemd and the journal. If etcd is unreachable, all groups are assumed to have been started,
+/// and the second value is `true`.
 async fn started_by_earlier_version(join: &JoinFile, etcd: &Etcd<'_>) -> (BTreeSet<String>, bool) {
     let known = match retry_briefly(async || etcd.known().await).await {
         Ok(known) => Some(known),
@@ -178,7 +189,8 @@ async fn started_by_earlier_version(join: &JoinFile, etcd: &Etcd<'_>) -> (BTreeS
             hosts.is_some_and(|hosts| hosts.contains(&join.machine.name))
         })
     };
-    // The owner may have retired this host, or deleted the group's keys.
+    // Also check the journal: etcd has no trace of the daemon if the operator retired this host or
+    // deleted the group's keys.
     let has_logged = |name: &String| {
         let unit = files::unit(name);
         system::run("journalctl", &["--quiet", "--lines=1", "--unit", &unit])
@@ -189,7 +201,8 @@ async fn started_by_earlier_version(join: &JoinFile, etcd: &Etcd<'_>) -> (BTreeS
     (started.collect(), known.is_none())
 }
 
-/// Returns whether this machine's member has never been part of a quorum, so that no daemon here can have had an address.
+/// Returns whether this machine's etcd member has never been part of a quorum, in which case no
+/// daemon here can ever have held a VIP.
 async fn is_first_set_up(join: &JoinFile, etcd: &Etcd<'_>) -> bool {
     let is_new = |members: Vec<Member>| !members.iter().any(Member::has_served);
     !join.has_cluster

@@ -1,11 +1,13 @@
-//! Pure: splits a group into the file that is the same on all machines, and the local file of a host.
+//! Pure: splits a group's settings into the shared config file, which is identical on all machines,
+//! and each host's local override file.
 
 use serde_json::Value;
 
 use super::group::{Group, line};
 use super::site::Site;
 
-/// Returns what the hosts have in common of a group, and the addresses as the first one lists them.
+/// Returns the group with only the settings that all hosts have in common. The VIPs are taken from
+/// the first host.
 fn common(site: &Site, own: &Group) -> Group {
     let hosts = site.all().filter(|machine| !machine.is_witness);
     let all = Vec::from_iter(
@@ -23,7 +25,8 @@ fn common(site: &Site, own: &Group) -> Group {
     common
 }
 
-/// Returns the text that is the same on all machines. `vip-elector:` comes last, because people append to it.
+/// Generates the group's shared config file. The `vip-elector:` mapping comes last, so that
+/// operators can append options to it.
 pub(super) fn text(site: &Site, group: &Group, machine_file: &str) -> String {
     let common = common(site, group);
     let own = [
@@ -36,10 +39,12 @@ pub(super) fn text(site: &Site, group: &Group, machine_file: &str) -> String {
     )
 }
 
-/// Returns the local file of the host that has this group, if it needs one.
+/// Generates a host's local override file from its version of the group (`own`); `None` if the host
+/// needs no overrides.
 pub(super) fn local_text(site: &Site, own: &Group) -> Option<String> {
     let (common, mut text) = (common(site, own), String::new());
-    // A local list would hide later changes of the addresses, so their order alone is no reason for one.
+    // Override the VIPs only if some have their own interface or label, not merely a different
+    // order. A local VIP list would hide later changes to the shared one.
     let lists_addresses = !is_plain(own) || !is_plain(&common);
     if lists_addresses && own.ip != common.ip {
         text += &line("ip", &own.ip.as_str().into());
@@ -63,7 +68,7 @@ pub(super) fn local_text(site: &Site, own: &Group) -> Option<String> {
     })
 }
 
-/// Returns whether no address has an interface or a label of its own.
+/// Returns whether none of the group's VIPs has its own interface or label.
 fn is_plain(group: &Group) -> bool {
     let more = group.option("addresses").and_then(Value::as_array);
     group.option("label").is_none() && more.into_iter().flatten().all(Value::is_string)

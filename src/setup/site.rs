@@ -1,4 +1,5 @@
-//! Pure: the machines that share a private etcd, as `init` writes them down and `join` reads them.
+//! Pure: describes a site, the set of machines that share a private etcd, in the format that `init`
+//! writes and `join` reads.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -7,37 +8,41 @@ use serde::{Deserialize, Serialize};
 use super::change::Change;
 use super::group::{Group, give_ports, is_name};
 
-/// The format in which `ca/site.json` and `NAME.join` are written. Formats 1 and 2 are still read:
-/// they have the same fields, except `changes`.
+/// The format version of `ca/site.json` and `NAME.join`. Versions 1 and 2 can still be read; they
+/// have the same fields, except for `changes`.
 pub(super) const FORMAT: u32 = 3;
 
-/// The folder into which `init` writes the files that are the same on all machines.
+/// The directory into which `init` writes the shared config files, which are identical on all
+/// machines.
 pub(super) const ADDRESSES: &str = "addresses";
 
-/// etcd's advice: each further member slows every write.
+/// The maximum number of etcd members, as recommended by etcd: each additional member slows down
+/// every write.
 const MOST_MACHINES: usize = 7;
 const MOST_FURTHER_HOSTS: usize = 25;
-/// As many as VRRP has. Each is a process.
+/// The maximum number of groups, which matches VRRP's limit on virtual routers. Each group runs as
+/// a separate process.
 const MOST_GROUPS: usize = 255;
 
 /// The content of `ca/site.json`.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Site {
     pub(super) format: u32,
-    /// etcd's cluster token, which no other site has.
+    /// etcd's initial cluster token, which is unique to this site.
     pub(super) token: String,
-    /// For clients. The next one is for peers.
+    /// etcd's client port. Its peer port is `etcd_port + 1`.
     pub(super) etcd_port: u16,
-    /// Those that run a member of etcd.
+    /// The machines that run an etcd member.
     pub(super) machines: Vec<Machine>,
-    /// Those that were added later, and run none.
+    /// The hosts that were added later with `--add-host`, and run no etcd member.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) further_hosts: Vec<Machine>,
-    /// All changes of virtual IPs since the first `init`, oldest first. The machines' groups already show their result.
+    /// All VIP changes since the first `init`, oldest first. They are already applied to the groups
+    /// in `machines` and `further_hosts`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) changes: Vec<Change>,
-    /// Whether an address's file is the same on all machines. A version that ignores this installs files of its own form,
-    /// which work beside those.
+    /// Whether each group's config file is identical on all machines. An older version that ignores
+    /// this field installs self-contained files, which work alongside shared ones.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) shares_files: bool,
     pub(super) ca: String,
@@ -51,12 +56,13 @@ pub(super) struct Machine {
     pub(super) groups: Vec<Group>,
 }
 
-/// The content of `NAME.join`. It has no `Debug`, because of the key.
+/// The content of `NAME.join`. It does not implement `Debug`, because it contains a private key.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct JoinFile {
     pub(super) machine: Machine,
     pub(super) site: Site,
-    /// Whether the cluster is known to have been formed, as for a file of `init --update`. No new one is begun then.
+    /// Whether the etcd cluster is known to exist already, as for a file from `init --update`. If
+    /// so, `join` does not bootstrap a new one.
     #[serde(default)]
     pub(super) has_cluster: bool,
     pub(super) certificate: String,
@@ -96,7 +102,7 @@ impl Site {
             .any(|member| member.name == machine.name)
     }
 
-    /// Returns the groups that an earlier state of the site lacks.
+    /// Returns the groups that were added since `before`, an earlier version of this site.
     pub(super) fn groups_since<'a>(&'a self, before: &'a Self) -> impl Iterator<Item = &'a Group> {
         let groups = |site: &'a Self| site.all().take(1).flat_map(|machine| &machine.groups);
         groups(self).filter(move |new| groups(before).all(|old| old.name != new.name))
@@ -110,7 +116,8 @@ impl Site {
         }
     }
 
-    /// Returns the limits that it is past. They come first, because the other checks compare each with each.
+    /// Returns a problem for each size limit that the site exceeds. Check this first, because the
+    /// other checks take quadratic time.
     pub(super) fn excess(&self) -> Vec<String> {
         let mut problems = Vec::new();
         if self.machines.len() > MOST_MACHINES {
@@ -127,7 +134,7 @@ impl Site {
         problems
     }
 
-    /// Says which machines the site lacks.
+    /// Returns the problems of a site that has too few machines, or only witnesses.
     pub(super) fn shortage(&self) -> Vec<String> {
         let mut problems = Vec::new();
         if self.machines.iter().all(|machine| machine.is_witness) {
@@ -245,14 +252,14 @@ impl JoinFile {
         self.site.is_member(&self.machine)
     }
 
-    /// Returns the other machines that run a daemon.
+    /// Returns all other machines of the site, including those without an etcd member.
     pub(super) fn neighbours(&self) -> impl Iterator<Item = &Machine> {
         self.site
             .all()
             .filter(|machine| machine.name != self.machine.name)
     }
 
-    /// Returns the other machines that run a member.
+    /// Returns the other machines that run an etcd member.
     pub(super) fn others(&self) -> impl Iterator<Item = &Machine> {
         self.site
             .machines

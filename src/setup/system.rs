@@ -1,4 +1,4 @@
-//! Applier: this machine's files and programs.
+//! Applier: reads and writes files and runs programs on this machine, for the setup commands.
 
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
@@ -25,7 +25,7 @@ use crate::vip::fence::leftovers;
 
 const LOCK: &str = "/run/vip-elector-setup.lock";
 
-/// Runs a program, and returns what it has printed.
+/// Runs a program and returns its standard output. Fails if the exit status is not 0.
 pub(super) fn run(program: &str, arguments: &[&str]) -> anyhow::Result<String> {
     let line = format!("{program} {}", arguments.join(" "));
     let mut command = Command::new(program);
@@ -56,9 +56,10 @@ pub(super) fn is_enabled(unit: &str) -> bool {
     systemctl(&["is-enabled", unit]).is_ok()
 }
 
-/// Takes addresses out of the fence whose daemons have stopped. A daemon leaves none there, unless it was killed.
+/// Removes the VIPs selected by `is_meant` from the nftables fence, if their daemons no longer run.
+/// Only a daemon that was killed leaves VIPs there.
 pub(super) async fn unmute(is_meant: impl Fn(IpAddr) -> bool) -> anyhow::Result<()> {
-    // A kernel that cannot be asked has no fence.
+    // Ignore errors: if nftables cannot be queried, there is no fence to clean up.
     for leftover in leftovers::find().await.unwrap_or_default() {
         if is_meant(leftover.address) {
             leftovers::remove(leftover.address)?;
@@ -71,7 +72,8 @@ pub(super) fn has_data() -> bool {
     has_log().unwrap_or_default()
 }
 
-/// Moves etcd's data out of its sight in one step, if there is any. Returns where it is.
+/// Atomically renames etcd's `member` directory, so that etcd no longer finds its data. Returns the
+/// new path, or `None` if there was no data.
 pub(super) fn set_data_aside() -> anyhow::Result<Option<String>> {
     let data = Path::new(files::DATA).join("member");
     if !data.exists() {
@@ -87,7 +89,8 @@ pub(super) fn set_data_aside() -> anyhow::Result<Option<String>> {
     Ok(Some(path))
 }
 
-/// Keeps other commands from changing this machine, until the file is closed or the process ends.
+/// Takes the lock that prevents concurrent setup commands on this machine. It is held until the
+/// returned file is closed or the process exits.
 pub(super) fn lock() -> anyhow::Result<fs::File> {
     let opened = fs::File::options()
         .append(true)
@@ -104,7 +107,8 @@ pub(super) fn lock() -> anyhow::Result<fs::File> {
     }
 }
 
-/// Removes the links that systemd keeps to the runtime directories of stopped services, and at last the file of the [`lock`].
+/// Removes systemd's dangling symlinks to the runtime directories of stopped services, and finally
+/// the file of the [`lock`].
 pub(super) fn clear_runtime_files() -> anyhow::Result<()> {
     let paths = fs::read_dir("/run")
         .context("listing /run")?
@@ -120,12 +124,13 @@ pub(super) fn clear_runtime_files() -> anyhow::Result<()> {
     })
 }
 
-/// Returns who this machine has joined as.
+/// Returns the name, site and IP address under which this machine joined, from its installed
+/// certificate.
 pub(super) fn holder() -> anyhow::Result<Holder> {
     Holder::of(&read(files::CERTIFICATE.as_ref())?)
 }
 
-/// Returns the name and the configuration of each group that uses the private etcd.
+/// Returns the config file text of each installed group that uses the private etcd, by group name.
 pub(super) fn installed_groups() -> BTreeMap<String, String> {
     let paths = list_directory(Path::new("/etc/vip-elector")).unwrap_or_default();
     let groups = paths.iter().filter_map(|path| {
@@ -136,7 +141,8 @@ pub(super) fn installed_groups() -> BTreeMap<String, String> {
     groups.collect()
 }
 
-/// Returns whether `join` has installed nothing for the daemons yet. The owner may have copied shared files here first.
+/// Returns whether `join` has not yet installed any daemon configuration here. Shared config files
+/// that the operator copied in advance are disregarded.
 pub(super) fn is_new_machine(installed: &BTreeMap<String, String>) -> bool {
     let has_joined = Path::new(files::MACHINE).exists();
     installed
@@ -144,7 +150,8 @@ pub(super) fn is_new_machine(installed: &BTreeMap<String, String>) -> bool {
         .all(|text| files::is_shared(text) && !has_joined)
 }
 
-/// Returns whether a group has a file, for any store. The package's example is none.
+/// Returns whether `group` has a config file, for any store. The example file shipped in the
+/// package is disregarded.
 pub(super) fn has_configuration(group: &str) -> bool {
     operate::installed_files().contains(&files::configuration(group).into())
 }
@@ -168,7 +175,8 @@ fn load(name: &str, text: &str) -> anyhow::Result<Config> {
     )
 }
 
-/// Loads a group as its daemon would after this `join`, which also writes `more`.
+/// Loads a group's configuration as its daemon would see it after this `join`. `more` are
+/// additional files that the `join` will write.
 pub(super) fn load_for(
     join: &JoinFile,
     name: &str,
@@ -187,8 +195,9 @@ pub(super) fn load_for(
     )
 }
 
-/// Loads a group as if these files had been written. This command's environment is not the daemon's. Unless it `is_strict`,
-/// neither the other groups' files count, nor whether a named interface exists.
+/// Loads a group's configuration as if the `written` files were on disk. Environment variables are
+/// ignored, since the daemon's differ from this command's. Only with `is_strict` are conflicts with
+/// other groups' files and missing interfaces detected.
 fn load_with(name: &str, written: &[File], is_strict: bool) -> anyhow::Result<Config> {
     let host_name = nix::unistd::gethostname()?;
     let sources = Sources {
@@ -206,7 +215,8 @@ fn load_with(name: &str, written: &[File], is_strict: bool) -> anyhow::Result<Co
         host_name: &host_name.to_string_lossy(),
     };
     let config = config::load(&Flags::for_file(files::configuration(name)), &sources)?;
-    // `join` may be about to enable the services of both.
+    // Treat a conflicting file without a service as an error too, because `join` may be about to
+    // enable services for both files.
     if let Some(Stray::Copy(what)) = config.strays.first() {
         anyhow::bail!("{what}");
     }
@@ -222,7 +232,7 @@ pub(super) fn read(path: &Path) -> anyhow::Result<String> {
 }
 
 pub(super) fn read_json<T: DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
-    // The parser's message could quote the key.
+    // Report only the line number, because the parser's message could quote the private key.
     serde_json::from_str(&read(path)?).map_err(|error| {
         anyhow!(
             "{} is not as `vip-elector init` has written it (line {}); copy it again",
@@ -232,7 +242,7 @@ pub(super) fn read_json<T: DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
     })
 }
 
-/// Writes a file, unless it has that text.
+/// Writes a file, unless it already has this content.
 pub(super) fn put((path, text): &File) -> anyhow::Result<()> {
     if read(path.as_ref()).is_ok_and(|written| written == *text) {
         return Ok(());
@@ -242,7 +252,7 @@ pub(super) fn put((path, text): &File) -> anyhow::Result<()> {
             .with_context(|| format!("there is no group {ETCD}"))?;
         write(path.as_ref(), text, 0o640, Some(group.gid.into()))?;
     } else if let Ok(old) = fs::metadata(path) {
-        // Its owner may have closed it to others.
+        // Preserve the mode and group, since the operator may have restricted access to the file.
         write(path.as_ref(), text, old.mode(), Some(old.gid()))?;
     } else {
         write(path.as_ref(), text, 0o644, None)?;
@@ -251,7 +261,7 @@ pub(super) fn put((path, text): &File) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Removes a file or folder that `join` has installed, if it is there.
+/// Removes a file or directory that `join` installed, if it exists.
 pub(super) fn remove(path: &str) -> anyhow::Result<()> {
     let place = Path::new(path);
     if !place.exists() {
@@ -267,7 +277,7 @@ pub(super) fn remove(path: &str) -> anyhow::Result<()> {
         .parent()
         .filter(|folder| folder.starts_with("/etc/systemd") || folder.ends_with("local"))
     {
-        // Fails unless it is empty.
+        // Also remove the parent directory if it is now empty; otherwise this fails harmlessly.
         let _ = fs::remove_dir(folder);
     }
     if path == files::configuration("vip") {
@@ -277,13 +287,15 @@ pub(super) fn remove(path: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Replaces a file in one step, so that an interruption or a loss of power leaves the old one or the new one.
+/// Replaces a file atomically, so that an interruption or power loss leaves either the old or the
+/// new content.
 pub(super) fn write(path: &Path, text: &str, mode: u32, group: Option<u32>) -> anyhow::Result<()> {
     let (folder, new) = (
         path.parent().unwrap_or(path),
         path.with_extension("partial"),
     );
-    // The services' users have to get through the folders, also where root's umask is strict.
+    // Set the umask to 022, so that the services' users can traverse new directories even if root's
+    // umask is stricter.
     umask(Mode::S_IWGRP | Mode::S_IWOTH);
     let _ = fs::remove_file(&new);
     let written = fs::create_dir_all(folder).and_then(|()| {
@@ -296,7 +308,7 @@ pub(super) fn write(path: &Path, text: &str, mode: u32, group: Option<u32>) -> a
     written.with_context(|| format!("writing {}", path.display()))
 }
 
-/// Creates a file that only its owner may read. Fails if there is one.
+/// Creates a file with mode 0600. Fails if the file already exists.
 pub(super) fn create_private(path: &Path, text: &str) -> std::io::Result<fs::File> {
     let mut file = fs::File::options()
         .write(true)

@@ -1,7 +1,9 @@
-//! Applier: the part of `join` that takes the addresses over from a running keepalived.
+//! Applier: the part of `join` that takes the VIPs over from a running keepalived.
 //!
-//! The host that has an address is named as its first leader, and so adds it as soon as keepalived stops there. That is only safe
-//! once every other host runs the group, because its `join` has then seen that keepalived is off there. So the last `join` does it.
+//! The host on which keepalived holds a VIP is made the switchover target, so that it adds the VIP
+//! as soon as keepalived stops there. That is safe only once every other host runs the group,
+//! because `join` has then verified that keepalived is off on those hosts. The last `join`
+//! therefore performs this step.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,10 +17,11 @@ use super::site::JoinFile;
 use super::{checks, say, system};
 use crate::status::reported::{Reported, Statement};
 
-/// The host on which keepalived has the address, by the name of the group.
+/// A map from each group's name to the host on which keepalived holds its VIP.
 type Heirs = BTreeMap<String, String>;
 
-/// Says what to do on a host where keepalived has an address, while other machines have yet to join.
+/// Prints instructions for a host on which keepalived holds a VIP while other machines have yet to
+/// join.
 pub(super) fn ask_to_wait() {
     warn_of_stop_scripts();
     say("Leave keepalived running here; the last `join` says when to stop it.");
@@ -33,7 +36,9 @@ fn warn_of_stop_scripts() {
     }
 }
 
-/// Returns whether keepalived still has an address, and says what is left to do then. It has those of `held_here` on this host.
+/// Prepares the takeover from keepalived, and prints the remaining steps. Returns whether
+/// keepalived still holds a VIP on any host. `held_here` are the groups whose VIPs it holds on this
+/// host.
 pub(super) async fn prepare(
     join: &JoinFile,
     etcd: &Etcd<'_>,
@@ -75,7 +80,8 @@ pub(super) async fn prepare(
     Ok(true)
 }
 
-/// Fails while a host does not run a group that has had no leader, or has not said how it is.
+/// Finds the host on which keepalived holds each group's VIP. Fails if, for a group that has never
+/// had a leader, a host does not run the group yet or has not published its state.
 async fn heirs(join: &JoinFile, etcd: &Etcd<'_>, held_here: &[&Group]) -> anyhow::Result<Heirs> {
     let (led, running, fit) = tokio::try_join!(etcd.known(), etcd.running(), etcd.candidates())
         .context("etcd does not answer")?;
@@ -107,14 +113,16 @@ async fn heirs(join: &JoinFile, etcd: &Etcd<'_>, held_here: &[&Group]) -> anyhow
     Ok(heirs)
 }
 
-/// Returns why a host does not lead, from its record below `vip-elector/daemons/`.
+/// Extracts the reason why a host is not leading from its record under `vip-elector/daemons/`.
 fn statement_in(record: &Value) -> Option<Statement> {
     let codes: Vec<String> =
         serde_json::from_value(record["not_leading_codes"].clone()).unwrap_or_default();
     Some(Statement::read(record["not_leading"].as_str()?, &codes))
 }
 
-/// Chooses by why each host does not lead. A keepalived on a second host may be a backup, and so may any other program's peer.
+/// Returns the host on which keepalived holds the VIP, judging by each host's reason for not
+/// leading. Returns `None` if keepalived runs on several hosts, or another program holds the VIP,
+/// since a backup elsewhere might then take the VIP too.
 fn heir<'a>(reasons: &[(&'a str, Statement)]) -> Option<&'a str> {
     let mut beside = reasons
         .iter()

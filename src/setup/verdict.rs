@@ -1,4 +1,4 @@
-//! Applier: asks for the verdict with which `join` ends.
+//! Applier: gets the failover verdict that `join` prints at the end.
 
 use std::process::Command;
 
@@ -7,14 +7,15 @@ use anyhow::ensure;
 use super::retry::retry;
 use super::site::JoinFile;
 
-/// Waits for the best verdict that the site can have, and returns the last one.
+/// Polls `status --check` until it gives the best verdict that the site can reach, or until the
+/// timeout. Returns the last output.
 pub(super) async fn verdict(join: &JoinFile) -> String {
     let line = retry(async || {
         let asked = Command::new(std::env::current_exe()?)
             .args(["status", "--check"])
             .output()?;
         let line = String::from_utf8_lossy(&asked.stdout).trim().to_owned();
-        // One machine never gets beyond `at risk`.
+        // For a single machine, the best possible verdict is `at risk` (exit status 1).
         let best = i32::from(join.site.machines.len() == 1);
         ensure!(asked.status.code() == Some(best), "{line}");
         Ok(line)

@@ -1,4 +1,5 @@
-//! Tests with the `.join` files of released versions. They leave out the checks of the machine and of its clock.
+//! Compatibility tests with `.join` files written by released versions. They skip the checks of the
+//! machine and its clock.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -28,7 +29,7 @@ fn a_released_file_installs_what_it_did() {
         let join = released(machine);
         let mut groups = join.machine.groups.clone();
         if let Some(db) = groups.get_mut(1) {
-            // The check of the machine has chosen it.
+            // Fill in the interface that the skipped network check would have selected.
             assert_eq!(db.interface.replace("eth0".to_owned()), None);
         }
         let root = tempfile::tempdir().unwrap();
@@ -110,7 +111,8 @@ async fn a_file_of_0_7_writes_the_marks_and_the_steps_that_it_did() {
         ("etcd-join-lifted.json", true),
     ] {
         let mut join: JoinFile = read(&samples.join("setup/b-later.join")).unwrap();
-        // The file before this one had the same changes, and no group `api`.
+        // Without the group `api`, this equals the previous `.join` file, which had the same
+        // changes.
         join.machine.groups.retain(|it| is_back || it.name != "api");
         let server = serve_one_request(&mut join);
         let etcd = Etcd::new(&join).unwrap();
@@ -123,14 +125,15 @@ async fn a_file_of_0_7_writes_the_marks_and_the_steps_that_it_did() {
         let all = sample
             .iter()
             .map(|it| (text(&it["key"]), text(&it["value"])));
-        // A leader has written the rest.
+        // Ignore the keys in the sample that were written by a leader rather than by `join`.
         let of_leader = ["held", r#"{"value":""}"#];
         let then = all.filter(|(_, value)| !of_leader.contains(&value.as_str()));
         assert_eq!(now, BTreeMap::from_iter(then), "{file}");
     }
 }
 
-/// Moves the site's etcd to a server on this host, which returns the body of its only request.
+/// Points the site's etcd endpoints at a mock server on localhost. The returned thread serves one
+/// request and yields its body.
 fn serve_one_request(join: &mut JoinFile) -> thread::JoinHandle<Value> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let address = listener.local_addr().unwrap();
@@ -162,7 +165,8 @@ fn serve_one_request(join: &mut JoinFile) -> thread::JoinHandle<Value> {
     })
 }
 
-/// Collects what any branch of a transaction writes.
+/// Collects the keys and values of all puts in an etcd transaction, including nested and failure
+/// branches.
 fn collect_puts(transaction: &Value, puts: &mut BTreeMap<String, String>) {
     let text = |field: &Value| {
         String::from_utf8(BASE64_STANDARD.decode(field.as_str().unwrap()).unwrap()).unwrap()
@@ -192,7 +196,8 @@ fn a_released_installation_is_recognised_by_the_next_join() {
     );
 }
 
-/// Checks that each file is still written, with each of its lines that is no comment.
+/// Asserts that every file under `then` also exists under `now`, and still has all of its
+/// non-comment lines.
 fn assert_installed(now: &Path, then: &Path) {
     if then.is_dir() {
         for entry in fs::read_dir(then).unwrap() {
@@ -205,7 +210,7 @@ fn assert_installed(now: &Path, then: &Path) {
     for line in sample
         .lines()
         .filter(|line| !line.is_empty() && !line.starts_with('#'))
-        // That level floods the journal.
+        // This setting was changed on purpose, because etcd's `warn` level floods the journal.
         .filter(|line| *line != "ETCD_LOG_LEVEL=warn")
     {
         assert!(

@@ -1,4 +1,5 @@
-//! Pure: turns what the instances of a group track into health checks.
+//! Pure: converts keepalived's `track_script`, `track_interface` and `track_process` into health
+//! checks.
 
 use std::collections::BTreeSet;
 
@@ -15,11 +16,12 @@ struct Check<'a> {
     key: &'static str,
     value: String,
     is_weighted: bool,
-    /// keepalived has none for an interface.
+    /// The check's interval, timeout, fall and rise; `None` for a tracked interface, for which
+    /// keepalived has none.
     timing: Option<Timing>,
 }
 
-/// The times are in milliseconds.
+/// The timing of a health check. `interval` and `timeout` are in milliseconds.
 #[derive(Clone, Copy, PartialEq)]
 struct Timing {
     interval: i64,
@@ -35,7 +37,8 @@ const DEFAULT_TIMING: Timing = Timing {
     rise: 1,
 };
 
-/// keepalived needs no time to see a process, so a busy machine must not fail that check.
+/// The timeout of a converted `track_process`, in milliseconds. It is generous because the check
+/// cannot time out in keepalived, so it must not fail here merely because the machine is busy.
 const PROCESS_TIMEOUT: i64 = 10_000;
 
 #[derive(Clone, Copy, Default)]
@@ -45,7 +48,8 @@ struct Weight {
 }
 
 impl<'a> Scripts<'a> {
-    /// Adds the checks of a group whose addresses are on these interfaces.
+    /// Adds the group's health checks. `interfaces` are the interfaces of its VIPs, which need no
+    /// separate check.
     pub(super) fn add_checks(&mut self, interfaces: &[&str]) {
         let mut checks = Vec::new();
         for part in self.parts {
@@ -63,7 +67,7 @@ impl<'a> Scripts<'a> {
             );
         }
         let timing = shared_timing(&checks);
-        // Of a check that is tracked twice, the line without a weight counts.
+        // If a check is tracked twice, keep the occurrence without a weight.
         checks.sort_by_key(|check| check.is_weighted);
         let mut seen = BTreeSet::new();
         checks.retain(|check| seen.insert((check.key, check.value.clone())));
@@ -178,7 +182,7 @@ impl<'a> Scripts<'a> {
         });
         process.note("became a `health-command`; if that is a systemd service, `health-unit` does without root");
         self.need_root(process);
-        // keepalived drops no process for its weight.
+        // Unlike a script, a tracked process is never ignored by keepalived because of its weight.
         let is_weighted = weight.is_set && (is_instance(part) || !self.has_owner());
         Some(
             Check {
@@ -192,7 +196,9 @@ impl<'a> Scripts<'a> {
         )
     }
 
-    /// The daemon's command line names its file, and that is named after the instance.
+    /// Warns if a check script may match the daemon itself when it searches the process list. The
+    /// daemon's command line contains its config file, which is named after the keepalived
+    /// instance.
     fn warn_of_own_name(&self, script: &Directive, words: &[String]) {
         let (name, command) = (&self.group.name, words.join(" "));
         let goes_by_name = ["killall ", "pidof ", "pgrep -x "]
@@ -207,7 +213,8 @@ impl<'a> Scripts<'a> {
         }
     }
 
-    /// Returns the block that a line tracks, what that block runs or looks for, and the weight.
+    /// Looks up the `vrrp_script` or `vrrp_track_process` block that `line` refers to. Returns the
+    /// block, its `script` or `process` directive, and the effective weight.
     fn definition(
         &self,
         line: &'a Directive,
@@ -230,7 +237,8 @@ impl<'a> Scripts<'a> {
         Some((block, inner, default.unwrap_or_default().unless_in(line, 1)))
     }
 
-    /// Returns whether keepalived applies the weight, or `None` if it drops the whole check for it.
+    /// Returns whether keepalived applies the check's weight; `None` if the weight makes keepalived
+    /// ignore the check entirely.
     fn is_weighted(&self, part: &Directive, line: &Directive, weight: Weight) -> Option<bool> {
         if !is_instance(part) {
             return Some(weight.is_set && !self.has_owner());
@@ -261,7 +269,8 @@ impl<'a> Scripts<'a> {
     }
 }
 
-/// Each runs even after another has failed, because many a script also restarts its service. The last line names one that has.
+/// Combines several check commands into one shell command. All run even if one fails, because many
+/// scripts also restart their service. The last line of output names a failed check.
 fn in_a_row<'a>(checks: impl Iterator<Item = &'a Check<'a>>) -> String {
     let each =
         checks.map(|check| format!("{} || bad={}; ", check.value, quoted(check.line.word(0))));
@@ -271,8 +280,8 @@ fn in_a_row<'a>(checks: impl Iterator<Item = &'a Check<'a>>) -> String {
     )
 }
 
-/// keepalived looks a check up while it reads the `line` that tracks it, and ignores one that it
-/// has not read yet. Such a check may have been failing unnoticed for years.
+/// Warns if a check's `block` is defined after the `line` that tracks it. keepalived ignores such a
+/// forward reference, so the check may have been failing unnoticed for years.
 fn warn_if_defined_late(line: &Directive, block: &Directive) {
     if block.order > line.order {
         let (kind, name) = (block.word(0), block.word(1));
@@ -284,7 +293,8 @@ fn is_instance(part: &Directive) -> bool {
     part.word(0) == "vrrp_instance"
 }
 
-/// Returns the shortest interval with the most patient of the other values, and says so where a check had others.
+/// Returns one timing for all checks: the shortest interval, and the largest timeout, fall and
+/// rise. Warns on each check whose own timing was different.
 fn shared_timing(checks: &[Check<'_>]) -> Timing {
     let shared = checks
         .iter()
@@ -321,7 +331,8 @@ impl Check<'_> {
 }
 
 impl Weight {
-    /// Takes `weight N [reverse]`, if the line has that at this position.
+    /// Returns the `weight N [reverse]` that starts at word `at` of `line`, or `self` if there is
+    /// none.
     fn unless_in(self, line: &Directive, at: usize) -> Self {
         if line.word(at) != "weight" {
             return self;

@@ -1,4 +1,5 @@
-//! Pure: the words of one of keepalived's commands, and how to say the same to a shell, or without one.
+//! Pure: splits a keepalived script command into arguments, and converts it into a shell command or
+//! a built-in health check.
 
 use std::net::Ipv4Addr;
 
@@ -8,7 +9,8 @@ use super::notes::Difference;
 use super::parser::{placeholder, word};
 use crate::config::ProbeTarget;
 
-/// Takes a script, and returns the program and the arguments that keepalived passes to execve(2).
+/// Parses a script directive into the program and arguments that keepalived passes to execve(2).
+/// Returns `None` after reporting a problem.
 pub(super) fn arguments(line: &Directive) -> Option<Vec<String>> {
     let text = line.take(2).word(1).trim();
     let (mut rest, mut words) = (text, Vec::new());
@@ -20,7 +22,8 @@ pub(super) fn arguments(line: &Directive) -> Option<Vec<String>> {
         words.push(word);
         rest = rest.trim_start();
     }
-    // `{{.State}}` is for a program such as docker, and a shell has its own use for `${X}` and `<`.
+    // Look for unfilled template placeholders. `{{.State}}` is not one, but an argument for a
+    // program such as docker; nor are `${X}` and `<` in a `sh -c` command.
     let has_shell = words.iter().any(|word| word == "-c");
     let mut unfilled = text
         .char_indices()
@@ -39,7 +42,8 @@ pub(super) fn arguments(line: &Directive) -> Option<Vec<String>> {
     } else if words.is_empty() || text.contains(|letter| letter != '\t' && is_unreadable(letter)) {
         line.refuse("the command is missing, or is not plain text in UTF-8; type it again");
     } else if let Some(path) = text.strip_prefix('<') {
-        // The one thing that keepalived leaves to a shell. Only bash knows /dev/tcp.
+        // A command that starts with `<` is the only kind that keepalived passes to a shell. Use
+        // bash, because only bash supports `/dev/tcp`.
         return Some(vec![
             "bash".to_owned(),
             "-c".to_owned(),
@@ -59,7 +63,8 @@ pub(super) fn arguments(line: &Directive) -> Option<Vec<String>> {
     None
 }
 
-/// Returns the option that certainly asks the same as a script. One that nearly does is only suggested.
+/// Returns the built-in health option and value that are exactly equivalent to a script, if any. A
+/// near equivalent is only suggested in a note.
 pub(super) fn built_in(line: &Directive, words: &[String]) -> Option<(&'static str, String)> {
     let mut words = Vec::from_iter(words.iter().map(String::as_str));
     let program = words.first_mut()?;
@@ -104,7 +109,8 @@ pub(super) fn built_in(line: &Directive, words: &[String]) -> Option<(&'static s
     None
 }
 
-/// Returns the name for `health-unit`, if systemctl takes this one for a service, and not for another unit or a process id.
+/// Returns the value for `health-unit` if systemctl would interpret `unit` as a service, rather
+/// than as another unit type or a PID.
 fn service(unit: &str) -> Option<String> {
     match unit.rsplit_once('.') {
         _ if !is_name(&unit.replace('@', "")) || unit.parse::<u32>().is_ok() => None,
@@ -113,7 +119,7 @@ fn service(unit: &str) -> Option<String> {
     }
 }
 
-/// Returns a line for the shell that runs exactly these words.
+/// Quotes and joins `words` into a shell command that runs with exactly these arguments.
 pub(super) fn shell_line(words: &[String]) -> String {
     Vec::from_iter(words.iter().map(|word| quoted(word))).join(" ")
 }
@@ -130,7 +136,8 @@ pub(super) fn quoted(word: &str) -> String {
     }
 }
 
-/// Knows the usual ways to give a password to a client.
+/// Returns whether `command` appears to contain a password, judging by common flags, assignments
+/// and URLs.
 pub(super) fn has_password(command: &str) -> bool {
     let words = Vec::from_iter(command.split([' ', '\t', '"', '\'']));
     let flags = [

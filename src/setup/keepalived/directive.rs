@@ -1,4 +1,5 @@
-//! Pure: a directive, and what has become of it. The report names all that nobody has taken, so nothing is lost in silence.
+//! Pure: a parsed keepalived directive, which tracks how much of it was converted. The final report
+//! lists everything that was not, so that nothing is dropped silently.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -10,22 +11,24 @@ use vip_store::text::is_unprintable;
 use super::notes::{Difference, Note};
 use crate::config::keepalived::advice;
 
-/// How those directives begin that only concern VRRP or keepalived itself, or do nothing unless another one uses them.
+/// Name prefixes of the directives that can be dropped safely, because they concern only VRRP or
+/// keepalived itself, or have no effect unless another directive refers to them.
 const HARMLESS: &str = "accept advert_int auth debug enable_script_security garp_ global_tracking gna_ init_fail lvs_id \
     max_auto_priority mcast_ notification_email router_id script_user smtp_connect_timeout smtp_server \
     sync_group_tracking_weight unicast_ version vrrp_garp_ vrrp_gna_ vrrp_mcast_ vrrp_script vrrp_skip_check_adv_addr \
     vrrp_track_ vrrp_version";
 
-/// The words of a line, and the block behind them. The file itself is one without words.
+/// One line of a `keepalived.conf`, with the block that follows it. The root directive represents
+/// the whole file, and has no words.
 #[derive(Default)]
 pub(super) struct Directive {
     pub(super) words: Vec<String>,
     pub(super) block: Vec<Self>,
     file: Rc<str>,
     line: usize,
-    /// Its position in the order in which keepalived reads all files.
+    /// The directive's position in the order in which keepalived reads the file and its includes.
     pub(super) order: usize,
-    /// How many of its words are accounted for.
+    /// How many of the leading `words` have been converted or explained in a note.
     taken: Cell<usize>,
     notes: RefCell<BTreeSet<(Option<Difference>, String)>>,
     problems: RefCell<BTreeSet<String>>,
@@ -42,12 +45,12 @@ impl Directive {
         }
     }
 
-    /// Returns a word, or an empty one.
+    /// Returns the word at `position`, or an empty string if there is none.
     pub(super) fn word(&self, position: usize) -> &str {
         self.words.get(position).map_or("", String::as_str)
     }
 
-    /// Marks the first words as carried over.
+    /// Marks the first `words` words as converted.
     pub(super) fn take(&self, words: usize) -> &Self {
         self.taken.set(self.taken.get().max(words));
         self
@@ -57,12 +60,13 @@ impl Directive {
         self.block.iter().filter(move |line| line.word(0) == name)
     }
 
-    /// Returns the lines of all blocks with this name.
+    /// Returns the directives inside all child blocks called `name`.
     pub(super) fn inside(&self, name: &'static str) -> impl Iterator<Item = &Self> {
         self.all(name).flat_map(|line| &line.take(1).block)
     }
 
-    /// Returns the last directive with this name, which is the one that counts.
+    /// Returns the last child directive called `name`, which overrides earlier ones. The earlier
+    /// ones get a note that they were left out.
     pub(super) fn last(&self, name: &'static str) -> Option<&Self> {
         let mut all = self.all(name);
         let last = all.next_back();
@@ -70,7 +74,8 @@ impl Directive {
         last
     }
 
-    /// Takes a word that has to be there, and filled in.
+    /// Consumes the required word at `position`. Reports a problem and returns `None` if it is
+    /// missing, a placeholder or unreadable.
     pub(super) fn value(&self, position: usize) -> Option<&str> {
         match self.take(position + 1).word(position) {
             "" => self.refuse("a value is missing"),
@@ -83,7 +88,8 @@ impl Directive {
         None
     }
 
-    /// Takes a word that `read` understands.
+    /// Consumes the word at `position` and parses it with `read`. On failure, reports that the word
+    /// is not `what`.
     pub(super) fn parsed<T>(
         &self,
         position: usize,
@@ -107,7 +113,7 @@ impl Directive {
         })
     }
 
-    /// Takes a time in seconds, and returns it in milliseconds.
+    /// Consumes the directive's value, a duration in seconds, and returns it in milliseconds.
     pub(super) fn time(&self) -> Option<i64> {
         self.parsed(1, "a number of seconds", |word| {
             let seconds = word
@@ -122,20 +128,20 @@ impl Directive {
         self.notes.borrow_mut().insert((None, text.to_owned()));
     }
 
-    /// Says what works differently than under keepalived.
+    /// Records a warning that vip-elector will behave differently from keepalived.
     pub(super) fn warn(&self, difference: Difference, text: &str) {
         self.notes
             .borrow_mut()
             .insert((Some(difference), text.to_owned()));
     }
 
-    /// Says why it is not carried over, although it would be missed.
+    /// Drops the directive with a warning, because its effect is lost. `why` explains the reason.
     pub(super) fn lose(&self, why: &str) {
         self.take(usize::MAX)
             .warn(Difference::Lost, &format!("left out: {why}"));
     }
 
-    /// Says why it is not needed.
+    /// Drops the directive with a note, because it is not needed. `why` explains the reason.
     pub(super) fn leave(&self, why: &str) {
         self.take(usize::MAX).note(&format!("left out: {why}"));
     }
@@ -145,12 +151,13 @@ impl Directive {
     }
 
     pub(super) fn refuse_placeholder(&self, word: &str) {
-        // A template may set a password, or have a default for it.
+        // Cut the placeholder at the first quote, because a template expression may contain a
+        // password as a literal or default.
         let name = word.split(['"', '\'']).next().unwrap_or_default();
         self.refuse(&format!("`{name:.80}` is a placeholder; fill it in"));
     }
 
-    /// Returns the notes on its block and the problems, in the file's order.
+    /// Returns the notes and the problems of all directives in this block, in file order.
     pub(super) fn report(&self) -> (Vec<Note>, Vec<String>) {
         let (mut notes, mut problems) = (Vec::new(), Vec::new());
         self.collect(&mut notes, &mut problems);
@@ -187,7 +194,8 @@ impl Directive {
         }
     }
 
-    /// Says what becomes of the words that nobody has taken. An unknown directive counts as a loss.
+    /// Adds a note or warning for any words that were not converted. An unknown directive is
+    /// reported as lost functionality.
     fn account_for_the_rest(&self) {
         let (name, advice) = (self.name(), self.advice());
         match self.taken.get() {
@@ -204,7 +212,8 @@ impl Directive {
         }
     }
 
-    /// Whatever follows the keyword of an unknown line could be a secret.
+    /// Returns the directive's keyword for messages. Anything after the keyword is cut off, because
+    /// it could be a secret.
     fn name(&self) -> &str {
         let mut parts = self
             .word(0)
@@ -229,7 +238,7 @@ impl Directive {
     }
 }
 
-/// Writes milliseconds as a duration of the configuration.
+/// Formats milliseconds as a duration for a config file, such as `2s` or `1500ms`.
 pub(super) fn duration(time: i64) -> String {
     if time % 1000 == 0 {
         format!("{}s", time / 1000)
@@ -238,7 +247,7 @@ pub(super) fn duration(time: i64) -> String {
     }
 }
 
-/// Escapes what would end a comment, or move a terminal's cursor.
+/// Escapes characters that could end a YAML comment or move a terminal's cursor.
 pub(super) fn printable(text: &str) -> String {
     let mut plain = String::new();
     for letter in text.chars() {

@@ -1,9 +1,11 @@
-//! Pure: what an import has to say about a file, with what changes behaviour apart from the rest.
+//! Pure: the notes produced by a keepalived import, separated into behaviour changes and merely
+//! informational notes.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
-/// The ways in which an imported host differs from keepalived, the gravest first. docs/keepalived.md has the same list.
+/// The ways in which an imported configuration behaves differently from keepalived, most serious
+/// first. Keep in sync with docs/keepalived.md.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::setup) enum Difference {
     Lost,
@@ -16,7 +18,7 @@ pub(in crate::setup) enum Difference {
 }
 
 impl Difference {
-    /// Returns the tag by which the manual explains this difference.
+    /// Returns the tag that is printed with a warning, and under which the manual explains it.
     const fn name(self) -> &'static str {
         match self {
             Self::Lost => "lost",
@@ -31,14 +33,14 @@ impl Difference {
 }
 
 pub(in crate::setup) struct Note {
-    /// `None` if the hosts behave as before.
+    /// The kind of behaviour change; `None` for a merely informational note.
     pub(in crate::setup) difference: Option<Difference>,
-    /// `FILE:LINE: directive`.
+    /// The note's location, as `FILE:LINE: directive`.
     pub(super) place: String,
     pub(in crate::setup) text: String,
 }
 
-/// Returns what changes behaviour, each thing once and the gravest first, and the other notes.
+/// Splits notes into behaviour changes (deduplicated, most serious first) and all others.
 pub(in crate::setup) fn apart<'a>(
     notes: impl IntoIterator<Item = &'a Note>,
 ) -> (Vec<&'a Note>, Vec<&'a Note>) {

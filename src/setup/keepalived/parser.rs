@@ -1,4 +1,5 @@
-//! Pure: turns keepalived's syntax into directives. Comments, `$NAME=`, `@host` and `include` end here, and so do passwords.
+//! Pure: parses keepalived's syntax into a tree of directives. It resolves `$NAME=` variables,
+//! `@host` conditionals and `include`, and strips comments and passwords.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -10,27 +11,30 @@ use vip_base::encoding::decode;
 use super::directive::{Directive, printable};
 use super::notes::Difference;
 
-/// The size of all files together, with what their variables stand for.
+/// The maximum total input size in bytes, including all included files and expanded variables.
 pub(super) const MOST_BYTES: usize = 1024 * 1024;
 const MOST_DIRECTIVES: usize = 20_000;
-/// Four times keepalived's own limit.
+/// The maximum line length, which is four times keepalived's own limit.
 const LONGEST_LINE: usize = 4096;
-/// For blocks, and for includes and variables.
+/// The maximum nesting depth of blocks, and of includes and variable expansions.
 const DEEPEST: usize = 16;
 
-/// The files that `include` may name.
+/// Filesystem access for the `include` directive.
 pub(super) trait Files {
-    /// Returns the content, which may be cut off behind [`MOST_BYTES`].
+    /// Returns a file's content, which may be truncated if it exceeds [`MOST_BYTES`].
     fn read(&self, path: &Path) -> io::Result<Vec<u8>>;
-    /// Returns the files that match, in order. A plain name matches even if there is no such file.
+    /// Returns the sorted paths that match a glob `pattern`. A pattern without wildcards is
+    /// returned even if the file does not exist.
     fn find(&mut self, folder: &Path, pattern: &str) -> io::Result<Vec<PathBuf>>;
 }
 
-/// The host that a file is read for. Names end before their first dot.
+/// The host for which `@host` conditionals are evaluated. Host names are truncated at the first
+/// dot.
 #[derive(Default)]
 pub(super) struct Host {
     name: String,
-    /// The names that `init` was given. They need not be the host names, which keepalived goes by.
+    /// The names of all hosts given to `init`. They may differ from the system host names, which
+    /// are what keepalived matches.
     site: Vec<String>,
     is_elsewhere: bool,
 }
@@ -50,7 +54,8 @@ impl Host {
     }
 }
 
-/// Parses a file. It stops at a mistake, because what follows one has no certain meaning.
+/// Parses a `keepalived.conf`. Stops at the first syntax error, because the rest of the file cannot
+/// be interpreted reliably.
 pub(super) fn parse(
     path: &Path,
     bytes: &[u8],
@@ -75,7 +80,7 @@ pub(super) fn parse(
     Ok(parser.current)
 }
 
-/// A file, and a line of it.
+/// A file name and line number.
 type Place = (Rc<str>, usize);
 
 #[derive(Default)]
@@ -84,10 +89,12 @@ struct Parser<'a> {
     files: Option<&'a mut dyn Files>,
     variables: BTreeMap<String, String>,
     at: Place,
-    /// The block that is being read, and those around it, each with the place where it was left.
+    /// The block being parsed. `outer` is the stack of enclosing blocks, each with the location
+    /// where its child block was opened.
     current: Directive,
     outer: Vec<(Directive, Place)>,
-    /// Notes on lines that become no directive.
+    /// Placeholder directives that carry the notes for `@host` and `include` lines, which produce
+    /// no directive themselves.
     remarks: Vec<Directive>,
     bytes: usize,
     directives: usize,
@@ -106,7 +113,7 @@ impl Parser<'_> {
         let mut lines = text.split(end).map(without_comment).zip(1..);
         while let Some((mut line, number)) = lines.next() {
             self.at = (name.clone(), number);
-            // Only the definition of a variable goes on in the next line.
+            // A trailing backslash continues the line only in a variable definition.
             while line.starts_with(['$', '@']) && line.ends_with('\\') {
                 line.pop();
                 line.push('\n');
@@ -168,7 +175,7 @@ impl Parser<'_> {
         }
     }
 
-    /// Returns the line with its variables replaced, if it has any that are defined.
+    /// Expands the variables in `line`. Returns `None` if that changes nothing.
     fn expanded(&mut self, line: &str, folder: &Path) -> Result<Option<String>, String> {
         let mut parts = line.split('$');
         let mut text = parts.next().unwrap_or_default().to_owned();
@@ -274,7 +281,8 @@ impl Parser<'_> {
     }
 }
 
-/// Only double quotes and a backslash protect `#` and `!`.
+/// Strips a comment, which starts with `#` or `!` unless that is inside double quotes or escaped by
+/// a backslash.
 fn without_comment(line: &str) -> String {
     let (mut text, mut is_quoted) = (String::new(), false);
     let mut letters = line.trim_start_matches('\u{feff}').chars().peekable();
@@ -292,7 +300,8 @@ fn without_comment(line: &str) -> String {
     text.trim().to_owned()
 }
 
-/// Takes the words up to a brace or the end.
+/// Consumes the words of one directive from `rest`, up to a brace or the end of the line. Passwords
+/// are dropped.
 fn words(rest: &mut &str) -> Result<Vec<String>, String> {
     let (mut words, mut is_secret) = (Vec::new(), false);
     loop {
@@ -307,7 +316,8 @@ fn words(rest: &mut &str) -> Result<Vec<String>, String> {
         is_secret = word == "auth_pass" || (word == "password" && words.is_empty());
         words.push(word);
         *rest = rest.trim_start();
-        // A password may contain a brace, or a single quote.
+        // Skip an unquoted password without tokenizing it, since it may contain a brace or a single
+        // quote.
         if is_secret && !rest.starts_with('"') && placeholder(rest).is_none() {
             let password = rest.split(char::is_whitespace).next().unwrap_or_default();
             *rest = &rest[password.trim_end_matches('}').len()..];
@@ -315,9 +325,12 @@ fn words(rest: &mut &str) -> Result<Vec<String>, String> {
     }
 }
 
-/// Takes a word, without its quotes. keepalived does this twice: to a line, where backslashes stay, and to the command in it.
-/// Returns `None` for an open quote, and for an escape that is more than its letter: up to 2.3.0, keepalived also resolves
-/// those in the line, and so reads the command differently.
+/// Consumes one word from `rest`, and removes its quotes. keepalived tokenizes twice: first the
+/// config line (`is_line`), where backslashes are kept, and then the command in it.
+///
+/// Returns `None` for an unclosed quote, and for a backslash escape with a special meaning in a
+/// command, such as `\n`. keepalived up to 2.3.0 resolves such escapes in the first pass too, so
+/// the command's meaning depends on the version.
 pub(super) fn word(rest: &mut &str, is_line: bool) -> Option<String> {
     let (mut word, mut quote) = (String::new(), None);
     loop {
@@ -352,7 +365,8 @@ pub(super) fn word(rest: &mut &str, is_line: bool) -> Option<String> {
     }
 }
 
-/// Returns the placeholder of a template with which a text begins. Its braces open no block.
+/// Returns the template placeholder, such as `{{ name }}`, at the start of `text`. Its braces must
+/// not be parsed as a block.
 pub(super) fn placeholder(text: &str) -> Option<&str> {
     let end = match text.as_bytes() {
         [b'{', b'{', ..] => "}}",

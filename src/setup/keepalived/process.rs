@@ -1,9 +1,10 @@
-//! Pure: turns a `vrrp_track_process` into a command that counts the same processes.
+//! Pure: converts a `vrrp_track_process` block into a shell command that counts the same processes.
 
 use super::command::{has_password, quoted};
 use super::directive::Directive;
 
-/// `line` is the block's `process`.
+/// Returns the health command for a `vrrp_track_process` block. `line` is the block's `process`
+/// directive.
 pub(super) fn command(block: &Directive, line: &Directive) -> Option<String> {
     if has_password(&line.words.join(" ")) {
         line.refuse("it seems to contain a password, which `status` and the log would show; use `param_match` and leave it out");
@@ -25,7 +26,7 @@ pub(super) fn command(block: &Directive, line: &Directive) -> Option<String> {
         Some(_) => whole_line("$"),
         None if has_parameters => whole_line("$"),
         None if is_full => whole_line("( |$)"),
-        // `pgrep -x` would count a zombie.
+        // Search `/proc` directly, because `pgrep -x` would also count zombie processes.
         None => format!(
             "grep -Els {} /proc/[0-9]*/stat",
             quoted(&format!("^[0-9]+ [(]{pattern}[)] [^Z]"))

@@ -1,4 +1,5 @@
-//! Pure: turns `notify` scripts into hooks, and says as whom a script runs.
+//! Pure: converts keepalived's `notify` scripts into hooks, and determines the user that each
+//! script runs as.
 
 use std::collections::BTreeMap;
 
@@ -7,15 +8,16 @@ use super::command::{arguments, quoted, shell_line};
 use super::directive::Directive;
 use super::notes::Difference;
 
-/// The priority of the host that VRRP calls the owner of the address.
+/// The priority that VRRP reserves for the "address owner".
 pub(super) const OWNER: i64 = 255;
 
 const AT_STOP: &str = "nothing runs for STOP here, and keepalived's own stop could end the service. On the master, take `notify_stop` and `notify` out of its file and reload it before you stop it";
 
-/// Looks at the files that a check or hook runs, and says on its line what is wrong with them.
+/// A callback that examines the script files run by a check or hook, and attaches any findings to
+/// the given directive.
 pub(super) type Inspect<'a> = &'a dyn Fn(&Directive, &[String]);
 
-/// Each hook, with keepalived's directive and state.
+/// Each vip-elector hook, with the corresponding keepalived directive and VRRP state.
 const HOOKS: [(&str, &str, &str); 3] = [
     ("on-leader", "notify_master", "MASTER"),
     ("on-standby", "notify_backup", "BACKUP"),
@@ -24,9 +26,9 @@ const HOOKS: [(&str, &str, &str); 3] = [
 
 /// Adds checks and hooks to a group.
 pub(super) struct Scripts<'a> {
-    /// Each block of the file, by its kind and name.
+    /// All top-level blocks of the file, by keyword and name.
     pub(super) defined: &'a BTreeMap<(&'a str, &'a str), &'a Directive>,
-    /// The group's instances, and last its sync group.
+    /// The group's `vrrp_instance` blocks, followed by its `vrrp_sync_group` if it has one.
     pub(super) parts: &'a [&'a Directive],
     pub(super) script_user: Option<&'a Directive>,
     pub(super) inspect: Inspect<'a>,
@@ -86,7 +88,9 @@ impl Scripts<'_> {
         }
     }
 
-    /// Returns a line for the shell that runs exactly these words. `user` is where the script's own user is named.
+    /// Returns a shell command that runs `words` as the script's user, through `setpriv` unless
+    /// that is root. `user` is the directive and word index of a per-script user, which overrides
+    /// `script_user`.
     pub(super) fn command(
         &mut self,
         line: &Directive,

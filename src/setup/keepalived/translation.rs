@@ -1,4 +1,5 @@
-//! Pure: turns instances and sync groups into groups. Notes and problems stay with their directives.
+//! Pure: converts `vrrp_instance` and `vrrp_sync_group` blocks into groups. Notes and problems are
+//! attached to the directives that cause them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -10,15 +11,17 @@ use super::directive::{Directive, duration};
 use super::notes::Difference;
 use super::scripts::{Inspect, OWNER, Scripts, priority};
 
-/// As many as a network has router ids.
+/// The maximum number of instances, which equals the number of VRRP router IDs in a network.
 const MOST_INSTANCES: usize = 255;
-/// Addresses, routes, checks and the like. Each may cost a search of the file, or a run of the loader.
+/// The maximum total number of list items, such as VIPs, routes and checks. Each may require a
+/// search of the file or a run of the config loader.
 const MOST_ITEMS: usize = 2000;
 
-/// Returns what the configuration's loader has against a group.
+/// A callback that returns the config loader's errors for a group.
 type Objections<'a> = &'a dyn Fn(&Group) -> Vec<String>;
 
-/// Returns the groups of a file. They only count if its report has no problem.
+/// Converts a parsed `keepalived.conf` into groups. The result is valid only if `root.report()`
+/// then returns no problem.
 pub(super) fn groups(
     root: &Directive,
     objections: Objections<'_>,
@@ -55,7 +58,8 @@ pub(super) fn groups(
         }
     }
     sets.extend(free.into_iter().map(|instance| vec![instance]));
-    // Positions decide names and ports, and another host's file may have another order.
+    // Sort by name, because the order determines group names and ports, and the hosts' files may
+    // list instances in different orders.
     sets.sort_by_key(|parts| parts.last().map(|part| part.word(1)));
     let mut translation = Translation {
         defined: root
@@ -87,7 +91,7 @@ struct Translation<'a> {
 }
 
 impl<'a> Translation<'a> {
-    /// `parts` are the instances, and last their sync group, if they have one.
+    /// Builds one group from `parts`: its instances, followed by their sync group if they have one.
     fn group(&mut self, parts: &[&'a Directive]) -> Option<Group> {
         let (first, head) = (parts.first()?, parts.last()?);
         let instances = &parts[..1.max(parts.len() - 1)];
@@ -143,7 +147,7 @@ impl<'a> Translation<'a> {
         };
         scripts.add_hooks();
         scripts.add_checks(&interfaces);
-        // Without an address, a problem was reported.
+        // A missing interface means that the group has no valid VIP, which was already reported.
         group.interface.as_ref()?;
         (self.objections)(&group)
             .iter()
@@ -177,7 +181,7 @@ impl<'a> Translation<'a> {
         name
     }
 
-    /// Returns the interfaces of the addresses.
+    /// Adds the VIPs of `instances` to `group`, and returns their interfaces.
     fn add_addresses(&mut self, group: &mut Group, instances: &[&'a Directive]) -> Vec<&'a str> {
         let (mut interfaces, mut further) = (Vec::new(), Vec::new());
         for instance in instances {
@@ -210,7 +214,8 @@ impl<'a> Translation<'a> {
         interfaces
     }
 
-    /// Returns an address with its interface and label. An `interface` of `Some(None)` was refused.
+    /// Parses a `virtual_ipaddress` line into its VIP, interface and label. `interface` is the
+    /// instance's default: `None` if unset, and `Some(None)` if it was already reported as invalid.
     fn address(
         &mut self,
         line: &'a Directive,
@@ -257,7 +262,7 @@ impl<'a> Translation<'a> {
         Some((ip, interface, label))
     }
 
-    /// Returns the options that say who leads and how that is announced.
+    /// Converts an instance's priority, preemption and gratuitous ARP settings into options.
     fn election(&self, instance: &Directive) -> Vec<(&'static str, Value)> {
         let (state, priority) = (instance.last("state"), priority(instance));
         let mut options = vec![("priority", priority.into())];
@@ -283,7 +288,8 @@ impl<'a> Translation<'a> {
         if let Some(delay) = delay.take_if(|_| is_master || is_strict || !preempts) {
             delay.leave("keepalived ignores it with `state MASTER`, `vrrp_strict` or `nopreempt`");
         }
-        // As under keepalived, the host that returns decides. With `preempt`, the leader would.
+        // Map preemption to `reclaim-after`, where the returning host decides, as in keepalived.
+        // With vip-elector's `preempt`, the current leader would decide.
         if preempts {
             stays.inspect(|line| line.leave("keepalived ignores it with `state MASTER` or priority 255; remove `reclaim-after` to let the address stay"));
             options.push((
@@ -310,7 +316,8 @@ impl<'a> Translation<'a> {
             .copied()
     }
 
-    /// Returns whether an address can have this option. If not, the line says why.
+    /// Returns whether the config loader accepts the option `key: value` for the VIP `ip`. If not,
+    /// the reason is attached to `line` as a warning.
     fn accepts(&self, line: &Directive, ip: &str, interface: &str, key: &str, value: &str) -> bool {
         let objections = (self.objections)(&Group {
             name: "vip".to_owned(),

@@ -1,4 +1,5 @@
-//! Applier: ends etcd's alarms. While one stands, no member takes a write.
+//! Applier: handles and clears etcd's alarms (`NOSPACE` and `CORRUPT`). While an alarm is active,
+//! no member accepts writes.
 
 use anyhow::{Context, bail, ensure};
 use serde::Deserialize;
@@ -14,14 +15,15 @@ use crate::setup::{member, say, try_again};
 
 #[derive(Deserialize)]
 pub(super) struct Alarm {
-    /// In decimal. etcd leaves it out if it cannot tell which member is wrong.
+    /// The ID of the affected member, in decimal. etcd omits it if it cannot tell which member is
+    /// at fault.
     #[serde(rename = "memberID")]
     member: Option<String>,
     #[serde(rename = "alarm")]
     kind: String,
 }
 
-/// This needs a quorum.
+/// Returns etcd's active alarms. Requires a quorum.
 pub(super) async fn list(etcd: &Etcd<'_>) -> anyhow::Result<Vec<Alarm>> {
     let answer = etcd
         .post("maintenance/alarm", json!({"action": "GET"}))
@@ -29,7 +31,8 @@ pub(super) async fn list(etcd: &Etcd<'_>) -> anyhow::Result<Vec<Alarm>> {
     Ok(Option::deserialize(&answer["alarms"])?.unwrap_or_default())
 }
 
-/// Returns whether etcd has found this member's data to differ from the others'. Fails if it blames anybody else.
+/// Returns whether etcd has raised a `CORRUPT` alarm for this machine's member. Fails if such an
+/// alarm concerns another or an unknown member.
 pub(super) fn is_corrupt_here(
     join: &JoinFile,
     members: &[Member],
@@ -56,7 +59,8 @@ pub(super) fn is_corrupt_here(
     }
 }
 
-/// Lets the others write again, if they are all there to replace this member.
+/// Stops this machine's corrupt member and clears the alarm, so that the other members accept
+/// writes again. Fails unless all of them are running, which replacing the member requires.
 pub(super) async fn end_corruption(etcd: &Etcd<'_>, alarms: &[Alarm]) -> anyhow::Result<()> {
     ensure!(
         etcd.survey()
@@ -65,12 +69,14 @@ pub(super) async fn end_corruption(etcd: &Etcd<'_>, alarms: &[Alarm]) -> anyhow:
             .all(|answer| matches!(answer, Answer::Members(_))),
         "etcd has found damaged data here, and needs all other machines to replace it; switch them on, and repeat this command"
     );
-    // From here on it must serve nobody, even if this repair is interrupted.
+    // Move the data aside before clearing the alarm, so that the corrupt member never serves
+    // clients again, even if this repair is interrupted.
     member::stop_for_good()?;
     retry(async || disarm(etcd, alarms).await).await
 }
 
-/// If the database has reached its quota, drops the old revisions and gives their room back. No key is deleted.
+/// If etcd's database has reached its quota, compacts and defragments it, and clears the alarm. No
+/// key is deleted.
 pub(super) async fn make_room(
     join: &JoinFile,
     etcd: &Etcd<'_>,
@@ -80,12 +86,14 @@ pub(super) async fn make_room(
         return Ok(());
     }
     say("etcd's database is full; dropping its old revisions");
-    // One at a time, because a member answers nothing meanwhile.
+    // Defragment one member at a time, because a member does not respond while it is being
+    // defragmented.
     for machine in &join.site.machines {
         let shrunk = async {
             let now = etcd.read(machine, "any").await?;
             let compaction = json!({"revision": now["header"]["revision"], "physical": true});
-            // This fails if it was done already. It still waits until this member has carried it out.
+            // Ignore the error: compaction fails if it was already requested, but still waits until
+            // this member has performed it.
             let _ = etcd.maintain(machine, "kv/compaction", compaction).await;
             etcd.maintain(machine, "maintenance/defragment", json!({}))
                 .await
@@ -99,7 +107,7 @@ pub(super) async fn make_room(
         }
     }
     disarm(etcd, alarms).await.map_err(try_again)?;
-    // A write raises the alarm again if there is still no room.
+    // Make a test write, which raises the alarm again if the database is still full.
     let _ = Proof::ask(join, etcd).await;
     ensure!(
         list(etcd).await?.is_empty(),

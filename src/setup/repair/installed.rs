@@ -1,4 +1,5 @@
-//! Applier: finds the site again, from the files that any version's `join` has installed and from the members that answer.
+//! Applier: reconstructs the site description without a `.join` file, from the files installed by
+//! any version of `join` and from etcd's member list.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -14,7 +15,8 @@ use crate::setup::membership::Member;
 use crate::setup::site::{FORMAT, JoinFile, Machine, Site};
 use crate::setup::{certificates, system};
 
-/// Returns what this machine's file would say, without the groups, and the members that anybody lists.
+/// Returns the equivalent of this machine's `.join` file, without the groups, and the etcd members
+/// that the other machines list.
 pub(super) async fn read() -> anyhow::Result<(JoinFile, Vec<Member>)> {
     let mut join = from_files()?;
     certificates::check(&join)?;
@@ -22,7 +24,8 @@ pub(super) async fn read() -> anyhow::Result<(JoinFile, Vec<Member>)> {
     let ask = async |machine| etcd.members(&join.site.peer_url(machine)).await;
     let lists = join_all(join.others().map(ask)).await;
     let members = Vec::from_iter(lists.into_iter().flatten().flatten());
-    // The endpoints may have been edited, or be older than a machine's address.
+    // Prefer etcd's member list to the configured endpoints, which may have been edited or may
+    // predate a renumbering.
     if !members.is_empty() {
         let listed = members
             .iter()
@@ -94,7 +97,7 @@ fn from_files() -> anyhow::Result<JoinFile> {
     })
 }
 
-/// Returns each machine once.
+/// Returns `own` and `others` as a list of machines, deduplicated by IP address.
 fn machines<'a>(own: &'a Machine, others: impl Iterator<Item = (IpAddr, &'a str)>) -> Vec<Machine> {
     let mut names = BTreeMap::from_iter(others);
     names.insert(own.address, &own.name);
@@ -104,7 +107,8 @@ fn machines<'a>(own: &'a Machine, others: impl Iterator<Item = (IpAddr, &'a str)
         .collect()
 }
 
-/// One whose name is not known is called by its address.
+/// Creates a machine without groups. If `name` is empty or invalid, the IP address is used as its
+/// name.
 fn machine(address: IpAddr, name: &str) -> Machine {
     let name = if is_name(name) {
         name.to_owned()
@@ -119,7 +123,8 @@ fn machine(address: IpAddr, name: &str) -> Machine {
     }
 }
 
-/// Finds the URLs in a configuration of any layout, even in one that the daemon would refuse.
+/// Extracts the `https://IP:PORT` endpoints from a config file by text search, so that any layout
+/// works, even in an invalid file.
 fn urls(text: &str) -> impl Iterator<Item = SocketAddr> {
     let lines = text.lines().filter_map(|line| line.split('#').next());
     let words = lines.flat_map(|line| line.split([' ', '\t', ',', '"', '\'']));

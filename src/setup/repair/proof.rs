@@ -1,7 +1,9 @@
-//! Applier: writes a random value, and finds out which members have it.
+//! Applier: checks which etcd members form a working cluster, by writing a random value and reading
+//! it back from each.
 //!
-//! Only a machine of this site has a certificate of its CA. If most of them show the value, they are one cluster, and no other
-//! can have a quorum. A cluster's id would prove less: one that is formed again from the same files has the same.
+//! Only this site's machines have certificates from its CA. If a majority of them return the value,
+//! they form one cluster, and no other cluster can have a quorum. Comparing cluster IDs would be
+//! weaker, because a cluster bootstrapped again from the same files gets the same ID.
 
 use anyhow::{Context, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -13,7 +15,8 @@ use crate::setup::site::{JoinFile, Machine};
 
 pub(super) struct Proof<'a> {
     join: &'a JoinFile,
-    /// For each machine, the revision at which it has the value. That differs on a member whose data has drifted.
+    /// For each machine, the revision at which its member has the test value, or an error. The
+    /// revision differs on a member whose data has diverged.
     revisions: Vec<Result<String, String>>,
 }
 
@@ -37,12 +40,13 @@ impl<'a> Proof<'a> {
             }
         };
         let revisions = join_all(join.site.machines.iter().map(read)).await;
-        // A key that stays does no harm, and the next repair writes over it.
+        // Ignore a failed cleanup: a leftover key is harmless, and the next repair overwrites it.
         let _ = etcd.post("kv/deleterange", json!({"key": key})).await;
         Ok(Self { join, revisions })
     }
 
-    /// Checks that this machine agrees with a majority.
+    /// Checks that this machine's member belongs to a majority that has the test value at the same
+    /// revision.
     pub(super) fn with_this_machine(&self) -> anyhow::Result<()> {
         let majority = self.majority(|_| true)?;
         ensure!(
@@ -53,7 +57,8 @@ impl<'a> Proof<'a> {
         Ok(())
     }
 
-    /// Checks that a majority agrees without this machine. Returns the site with only those.
+    /// Checks that the other members alone form a majority with the test value at the same
+    /// revision. Returns the site reduced to those machines.
     pub(super) fn without_this_machine(&self) -> anyhow::Result<JoinFile> {
         let mut proven = self.join.clone();
         proven.site.machines = self.majority(|machine| !self.is_own(machine))?;
@@ -93,7 +98,8 @@ impl<'a> Proof<'a> {
 mod tests {
     use super::*;
 
-    /// Takes each machine's revision, this one's first, or `-` for no answer. Returns whether it works, and whether it may go.
+    /// `shown` has one character per machine, this machine first: its revision, or `-` for no
+    /// response. Returns whether this machine's member works, and whether it may be removed.
     fn judge(shown: &str) -> (bool, bool) {
         let machines = Vec::from_iter((1..=shown.len()).map(|number| json!({"name": format!("m{number}"), "address": format!("10.0.0.{number}"), "is_witness": false, "groups": []})));
         let site =

@@ -1,6 +1,7 @@
-//! Applier: a key in etcd that lets one machine at a time replace its member.
+//! Applier: a lock in etcd that lets only one machine at a time replace its member.
 //!
-//! A member whose data was deleted under it still votes. Two of them would each count on the other, and both stop.
+//! A running member still votes after its data was deleted. Without the lock, two such members
+//! could each rely on the other for the quorum, and both stop.
 
 use anyhow::{Context, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -10,7 +11,8 @@ use crate::setup::etcd::Etcd;
 use crate::setup::site::JoinFile;
 
 const KEY: &str = "vip-elector-repair/turn";
-/// Frees the key of a repair that was killed. It outlasts the first proof and the stop; after that, others see the member missing.
+/// The lock's TTL, which frees it if a repair is killed. It only needs to cover the first quorum
+/// check and stopping the member; after that, other repairs see that the member is down.
 const TTL_SECONDS: u32 = 120;
 
 pub(super) async fn take(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<()> {
@@ -40,7 +42,8 @@ pub(super) async fn take(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<()>
     Ok(())
 }
 
-/// Deletes the key if it is this machine's. If that fails, it expires.
+/// Releases the repair lock if this machine holds it. Errors are ignored, since the lock expires
+/// anyway.
 pub(super) async fn give_back(join: &JoinFile, etcd: &Etcd<'_>) {
     let [key, name] = [KEY, &join.machine.name].map(|text| BASE64_STANDARD.encode(text));
     let transaction = json!({
