@@ -1,4 +1,5 @@
-//! Pure: the election machine of one group. `step(now, event)` takes an event and returns actions.
+//! Pure: the election state machine of one group. `step(now, event)` takes an event and returns the
+//! actions that the driver must carry out.
 //!
 //! ```text
 //! Adopting ──────────────────────────────┐
@@ -8,16 +9,17 @@
 //!                                   └──────────┴─ Resigning ┘─► Stopped
 //! ```
 //!
-//! That is the life of the session. Beside it, the host is a member of its group, with a session or without.
+//! The diagram shows the life cycle of this host's session in the store. Independently of that
+//! cycle, the host is a member of its group, whether or not it has a session.
 //!
-//! The states are the [`roles`]. What they share is in the [`context`], which consists of
+//! The states are the [`roles`]. Their shared state is in the [`context`], which consists of
 //! components with private state: those of this [`host`], the [`store_state`], the [`voters`], the
 //! [`heartbeats`] and the VIP [`probes`].
 //!
-//! Each event changes what the machine knows. Then `settle` makes every transition that follows
-//! from it, and sends every request that is due. At most one request of a kind is under way, except
-//! for those that are repeated without waiting for an answer. An answer to a request that is no
-//! longer waited for is dropped.
+//! Each event updates the machine's state. Then `settle` makes every transition that follows from
+//! that state, and sends every request that is due. At most one request of each kind is in flight,
+//! except for requests that are repeated without waiting for a response. A response to a request
+//! that the machine has abandoned is dropped.
 
 mod attempt;
 mod context;
@@ -70,15 +72,16 @@ use crate::election::target::{VipOrder, VipTarget};
 use crate::election::time::Timestamp;
 use crate::election::voters::LOYALTY;
 
-/// The timeout of most requests. Confirms, renewals, watches and a few others have their own.
+/// The timeout of most store requests. Lock confirmations, session renewals, watches and a few
+/// other requests have their own timeouts.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long less urgent requests wait when the lock goes to another leader. They would delay the
-/// read with which that leader proves the lock: a read that meets another request on its way takes
-/// several times as long.
+/// How long less urgent store requests are delayed after the lock has gone to another leader. They
+/// would slow down the read with which the new leader confirms its lock: a read that overlaps with
+/// another request takes several times as long.
 const LOW_PRIORITY_DELAY: Duration = Duration::from_millis(50);
 
-/// The election of one group.
+/// The election state machine of one group.
 #[derive(Debug)]
 pub struct Machine {
     core: MachineContext,
@@ -110,9 +113,11 @@ impl State {
 }
 
 impl Machine {
-    /// Starts a machine, and returns it with its first actions. If there is a session to adopt, the
-    /// machine looks for that first. Otherwise, if this daemon manages the address, it sends
-    /// nothing before a report says that no address of ours is up.
+    /// Starts a machine, and returns it with its first actions.
+    ///
+    /// If the previous process has left a session that can be adopted, the machine first looks that
+    /// session up. Otherwise, a daemon that manages the VIP sends no request until the VIP task has
+    /// reported that the VIP is off this host.
     pub fn start(params: Params, now: Timestamp, seed: u64) -> (Self, Vec<Action>) {
         let state = match params.previous_session.clone() {
             PreviousSession::Nothing | PreviousSession::Leftover { .. } => State::Clearing,
@@ -133,7 +138,7 @@ impl Machine {
         (machine, actions)
     }
 
-    /// Applies one event and returns everything the driver must do because of it.
+    /// Applies one event, and returns the actions that the driver must carry out as a result.
     pub fn step(&mut self, now: Timestamp, event: Event) -> Vec<Action> {
         self.core.notes.begin_step();
         self.core.vip.set_left_behind(false);
@@ -148,7 +153,8 @@ impl Machine {
                 }
             }
             Event::Heard { at, from, said } => {
-                // A promise must not count from before its question.
+                // The datagram may have arrived after `now` was read. A promise not to take the
+                // lock must not be dated earlier than the heartbeat that requested it.
                 self.vouch(now.max(at), from, &said);
                 let own = self.session();
                 if let State::Resigning(resigning) = &mut self.state {
@@ -226,12 +232,15 @@ impl Machine {
         }
     }
 
-    /// Returns whether this host would give way to a machine that claims the address. The caller reports one as [`Event::Probed`].
+    /// Returns whether this host would step down if another machine claimed the VIP. Only a first
+    /// leader that has skipped its wait does so. The caller reports such a claim as
+    /// [`Event::Probed`].
     pub fn heeds_claims(&self) -> bool {
         self.core.first_leader.skips_wait() && self.leads()
     }
 
-    /// Returns the session of the leader whose heartbeats the machine waits for, if there is one.
+    /// Returns the session of the leader whose heartbeats this host is monitoring, or else of the
+    /// last leader that it has followed.
     pub fn listens_to(&self) -> Option<&SessionId> {
         let listener = &self.core.listener;
         listener.listens_to().or(listener.last_followed())
@@ -242,16 +251,17 @@ impl Machine {
         self.deadlines().into_iter().min()
     }
 
-    /// Does the same for a caller that makes sure itself that the leader is not silent, and reports
-    /// [`Observation::Listened`] before the next step.
+    /// Like `deadline`, but without the deadline for missed heartbeats. The caller must monitor the
+    /// leader's heartbeats itself, and report [`Observation::Listened`] before the next step.
     pub fn deadline_while_heard(&self) -> Option<(Timestamp, DeadlineReason)> {
         let mut deadlines = self.deadlines();
         deadlines.retain(|(_, reason)| *reason != DeadlineReason::Silence);
         deadlines.into_iter().min()
     }
 
-    /// Returns whether the leader's heartbeats would change nothing until the next step, except that this host
-    /// vouches. The caller may then do that instead, and reports [`Observation::Vouched`] before that step.
+    /// Returns whether, until the next step, this host's only reaction to the leader's heartbeats
+    /// would be to vouch (to promise not to take the lock). The caller may then vouch on the
+    /// machine's behalf, and must report [`Observation::Vouched`] before the next step.
     pub fn only_vouches(&self) -> bool {
         self.is_voter()
             && self.sees_leader()
@@ -259,12 +269,14 @@ impl Machine {
             && !self.core.vouching.is_suspended()
     }
 
-    /// Returns whether the leader's short lease rests on the answers of this host.
+    /// Returns whether this host is a voter of a leader that has a short lease, so that the lease
+    /// depends on this host's replies to heartbeats.
     pub fn backs_quick_leader(&self) -> bool {
         let Some(voters) = self.core.last_list_with_us() else {
             return false;
         };
-        // A heartbeat is newer than the list, but a host that is no candidate keeps none.
+        // Prefer the last heartbeat, which is newer than the voter list. A host that is not a
+        // candidate stores no heartbeat, and falls back on the list.
         let is_quick = self.core.listener.hears_quick_leader(&self.core.params);
         let is_quick = is_quick.unwrap_or(voters.lock_delay < self.core.params.terms.lock_delay());
         let stands_by =
@@ -293,19 +305,20 @@ impl Machine {
         deadlines
     }
 
-    /// Returns what the VIP task should make true now, or `None` if this daemon does not manage the
-    /// address.
+    /// Returns the desired state of the VIP, for the VIP task to apply. Returns `None` if this
+    /// daemon does not manage the VIP.
     pub fn vip_order(&self) -> Option<VipOrder> {
         self.core.vip.order()
     }
 
-    /// Returns whether this host wants to give up the lock or its candidacy, and waits for [`Event::Turn`].
-    /// It keeps both until then.
+    /// Returns whether this group is waiting for a permit ([`Event::Turn`]) to give up its lock or
+    /// its candidacy. The group keeps both until the permit arrives.
     pub const fn wants_turn(&self) -> bool {
         self.core.departure.wants_permit()
     }
 
-    /// Returns whether this host is still doing what it has waited for its turn for.
+    /// Returns whether this group is still using its permit, because its handover or withdrawal is
+    /// in progress.
     pub fn uses_turn(&self) -> bool {
         let leading = self.member.leading();
         matches!(&self.state, State::Resigning(resigning) if resigning.uses_turn())
@@ -375,8 +388,11 @@ impl Machine {
         self.state = state;
     }
 
-    /// Returns whether this host watches its group. It only pauses for the moment that it takes to get another
-    /// session if nothing goes wrong: its requests would delay the next leader's.
+    /// Returns whether this host is watching the lock and the other hosts.
+    ///
+    /// The host does so while it has a session, and after a request for a new session has failed.
+    /// It pauses during an ordinary change of session, because its requests would delay the next
+    /// leader's.
     fn takes_part(&self) -> bool {
         let core = &self.core;
         self.state.live_session().is_some()
@@ -392,7 +408,8 @@ impl Machine {
     fn vouched(&mut self, now: Timestamp, answers: &[VoterAnswer]) {
         let mut is_answered = false;
         for answer in answers {
-            // A question that was not asked yet is forged.
+            // The ID of a vouch request is its send time, so a reply with an ID in the future is
+            // forged.
             let asked_at = Timestamp::from_sequence(answer.question);
             if asked_at <= now {
                 let backing = &mut self.core.backing;
@@ -410,8 +427,7 @@ impl Machine {
         }
     }
 
-    /// Makes every transition that follows from what is known, then sends the requests that are
-    /// due.
+    /// Makes every state transition that is now possible, then sends the requests that are due.
     fn settle(&mut self, now: Timestamp, has_permit: bool) {
         self.now = now;
         self.core.departure.reconsider(has_permit);
@@ -453,7 +469,7 @@ impl Machine {
             let probe = self.core.new_addresses.begin_probe(now);
             self.core.outbox.push(probe);
         }
-        // A leader may just have shortened its lease.
+        // Update the VIP's desired state again, because a leader may just have shortened its lease.
         self.order();
     }
 
@@ -469,7 +485,7 @@ impl Machine {
         });
     }
 
-    /// Returns the lease of this host while it leads, with a session or without.
+    /// Returns this host's lease if it leads, even if its session has ended.
     fn lease(&self) -> Option<Lease> {
         let carried = self.core.carried.as_ref().map(|carried| &carried.tenure);
         let leading = self.state.live_session().and(self.member.leading());
@@ -485,9 +501,11 @@ impl Machine {
         self.core.params.options.machine.is_some() && self.core.carried.is_none()
     }
 
-    /// Vouches for a leader that asks for it, or finds out that this has to end.
+    /// Handles a leader's datagram as a voter. Replies to a vouch request with the promise not to
+    /// take the lock, unless this host has to stop supporting that leader.
     fn vouch(&mut self, now: Timestamp, to: SocketAddr, said: &Datagram) {
-        // The successor of a leader that stops would list it, and then miss it for seconds.
+        // A leader that is shutting down does not vouch for its successor. The successor would put
+        // this host on its voter list, and then wait for seconds for replies that never come.
         let has_led = matches!(&self.state, State::Resigning(resigning) if resigning.has_led());
         let is_gone =
             has_led && self.core.departure.is_stopping() || matches!(self.state, State::Stopped(_));

@@ -1,5 +1,4 @@
-//! Pure: requests that are repeated, either one at a time, or without waiting for the answers to
-//! earlier ones.
+//! Pure: schedules repeated store requests, either one at a time or with several in flight.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -9,8 +8,8 @@ use super::outbox::Outbox;
 use crate::election::call::{Call, OpId, Pending};
 use crate::election::time::Timestamp;
 
-/// A request that is due at an instant, or is under way. It is not `Copy`, so that a copy cannot
-/// lose the answer.
+/// A request that is either due at some instant or in flight. The type is deliberately not `Copy`,
+/// because updating a copy by accident would lose track of the response.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Attempt {
     Due(Timestamp),
@@ -24,7 +23,8 @@ impl Default for Attempt {
 }
 
 impl Attempt {
-    /// Returns the request if `op` is its id. The caller must then set when the next one is due.
+    /// Returns the request in flight if `op` is its ID. The caller must then schedule the next
+    /// attempt.
     pub(super) fn answered_by(&self, op: OpId) -> Option<Pending> {
         match self {
             Self::Sent(pending) if pending.op == op => Some(*pending),
@@ -53,16 +53,19 @@ impl Attempt {
     }
 }
 
-/// How many requests of a [`Series`] are under way if none is answered.
+/// The maximum number of requests that a [`Series`] has in flight if the store responds to none.
 const UNDER_WAY: u32 = 8;
 
-/// Like [`Attempt`], but the next request does not wait for the answer to the last one. If a slow
-/// request were given up and sent again, a store that is always slow would never answer. If its
-/// answer were awaited first, time would be lost in which another answer could have come.
+/// A repeated request like [`Attempt`], but the next request is sent without waiting for the
+/// response to the previous one.
+///
+/// Abandoning and resending a slow request would never get a response from a store that is always
+/// slow. Waiting for the response first would waste time in which a second request could have
+/// succeeded.
 #[derive(Debug)]
 pub(crate) struct Series {
     due: Timestamp,
-    /// The requests without an answer, in the order in which they were sent.
+    /// The requests in flight, oldest first.
     under_way: Vec<Pending>,
 }
 
@@ -74,24 +77,25 @@ impl Series {
         }
     }
 
-    /// Returns whether an earlier request may still be answered.
+    /// Returns whether any request is in flight.
     pub(super) fn is_under_way(&self) -> bool {
         !self.under_way.is_empty()
     }
 
-    /// Makes the next request due at `at`, unless it is due earlier.
+    /// Makes the next request due at `at`, unless it is already due earlier.
     pub(super) fn hurry(&mut self, at: Timestamp) {
         self.due = self.due.min(at);
     }
 
-    /// Returns the request if `op` is its id. The caller must then call [`Self::schedule_next`].
+    /// Removes and returns the request in flight whose ID is `op`. The caller must then call
+    /// [`Self::schedule_next`].
     pub(super) fn answered_by(&mut self, op: OpId) -> Option<Pending> {
         let at = self.under_way.iter().rposition(|sent| sent.op == op)?;
         Some(self.under_way.remove(at))
     }
 
-    /// Makes the next request due at `at`, unless another one was sent after `answered`. That one
-    /// has already set when the next is due.
+    /// Makes the next request due at `at`. Does nothing if a request newer than `answered` is in
+    /// flight, because sending that request has already scheduled the next one.
     pub(super) fn schedule_next(&mut self, answered: Pending, at: Timestamp) {
         let last = self.under_way.last();
         if last.is_none_or(|last| last.issued_at < answered.issued_at) {
@@ -99,9 +103,11 @@ impl Series {
         }
     }
 
-    /// Sends a request if one is due. The next one is due after `pace`, even without an answer. An
-    /// answer is of use for as long as `counts` says. Returns whether a request was sent while an
-    /// earlier one is still unanswered, and so overdue.
+    /// Sends a request if one is due, and schedules the next one after `pace`, even if no response
+    /// arrives. `counts` is the time for which a response remains useful, and limits the timeout.
+    ///
+    /// Returns `true` if a request was sent while an earlier one is still in flight, and therefore
+    /// overdue.
     pub(super) fn send_if_due(
         &mut self,
         outbox: &mut Outbox,

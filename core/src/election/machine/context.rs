@@ -1,4 +1,4 @@
-//! Pure: the components that all roles share, and the rules that combine them.
+//! Pure: the state that all roles of the election share, and the rules that combine its components.
 //!
 //! Each component keeps its state private, so only its own module can change that state. No
 //! component knows [`MachineContext`]. A rule that reads or changes several components is a method
@@ -74,7 +74,8 @@ pub(crate) struct MachineContext {
     // The voters
     pub(super) backing: VoterSupport,
     pub(super) vouching: Vouching,
-    /// How this host leads without a session, if it does.
+    /// The tenure of a sessionless leader: `Some` while this host keeps leading although its
+    /// session has ended.
     pub(super) carried: Option<Carried>,
 
     // The heartbeats
@@ -126,8 +127,11 @@ impl MachineContext {
         core
     }
 
-    /// Returns the timeout of a request that usually has this one. In a large process, it may wait behind those of all
-    /// other groups. To give it up and ask again would only be more work for a store that is slow already.
+    /// Returns the timeout for a request whose normal timeout is `usual`.
+    ///
+    /// In a process with many groups, the timeout is longer, because the request may be queued
+    /// behind those of all other groups. Abandoning and resending it would only add load to a store
+    /// that is already slow.
     pub(super) fn queued_timeout(&self, usual: Duration) -> Duration {
         match self.params.pacing.longest_queue {
             Some(longest) => usual.max(self.params.terms.lock_delay() / 2).min(longest),
@@ -135,7 +139,8 @@ impl MachineContext {
         }
     }
 
-    /// Rounds `at` down to one of the few instants in each `interval` that all groups of the process use.
+    /// Rounds `at` down to one of a few fixed instants per `interval`. All groups of the process
+    /// use the same instants, so their requests can be batched.
     pub(super) fn shared_instant(&self, at: Timestamp, interval: Duration) -> Timestamp {
         let beat = interval / self.params.pacing.confirm_slots;
         let past = at.since_boot().as_nanos() % beat.as_nanos().max(1);
@@ -153,7 +158,8 @@ impl MachineContext {
         WATCH_TIMEOUT.max(self.params.terms.lock_delay() * self.params.pacing.watch_lock_delays)
     }
 
-    /// Returns for how long the last leader may still act after the lock was confirmed to be free.
+    /// Returns how long the last leader's lease may still last after a consistent read has shown
+    /// the lock as free: the longest known lock-delay, plus a margin.
     pub(super) fn longest_wait(&self) -> Duration {
         self.lock_delays.longest_wait(&self.params.terms)
     }

@@ -1,4 +1,4 @@
-//! Pure: the events that go into the machine, and the actions that come out of it.
+//! Pure: the events that go into the election state machine, and the actions that come out of it.
 
 use alloc::vec::Vec;
 use core::net::{IpAddr, SocketAddr};
@@ -15,7 +15,7 @@ use crate::election::status::Occupant;
 use crate::election::target::VipReport;
 use crate::election::time::Timestamp;
 
-/// An event for the machine.
+/// An input of the election state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(
     clippy::large_enum_variant,
@@ -24,77 +24,87 @@ use crate::election::time::Timestamp;
 pub enum Event {
     /// The instant of [`Machine::deadline`](super::Machine::deadline) has come.
     DeadlineReached,
-    /// A request was answered, or failed.
+    /// A store request has succeeded or failed.
     Completed {
         /// The id from [`Action::Call`].
         op: OpId,
-        /// The answer, or why there is none.
+        /// The store's response, or the failure.
         result: Result<Answer, Failure>,
     },
-    /// The VIP task has reported what the kernel says about the address.
+    /// The VIP task has reported the VIP's state in the kernel.
     Vip(VipReport),
-    /// A note was written, or could not be written.
+    /// A session record was written to disk, or could not be written.
     Remembered {
         /// The id from [`Action::Remember`].
         op: OpId,
-        /// Whether the next process will find this note, or at least no older one.
+        /// Whether the next process is sure not to find an older session record: the new record was
+        /// written, or the old one was at least removed.
         kept: bool,
     },
     /// A datagram with a valid signature has arrived from another host.
     Heard {
-        /// When it arrived. That may be after the caller has looked at the clock for this step.
+        /// When the datagram arrived. This may be later than the `now` that the caller passes for
+        /// this step.
         at: Timestamp,
-        /// The address that it came from. The host may have published another one.
+        /// The datagram's source address. It may differ from the address that the sender has
+        /// published in the store.
         from: SocketAddr,
         /// The datagram.
         said: Datagram,
     },
-    /// Hosts have vouched for this one. All answers that wait are one event, because each step looks at all
-    /// voters.
+    /// Voters have replied to this leader's heartbeats, promising not to take the lock. All queued
+    /// replies form one event, because each step iterates over all voters.
     Vouched(Vec<VoterAnswer>),
-    /// The answer to [`Action::AskNeighbours`].
+    /// The result of [`Action::AskNeighbours`].
     Neighbours(Neighbours),
-    /// The answer to [`Action::Probe`], or a claim that a first leader has heard.
+    /// The result of [`Action::Probe`]: the machine that has the VIP, if any. Also reports a
+    /// machine that claims the VIP while this host leads as the key's first leader.
     Probed(Option<Occupant>),
     /// The replies to [`Action::ProbeNewAddresses`].
     NewAddressesProbed(Vec<ProbeReply>),
-    /// The answer to [`Action::AskForHolder`].
+    /// The result of [`Action::AskForHolder`].
     HolderAnswer {
-        /// When the question was sent.
+        /// When the probe was sent.
         asked_at: Timestamp,
-        /// The machine that has an address. Also `None` if nobody could be asked.
+        /// The machine that has one of the VIPs. `None` if no machine replied, or if the probe
+        /// could not be sent.
         found: Option<Occupant>,
     },
-    /// The answer to [`Action::LookForAddress`].
+    /// The result of [`Action::LookForAddress`].
     Looked {
-        /// How long vip-manager may need to take the address off; `None` if it is not on this host.
+        /// How long vip-manager may need to remove the VIP. `None` if the VIP is not on this host.
         stays_for: Option<Duration>,
-        /// Whether the VIP was seen where it would conflict with the next leader's. That is never
-        /// so if the file names no VIP, with Hetzner, or for a copy on `lo` or a dummy interface.
+        /// Whether the VIP was seen on this host, where it would conflict with the next leader's.
+        /// Always `false` if the config file names no VIP, with Hetzner, and for a copy on `lo` or
+        /// a dummy interface.
         is_seen: bool,
     },
-    /// Whether the address of another leader answers this host.
+    /// The result of this standby's probes of the leader's VIP.
     Reachability {
-        /// The session of that leader.
+        /// The session of the leader whose VIP was probed.
         leader: SessionId,
-        /// `None` if this host cannot tell.
+        /// Whether the VIP replies. `None` if this host cannot tell.
         found: Option<Reachability>,
-        /// Whether neither the leader's VIP nor any other machine answers. This host is then no
-        /// candidate, and lets others take a free lock first. It still vouches.
+        /// Whether neither the leader's VIP nor any other machine replies. This host then withdraws
+        /// its candidacy, and lets other hosts take a free lock first. It still vouches for the
+        /// leader.
         is_isolated: bool,
-        /// Whether the VIP has missed its last probe while another machine answers. That has the leader
-        /// check its own port. Together with a finding of silence, it shows that the port is dead.
+        /// Whether the VIP has missed the last probe although another machine replied. That makes
+        /// the leader check its own network port. If `found` also reports the VIP as silent, the
+        /// port is considered dead.
         is_missed: bool,
     },
-    /// From now on, this host receives datagrams at another address, or at none.
+    /// This host now receives datagrams at another UDP address, or at none.
     Moved(Option<Contact>),
-    /// How fit this host is to lead has changed.
+    /// This host's health has changed.
     Health(Health),
-    /// [`Event::Stop`] will come soon. Until then this host vouches, but is no candidate.
+    /// [`Event::Stop`] will follow soon. Until then, this host withdraws its candidacy, but still
+    /// vouches for the leader.
     Withdraw,
-    /// The machine must give everything up and stop.
+    /// The machine must give up the VIP, the lock and the session, and then stop.
     Stop,
-    /// The machine may give up the lock, if it still wants that.
+    /// A permit to give up the lock, if the machine still wants to. Permits limit how many groups
+    /// of one process hand over at a time.
     Turn,
 }
 
@@ -103,18 +113,19 @@ pub enum Event {
 pub enum Observation {
     /// Whether the kernel can mute a VIP. Until the first report, the machine assumes that it cannot.
     Fence { works: bool },
-    /// The process's socket has vouched in the name of this group, at the latest at this instant.
+    /// The process's heartbeat socket has promised the leader, on behalf of this group, not to take
+    /// the lock. `at` is no earlier than the last such promise.
     Vouched { at: Timestamp },
-    /// The process has received heartbeats all the time since the last step. Only then does the
-    /// leader's silence mean anything.
+    /// The process has been running and listening for heartbeats from the last step up to `until`.
+    /// Missing heartbeats are evidence against the leader only for such a time.
     Listened { until: Timestamp },
 }
 
 /// Something that the driver must do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Send this request at once, and report its result with [`Event::Completed`] before `timeout`
-    /// is over.
+    /// Send this request to the store at once, and report its result with [`Event::Completed`]
+    /// before `timeout` is over.
     Call {
         /// The id to report the result with.
         op: OpId,
@@ -123,12 +134,12 @@ pub enum Action {
         /// The timeout of the whole request.
         timeout: Duration,
     },
-    /// Write this note for the next process, in order with the calls, and report the result with
-    /// [`Event::Remembered`].
+    /// Write this session record to disk for the next process, in order with the store requests,
+    /// and report the result with [`Event::Remembered`].
     Remember {
         /// The id to report the result with.
         op: OpId,
-        /// The note. It replaces the previous one.
+        /// The session record, which replaces the previous one.
         note: SessionRecord,
     },
     /// Send this datagram to another host, at once and without waiting for anything.
@@ -138,43 +149,50 @@ pub enum Action {
         /// The datagram.
         datagram: Datagram,
     },
-    /// Vouch for the host at this address, at once and without waiting for anything.
+    /// Reply to a leader's heartbeat with the promise not to take the lock. Send the reply at once,
+    /// without waiting for anything.
     Vouch {
         /// Where the leader's heartbeat came from.
         to: SocketAddr,
-        /// The question in that heartbeat.
+        /// The ID of the vouch request in that heartbeat.
         question: u64,
     },
-    /// Find out whether this host is the one that is cut off. If there is any machine to ask,
-    /// report the result with [`Event::Neighbours`].
+    /// Probe the neighbours on the VIP's network, to find out whether this host is cut off. If
+    /// there is any machine to probe, report the result with [`Event::Neighbours`].
     AskNeighbours {
-        /// The address of the leader's host, if it is known. A leader names a standby.
+        /// The IP address of the leader's host, if known. If this host is the leader, the address
+        /// of a standby.
         leader: Option<IpAddr>,
-        /// How long an answer is of use.
+        /// How long to wait for replies.
         within: Duration,
     },
-    /// Ask the network whether another machine has one of the addresses, and report the result with [`Event::Probed`].
+    /// Probe whether another machine has one of the VIPs, and report the result with
+    /// [`Event::Probed`].
     Probe {
-        /// Whether the group's start waits for it. The others may go on for days, and must be few.
+        /// Whether the group's first election is waiting for this probe. Probes that are not urgent
+        /// may be repeated for days, so their rate must be low.
         is_urgent: bool,
     },
-    /// Probe VIPs that are new to the group, and report the replies with [`Event::NewAddressesProbed`].
-    /// An earlier probe of this kind is no longer waited for.
+    /// Probe VIPs that are new to the group, and report the replies with
+    /// [`Event::NewAddressesProbed`]. Replaces an earlier probe of this kind.
     ProbeNewAddresses {
         /// The VIPs.
         addresses: Vec<IpAddr>,
-        /// Whether this probe alone can free a VIP, so that clients may be waiting for it.
+        /// Whether this one probe can show that a VIP is free, so that clients may be waiting for
+        /// the result.
         is_urgent: bool,
     },
-    /// Ask whether the kernel of another host answers for one of the addresses, and report the result with
-    /// [`Event::HolderAnswer`]. An earlier question is no longer waited for.
+    /// Probe whether another host's kernel still answers for one of the VIPs, and report the result
+    /// with [`Event::HolderAnswer`]. Replaces an earlier probe of this kind.
     AskForHolder {
-        /// Only a machine that also has one of these addresses counts. With `None`, every machine does.
+        /// The IP addresses of the group's hosts. Only a reply from a machine that also has one of
+        /// them is reported. With `None`, a reply from any machine is.
         hosts: Option<Vec<IpAddr>>,
-        /// The machine that has answered the last question.
+        /// The machine that replied to the previous probe.
         last: Option<Occupant>,
     },
-    /// Look whether vip-manager has the address on this host, and report the result with [`Event::Looked`].
+    /// Check whether vip-manager still has the VIP on this host, and report the result with
+    /// [`Event::Looked`].
     LookForAddress,
 }
 
@@ -184,7 +202,7 @@ pub enum Action {
 pub enum DeadlineReason {
     /// The lease ends.
     LeaseEnd,
-    /// The lock must be confirmed.
+    /// The leader's next confirmation of the lock is due.
     Confirm,
     /// The session must be renewed.
     Renew,
@@ -192,14 +210,14 @@ pub enum DeadlineReason {
     Retry,
     /// The wait for an abandoned lock is over.
     WaitedOut,
-    /// A better candidate has been there for long enough.
+    /// A better candidate has been available for long enough to replace this leader.
     Preempt,
     /// The next heartbeat to the other hosts is due.
     Heartbeat,
-    /// The leader has not been heard for so long that this host must do something.
+    /// The leader's heartbeats have been missing for so long that this standby must act.
     Silence,
-    /// It must be found out whether this host is cut off.
+    /// This host must probe its neighbours to find out whether it is cut off.
     CutOff,
-    /// The leader must be told again whether its address answers.
+    /// This standby must report to the leader again whether it reaches the VIP.
     Reachability,
 }

@@ -38,7 +38,7 @@ impl Outbox {
         self.actions.push(action);
     }
 
-    /// Has the driver send a request.
+    /// Queues a store request for the driver to send.
     pub(super) fn call(&mut self, now: Timestamp, timeout: Duration, call: Call) -> Pending {
         let mut op = self.next_op();
         if let Some(ids) = &mut self.ids_by_kind {
@@ -48,14 +48,14 @@ impl Outbox {
         Pending { op, issued_at: now }
     }
 
-    /// Has the driver write a session record for the next process.
+    /// Queues a session record for the driver to write to disk, for the next process.
     pub(super) fn remember(&mut self, note: SessionRecord) -> OpId {
         let op = self.next_op();
         self.actions.push(Action::Remember { op, note });
         op
     }
 
-    /// Has the driver send a datagram to another host.
+    /// Queues a datagram for the driver to send to another host.
     pub(super) fn send(&mut self, contact: Contact, datagram: Datagram) {
         self.actions.push(Action::Send { contact, datagram });
     }

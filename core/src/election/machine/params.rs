@@ -1,4 +1,4 @@
-//! Pure: the parameters of a machine.
+//! Pure: the parameters of the election state machine.
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -21,63 +21,69 @@ use crate::election::words::StoreWords;
 /// The parameters of one group's machine.
 #[derive(Clone, Debug)]
 pub struct Params {
-    /// The TTL, the lock-delay, and whether this daemon manages the address.
+    /// The session's TTL, the lock-delay, and whether this daemon manages the VIP.
     pub terms: LeaseTerms,
     /// The id of the group in datagrams between hosts.
     pub group: GroupId,
     /// The trigger value of this host.
     pub value: String,
-    /// The beginning of our sessions' names. Unique to this group and process.
+    /// The prefix of our sessions' names. Unique to this group and process.
     pub session_name: String,
-    /// What the previous process left.
+    /// The session that the previous process on this host has left behind, if any.
     pub previous_session: PreviousSession,
-    /// The proof that the lock is abandoned, if this process has made it before the machine starts.
+    /// A consistent read that has shown the lock as abandoned, if the process made one before this
+    /// machine started. The wait for the lock-delay then starts from that read.
     pub proven: Option<LockProof>,
     /// The features that make a takeover faster.
     pub options: Options,
     /// The intervals and limits that depend on how many groups the process has.
     pub pacing: Arc<Pacing>,
-    /// The nouns that messages use for the store.
+    /// The store-specific nouns (for Consul or etcd) that messages use.
     pub words: &'static StoreWords,
 }
 
 /// The features that make a takeover faster. Safety does not depend on any of them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// Whether to be a candidate, and to watch the other candidates.
+    /// Whether this host registers as a candidate, and watches the other candidates.
     pub candidates: bool,
     /// The priority of this host as a candidate. Higher is better.
     pub priority: i32,
-    /// How long a better candidate must be there before it gets the lock. `None` if it never does
-    /// for that reason.
+    /// How long a candidate with a higher priority must be available before this leader hands over
+    /// to it. `None` turns preemption off.
     pub preempt_after: Option<Duration>,
     /// The TTL of the liveness check, if there is one.
     pub liveness_ttl: Option<Duration>,
     /// The interval between two heartbeats, if any are sent.
     pub peer_interval: Option<Duration>,
-    /// How other hosts reach this one when the group begins, if they can.
+    /// How other hosts reach this one by UDP when the group starts. `None` if they cannot.
     pub first_contact: Option<Contact>,
-    /// The machine that this host runs on, if it vouches for leaders that the store does not answer,
-    /// and relies on others that do.
+    /// The ID of this host's machine, or `None` if vouching is off. With vouching, hosts extend
+    /// their leader's lease while the store is unreachable.
     pub machine: Option<MachineId>,
-    /// Whether it only does that, and never leads.
+    /// Whether this host only vouches for the leader, and never leads itself.
     pub witness: bool,
-    /// Which virtual IPs this host would hold, if it manages any.
+    /// An ID of the set of VIPs that this host would hold, if it manages any.
     pub addresses: Option<AddressesId>,
-    /// These addresses themselves.
+    /// The VIPs that this host would hold.
     pub vips: Arc<[IpAddr]>,
-    /// Whether the driver can tell who has them: see [`Action::Probe`](super::Action::Probe) and
+    /// Whether the driver can find out which machine has the VIPs: see
+    /// [`Action::Probe`](super::Action::Probe) and
     /// [`Action::LookForAddress`](super::Action::LookForAddress).
     pub probes: bool,
-    /// Whether this host asks the network before it leads: see [`Action::AskForHolder`](super::Action::AskForHolder).
+    /// Whether this host probes for an old holder of the VIP before it leads: see
+    /// [`Action::AskForHolder`](super::Action::AskForHolder).
     pub asks_before_adding: bool,
-    /// What this host needs before it adds a VIP that is new to the group. With `None`, no VIP is new.
+    /// The check that must pass before this host adds a VIP that is new to the group. With `None`,
+    /// no VIP is treated as new.
     pub new_address_check: Option<NewAddressCheck>,
     /// Whether `address-lifetime` is set. The previous process's VIP may then have stayed on the
-    /// interface, muted, through another host's tenure. So the VIP is removed, and probed before it
-    /// is added again: while it is there, the kernel drops the reply to a ping for it.
+    /// interface, muted, throughout another host's tenure.
+    ///
+    /// So the VIP is removed, and probed before it is added again. The removal is necessary because
+    /// the kernel drops replies to a ping for an address that it has itself.
     pub has_long_lifetime: bool,
-    /// Whether a leader hands over when its address answers no standby.
+    /// Whether a leader hands over if no standby can reach its VIP.
     pub gives_up_unanswered: bool,
     /// The health of this host, until an event changes it.
     pub health: Health,
@@ -108,7 +114,9 @@ impl Default for Options {
 }
 
 impl Params {
-    /// Returns the order for the address that holds until the machine gives another one.
+    /// Returns the initial desired state of the VIP. The previous process's VIP is kept only if its
+    /// session can be adopted, the kernel ends the VIP in time by itself, and `address-lifetime` is
+    /// not set.
     pub fn first_order(&self) -> VipOrder {
         let kept = matches!(self.previous_session, PreviousSession::Adoptable { .. })
             && self.terms.kernel_suffices()
@@ -120,8 +128,8 @@ impl Params {
         })
     }
 
-    /// Returns whether a host is configured with other virtual IPs than this one. If it led, these would be
-    /// nowhere.
+    /// Returns whether `candidate` is configured with other VIPs than this host. If that candidate
+    /// led, no host would serve this host's VIPs.
     pub(crate) fn has_other_addresses(&self, candidate: &Candidate) -> bool {
         let own = self.options.addresses;
         own.is_some() && candidate.addresses.is_some() && candidate.addresses != own
@@ -134,7 +142,10 @@ impl Params {
         }
     }
 
-    /// Returns for how long a voter may be silent. Half of a direct lease is left for the write.
+    /// Returns how long a leader waits for a voter's reply before it considers the voter missing.
+    ///
+    /// If the fast takeover is possible, this is at most half of the short lease. The other half is
+    /// left for writing a new voter list.
     pub(crate) fn voter_timeout(&self) -> Duration {
         let interval = self.options.peer_interval.unwrap_or_default();
         let terms = &self.terms;

@@ -1,4 +1,4 @@
-//! Pure: what a machine shows of its state.
+//! Pure: the state that the election machine reports to the rest of the daemon.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -79,7 +79,7 @@ impl Machine {
         }
     }
 
-    /// Returns which voters keep this host leading, if it leads and manages the VIP.
+    /// Returns which voters extend this host's lease, if it leads and manages the VIP.
     fn voter_support(&self) -> Option<VoterSupport> {
         let core = &self.core;
         let (own, needed) = match (&core.carried, self.state.live_session()) {
@@ -96,8 +96,9 @@ impl Machine {
         core.params.terms.is_managed().then(shown)
     }
 
-    /// Returns the hosts that reach the store and have long not been heard: for a leader those that
-    /// do not answer it, and for a standby the leader.
+    /// Returns the hosts that reach the store, but have not been heard by UDP for a long time. For
+    /// a leader, these are the hosts that do not reply to its heartbeats. For a standby, it is the
+    /// leader.
     fn silent_hosts(&self) -> Vec<String> {
         let (core, now) = (&self.core, self.now);
         let asks = core.params.options.machine.is_some() && core.identity.contact().is_some();
@@ -112,18 +113,24 @@ impl Machine {
         }
     }
 
-    /// Returns the hosts that this process has met, if a stranger with only some of the addresses is no answer to
-    /// [`AskForHolder`](super::Action::AskForHolder). The caller must then keep those addresses off.
+    /// Returns the known hosts of the group, if [`AskForHolder`](super::Action::AskForHolder)
+    /// should ignore an unknown machine that has only some of the VIPs. The caller must then keep
+    /// those VIPs off this host.
+    ///
+    /// Returns `None` while the program that managed the VIPs before this group may still be
+    /// running.
     pub fn hosts_beside_duplicates(&self) -> Option<Vec<IpAddr>> {
         (!self.core.fears_rival()).then(|| self.core.old_holder.hosts())
     }
 
-    /// Returns how many standbys ask for the address before this host, and how many the group has.
+    /// Returns how many standbys probe the leader's VIP before this host does, and how many
+    /// standbys the group has.
     pub fn rank_among_standbys(&self, leader: Option<&Holder>) -> (u32, u32) {
         let own = self.core.params.value.as_str();
         let (mut rank, mut standbys) = (0, 0);
         for other in self.core.group.host_values().filter(|host| *host != own) {
-            // The leader is counted in this host's place.
+            // The loop skips this host and includes the leader, so the total equals the number of
+            // standbys.
             standbys += 1;
             rank += u32::from(other < own && leader.is_some_and(|leader| leader.value != other));
         }

@@ -1,8 +1,8 @@
-//! The roles of a host, one after the other as in the diagram of [the machine](super), and their
+//! The roles that a host goes through, as in the diagram of [the machine](super), and their
 //! requests to the store.
 //!
-//! A role sends requests, handles their responses, and returns the role that follows. What must
-//! outlast a role is in the components of the context.
+//! A role sends requests, handles their responses, and returns the role that follows. State that
+//! must outlast a role is in the components of the context.
 
 pub(crate) mod adopting;
 pub(crate) mod candidacy;

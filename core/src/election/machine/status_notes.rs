@@ -10,7 +10,8 @@ use crate::election::status::{Ending, Holder};
 #[derive(Debug, Default)]
 pub(crate) struct StatusNotes {
     pub(crate) overwritten: u64,
-    // The remaining fields describe one step.
+    // The remaining fields describe only the current step, and are cleared when the next one
+    // begins.
     pub(crate) handed_to: Option<String>,
     pub(crate) refused_request: Option<String>,
     pub(crate) refused_move: Option<Ending>,

@@ -1,4 +1,4 @@
-//! The components that remember what this host has read from the store, and what it keeps there.
+//! The components that track what this host has read from the store, and what it has created there.
 
 pub(crate) mod group;
 pub(crate) mod history;

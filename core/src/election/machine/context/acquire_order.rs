@@ -1,4 +1,5 @@
-//! Pure: in which order the candidates ask for an abandoned lock. Safety does not depend on it.
+//! Pure: the order in which candidates try to acquire an abandoned lock. Safety does not depend on
+//! this order.
 
 use core::time::Duration;
 
@@ -10,38 +11,48 @@ use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 use crate::election::voters::ListNumber;
 
-/// How much longer a candidate waits before it acquires an abandoned lock, for each better
-/// candidate. So the better ones go first.
+/// How much longer a candidate waits before acquiring an abandoned lock, for each candidate with a
+/// higher priority. Better candidates therefore go first.
 const RANK_PAUSE: Duration = Duration::from_millis(30);
 
-/// The same for each equally good candidate whose turn comes before, if the key was missing and such candidates take
-/// turns at all. The hosts may not have started at the same time, and the first one would take everything.
+/// How much longer a candidate waits for each candidate of equal priority that is ahead of it, if
+/// the lock's key was missing. Applies only if equal candidates are staggered at all. The hosts may
+/// have started at different times, and the first one would otherwise take the locks of all groups.
 const TURN_PAUSE_IF_VACANT: Duration = Duration::from_secs(1);
 
-/// Where nobody was seen to lead yet, the pause is half a lock-delay, up to this. The more groups there are, the
-/// longer their lock-delay is, and the later a host sees which locks the others have taken.
+/// The upper limit of the pause between equal candidates before any other leader has been seen.
+/// That pause is half a lock-delay: with more groups, the lock-delay is longer, and a host takes
+/// longer to see which locks the other hosts have taken.
 const LONGEST_TURN_PAUSE: Duration = Duration::from_secs(10);
 
-/// The largest number of better candidates for which it waits.
+/// The maximum number of better candidates that add to a candidate's wait.
 const MAX_RANK: u32 = 10;
 
-/// How long it takes until candidates of every rank have asked.
+/// The time after which even the lowest-ranked candidate has tried to acquire the lock.
 pub(crate) const AFTER_ALL_RANKS: Duration = RANK_PAUSE.saturating_mul(MAX_RANK + 1);
 
 impl MachineContext {
-    /// Returns when to ask for a lock that `left_by` has abandoned, and that may be taken from `free_at` on.
+    /// Returns when to acquire a lock that the host `left_by` has abandoned, so that this last
+    /// leader can go first. `free_at` is the earliest safe instant.
     ///
-    /// If that host is a candidate again and its checks pass, it goes first, because its clients are still connected to it. If it was also heard
-    /// after its lease had ended, it has only paused. It may have woken later than this host, so it gets its whole wait.
-    /// So it does if this host has lost the store, too: the whole network may have been out.
-    /// A host that has fallen silent and is still not heard gets no head start: its clients may not hear it either.
+    /// The last leader gets a head start if it is a healthy candidate again, because its clients
+    /// are still connected to it. The head start covers the last leader's entire wait for the
+    /// lock-delay in two cases:
+    ///
+    /// - The last leader was heard after its lease had ended. It was then only paused, and may have
+    ///   resumed later than this host.
+    /// - This host has lost the store too, so the whole network may have been down.
+    ///
+    /// A last leader whose heartbeats are still missing gets no head start, because its clients may
+    /// not reach it either.
     pub(crate) fn after_last_leader(
         &self,
         left_by: &str,
         list: Option<ListNumber>,
         free_at: Timestamp,
     ) -> Timestamp {
-        // The entry of the session that has ended may be seen for a moment longer than its lock.
+        // Ignore the candidate entry of the session that has ended. That entry may be visible for a
+        // moment longer than the session's lock.
 
         let mut anew = self
             .group
@@ -61,7 +72,8 @@ impl MachineContext {
         free_at.max(its_turn.unwrap_or(free_at)) + AFTER_ALL_RANKS / 2
     }
 
-    /// Returns when it is this host's turn to ask for a lock that may be taken from `free_at` on.
+    /// Returns when this host, given its rank among the candidates, should try to acquire a lock
+    /// that may safely be taken from `free_at` on.
     pub(crate) fn turn_at(
         &self,
         own: &SessionId,
@@ -80,7 +92,7 @@ impl MachineContext {
         self.turn_among_equals(own, free_at, is_vacant) + RANK_PAUSE * rank.min(MAX_RANK) + last
     }
 
-    /// The same among equally good candidates.
+    /// Returns `free_at` plus this host's delay among the candidates of equal priority.
     fn turn_among_equals(&self, own: &SessionId, free_at: Timestamp, is_vacant: bool) -> Timestamp {
         let Params { value, group, .. } = &self.params;
         let Some(pause) = self.params.pacing.equal_candidate_pause else {
@@ -98,7 +110,8 @@ impl MachineContext {
         let pause = (lock_delay / 2).clamp(TURN_PAUSE_IF_VACANT, LONGEST_TURN_PAUSE);
         match self.group.since_of(own) {
             Some(seen_at) => free_at.max(seen_at) + pause * ahead,
-            // Who does not see its own entry yet does not see those of the hosts that have started with it.
+            // A host that does not see its own candidate entry yet cannot see the entries of hosts
+            // that started at the same time, so it assumes that two more hosts are ahead.
             None => free_at + pause * (ahead + 2),
         }
     }

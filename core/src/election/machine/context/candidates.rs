@@ -10,8 +10,11 @@ use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
 impl MachineContext {
-    /// Returns the candidate that should get the lock from `own`: the one with the trigger value
-    /// `to`, or else the best. One that has fallen silent gets nothing: if it lives, it takes a released lock.
+    /// Returns the candidate to which the session `own` should hand the lock: the one with the
+    /// trigger value `to`, or the best one if `to` is `None`.
+    ///
+    /// A candidate that has stopped replying to heartbeats is never chosen. If that candidate is
+    /// alive, it can still acquire a released lock.
     pub(crate) fn successor(&self, own: &SessionId, to: Option<&str>) -> Option<Successor> {
         let best = self.best_of(self.eligible(own, to))?;
         Some(Successor {
@@ -20,7 +23,8 @@ impl MachineContext {
         })
     }
 
-    /// Returns the other candidates that could hold our addresses, or only the one that is named.
+    /// Returns the other undrained candidates that are configured with this host's VIPs. If `to` is
+    /// given, returns only those with that trigger value.
     pub(crate) fn eligible<'a>(
         &'a self,
         own: &'a SessionId,
@@ -33,11 +37,15 @@ impl MachineContext {
         others.filter(move |candidate| to.is_none_or(|to| candidate.value == to))
     }
 
-    /// Of equally good candidates, it is the one that came last: if all hosts are restarted one after
-    /// the other, that one has had its turn, and the address moves once or twice instead of each time.
-    /// A host that comes and goes gets the lock only if there is no settled one. Nor does the host of
-    /// the store's own leader: if both were lost together, nobody could take the lock before the store
-    /// has elected another one.
+    /// Returns the best successor among `candidates`, ignoring those that have stopped replying to
+    /// heartbeats. The criteria are, in this order:
+    ///
+    /// 1. The highest priority.
+    /// 2. A host that is not flapping.
+    /// 3. A host that does not run the store's raft leader. If both leaders were lost together, no
+    ///    host could take the lock until the store had elected a new raft leader.
+    /// 4. The most recent arrival. In a rolling restart, that host has already been restarted, so
+    ///    the VIP moves once or twice instead of at every restart.
     pub(crate) fn best_of<'a>(
         &self,
         candidates: impl Iterator<Item = &'a Candidate>,
@@ -54,13 +62,17 @@ impl MachineContext {
         })
     }
 
-    /// Returns whether another candidate should lead instead of this host, because of its VIPs.
+    /// Returns whether another candidate should lead instead of this host, because this host's VIPs
+    /// differ from those of the rest of the group.
     pub(crate) fn is_outvoted(&self) -> bool {
         self.group.is_outvoted(&self.params)
     }
 
-    /// Returns the host that should have the VIP, because the VIP answers no standby here. That host
-    /// must know this, so that it does not do the same.
+    /// Returns the trigger value of the standby to hand over to if no standby can reach the VIP on
+    /// this leader.
+    ///
+    /// The successor must have reported the VIP as unreachable itself. It then knows why the VIP
+    /// has moved, and does not pass the VIP on for the same reason.
     pub(crate) fn reached_elsewhere(&self, now: Timestamp, own: &SessionId) -> Option<String> {
         if !self.params.options.gives_up_unanswered || !self.reachability.should_give_up(now) {
             return None;

@@ -1,9 +1,9 @@
 //! Pure: rules that decide when a host probes its neighbours, and when a standby replaces a leader
-//! that is cut off.
+//! that is cut off from the VIP's network.
 //!
-//! A standby ends the session of such a leader if a third machine answers the standby and the
-//! leader's host does not. Both probe by ARP or NDP, so lost heartbeats replace no leader. The end
-//! of a session is waited out whatever has caused it.
+//! A standby ends the session of such a leader if a third machine replies to the standby's probe
+//! and the leader's host does not. Both hosts probe by ARP or NDP, so lost heartbeats alone replace
+//! no leader. This is safe, because standbys wait for the lock-delay however a session has ended.
 
 use core::net::IpAddr;
 
@@ -18,7 +18,8 @@ use crate::election::status::Feature;
 use crate::election::time::Timestamp;
 
 impl MachineContext {
-    /// Lets a leader that has lost its lock ask, too. If it was deposed because it is cut off, it must not win again.
+    /// Probes the neighbours after this host has lost its lock, unless a standby has replied
+    /// recently. A host that was deposed for being cut off must not win the lock again.
     pub(crate) fn look_why_deposed(&mut self, now: Timestamp) {
         let is_heard = self.standby_heard_at() >= Some(now.before(self.params.voter_timeout()));
         if self.may_give_way() && !is_heard && self.standby_host().is_some() {
@@ -35,7 +36,9 @@ impl MachineContext {
     ) {
         let if_alone = match leads {
             true => self.standby_host().is_some(),
-            // A leader that is not heard may be dead. One that is heard may be the host that does not answer.
+            // If the leader's host is the only known neighbour, its silence shows that this standby
+            // is cut off only if an earlier probe has shown that too, and no heartbeats arrive.
+            // Otherwise the leader may be dead, or may itself be the host that is cut off.
             false => self.connectivity.is_unanswered() && !self.listener.is_leader_heard(),
         };
         self.connectivity
@@ -43,7 +46,8 @@ impl MachineContext {
         self.listener.record_neighbours(now, neighbours);
     }
 
-    /// Returns whether the leader was heard, and nothing has cast doubt on it or on this host since.
+    /// Returns whether the leader's heartbeats are arriving, and this host's last probe of its
+    /// neighbours has not gone unanswered.
     pub(crate) fn hears_leader(&self) -> bool {
         !self.connectivity.is_unanswered()
             && self
@@ -52,8 +56,9 @@ impl MachineContext {
                 .is_some_and(HeartbeatMonitor::is_undoubted)
     }
 
-    /// Lets a host that has led `since` probe its neighbours, unless a standby shows that it is reached.
-    /// This needs no deadline, because a leader is called for each heartbeat.
+    /// Makes a leader probe its neighbours, unless a standby shows that the leader is reachable.
+    /// `since` is the start of the tenure. This needs no deadline, because a leader takes a step
+    /// for each heartbeat that it sends.
     pub(crate) fn look_whether_reached(&mut self, now: Timestamp, since: Timestamp) {
         let misses_standbys = self.misses_standbys(now, since);
         if self
@@ -64,10 +69,12 @@ impl MachineContext {
         }
     }
 
-    /// Lets a standby probe its neighbours if they are in doubt, and replace a leader that is cut off.
+    /// Makes a standby probe its neighbours if its own or the leader's connectivity is in doubt.
+    /// Deposes a leader that is cut off.
     pub(crate) fn look_for_neighbours(&mut self, now: Timestamp, own: &SessionId) {
         let is_better_off = self.may_be_better_off();
-        // The consistent read shows that the store answers: a delayed request might depose a leader that is back.
+        // Depose only after a consistent read has shown that the store is responding. A delayed
+        // request could end the session of a leader that has recovered.
         let reached_at = self.connectivity.reached_others_at();
         let is_proven = reached_at.is_some_and(|at| self.listener.is_proven_since(at));
         if !is_better_off {
@@ -83,7 +90,8 @@ impl MachineContext {
         if let Some(leader) = leader.as_ref().filter(|_| is_better_off) {
             self.listener.request_proof();
             self.reachability.confirm_miss();
-            // The other standbys are third machines, too. This makes them known to the kernel.
+            // Contacting the other standbys puts them into the kernel's neighbour table, so that
+            // they can be probed as third machines.
             self.say_to_all(now, own, leader, Message::Question);
         }
         let contact = leader.and_then(|leader| self.group.by_session(&leader)?.contact);
@@ -108,7 +116,9 @@ impl MachineContext {
             && terms.keeps(Rule::CutOffLeaderGivesWay)
     }
 
-    /// The heartbeats may go over another network, so what a standby says about the address comes first.
+    /// Returns whether there are standbys, and none of them seems to reach this leader. A standby's
+    /// report about the VIP takes precedence over its replies to heartbeats, which may use another
+    /// network.
     fn misses_standbys(&self, now: Timestamp, since: Timestamp) -> bool {
         let lately = now.before(SILENT_FOR * self.params.pacing.voter_time_factor);
         let is_heard = || since > lately || self.standby_heard_at() > Some(lately);
@@ -119,7 +129,8 @@ impl MachineContext {
             && self.standby_host().is_some()
     }
 
-    /// A witness does not count, because it may be on any network.
+    /// Returns the send time of the newest heartbeat to which a standby has replied. Witnesses are
+    /// ignored, because they may be on any network.
     fn standby_heard_at(&self) -> Option<Timestamp> {
         self.group
             .fit()
@@ -137,7 +148,8 @@ impl MachineContext {
             .min()
     }
 
-    /// Returns whether this host could replace a leader that is no candidate, and that it does not reach.
+    /// Returns whether this host could replace a leader that has withdrawn its candidacy, and whose
+    /// heartbeats or VIP this host does not reach.
     fn may_be_better_off(&self) -> bool {
         let hearing = self.leader_as_member().and(self.listener.monitor());
         hearing.is_some_and(|hearing| {

@@ -7,7 +7,9 @@ use crate::election::status::{Ending, Feature};
 use crate::election::target::Blocker;
 
 impl MachineContext {
-    /// Returns why the address cannot be held here, if it was removed or a report about the newest order says so.
+    /// Returns why this host cannot hold the VIP, if it cannot. Either all its VIPs have tombstones
+    /// or are not yet known to be free, or the VIP task has failed to reach the current desired
+    /// state.
     pub(crate) fn blocker(&self) -> Option<&Blocker> {
         self.blocker_of_marks().or_else(|| self.vip.blocker())
     }
@@ -16,7 +18,7 @@ impl MachineContext {
         self.params.options.candidates && self.problems.allows(Feature::Candidates)
     }
 
-    /// Returns whether this host is fit to lead, and nothing prevents it from holding the address.
+    /// Returns whether this host is fit to lead, and nothing prevents it from holding the VIP.
     pub(crate) fn may_lead(&self) -> bool {
         self.is_fit() && self.blocker().is_none()
     }
@@ -27,16 +29,18 @@ impl MachineContext {
             && matches!(self.fitness(), Health::Good | Health::Failing { .. })
     }
 
-    /// Returns whether this host should be registered as a candidate, or as a witness. A host that seems to be cut
-    /// off should not be, so that nobody hands it the lock. It may still acquire a free lock,
-    /// because it may be wrong about being cut off.
+    /// Returns whether this host should be registered in the store as a candidate, or as a witness.
+    ///
+    /// A host that seems to be cut off withdraws, so that no leader hands over to it. It may still
+    /// acquire a free lock, because it may be wrong about being cut off.
     pub(crate) fn stands(&self) -> bool {
         let can_lead =
             self.may_lead() && self.flaps.hold_down().is_none() && !self.connectivity.is_cut_off();
         !self.departure.is_stopping() && (can_lead || self.params.options.witness)
     }
 
-    /// Returns whether a leader gives way to any host that is well.
+    /// Returns whether this host, if it leads, should step down in favour of any healthy host,
+    /// because its health is stale or it is drained.
     pub(crate) fn gives_way(&self) -> bool {
         (*self.health.checks() == Health::Stale
             || self.is_drained() && !self.departure.wants_permit())
@@ -52,18 +56,21 @@ impl MachineContext {
         self.health.is_drained(self.has_candidates())
     }
 
-    /// Returns whether the first read is still to come. A token that may only use the lock sees no marks.
+    /// Returns whether this host has yet to read the tombstones of removed VIPs. Returns `false` if
+    /// its token may only use the lock, because such a host can never read them.
     pub(crate) fn lacks_marks(&self) -> bool {
         !self.group.tombstones().is_read()
             && self.has_candidates()
             && !self.params.addresses_to_hold().is_empty()
     }
 
-    /// Returns why this host cannot lead, if all its addresses are off, and removed or not known to be free.
+    /// Returns why this host cannot lead if it holds no VIP, and its VIPs have tombstones or are
+    /// not yet known to be free.
     fn blocker_of_marks(&self) -> Option<&Blocker> {
         let report = self.vip.report()?;
         let removed = self.group.tombstones().blocker();
-        // A lost carrier says more than the wait that it has interrupted.
+        // Prefer the VIP task's blocker, such as a lost carrier, to the wait for new VIPs that this
+        // blocker has interrupted.
         let new = self.new_addresses.blocker();
         let new = new.map(|new| report.blocker.as_ref().unwrap_or(new));
         removed.or(new).filter(|_| !report.held)
@@ -77,14 +84,17 @@ impl MachineContext {
                 .has_candidate_except([leader, &self.params.value])
     }
 
-    /// Returns whether vip-manager moves the VIP, and the driver can see whether it is here.
+    /// Returns whether vip-manager moves the VIP, and the driver can check whether the VIP is on
+    /// this host.
     pub(crate) const fn is_beside_manager(&self) -> bool {
         self.params.options.probes && !self.params.terms.is_managed()
     }
 
-    /// Returns whether a leader that would resign for `ending` stays while it still has the VIP.
+    /// Returns whether a leader refuses to step down for `ending` if vip-manager does not remove
+    /// the VIP from this host. Only a drain, a switchover or a preemption can be refused.
     ///
-    /// A leader that fails its check never stays, even if it is also drained or asked to switch over.
+    /// A leader whose health check fails never refuses, even if it is also drained or asked to
+    /// switch over.
     pub(crate) fn may_refuse(&self, ending: &Ending) -> bool {
         let is_planned = matches!(
             ending,

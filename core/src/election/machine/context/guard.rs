@@ -1,5 +1,6 @@
-//! Pure: what the list of voters beside a lock means for a host that does not lead.
-//! [`voters`](crate::election::voters) has the argument.
+//! Pure: how the voter list affects a standby's wait and its writes to the lock. A lock is
+//! *guarded* while its flags contain the number of a voter list.
+//! [`voters`](crate::election::voters) has the safety argument.
 
 use core::time::Duration;
 
@@ -11,7 +12,10 @@ use crate::election::rules::Rule;
 use crate::election::voters::{ListNumber, Voters};
 
 impl MachineContext {
-    /// Returns how long a voter waits for a lock that the last leader has not released. Nobody waits for less.
+    /// Returns the minimum wait for an abandoned lock that is guarded by the voter list `list`.
+    ///
+    /// A voter that has seen the last leader hold the lock under this list waits for the list's
+    /// lock-delay. Any other host waits for the longest lock-delay that it knows.
     pub(crate) fn wait_for(&self, list: Option<ListNumber>) -> Duration {
         match self
             .voters_of(list)
@@ -22,8 +26,11 @@ impl MachineContext {
         }
     }
 
-    /// Returns for how long a leader with this list relies on a promise. If a restore has brought the list back, the leader may
-    /// go by a later one, with a longer lease.
+    /// Returns for how long a leader with this voter list relies on a voter's promise: normally the
+    /// list's lock-delay.
+    ///
+    /// If a restore of the store has brought the list back, the leader may be using a later list
+    /// with a longer lease, so the longest known lock-delay applies.
     pub(crate) fn lock_delay_of(&self, voters: &Voters) -> Duration {
         match self.history.is_restored_list(voters.number) {
             true => voters
@@ -33,7 +40,12 @@ impl MachineContext {
         }
     }
 
-    /// Returns how long this host waits for that lock if the last leader may rely on other hosts alone.
+    /// Returns how long this host must wait for an abandoned lock if the last leader's lease may
+    /// rest on voters other than this host. The wait is the vouching limit: this host's own or the
+    /// list's, whichever is longer.
+    ///
+    /// Returns `None` if the lock is not guarded by a voter list, or if this host was one of the
+    /// last leader's voters.
     pub(crate) fn unlisted_wait(&self, list: Option<ListNumber>) -> Option<Duration> {
         let terms = &self.params.terms;
         let list_index = self.group.voters().map(|read| read.index);
@@ -47,7 +59,8 @@ impl MachineContext {
         is_unlisted.then(|| terms.unlisted_wait().max(said.unwrap_or_default()))
     }
 
-    /// Returns the list with this number, if it is known and this host is on it.
+    /// Returns the voter list with this number, if it is the list that was last read and it names
+    /// this host.
     pub(crate) fn voters_of(&self, list: Option<ListNumber>) -> Option<&Voters> {
         let voters = &self.group.voters()?.voters;
         (Some(voters.number) == list && self.is_listed(voters)).then_some(voters)
@@ -62,18 +75,19 @@ impl MachineContext {
             || self.backing.wrote(Some(voters.number))
     }
 
-    /// Returns the last list that this host has seen, if it is on it.
+    /// Returns the voter list that was last read, if it names this host.
     pub(crate) fn last_list_with_us(&self) -> Option<&Voters> {
         let last = self.group.voters().map(|read| read.voters.number);
         self.voters_of(last)
     }
 
-    /// Returns whether this host knows of the list of voters, and may change it.
+    /// Returns whether this host reads the voter list, and may change it.
     pub(crate) fn minds_voters(&self) -> bool {
         self.has_candidates() && self.params.terms.is_managed()
     }
 
-    /// Returns what happens to the list of voters when this host takes a lock that is in this state.
+    /// Returns what this host's acquire does to the voter list. The list is deleted if the lock is
+    /// `guarded` by it or was `released`. The acquire of any other lock checks that no list exists.
     pub(crate) fn voters_when_taken(&self, guarded: bool, released: bool) -> VotersChange {
         match self.minds_voters() {
             false => VotersChange::Ignored,
@@ -83,13 +97,14 @@ impl MachineContext {
         }
     }
 
-    /// Returns whether there is a list of voters beside an abandoned lock that is not guarded by it.
-    /// Somebody has written over the lock.
+    /// Returns whether a voter list exists. For a lock that has no guard, this means that an
+    /// operator or another program has overwritten the lock, and that the guard must be restored.
     pub(crate) fn has_lost_guard(&self) -> bool {
         matches!(self.voters_when_marked(), VotersChange::Kept { .. })
     }
 
-    /// Returns what happens to the list of voters when this host marks a lock as abandoned.
+    /// Returns how the write that marks a lock as abandoned treats the voter list. It guards the
+    /// lock with the existing list, or else checks that no list exists.
     pub(crate) fn voters_when_marked(&self) -> VotersChange {
         if !self.minds_voters() || !self.params.terms.keeps(Rule::GuardIsRestored) {
             return VotersChange::Ignored;

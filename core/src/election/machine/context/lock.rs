@@ -15,8 +15,8 @@ impl MachineContext {
         }
     }
 
-    /// Records a consistent read that was sent at `asked_at`. Returns whether the store has gone back
-    /// in time.
+    /// Records a consistent read of the lock that was sent at `asked_at`. Returns whether the read
+    /// shows that the store has gone back in time, as after a restore from a snapshot.
     pub(crate) fn record_proof(
         &mut self,
         now: Timestamp,
@@ -57,7 +57,8 @@ impl MachineContext {
             .record_drain(self.group.is_drained(&self.params.value));
     }
 
-    /// Draws the conclusions from the group as last read that depend on this host's UDP address too.
+    /// Updates the state that is derived from the last read of the group. Must also be called when
+    /// this host's UDP address changes, because the voter list identifies hosts by address.
     pub(crate) fn review_group(&mut self) {
         let list = self.last_list_with_us().map(|voters| voters.number);
         self.history.record_group(&self.group, list);

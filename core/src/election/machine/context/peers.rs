@@ -1,5 +1,5 @@
 //! Pure: sends this host's heartbeats, passes received datagrams to the components, and deposes a
-//! leader that has gone silent.
+//! leader whose heartbeats have stopped.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -19,7 +19,8 @@ use crate::election::status::{Feature, Holder};
 use crate::election::time::Timestamp;
 
 impl MachineContext {
-    /// Sends a heartbeat that asks for no vouch. Returns the time until the next one.
+    /// Sends a heartbeat without a vouch request, so that the voters promise nothing. Returns the
+    /// time until the next heartbeat.
     pub(crate) fn beat_without_question(&mut self, now: Timestamp, own: &SessionId) -> Duration {
         let interval = self.params.options.peer_interval.unwrap_or(CUT_OFF_PACE);
         let (patience, question) = (self.tenure_terms().patience(interval), 0);
@@ -27,7 +28,8 @@ impl MachineContext {
         interval
     }
 
-    /// Sends a message about `leader` to all other candidates.
+    /// Sends a message about `leader` to the other hosts of the group. `Message::Question` goes
+    /// only to candidates and witnesses.
     pub(crate) fn say_to_all(
         &mut self,
         now: Timestamp,
@@ -36,7 +38,7 @@ impl MachineContext {
         message: Message,
     ) {
         let audience = self.group.datagram_receivers(now, own);
-        // An entry of this host's last session is not another host.
+        // Skip the leader, and any entry that this host's previous session has left behind.
         let mut contacts: Vec<_> = audience
             .filter(|candidate| {
                 candidate.session != *leader && candidate.value != self.params.value
@@ -44,7 +46,8 @@ impl MachineContext {
             .filter_map(|candidate| candidate.contact)
             .collect();
         if message != Message::Question {
-            // A leader speaks to all members, and to voters whose entry has gone.
+            // Also send to the hosts that are not candidates, and to voters whose entry has
+            // disappeared.
             let members = self.group.members().iter();
             let members = members.filter(|member| member.value != self.params.value);
             for contact in members
@@ -62,8 +65,9 @@ impl MachineContext {
         }
     }
 
-    /// Sends a heartbeat to all other hosts if one is due. A leader does so even if it may no longer
-    /// read the candidates, because they would end the session of a leader that falls silent.
+    /// Sends a heartbeat to all other hosts if one is due. A leader does so even if it has lost the
+    /// permission to read the candidate entries, because the standbys would end the session of a
+    /// leader whose heartbeats stop.
     pub(crate) fn beat(&mut self, now: Timestamp, own: &SessionId) {
         self.listener.stop();
         let Some(interval) = self.heartbeats.poll(now, own, &self.params) else {
@@ -83,16 +87,18 @@ impl MachineContext {
         Some((self.heartbeats.due_at(), DeadlineReason::Heartbeat))
     }
 
-    /// Handles voters that vouch for this host although it does not lead. They take the heartbeats of
-    /// the other groups of its last session for this group's. The host first has time to lead again, as
-    /// after a lease that has run out.
+    /// Tells voters to stop vouching for this host, which no longer leads the group.
+    ///
+    /// The voters mistake the heartbeats of other groups that share this host's last session for
+    /// this group's. The message is sent only after `RECOVERY`, so that a host whose lease has
+    /// expired has time to lead again.
     pub(crate) fn decline_vouching(&mut self, now: Timestamp) {
         if self.params.pacing.shares_heartbeats && now >= self.heartbeats.due_at() + RECOVERY {
             self.say_giving_way(now);
         }
     }
 
-    /// Tells the voters not to vouch for this host if another one can lead.
+    /// Asks the voters to stop extending this host's lease if another host can lead.
     fn say_giving_way(&mut self, now: Timestamp) {
         if let Some(own) = self.heartbeats.poll_giving_way(now, &self.params) {
             let group = self.params.group;
@@ -100,8 +106,9 @@ impl MachineContext {
         }
     }
 
-    /// Listens to the leader that this standby sees in the key, and acts if that leader is silent.
-    /// `is_known` is false while the standby is still finding out who holds the lock.
+    /// Monitors the heartbeats of `holder`, the leader that this standby sees in the lock. If they
+    /// stop, asks the other candidates and then deposes the leader. `is_known` is `false` while the
+    /// standby is still reading who holds the lock.
     pub(crate) fn listen(
         &mut self,
         now: Timestamp,
@@ -138,7 +145,7 @@ impl MachineContext {
                 if first {
                     let monitor = self.listener.monitor();
                     let leader = monitor.and_then(HeartbeatMonitor::leader_host);
-                    // Replies that come later are of no use.
+                    // A later reply would arrive after the decision about the leader.
                     let within = interval * 3 / 2;
                     self.outbox.push(Action::AskNeighbours { leader, within });
                 }
@@ -161,8 +168,8 @@ impl MachineContext {
             && !self.listener.listens_to().is_some_and(is_for_voters)
     }
 
-    /// Handles a datagram from another host. It is ignored if it is old, or does not fit the current
-    /// state.
+    /// Handles a datagram from another host. Ignores a datagram that is outdated, or does not apply
+    /// to the current state.
     pub(crate) fn heard(
         &mut self,
         now: Timestamp,
@@ -175,14 +182,15 @@ impl MachineContext {
         };
         let is_about_us = own == Some(&said.leader);
         match said.message {
-            // Those that matter have been handled already.
+            // `Machine::step` has already handled these messages.
             Message::Given { .. } | Message::GivingWay { .. } => {}
             Message::Heartbeat { .. } => {
                 self.old_holder.meet(came.1.ip());
                 if self.listener.last_followed() == Some(&said.leader) {
                     self.old_holder.hear_leader();
                 }
-                // A heartbeat shows only that the port receives. A reply shows that it sends too.
+                // A heartbeat shows only that this host's network port can receive. A reply from
+                // the leader's VIP shows that the port can also send.
                 if self.listener.record_heartbeat(came, said)
                     && self.reachability.address_answers(self.listener.leader()) == Some(true)
                 {
@@ -190,7 +198,8 @@ impl MachineContext {
                 }
             }
             Message::Asked { group, silence } => {
-                // A standby with other VIPs has probed those.
+                // Ignore the report of a standby that is configured with other VIPs, because it has
+                // probed those.
                 let asker = self.group.by_session(&said.from);
                 let differs = asker.is_some_and(|asker| self.params.has_other_addresses(asker));
                 if is_about_us && group == self.params.group && !differs {
@@ -216,21 +225,25 @@ impl MachineContext {
         }
     }
 
-    /// Records that this host receives datagrams at another address from now on. Until the leader
-    /// knows that, its heartbeats go to the old one.
+    /// Records that this host now receives datagrams at another UDP address. Until the leader
+    /// learns of that, its heartbeats go to the old address, so their absence is ignored.
     pub(crate) fn moved(&mut self, now: Timestamp, contact: Option<Contact>) {
         self.identity.set_contact(contact);
         if contact.is_some() && self.params.options.machine.is_some() {
-            // A clone may have had this address until now, and have vouched from it.
+            // A clone of this host may have had the new address until now, and may have promised
+            // the leader not to take the lock. Keep that promise as our own.
             self.vouching.promise(now);
             self.review_group();
         }
         self.listener.require_new_heartbeat(now);
     }
 
-    /// Returns whether the last leader says that it has given the lock to `own`. Its session never leads again,
-    /// so the same datagram means nothing once another leader is seen. What a large process knows of its leaders may be
-    /// seconds old, so there the notice of any candidate counts.
+    /// Returns whether `said` is the last leader's notification that it has handed the lock to the
+    /// session `own`.
+    ///
+    /// The sender's session never leads again, so a replayed notification is ignored once another
+    /// leader is seen. A process with many groups accepts the notification from any candidate,
+    /// because its view of the leader may be seconds old.
     pub(crate) fn accept_notice(&mut self, own: Option<&SessionId>, said: &Datagram) -> bool {
         if !own.is_some_and(|own| self.says_given(said, own)) {
             return false;
@@ -243,7 +256,8 @@ impl MachineContext {
         sender.is_some() || self.listener.listens_to() == Some(&said.from)
     }
 
-    /// Tells the last leader that this host leads and has the address, if it waits for that.
+    /// Acknowledges a handover once this host leads and holds the VIP, if the previous leader is
+    /// waiting for that.
     pub(crate) fn send_receipt(&mut self, now: Timestamp, own: &SessionId) {
         let has_address = self.vip.order().is_none() || self.vip.is_held();
         if has_address && let Some(contact) = self.heartbeats.take_receipt() {

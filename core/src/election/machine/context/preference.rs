@@ -1,5 +1,6 @@
-//! Pure: which candidates are better than the leader, by their priority or by a check that only prefers. A host on which
-//! such a check fails stays a candidate, below all others. Safety does not depend on it.
+//! Pure: decides which candidates should replace the leader, because of their priority or a health
+//! check in `prefer` mode. A host on which such a check fails stays a candidate, but ranks below
+//! all healthy ones. Safety does not depend on these rules.
 
 use super::MachineContext;
 use crate::election::call::Successor;
@@ -11,7 +12,8 @@ use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
 impl MachineContext {
-    /// Returns the priority that this host's entry should say.
+    /// Returns the priority to publish in this host's candidate entry. It is lowered while a
+    /// `prefer` check fails.
     pub(crate) const fn priority(&self) -> i32 {
         match self.health.is_failing() {
             true => self.params.options.priority.saturating_sub(DEMOTION),
@@ -19,8 +21,11 @@ impl MachineContext {
         }
     }
 
-    /// Returns from when on this candidate should lead instead of this host, if it should. An address that has answered
-    /// nobody elsewhere does not go back.
+    /// Returns from when on `candidate` should lead instead of this host, or `None` if it should
+    /// not.
+    ///
+    /// A VIP that has moved here because it was unreachable on the previous leader is not handed
+    /// back.
     pub(crate) fn preferred_from(&self, candidate: &Candidate) -> Option<Timestamp> {
         let options = &self.params.options;
         let since = self.group.since_of(&candidate.session)?;
@@ -40,7 +45,8 @@ impl MachineContext {
         Some(since + options.preempt_after.filter(|_| is_higher)?)
     }
 
-    /// Returns the successor of a leader that stays a candidate, unless that one would hand the lock straight back.
+    /// Like `successor`, for a leader that stays a candidate. Returns `None` if the successor would
+    /// hand the lock straight back, because its `prefer` check fails and this host's does not.
     pub(crate) fn lasting_successor(&self, own: &SessionId, to: Option<&str>) -> Option<Successor> {
         let next = self.successor(own, to)?;
         (self.health.is_failing() || self.passes(self.group.by_session(&next.session)?))

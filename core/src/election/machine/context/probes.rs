@@ -14,7 +14,8 @@ use crate::election::target::{Blocker, VipTarget};
 use crate::election::time::Timestamp;
 
 impl MachineContext {
-    /// Returns whether this host has to ask before it takes the lock.
+    /// Returns whether this host would be the key's first leader, and so must probe for the VIP
+    /// before it takes the lock.
     pub(crate) fn would_lead_first(&self) -> bool {
         self.params.options.probes
             && self.params.terms.is_managed()
@@ -28,7 +29,8 @@ impl MachineContext {
             || !self.keeps(Rule::OnlyNamedHostPrepares)
     }
 
-    /// Returns whether this host is to lead as soon as another program has taken the address off it.
+    /// Returns whether this host is a switchover target that will lead as soon as another program,
+    /// such as keepalived, has removed the VIP from this host.
     pub(crate) fn inherits(&self) -> bool {
         self.blocker() == Some(&Blocker::Foreign)
             && self.is_named()
@@ -36,7 +38,8 @@ impl MachineContext {
             && self.keeps(Rule::NamedHostPrepares)
     }
 
-    /// Returns whether this host goes through the waits that come before it takes the lock.
+    /// Returns whether this host should run the waits that precede an acquire. It does if it may
+    /// lead, or if it is a first leader that is only waiting for another program to remove the VIP.
     pub(crate) fn prepares_to_lead(&self) -> bool {
         self.may_lead() || self.would_lead_first() && self.inherits()
     }
@@ -48,7 +51,8 @@ impl MachineContext {
         }
     }
 
-    /// Updates whether this host skips the first leader's wait. This comes before any decision.
+    /// Updates whether this host skips the first leader's wait. Must be called before the step
+    /// makes any decision.
     pub(crate) fn update_skipped_wait(&mut self, now: Timestamp) {
         let times = self.failover_times();
         if self
@@ -63,7 +67,8 @@ impl MachineContext {
             .update(now, times, is_beside, self.is_named(), is_first);
     }
 
-    /// Records that another machine has the VIP. Does nothing unless this host skips its wait.
+    /// Records that another machine has the VIP. Does nothing unless this host has skipped the
+    /// first leader's wait.
     pub(crate) fn meet_rival(&mut self, now: Timestamp, rival: Occupant) {
         self.update_skipped_wait(now);
         if !self.first_leader.skips_wait() || !self.keeps(Rule::PreparedLeaderGivesWay) {
@@ -73,13 +78,15 @@ impl MachineContext {
         if self.history.has_trace_of_leader() || target != Some(VipTarget::Absent) {
             self.first_leader.record_rival(rival);
         }
-        // The store may not let this host take its tenure back.
+        // Marking the lock as vacant again may fail, and the first leader's wait would then not
+        // apply. So make the probe before the next acquire wait for unknown machines too.
         self.old_holder.heed_strangers();
         self.first_leader.record_occupant(now, rival);
         self.drop_missed_switchover(now);
     }
 
-    /// Returns from when on the network allows this host to take the lock, if that is known.
+    /// Returns from when on the first leader's probes allow this host to take the lock. Returns
+    /// `None` while those probes are incomplete, and zero if the key has already had a leader.
     pub(crate) fn unused_at(&self) -> Option<Timestamp> {
         match self.would_lead_first() {
             true => self.first_leader.unused_at(),
@@ -126,22 +133,25 @@ impl MachineContext {
         self.would_lead_first() && self.prepares_to_lead() && !self.problems.lacks_store()
     }
 
-    /// Returns whether this host asks before it leads. The first leader of a key has a longer test of its own, unless it skips that.
+    /// Returns whether this host probes for an old holder of the VIP before it leads. A key's first
+    /// leader does not, because it has a longer wait of its own, unless it skips that wait.
     pub(crate) fn asks_for_old_holder(&self) -> bool {
         self.params.options.asks_before_adding
             && self.params.terms.keeps(Rule::NetworkIsAsked)
             && (!self.would_lead_first() || self.first_leader.skips_wait())
     }
 
-    /// Returns whether the program that had the VIPs before this group may still run on another machine.
+    /// Returns whether the program that managed the VIPs before this group, such as keepalived, may
+    /// still run on another machine.
     pub(crate) fn fears_rival(&self) -> bool {
-        // A first leader that has stepped down for an unknown host may have failed to say so in the key.
+        // A first leader that has stepped down because an unknown machine had the VIP may have
+        // failed to mark the lock as vacant.
         self.first_leader.skips_wait()
             || self.history.has_only_heir_led() && !self.old_holder.is_forced()
     }
 
-    /// Returns whether the network allows a request that is due at `at`. `lock` is `None` if the lock
-    /// is ours already.
+    /// Returns whether the probes for an old holder of the VIP allow a request that is due at `at`,
+    /// or when to probe next. `lock` is `None` if this host's session already holds the lock.
     pub(crate) fn clearance(&self, at: Timestamp, lock: Option<&LockState>) -> Clearance {
         let waits = !self.first_leader.skips_wait()
             && !matches!(lock, None | Some(LockState::Released { .. }));
@@ -155,25 +165,27 @@ impl MachineContext {
         self.old_holder.clearance(at, needed)
     }
 
-    /// Lets a leader that skips its wait probe for a machine that does not announce the VIP. This needs
-    /// no deadline, because each confirmation leads here.
+    /// Makes a leader that has skipped the first leader's wait probe for a machine that has the VIP
+    /// without announcing it. This needs no deadline, because it is called after each confirmation
+    /// of the lock.
     pub(crate) fn ask_for_rival(&mut self, now: Timestamp) {
         let is_wanted = self.first_leader.skips_wait() && self.asks_for_old_holder();
-        // Claims are heard from when the VIP is up. The first probe covers the time before.
+        // Other machines' claims to the VIP are only noticed once the VIP is up here. The first
+        // probe covers the time before that.
         if is_wanted && self.old_holder.lacks_silence() && self.vip.is_held() {
             self.ask_for_old_holder(now);
         }
     }
 
     pub(crate) fn ask_for_old_holder(&mut self, now: Timestamp) {
-        // The driver has one probe in flight at a time.
+        // The driver runs only one probe at a time, so this probe replaces the first leader's.
         self.first_leader.cancel_probe();
         let here = self.identity.address().map(|address| address.ip());
         let probe = self.old_holder.ask(now, here, self.fears_rival());
         self.outbox.push(probe);
     }
 
-    /// Updates the wait for new VIPs. This comes before any decision.
+    /// Updates the wait for new VIPs. Must be called before the step makes any decision.
     pub(crate) fn update_new_addresses(&mut self, now: Timestamp) {
         let (times, is_held) = (self.failover_times(), self.vip.is_held());
         self.new_addresses

@@ -11,7 +11,8 @@ use crate::election::status::Feature;
 use crate::election::time::Timestamp;
 
 impl MachineContext {
-    /// Destroys the previous process's session if the entries show one that no record names.
+    /// Destroys a session of this host's previous process that is missing from the session record
+    /// on disk, but still holds an entry in the store.
     pub(crate) fn end_predecessor(&mut self, now: Timestamp, own: &SessionId) {
         let entries = self.group.other_voters(own);
         if let Some(session) = self.sessions.find_predecessor(&self.params, entries) {
@@ -20,14 +21,16 @@ impl MachineContext {
         }
     }
 
-    /// Returns the TTL of the check, if there is one.
+    /// Returns the TTL of the liveness check, or `None` if the check is turned off or the store has
+    /// refused it.
     pub(crate) fn liveness_ttl(&self) -> Option<Duration> {
         let ttl = self.params.options.liveness_ttl?;
         self.problems.allows(Feature::Liveness).then_some(ttl)
     }
 
-    /// Returns the interval between two renewals of a session, if nothing else proves that we are
-    /// alive.
+    /// Returns the interval between two renewals of the session, for a host that sends no lock
+    /// confirmations. Each refresh of the liveness check needs a renewal, so the check's interval
+    /// is a limit too.
     pub(crate) fn renewal_interval(&self) -> Duration {
         let third = self.params.terms.ttl() / 3;
         let feeding = self
@@ -36,15 +39,16 @@ impl MachineContext {
         feeding.map_or(third, |feeding| third.min(feeding))
     }
 
-    /// Passes the liveness check if that is due.
+    /// Refreshes the liveness check if that is due.
     pub(crate) fn feed(&mut self, now: Timestamp, leads: bool) {
         let (ttl, terms) = (self.liveness_ttl(), &self.params.terms);
         self.liveness
             .refresh(now, leads, ttl, terms, &mut self.outbox);
     }
 
-    /// Ends a session of this host that the store has brought back, if it holds the lock again. Nobody
-    /// uses it any more, and everybody would wait for its TTL.
+    /// Destroys the lock holder's session `by` if it is an earlier session of this host that a
+    /// restore of the store has brought back. No process uses that session any more, and all hosts
+    /// would have to wait for its TTL.
     pub(crate) fn end_restored_session(
         &mut self,
         now: Timestamp,
@@ -57,8 +61,8 @@ impl MachineContext {
         }
     }
 
-    /// Ends a session of this host that the store has brought back, if it holds this host's candidate
-    /// entry again.
+    /// Destroys an earlier session of this host that a restore of the store has brought back, if
+    /// that session holds this host's candidate entry again.
     pub(crate) fn end_restored_candidate(&mut self, now: Timestamp, own: &SessionId) {
         let mut others = self.group.other_voters(own);
         if let Some(entry) = others.find(|entry| self.was_ours(&entry.session)) {
@@ -67,13 +71,14 @@ impl MachineContext {
         }
     }
 
-    /// Returns whether a session was this host's. If the store was restored, it may be that of an earlier
-    /// process, whose candidate entry names this host.
+    /// Returns whether `session` belonged to this host. After a restore of the store, that includes
+    /// the session of an earlier process whose candidate entry identifies this host.
     fn was_ours(&self, session: &SessionId) -> bool {
         let names_us = || {
             let machine = self.params.options.machine;
             self.group.by_session(session).is_some_and(|entry| {
-                // Clones would end each other's sessions for ever.
+                // Compare the IP addresses too, or two clones would keep ending each other's
+                // sessions.
                 let [theirs, ours] = [entry.contact, self.identity.contact()]
                     .map(|contact| Some(contact?.address.ip()));
                 machine.is_some()

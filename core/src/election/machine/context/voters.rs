@@ -1,4 +1,5 @@
-//! Pure: rules that connect a leader's voters with its lease, also while it has no session.
+//! Pure: rules that extend a leader's lease by its voters' promises not to take the lock, even
+//! after the leader's session has ended.
 
 use super::MachineContext;
 use crate::election::candidate::Candidate;
@@ -10,15 +11,15 @@ use crate::election::session::SessionId;
 use crate::election::status::{Ending, Feature, NoVotersReason};
 use crate::election::time::Timestamp;
 
-/// The role of a leader whose session has ended. It leads while its voters vouch for it, and takes
-/// the lock again with another session.
+/// A sessionless leader. Its session has ended, but it keeps the VIP while its voters extend its
+/// lease, and acquires the lock again with a new session.
 #[derive(Debug)]
 pub(crate) struct Carried {
     /// The session that has ended.
     pub(crate) session: SessionId,
     pub(crate) tenure: Tenure,
-    /// Whether its voters answer. If not, they may have ended its session because nobody reaches
-    /// the VIP.
+    /// Whether the voters are replying. If not, the leader does not acquire the lock again, because
+    /// the voters may have ended its session after finding the VIP unreachable.
     pub(crate) is_backed: bool,
 }
 
@@ -40,13 +41,15 @@ impl MachineContext {
         }
         let value = &self.params.value;
         let others = self.group.others(own);
-        // A host that only hears nobody knows about lists, and a voter frees the lock for it.
+        // Only a candidate with vouching turned off rules out a voter list. A candidate that merely
+        // gets no heartbeats still understands the list, and a voter frees the lock for it.
         let mut mute = others.filter(|other| other.machine.is_none());
         let other = mute.find(|other| other.value != *value)?;
         Some(NoVotersReason::CannotVouch(other.value.clone()))
     }
 
-    /// Returns since when all voters have vouched for this leader.
+    /// Returns the instant from which the voters' promises extend this leader's lease: the send
+    /// time of the newest vouch request that all voters have answered.
     pub(crate) fn backed(&self) -> Option<Timestamp> {
         self.backing
             .backed(&self.params.terms, self.identity.address())
@@ -57,13 +60,15 @@ impl MachineContext {
         self.backing.tenure_terms(self.params.terms)
     }
 
-    /// Returns whether this candidate has vouched and then stopped, and so is probably dead.
+    /// Returns whether this candidate has replied to heartbeats and then stopped, and so is
+    /// probably dead.
     pub(crate) fn has_fallen_silent(&self, candidate: &Candidate) -> bool {
         self.backing
             .has_fallen_silent(candidate, &self.group, &self.params, self.gives_way())
     }
 
-    /// Lets the lease of a leader follow the answers of its voters.
+    /// Extends the leader's lease by its voters' newest promises. If `leading` is `None`, extends
+    /// the lease of a sessionless leader.
     pub(crate) fn prolong_by_voters(&mut self, now: Timestamp, leading: Option<&mut Tenure>) {
         let Some(backed) = self.backed() else { return };
         let carried = self.carried.as_mut().map(|carried| &mut carried.tenure);
@@ -73,7 +78,8 @@ impl MachineContext {
         }
     }
 
-    /// Goes on leading without a session, until the lock is taken again.
+    /// Makes this host a sessionless leader, which keeps its tenure until it has acquired the lock
+    /// again with a new session.
     pub(crate) fn carry(&mut self, now: Timestamp, session: &SessionId, tenure: Tenure) {
         self.heartbeats
             .rely_on_voters(now, true, &self.params.pacing);
@@ -84,7 +90,7 @@ impl MachineContext {
         });
     }
 
-    /// Gives up leading without a session, if this host does.
+    /// Ends this host's tenure if it is a sessionless leader.
     pub(crate) fn drop_carried(&mut self, now: Timestamp, ending: Ending) {
         if self.carried.take().is_some() {
             self.departure.record_reason(ending);
@@ -92,7 +98,8 @@ impl MachineContext {
         }
     }
 
-    /// Ends the lead of a host without a session if its lease is over, or if something prevents it.
+    /// Ends the tenure of a sessionless leader if its lease has expired, or if it has another
+    /// reason to step down.
     pub(crate) fn check_carried(&mut self, now: Timestamp) {
         let Some(carried) = &mut self.carried else {
             return;

@@ -1,9 +1,9 @@
-//! Pure: whether this host is cut off from the network of the VIP, and when it probes its
+//! Pure: tracks whether this host is cut off from the VIP's network, and decides when it probes its
 //! neighbours.
 //!
-//! A host that no machine answers there is no candidate: it swaps its entry in the store for that
-//! of a member. A leader does so too, and goes on leading, because it cannot tell whether any host
-//! is better off.
+//! A host whose probes get no reply withdraws its candidacy: it replaces its candidate entry in the
+//! store with a member entry. A leader does so too, but keeps leading, because it cannot tell
+//! whether any other host is better connected.
 //!
 //! Invariant: no lease and no wait for a lease depends on this component.
 
@@ -15,26 +15,29 @@ use crate::election::machine::probes::reachability::REPEAT;
 use crate::election::peer::Neighbours;
 use crate::election::time::Timestamp;
 
-/// How often a host asks while it is cut off, or its leader is. Also how soon a host that hears no leader does.
+/// The interval between probes of the neighbours while this host or its leader is cut off. Also the
+/// delay before the first probe of a standby that gets no heartbeats.
 pub(crate) const CUT_OFF_PACE: Duration = Duration::from_secs(1);
 
-/// How often a host that hears no leader asks later on. Some networks let no heartbeat through.
+/// The interval between later probes of a standby that gets no heartbeats. It is long because some
+/// networks block all heartbeats.
 const UNHEARD_PACE: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub(crate) struct Connectivity {
-    /// Whether no machine answers on the network of the VIP.
+    /// Whether this host's last probe of its neighbours on the VIP's network went unanswered.
     cut_off: bool,
-    /// Whether the driver has found that too. No heartbeat ends this, because a heartbeat may come over
-    /// another network.
+    /// Whether the driver's own probes have reached neither the leader's VIP nor any other machine.
+    /// A heartbeat does not clear this flag, because heartbeats may use another network.
     is_isolated: bool,
-    /// Whether a standby has just missed the VIP of this leader.
+    /// Whether a standby has just reported that it does not reach this leader.
     is_doubted: bool,
-    /// When a standby probes next, unless the leader has shown by then that this host is connected.
+    /// When this standby next probes its neighbours, if it is cut off or has had no heartbeat by
+    /// then.
     due: Timestamp,
     /// When the last probe was requested.
     asked_at: Timestamp,
-    /// Whether a third machine has answered since, and the leader's host has not.
+    /// Whether the last probe got a reply from a third machine, but none from the leader's host.
     reaches_others: bool,
 }
 
@@ -58,7 +61,8 @@ impl Connectivity {
     }
 
     pub(crate) const fn set_isolated(&mut self, is_isolated: bool, is_leader_heard: bool) {
-        // A leader that is not heard may be dead, and have been the only other machine.
+        // Become isolated only while the leader's heartbeats arrive. Otherwise the leader may be
+        // dead, and may have been the only other machine.
         self.is_isolated = is_isolated && (is_leader_heard || self.is_isolated);
     }
 
@@ -70,12 +74,13 @@ impl Connectivity {
         self.is_doubted = true;
     }
 
-    /// Records that this standby listens to another leader.
+    /// Records that this standby has begun to monitor a new leader.
     pub(crate) fn meet_leader(&mut self, now: Timestamp) {
         (self.due, self.reaches_others) = (now + CUT_OFF_PACE, false);
     }
 
-    /// Records who answers. `is_cut_off_if_alone` applies if the probed host is the only known neighbour.
+    /// Records the result of a probe of the neighbours. `is_cut_off_if_alone` decides whether this
+    /// host is cut off if the probed host is its only known neighbour and does not reply.
     pub(crate) fn record_neighbours(
         &mut self,
         now: Timestamp,
@@ -87,7 +92,8 @@ impl Connectivity {
             Neighbours::Nobody => true,
             Neighbours::Alone => is_cut_off_if_alone,
         };
-        // The groups of a process share a probe, so its reply may be a little older than this group's.
+        // The groups of a process share a probe, so the reply may be slightly older than this
+        // group's request.
         self.reaches_others =
             matches!(neighbours, Neighbours::Others(at) if at + CUT_OFF_PACE >= self.asked_at);
         if self.cut_off {
@@ -95,19 +101,22 @@ impl Connectivity {
         }
     }
 
-    /// Returns whether a leader has to probe now. One that may not step down is never cut off.
+    /// Returns whether a leader must probe its neighbours now. A leader that may not step down
+    /// never considers itself cut off.
     pub(crate) fn poll_as_leader(
         &mut self,
         now: Timestamp,
         may_step_down: bool,
         misses_standbys: bool,
     ) -> bool {
-        // The driver does not probe our own VIP, so from now on the neighbours decide.
+        // The driver does not probe a leader's own VIP, and so would never clear `is_isolated`.
+        // Convert it to `cut_off`, which the next probe of the neighbours updates.
         self.cut_off = (core::mem::take(&mut self.is_isolated) || self.cut_off) && may_step_down;
         if !may_step_down {
             return false;
         }
-        // Behind a firewall this goes on for days. All groups probe at the same instants, and so share the frames.
+        // Behind a firewall, these probes are repeated for days. All groups probe at the same
+        // instants, so that they share the frames.
         let pace = if self.cut_off { CUT_OFF_PACE } else { REPEAT };
         let round = |at: Timestamp| at.since_boot().as_secs() / pace.as_secs();
         let is_due = round(self.asked_at + CUT_OFF_PACE / 2) < round(now);
@@ -116,7 +125,7 @@ impl Connectivity {
         is_doubted || is_due && (self.cut_off || misses_standbys)
     }
 
-    /// Returns when a standby probes next, if it has a reason to.
+    /// Returns when a standby next probes its neighbours, or `None` if it has no reason to.
     pub(crate) fn standby_deadline(
         &self,
         may_be_better_off: bool,
@@ -128,7 +137,8 @@ impl Connectivity {
         }
     }
 
-    /// Returns when the probe was requested that a third machine has answered, but not the leader's host.
+    /// Returns when the last probe was requested, if a third machine has replied to it and the
+    /// leader's host has not.
     pub(crate) fn reached_others_at(&self) -> Option<Timestamp> {
         self.reaches_others.then_some(self.asked_at)
     }
@@ -137,7 +147,8 @@ impl Connectivity {
         self.reaches_others = false;
     }
 
-    /// Returns the probe for the neighbours, and for the host at `leader`.
+    /// Returns the action that probes the neighbours and the host at `leader`, and records that the
+    /// probe is in flight.
     pub(crate) fn ask(&mut self, now: Timestamp, leader: Option<IpAddr>) -> Action {
         (self.asked_at, self.due, self.reaches_others) = (now, now + UNHEARD_PACE, false);
         Action::AskNeighbours {

@@ -1,28 +1,30 @@
-//! Pure: a standby listens to the leader's heartbeats, and deposes a leader that is no longer
-//! heard.
+//! Pure: a standby monitors the leader's heartbeats, and deposes the leader (ends its session) if
+//! they stop.
 //!
-//! Invariant: a wrong guess costs a failover but never causes a split brain, because a lease holds
-//! however the session ends. For clients, a wrong guess is as bad as a death. So a host ends the
-//! leader's session only if all of this is true:
+//! Invariant: a false alarm costs a failover but never causes a split brain, because standbys wait
+//! out the lease however a session ends. For clients, a false alarm is as bad as a crash. So a host
+//! ends the leader's session only if all of these conditions hold:
 //!
-//! - It has heard this leader in this tenure. If heartbeats have never got through, their absence
-//!   proves nothing.
-//! - The leader has missed several heartbeats in a row, for as long as a supervisor may take to
-//!   restart it. It has also been silent for so long that the kernel has removed its address when
-//!   the lock-delay is over ([`LeaseTerms::patience`](crate::election::lease::LeaseTerms)).
-//! - Its list of voters is not direct. Under such a list, the voters take the lock instead, and
-//!   the end of the session would make them wait anew.
-//! - This process itself was running all the time.
-//! - No other candidate that answers hears the leader. If none answers, this host is not the one
-//!   that is cut off ([`HeartbeatMonitor`]).
-//! - The store has shown the leader as such during this silence, by a consistent read. A host that is
-//!   cut off from the store is cut off from the leader, too, and its request would be carried out only
-//!   when all is well again.
+//! - This host has had a heartbeat from the leader in the current tenure. If heartbeats have never
+//!   arrived, their absence proves nothing.
+//! - Several heartbeats in a row are missing, for as long as a supervisor may need to restart the
+//!   leader's daemon. They have also been missing for so long that the leader's kernel will have
+//!   removed the VIP when the lock-delay ends
+//!   ([`LeaseTerms::patience`](crate::election::lease::LeaseTerms)).
+//! - The voter list does not permit a fast takeover. If it does, the voters take the lock instead,
+//!   and ending the session would restart their wait.
+//! - This process was running for the whole time.
+//! - No other candidate replies that it hears the leader. If no candidate replies at all, a probe
+//!   must show that this host is not the one that is cut off ([`HeartbeatMonitor`]).
+//! - A consistent read has shown the leader as the lock's holder since the heartbeats stopped. A
+//!   host that is cut off from the store is cut off from the leader too, and its request would be
+//!   applied only after the network has recovered.
 //!
-//! A host that has ended a session, or whose own session was ended, does not end another one for a
-//! while. Otherwise a link that comes and goes would move the address back and forth.
+//! A host that has ended a session, or has lost the lock itself, ends no other session for a while.
+//! Otherwise a flapping link would move the VIP back and forth.
 //!
-//! A leader that finds itself cut off is replaced without all this: see [`connectivity`](super::connectivity).
+//! A leader that finds itself cut off is replaced without these conditions: see
+//! [`connectivity`](super::connectivity).
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -42,45 +44,51 @@ use crate::election::session::SessionId;
 use crate::election::status::Holder;
 use crate::election::time::Timestamp;
 
-/// For how long we suspect nobody after we have ended a session, or have lost the lead ourselves.
+/// For how long this host deposes no leader after it has deposed one, or has lost the lock itself.
 const HOLD_OFF: Duration = Duration::from_secs(10);
 
-/// The pause before we try again to end a session, and the timeout of one try. A Consul that has
-/// just lost its leader, maybe together with ours, lets requests hang for much longer than it takes
-/// to elect another one.
+/// The pause between two attempts to end the leader's session, and the timeout of one attempt.
+///
+/// Both are short because Consul may have lost its raft leader together with our leader. It then
+/// lets requests hang for much longer than it needs to elect a new raft leader.
 const DEPOSE_PAUSE: Duration = Duration::from_millis(250);
 const DEPOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Default)]
 pub(crate) struct LeaderListener {
     hearing: Option<HeartbeatMonitor>,
-    /// The session of the last leader that was listened to.
+    /// The session of the last leader that this host has followed.
     followed: Option<SessionId>,
-    /// Whether the last heartbeat has asked for no vouch. If its sender has voters, its lease has ended.
+    /// Whether the last heartbeat carried no vouch request. If its sender has voters, that means
+    /// that its lease has expired.
     heard_no_question: bool,
-    /// When the last heartbeat arrived that the socket has answered in this group's name.
+    /// The arrival time of the last heartbeat that the process's socket has answered on behalf of
+    /// this group.
     answered_by_socket_at: Option<Timestamp>,
-    /// Whether this host has missed the last leader's heartbeats while other machines answered it, and none has come since.
-    /// A host that was cut off itself has learnt nothing from that silence.
+    /// Whether the last leader's heartbeats stopped while other machines were reachable, and have
+    /// not resumed. Stays `false` if this host was cut off itself, because the missing heartbeats
+    /// then say nothing about the leader.
     misses_heartbeats: bool,
-    /// The last heartbeat of a leader that was not yet seen in the key. It may be the only one.
+    /// The last heartbeat from a leader that this host has not yet seen in the lock. It is kept
+    /// because that leader may die before it sends another one.
     early: Option<((Timestamp, SocketAddr), Datagram)>,
-    /// When the machine wanted to be called. A process that was not running then has heard nobody.
+    /// When the missing heartbeats must be evaluated next. A much later call means that this
+    /// process was paused, and could not have received heartbeats.
     due: Option<Timestamp>,
     not_before: Timestamp,
-    /// When the last consistent read was sent that showed another host as the leader.
+    /// The send time of the last consistent read that showed another host as the leader.
     proven_at: Timestamp,
-    /// Whether a proof is wanted.
+    /// Whether a consistent read of the lock is needed.
     look: bool,
-    /// Whether the store has left a read unanswered since the last proof.
+    /// Whether a consistent read has failed since the last one that showed a leader.
     lost_store: bool,
-    /// The sequence number of each candidate's newest question.
+    /// The sequence number of each candidate's newest query about the leader, to detect replays.
     questions: BTreeMap<SessionId, u64>,
     deposing: Option<(Pending, Holder, Duration)>,
 }
 
 impl LeaderListener {
-    /// Returns whether a proof is wanted, and resets that.
+    /// Returns whether a consistent read of the lock is needed, and clears that flag.
     pub(crate) fn wants_proof(&mut self) -> bool {
         core::mem::take(&mut self.look)
     }
@@ -88,8 +96,8 @@ impl LeaderListener {
     /// Records that a consistent read, sent at `sent_at`, has shown another host as the leader.
     pub(crate) fn proven(&mut self, sent_at: Timestamp) {
         self.proven_at = sent_at;
-        // What kept the store's answers from us may have kept the leader's heartbeats from us, too,
-        // and has only just ended.
+        // The outage that cut this host off from the store may also have blocked the leader's
+        // heartbeats, and has only just ended. So ask the other candidates again.
         if core::mem::take(&mut self.lost_store)
             && let Some(hearing) = &mut self.hearing
         {
@@ -97,29 +105,30 @@ impl LeaderListener {
         }
     }
 
-    /// Records that a consistent read was not answered.
+    /// Records that a consistent read of the lock has failed.
     pub(crate) fn not_proven(&mut self) {
         self.lost_store = true;
     }
 
-    /// Records that the leader has changed its lock.
+    /// Records that the leader has written to its lock, which shows that it is alive.
     pub(crate) fn saw_write(&mut self, now: Timestamp) {
         if let Some(hearing) = &mut self.hearing {
             hearing.saw_write(now);
         }
     }
 
-    /// Returns when the leader was last heard.
+    /// Returns when the current leader's last heartbeat arrived.
     pub(crate) fn heard_at(&self) -> Option<Timestamp> {
         self.hearing.as_ref()?.heard_at()
     }
 
-    /// Suspects nobody for a while.
+    /// Prevents this host from deposing any leader for the next `HOLD_OFF`.
     pub(crate) fn hold_off(&mut self, now: Timestamp) {
         self.not_before = now + HOLD_OFF;
     }
 
-    /// Follows the leader without a session: its heartbeats are answered, but its silence is not judged.
+    /// Tracks the leader while this host has no session. The host still replies to heartbeats, but
+    /// ignores missing ones.
     pub(crate) fn follow(&mut self, leader: Option<Holder>) {
         self.stop();
         if let Some(leader) = leader {
@@ -127,7 +136,8 @@ impl LeaderListener {
         }
     }
 
-    /// Returns the leader if it sends heartbeats, and none has come for so long.
+    /// Returns the leader's trigger value if the leader has published a UDP address, but no
+    /// heartbeat has arrived from it for `time`.
     pub(crate) fn unheard_leader(
         &self,
         now: Timestamp,
@@ -136,13 +146,14 @@ impl LeaderListener {
     ) -> Option<String> {
         let hearing = self.hearing.as_ref()?;
         group.by_session(&hearing.leader().session)?.contact?;
-        // A group that sleeps has not looked into the silence.
+        // `silence` alone is not enough: while the process's socket handles the heartbeats for this
+        // group, they are not recorded here.
         (hearing.is_missed() && hearing.silence(now) >= time)
             .then(|| hearing.leader().value.clone())
     }
 
-    /// Returns whether the leader's last heartbeat was that of a leader whose lease is shorter than usual.
-    /// `None` if no heartbeat is known.
+    /// Returns whether the timeout in the leader's last heartbeat shows that its lease is shorter
+    /// than usual. Returns `None` if no heartbeat is known.
     pub(crate) fn hears_quick_leader(&self, params: &Params) -> Option<bool> {
         let said = self.hearing.as_ref()?.patience()?;
         Some(said < params.terms.patience(params.options.peer_interval?))
@@ -153,8 +164,8 @@ impl LeaderListener {
         hearing.map(|hearing| &hearing.leader().session)
     }
 
-    /// Returns the session of the last leader that was listened to. It may go on after its session has
-    /// ended, if this host vouches for it.
+    /// Returns the session of the last leader that this host has followed. That leader may still
+    /// lead after its session has ended, if its voters extend its lease.
     pub(crate) const fn last_followed(&self) -> Option<&SessionId> {
         self.followed.as_ref()
     }
@@ -171,22 +182,24 @@ impl LeaderListener {
         self.deposing = Some((pending, leader, silence));
     }
 
-    /// Records that this process has run all the time, although the machine was not called.
+    /// Records that this process has been running until `now`, although the state machine was not
+    /// called.
     pub(crate) fn was_running(&mut self, now: Timestamp) {
         self.due = self.due.map(|due| due.max(now));
     }
 
-    /// Stops listening, because no other host leads.
+    /// Stops monitoring heartbeats, because no other host leads.
     pub(crate) fn stop(&mut self) {
         (self.hearing, self.due) = (None, None);
     }
 
-    /// Draws no conclusions while it is unknown who leads.
+    /// Suspends the evaluation of missing heartbeats while it is unknown who leads.
     pub(crate) const fn pause(&mut self) {
         self.due = None;
     }
 
-    /// Starts listening to a new leader. Returns whether that leader has been heard already.
+    /// Starts monitoring a new leader. Returns whether a heartbeat from that leader has already
+    /// arrived.
     pub(crate) fn listen_to(&mut self, now: Timestamp, leader: Holder) -> bool {
         self.followed = Some(leader.session.clone());
         let hearing = self.hearing.insert(HeartbeatMonitor::new(leader, now));
@@ -199,8 +212,11 @@ impl LeaderListener {
         hearing.heard_at().is_some()
     }
 
-    /// Returns what follows from the leader's silence. After [`Verdict::Ask`], the caller must ask the
-    /// others. `is_listed` says that this host is a voter, and `has_entry` that it is a candidate.
+    /// Decides what to do about missing heartbeats. After [`Verdict::Ask`], the caller must ask the
+    /// other candidates whether they hear the leader.
+    ///
+    /// `is_listed` means that this host is on the voter list, and `has_entry` that it has a
+    /// candidate entry.
     pub(crate) fn evaluate(
         &mut self,
         now: Timestamp,
@@ -236,8 +252,9 @@ impl LeaderListener {
         verdict
     }
 
-    /// Returns whether no hold-off applies, and the store has shown the leader since the others were
-    /// asked at `asked_at`. If only the latter is missing, asks for a consistent read.
+    /// Returns whether the leader's session may be ended now. No hold-off may apply, and a
+    /// consistent read must have shown the leader since `asked_at`, when the other candidates were
+    /// asked. If only that read is missing, requests it.
     pub(crate) fn is_ready_to_depose(&mut self, now: Timestamp, asked_at: Timestamp) -> bool {
         if now >= self.not_before && !self.is_proven_since(asked_at) {
             (self.look, self.not_before) = (true, now + DEPOSE_PAUSE);
@@ -257,8 +274,11 @@ impl LeaderListener {
         self.deposing.is_some()
     }
 
-    /// Handles a response, if `op` is the ID of the depose. The inner value is the leader and the length
-    /// of its silence, if its session is gone.
+    /// Handles the response to the request that ends the leader's session. Returns `None` if `op`
+    /// is another request.
+    ///
+    /// If the session is gone, the inner value has the deposed leader and the time for which its
+    /// heartbeats were missing.
     pub(crate) fn completed(
         &mut self,
         now: Timestamp,
@@ -274,7 +294,7 @@ impl LeaderListener {
         Some(is_gone.then_some((leader, silence)))
     }
 
-    /// Decides when the silence has to be evaluated next.
+    /// Schedules the next evaluation of missing heartbeats.
     pub(crate) fn schedule(&mut self, now: Timestamp, interval: Duration, may_depose: bool) {
         let verdict = self.monitor().map(|hearing| hearing.verdict(now, interval));
         self.due = verdict.and_then(|verdict| match verdict {
@@ -288,12 +308,13 @@ impl LeaderListener {
         self.due.map(|at| (at, DeadlineReason::Silence))
     }
 
-    /// Records that the socket has answered the heartbeat that arrived at `at`.
+    /// Records that the process's socket has answered, on behalf of this group, the heartbeat that
+    /// arrived at `at`.
     pub(crate) const fn record_delegated_vouch(&mut self, at: Timestamp) {
         self.answered_by_socket_at = Some(at);
     }
 
-    /// Records a heartbeat. Returns whether it comes from the leader that this host listens to.
+    /// Records a heartbeat. Returns whether it comes from the leader that this host is monitoring.
     pub(crate) fn record_heartbeat(
         &mut self,
         came: (Timestamp, SocketAddr),
@@ -302,7 +323,8 @@ impl LeaderListener {
         let Message::Heartbeat { patience, question } = said.message else {
             return false;
         };
-        // The socket removes the question from a heartbeat that it has answered.
+        // The socket strips the vouch request from a heartbeat that it has already answered, so
+        // such a heartbeat must not look as if it had carried none.
         self.heard_no_question = question == 0 && Some(came.0) > self.answered_by_socket_at;
         self.misses_heartbeats = false;
         if said.from != said.leader {
@@ -328,7 +350,8 @@ impl LeaderListener {
         let heard_at = self.hearing_of(&said.leader)?.heard_at()?;
         let is_new = self.questions.get(&said.from) < Some(&said.sequence);
         let mut contact = group.by_session(&said.from)?.contact.filter(|_| is_new)?;
-        // The asker's entry may still have an older address.
+        // Reply to the datagram's source, because the sender's candidate entry may still have an
+        // older address.
         contact.address = from;
         self.questions
             .retain(|session, _| group.by_session(session).is_some());
@@ -347,7 +370,7 @@ impl LeaderListener {
         }
     }
 
-    /// Ignores the leader's silence until it has been heard again.
+    /// Ignores missing heartbeats until a new one has arrived from the leader.
     pub(crate) fn require_new_heartbeat(&mut self, now: Timestamp) {
         if let Some(hearing) = &mut self.hearing {
             hearing.require_new_heartbeat(now);
@@ -378,7 +401,7 @@ impl LeaderListener {
         self.lost_store
     }
 
-    /// Returns the monitor of `leader`, if this host listens to that leader.
+    /// Returns the heartbeat monitor, if `leader` is the leader that this host is monitoring.
     pub(crate) fn hearing_of(&mut self, leader: &SessionId) -> Option<&mut HeartbeatMonitor> {
         self.hearing
             .as_mut()

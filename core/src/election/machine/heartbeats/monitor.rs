@@ -1,19 +1,21 @@
-//! Pure: when a silent leader counts as dead.
+//! Pure: decides when a leader whose heartbeats have stopped is considered dead.
 //!
-//! Two cases look alike to a standby that hears nothing any more: the leader is gone, or its own
-//! cable is unplugged. So it first asks the other candidates, and the machines on the network of
-//! the address:
+//! A standby that gets no more heartbeats cannot tell whether the leader is gone or its own cable
+//! is unplugged. So it first asks the other candidates, and probes the machines on the VIP's
+//! network:
 //!
-//! - If a candidate hears the leader, the doubt is over, and the silence is counted anew.
-//! - If a candidate misses the leader, too, more than one host has noticed the silence, and the
-//!   leader counts as dead. But not if its host answers on the network of the address, and it has written to
-//!   the store during that silence or has taken this host off its list of voters: only datagrams are lost then.
-//! - If no candidate answers, another machine on that network must have answered this host, and
-//!   none on the leader's host. Otherwise this host is the one that is cut off, or nobody can tell,
-//!   and Consul's own detection decides.
+//! - If a candidate still hears the leader, the heartbeat timeout restarts.
+//! - If a candidate misses the heartbeats too, the leader is considered dead. The exception is a
+//!   leader whose host replies to the probe, and that has either written to the store since its
+//!   last heartbeat or removed this host from its voter list. In that case, only datagrams are
+//!   being lost.
+//! - If no candidate replies, the leader is considered dead only if another machine has replied to
+//!   the probe and the leader's host has not. Otherwise this host may be the one that is cut off,
+//!   and the decision is left to Consul's own failure detection.
 //!
-//! A consistent read that another machine has answered through the interface of the address counts as an answer from
-//! that network. A host that has lost the store, or the address at which others reach it, counts the silence anew.
+//! A consistent read that another machine has answered through the VIP's interface is treated like
+//! a reply to the probe. A host restarts the heartbeat timeout if it has lost the store, or the IP
+//! address at which other hosts reach it.
 
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
@@ -21,15 +23,16 @@ use core::time::Duration;
 use crate::election::status::Holder;
 use crate::election::time::Timestamp;
 
-/// How long to wait for the answers to a question, in heartbeat intervals. The question is sent
-/// when this much is left of the time that the leader may be silent.
+/// How long to wait for the other candidates' replies, in heartbeat intervals. The candidates are
+/// asked this long before the heartbeat timeout expires.
 const ANSWERS: u32 = 2;
 
-/// How long the answers count. If nothing could be decided by then, the others are asked anew.
+/// How long the other candidates' replies stay valid. If the leader has not been deposed by then,
+/// the candidates are asked again.
 const ANSWERS_LAST: Duration = Duration::from_secs(1);
 
-/// Returns when to ask the others about a leader that was last heard at `heard_at`. A heartbeat says for how
-/// long the leader may be silent.
+/// Returns when to ask the other candidates about a leader whose last heartbeat arrived at
+/// `heard_at`. `patience` is the heartbeat timeout that the heartbeat stated.
 pub fn doubted_at(heard_at: Timestamp, patience: Duration, interval: Duration) -> Timestamp {
     dead_at(heard_at, patience, interval).before(interval * ANSWERS)
 }
@@ -38,16 +41,17 @@ fn dead_at(heard_at: Timestamp, patience: Duration, interval: Duration) -> Times
     heard_at + patience.max(interval * (ANSWERS + 1))
 }
 
-/// What was heard of the leader that this host sees in the key.
+/// Tracks the heartbeats of the leader that this host sees in the lock.
 #[derive(Debug)]
 pub(crate) struct HeartbeatMonitor {
     leader: Holder,
-    /// Silence before this instant does not count.
+    /// The earliest start of the heartbeat timeout. Heartbeats that were missing before this
+    /// instant are ignored.
     since: Timestamp,
     heartbeat: Option<Heartbeat>,
-    /// When the leader was last seen to change its lock.
+    /// When this host last saw the leader write to its lock.
     wrote_at: Option<Timestamp>,
-    /// Whether its list of voters names this host. `None` until one has.
+    /// Whether the leader's voter list names this host. `None` until one of its lists has done so.
     is_listed: Option<bool>,
     suspicion: Option<Suspicion>,
 }
@@ -60,34 +64,36 @@ struct Heartbeat {
     patience: Duration,
 }
 
-/// A silence that is being looked into.
+/// An ongoing check of whether the leader is dead, started because its heartbeats have stopped.
 #[derive(Clone, Copy, Debug, Default)]
 struct Suspicion {
-    /// When the others were first asked, and the number of that question.
+    /// When the other candidates were first asked, and the sequence number of that query.
     since: Timestamp,
     first: u64,
-    /// When the others were last asked, and the number of that question.
+    /// When the other candidates were last asked, and the sequence number of that query.
     asked_at: Timestamp,
     last: u64,
-    /// Whether another candidate misses the leader, too.
+    /// Whether another candidate misses the leader's heartbeats too.
     is_shared: bool,
-    /// Whether the leader's host has answered on the network of the address.
+    /// Whether the leader's host has replied to a probe on the VIP's network.
     host_answers: bool,
-    /// When another machine on the network of the address answered this host.
+    /// When another machine on the VIP's network replied to this host's probe.
     connected_at: Option<Timestamp>,
 }
 
-/// What follows from what was heard, and what was not.
+/// What a standby should do next, given the heartbeats and replies that it has received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// Do nothing before this instant. `None` if the leader was never heard.
+    /// Do nothing before this instant. `None` if no heartbeat has arrived from this leader.
     Wait(Option<Timestamp>),
-    /// Ask the others whether they hear the leader. `first` if this silence is not being looked
-    /// into yet.
+    /// Ask the other candidates whether they hear the leader. `first` is set for the query that
+    /// starts a new check.
     Ask { first: bool },
-    /// The leader is dead, as far as hosts can tell. The others were first asked at `asked_at`. If
-    /// nothing but this host's own silence shows it, this host is `alone`, and may be the one that
-    /// is cut off.
+    /// The heartbeat timeout has expired, and no candidate hears the leader. The candidates were
+    /// first asked at `asked_at`.
+    ///
+    /// `alone` is set if the leader may still be alive: either this host may be the one that is cut
+    /// off, or only datagrams are being lost.
     Silent { asked_at: Timestamp, alone: bool },
 }
 
@@ -121,7 +127,7 @@ impl HeartbeatMonitor {
             };
         };
         let answered_at = dead_at.max(doubt.since + interval * ANSWERS);
-        // A host that has just been connected again hears the leader one heartbeat later.
+        // A host whose link has just come back needs time to receive the leader's next heartbeat.
         let connected_at = doubt.connected_at.map(|at| at + interval * ANSWERS);
         let decided_at = match (doubt.is_shared, connected_at) {
             (false, Some(connected_at)) => answered_at.max(connected_at),
@@ -145,22 +151,24 @@ impl HeartbeatMonitor {
         Verdict::Wait(Some(decided_at.min(ask_again_at)))
     }
 
-    /// Returns for how long the leader has been silent.
+    /// Returns the time since the leader's last heartbeat, or since monitoring began if none has
+    /// arrived.
     pub(crate) fn silence(&self, now: Timestamp) -> Duration {
         now.since(self.heartbeat.map_or(self.since, |heard| heard.at))
     }
 
-    /// Returns whether the leader was never heard, or not since its silence was last looked into.
+    /// Returns whether the leader's heartbeats are missing: none has arrived since the timeout was
+    /// last restarted, or the other candidates are being asked about them.
     pub(crate) fn is_missed(&self) -> bool {
         self.suspicion.is_some() || self.heartbeat.is_none_or(|last| last.at < self.since)
     }
 
-    /// Returns when the leader was last heard, if it was heard in this tenure.
+    /// Returns when the leader's last heartbeat arrived, if one has in this tenure.
     pub(crate) fn heard_at(&self) -> Option<Timestamp> {
         self.heartbeat.map(|heartbeat| heartbeat.at)
     }
 
-    /// Returns for how long the leader has said that it may be silent.
+    /// Returns the heartbeat timeout that the leader's last heartbeat stated.
     pub(crate) fn patience(&self) -> Option<Duration> {
         self.heartbeat.map(|heartbeat| heartbeat.patience)
     }
@@ -174,26 +182,26 @@ impl HeartbeatMonitor {
         self.heartbeat.map(|heartbeat| heartbeat.from)
     }
 
-    /// Starts to count the silence anew.
+    /// Restarts the heartbeat timeout.
     pub(crate) fn restart(&mut self, now: Timestamp) {
         self.since = now;
         self.suspicion = None;
     }
 
-    /// Asks the others anew before this host judges the silence. The leader has time to be heard until
-    /// they have answered.
+    /// Discards the other candidates' replies, so that they are asked again before the leader is
+    /// considered dead. That also gives the leader's next heartbeat time to arrive.
     pub(crate) fn forget_answers(&mut self) {
         self.suspicion = None;
     }
 
-    /// Records that the leader currently sends no heartbeats to this host. It must be heard again
-    /// before its silence means anything.
+    /// Records that the leader currently sends no heartbeats to this host. Missing heartbeats are
+    /// ignored until a new one has arrived.
     pub(crate) fn require_new_heartbeat(&mut self, now: Timestamp) {
         self.heartbeat = None;
         self.restart(now);
     }
 
-    /// Records a heartbeat, unless it is an old one that was sent again.
+    /// Records a heartbeat, unless its sequence number shows that it is a duplicate or out of date.
     pub(crate) fn heartbeat(
         &mut self,
         (at, from): (Timestamp, SocketAddr),
@@ -212,7 +220,7 @@ impl HeartbeatMonitor {
         self.suspicion = None;
     }
 
-    /// Records that the others were asked.
+    /// Records that the other candidates were asked whether they hear the leader.
     pub(crate) fn asked(&mut self, now: Timestamp, question: u64, first: bool) {
         match &mut self.suspicion {
             Some(doubt) if !first => {
@@ -231,7 +239,8 @@ impl HeartbeatMonitor {
         }
     }
 
-    /// Records another candidate's answer: for how long it has not heard the leader.
+    /// Records another candidate's reply. `ago` is the time since that candidate last heard the
+    /// leader.
     pub(crate) fn answered(
         &mut self,
         now: Timestamp,
@@ -245,8 +254,8 @@ impl HeartbeatMonitor {
         if !(doubt.first..=doubt.last).contains(&question) {
             return;
         }
-        // If the other host has heard nothing after our last heartbeat, its answer shows no more
-        // than we know. Only a clearly later heartbeat shows that the leader is alive.
+        // Only a heartbeat that is clearly later than our last one shows that the leader is alive.
+        // Otherwise the other candidate has merely received the same last heartbeat.
         let last = heartbeat.at.max(self.since) + interval / 2;
         if now.since(last) > ago {
             self.restart(now);
@@ -265,14 +274,14 @@ impl HeartbeatMonitor {
         }
     }
 
-    /// Records that the leader's host has answered on the network of the address.
+    /// Records that the leader's host has replied to a probe on the VIP's network.
     pub(crate) const fn host_answered(&mut self) {
         if let Some(doubt) = &mut self.suspicion {
             doubt.host_answers = true;
         }
     }
 
-    /// Records that another machine on the network of the address has answered this host.
+    /// Records that another machine on the VIP's network has replied to this host's probe.
     pub(crate) fn connected(&mut self, at: Timestamp) {
         if let Some(doubt) = self.suspicion.as_mut().filter(|doubt| at >= doubt.since) {
             doubt.connected_at.get_or_insert(at);
@@ -289,7 +298,8 @@ mod tests {
 
     const INTERVAL: Duration = Duration::from_millis(50);
 
-    /// Returns whether a leader is deposed that nobody hears, after this host has seen such lists of voters.
+    /// Returns whether this host deposes a leader whose heartbeats no candidate receives. `lists`
+    /// has, for each voter list seen, whether that list named this host.
     fn deposes(host_answers: bool, has_written: bool, lists: &[bool]) -> bool {
         let at = |beats| Timestamp::ZERO + INTERVAL * beats;
         let (session, value) = (SessionId::new("theirs"), "web2".to_owned());

@@ -11,25 +11,28 @@ use crate::election::pacing::Pacing;
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
-/// The longest time from one heartbeat of a group to its next, while the process's UDP socket repeats it in
-/// between. A group with a long lock-delay sends one for each confirm, and another if that is late.
+/// The longest interval between two heartbeats of one group, if the process's UDP socket repeats
+/// the heartbeat in between. A group with a long lock-delay sends a heartbeat for each confirmation
+/// of the lock, and another one if the confirmation is late.
 pub const LONGEST_SPARSE_BEAT: Duration = Duration::from_millis(3400);
 
-/// How many heartbeats a leader in a large process sends in a lock-delay while it needs the answers of its voters,
-/// which it takes note of with each of them.
+/// The number of heartbeats per lock-delay that a leader in a process with many groups sends while
+/// its lease depends on its voters. Such a leader processes the voters' replies only once per
+/// heartbeat.
 const BEATS_ON_VOTERS: u32 = 15;
 
 #[derive(Debug, Default)]
 pub(crate) struct HeartbeatSender {
     /// When the next heartbeat is due, if this host leads.
     beat_at: Timestamp,
-    /// The session in the last heartbeat.
+    /// The session named in the last heartbeat that this host has sent.
     led_as: Option<SessionId>,
-    /// When to repeat that this leader wants to step down, if it does.
+    /// When this leader may next tell its voters that it wants to step down.
     give_way_at: Timestamp,
-    /// Whether this leader needs the replies of its voters now, because the store is late.
+    /// Whether this leader's lease currently depends on its voters' replies, because the store's
+    /// confirmation is late.
     needs_voters: bool,
-    /// The previous leader, if it waits to hear that this host leads.
+    /// The previous leader, if it is waiting for this host to acknowledge a handover.
     receipt_to: Option<Contact>,
 }
 
@@ -46,14 +49,14 @@ impl HeartbeatSender {
         self.beat_at
     }
 
-    /// Makes a heartbeat due, so that it is sent before anything that follows from the newest
-    /// confirmation.
+    /// Makes a heartbeat due now, so that it is sent before the VIP is refreshed for the newest
+    /// confirmation of the lock.
     pub(crate) fn beat_now(&mut self, now: Timestamp) {
         self.beat_at = self.beat_at.min(now);
     }
 
-    /// Records whether this leader needs the replies of its voters from now on. Only a group of a
-    /// large process has to know, because all others record each reply.
+    /// Records whether this leader's lease now depends on its voters' replies. That matters only in
+    /// a process with many groups, because other leaders process every reply anyway.
     pub(crate) fn rely_on_voters(&mut self, now: Timestamp, needs_them: bool, pacing: &Pacing) {
         let is_sparse = pacing.own_beat_interval.is_some();
         if is_sparse && !core::mem::replace(&mut self.needs_voters, needs_them) && needs_them {
@@ -72,7 +75,8 @@ impl HeartbeatSender {
             .options
             .peer_interval
             .filter(|_| now >= self.beat_at)?;
-        // In a large process, the process's UDP socket repeats the heartbeat in between.
+        // In a process with many groups, a group sends heartbeats less often, and the process's UDP
+        // socket repeats them in between.
         let lock_delay = params.terms.lock_delay();
         let pause = match (params.pacing.own_beat_interval, self.needs_voters) {
             (None, _) => Duration::ZERO,
@@ -84,8 +88,9 @@ impl HeartbeatSender {
         Some(interval)
     }
 
-    /// Returns the session in whose name to send [`Message::GivingWay`](crate::election::peer::Message),
-    /// if that is due. The groups of a large process do not share it, so they send it more rarely.
+    /// Returns the session on whose behalf to send
+    /// [`Message::GivingWay`](crate::election::peer::Message), if that message is due. A process
+    /// with many groups sends it less often, because each group needs a datagram of its own.
     pub(crate) fn poll_giving_way(&mut self, now: Timestamp, params: &Params) -> Option<SessionId> {
         let own = self.led_as.clone().filter(|_| now >= self.give_way_at)?;
         let pause = params

@@ -10,7 +10,7 @@ use crate::election::status::Ending;
 #[derive(Debug, Default)]
 pub(crate) struct Departure {
     is_stopping: bool,
-    /// Whether this host stops, or is about to.
+    /// Whether this host is shutting down, or is about to.
     has_withdrawn: bool,
     wants_permit: bool,
     has_permit: bool,
@@ -35,7 +35,8 @@ impl Departure {
         self.is_stopping
     }
 
-    /// Forgets the wish for a permit, which each step decides again.
+    /// Starts a step: records whether the step has a handover permit, and clears the request for
+    /// one, which each step makes again if necessary.
     pub(crate) const fn reconsider(&mut self, has_permit: bool) {
         (self.wants_permit, self.has_permit) = (false, has_permit);
     }
@@ -44,11 +45,12 @@ impl Departure {
         self.wants_permit
     }
 
-    /// Returns `None` if other groups of the process have to give up their locks first.
+    /// Returns `Some` if this group may give up its lock now. Otherwise requests a handover permit,
+    /// because other groups of the process have to go first.
     ///
-    /// A thousand locks are given up one after the other, and this host can lead until its permit
-    /// comes. While the store is unreachable, no lock can be handed over, so no group waits: a process
-    /// that stops must not leave its VIPs behind.
+    /// A process with a thousand groups gives up its locks one after the other, and each group
+    /// keeps leading until its permit arrives. While the store is unreachable, no lock can be
+    /// handed over, so no group waits: a process that stops must not leave its VIPs behind.
     pub(crate) fn take_permit(&mut self, pacing: &Pacing, is_store_silent: bool) -> Option<()> {
         let may_leave = self.has_permit || is_store_silent || !pacing.handover_needs_permit;
         self.wants_permit = !may_leave;

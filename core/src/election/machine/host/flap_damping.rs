@@ -1,9 +1,10 @@
 //! Pure: flap damping, for a host that has led and found that it cannot hold the VIP.
 //!
-//! If this host is the preferred candidate, the others hand it the lock again and again, and each
-//! time it would take the address from a host that works. So from the second time on, it is not a
-//! candidate for a while, and that time grows. Nobody hands it the lock meanwhile. But if nobody
-//! leads, it still tries to, after the others. An operator who names the host in a switchover ends its pause.
+//! If this host is the preferred candidate, the other hosts would keep handing it the lock, and
+//! each time it would take the VIP away from a working host. So from the second failure on, this
+//! host withdraws its candidacy for a *hold-down*, which grows with each failure. No leader hands
+//! over to the host meanwhile. If the group has no leader, the host still tries to acquire the
+//! lock, after the other hosts. An operator ends the hold-down by naming the host in a switchover.
 //!
 //! Invariant: this only delays an acquire or withholds a candidacy, for at most [`LONGEST_REST`]
 //! after each failure. Safety does not depend on it.
@@ -17,22 +18,22 @@ use crate::election::machine::times::DELAY_AFTER_SETBACK;
 use crate::election::target::Blocker;
 use crate::election::time::Timestamp;
 
-/// For how long the host is not a candidate, at first.
+/// The first hold-down: the time for which a flapping host is not a candidate.
 pub(crate) const FIRST_REST: Duration = Duration::from_secs(10);
-/// The longest such time. A setback that has been over for as long is forgotten.
+/// The longest hold-down. Earlier failures are forgotten once the last hold-down has been over for
+/// this long.
 pub(crate) const LONGEST_REST: Duration = Duration::from_secs(600);
 
-/// A host that has led for so long is able to hold the address.
+/// A tenure of this length shows that the host can hold the VIP, and resets the count of failures.
 const HOLDS: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub(crate) struct FlapDamping {
-    /// How many setbacks there were in a row.
+    /// The number of consecutive failures to hold the VIP.
     count: u32,
-    /// What prevented us from holding the address the last time, and until when the host is not a
-    /// candidate because of that.
+    /// Why this host last failed to hold the VIP, and when the resulting hold-down ends.
     last: Option<(Blocker, Timestamp)>,
-    /// Whether the last setback still counted when the machine was last called.
+    /// Whether the hold-down was still active at the last call of `update`.
     counts: bool,
     /// The index of this host's key below `hosts/`, as it was last read.
     known_at: u64,
@@ -52,18 +53,18 @@ impl FlapDamping {
         self.campaign_after
     }
 
-    /// Lets others go first after this host has stepped down.
+    /// Delays this host's next acquire after it has stepped down, so that other hosts go first.
     pub(crate) fn step_back(&mut self, now: Timestamp, rng: &mut fastrand::Rng) {
         self.campaign_after = now + jitter(DELAY_AFTER_SETBACK, rng);
     }
 
-    /// Lets others go first at least until `until`.
+    /// Delays this host's next acquire until at least `until`.
     pub(crate) fn delay_campaign(&mut self, until: Timestamp) {
         self.campaign_after = self.campaign_after.max(until);
     }
 
-    /// Records that this host gives up the lock, which it has had since `led_since`, because it
-    /// cannot hold the address.
+    /// Records that this host, which has led since `led_since`, gives up the lock because it cannot
+    /// hold the VIP.
     pub(crate) fn record_flap(&mut self, now: Timestamp, led_since: Timestamp, blocker: Blocker) {
         let Self { count, last, .. } = self;
         let long_ago = last
@@ -81,8 +82,11 @@ impl FlapDamping {
         self.update(now);
     }
 
-    /// Forgets all setbacks if this host's key below `hosts/` was written again, as `switchover HOST` does. A request would not
-    /// do: the leader deletes one for a host that is no candidate, perhaps before that host has seen it.
+    /// Ends the hold-down and forgets all failures if this host's key below `hosts/` was rewritten,
+    /// as `switchover HOST` does.
+    ///
+    /// The switchover request itself cannot serve as the signal: the leader deletes a request for a
+    /// host that is not a candidate, perhaps before that host has seen it.
     pub(crate) fn record_known_hosts(&mut self, read: &GroupRead, own_value: &str) {
         let own = read.known.iter().find(|host| host.value == own_value);
         if let Some(own) = own.filter(|own| own.index != self.known_at) {
@@ -93,14 +97,15 @@ impl FlapDamping {
         }
     }
 
-    /// Updates whether the last setback still counts. This comes before any decision.
+    /// Updates whether the hold-down is still active. Must be called before the step makes any
+    /// decision.
     pub(crate) fn update(&mut self, now: Timestamp) {
         let last = self.last.as_ref();
         self.counts = last.is_some_and(|(_, until)| now < *until);
     }
 
-    /// Returns why this host is not a candidate, although nothing prevents it from holding the
-    /// address now.
+    /// Returns the cause of the active hold-down, if any. The host is not a candidate during a
+    /// hold-down, even if the cause has gone.
     pub(crate) fn hold_down(&self) -> Option<&Blocker> {
         let last = self.last.as_ref().filter(|_| self.counts);
         last.map(|(blocker, _)| blocker)

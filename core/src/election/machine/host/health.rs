@@ -1,7 +1,7 @@
 //! Pure: this host's health, and whether an operator has drained it.
 //!
-//! Invariant: a healthy host counts as healthy only after its session has read that it is not
-//! drained, or has given up reading that.
+//! Invariant: after each new session, a host is considered healthy only once it has read from the
+//! store that it is not drained, or has given up on that read.
 
 use crate::election::health::Health;
 use crate::election::lease::LeaseTerms;
@@ -16,14 +16,15 @@ const DRAINED: &str = "drained";
 pub(crate) struct HostHealth {
     /// The result of the health checks.
     checks: Health,
-    /// Since when a check has failed that only lowers the priority; meaningless while none does.
+    /// Since when a `prefer` check, which only lowers the priority, has been failing. Meaningless
+    /// while no such check fails.
     failing_since: Timestamp,
     drain: Drain,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Drain {
-    /// This session has not read the drained hosts yet.
+    /// The list of drained hosts has not been read since the current session began.
     Unknown,
     Off,
     On,
@@ -61,9 +62,10 @@ impl HostHealth {
         self.checks = health;
     }
 
-    /// Returns how fit this host is, including whether it is drained. A drain counts as bad health.
-    /// Whether there is one is unknown until this session has looked. A host that may not read the
-    /// group has none.
+    /// Returns this host's health, with a drain reported as bad health.
+    ///
+    /// An otherwise healthy host is `Unknown` until it has read whether it is drained. If
+    /// `reads_group` is `false`, the host cannot read drains from the store, and ignores them.
     pub(crate) fn overall(&self, reads_group: bool) -> Health {
         let drain = if reads_group { self.drain } else { Drain::Off };
         match (drain, &self.checks) {
@@ -77,8 +79,8 @@ impl HostHealth {
         self.checks == Health::Drained || reads_group && self.drain == Drain::On
     }
 
-    /// Makes it unknown again whether this host is drained. A new session does not know what
-    /// happened while there was none.
+    /// Requires another read to show that this host is not drained, because it may have been
+    /// drained while it had no session.
     pub(crate) fn recheck_drain(&mut self) {
         if self.drain == Drain::Off {
             self.drain = Drain::Unknown;
@@ -91,7 +93,8 @@ impl HostHealth {
         }
     }
 
-    /// Returns why a leader lets go even if no other host can take over: it knows that its service does not work.
+    /// Returns the reason to step down if the health check has definitely failed. A leader then
+    /// steps down even if no other host can take over.
     pub(crate) fn illness(&self, terms: &LeaseTerms) -> Option<Ending> {
         let Health::Bad(reason) = &self.checks else {
             return None;

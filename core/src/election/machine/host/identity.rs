@@ -1,6 +1,7 @@
-//! Pure: how other hosts reach this one, and whether another machine uses its trigger value.
+//! Pure: how other hosts reach this one, and whether it has a *twin*: another machine with the same
+//! trigger value, such as a clone.
 //!
-//! Invariant: an entry that this host has left behind is never taken for a twin.
+//! Invariant: an entry that this host has left behind in the store is never mistaken for a twin.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -10,7 +11,8 @@ use crate::election::machine::store_state::group::Group;
 use crate::election::machine::store_state::history::History;
 use crate::election::time::Timestamp;
 
-/// For how long a twin counts as present after its last sign.
+/// For how long a twin (another machine with our trigger value) is still reported after it was last
+/// seen.
 const TWIN_LASTS: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
@@ -45,8 +47,8 @@ impl Identity {
         self.twin.map(|(address, _)| address)
     }
 
-    /// Looks whether another machine has an entry with our trigger value: one that a session holds, or that was
-    /// written since the last read.
+    /// Checks whether another machine has an entry with our trigger value. Considers only entries
+    /// that a session holds, or that were written since the last read.
     pub(crate) fn look_for_twin(
         &mut self,
         now: Timestamp,

@@ -16,7 +16,8 @@ pub(crate) struct Vip {
     report: Option<VipReport>,
     /// Whether the kernel can mute a VIP at present.
     fence_works: bool,
-    /// Whether this step has found that vip-manager left the VIP on this host.
+    /// Whether the current step has found that vip-manager has failed to remove the VIP from this
+    /// host.
     is_left_behind: bool,
 }
 
@@ -71,12 +72,14 @@ impl Vip {
         order.target = target;
     }
 
-    /// Returns whether the latest report shows the VIP as ours and up.
+    /// Returns whether the latest report shows that this daemon has the VIP on the interface.
     pub(crate) fn is_held(&self) -> bool {
         self.report().is_some_and(|report| report.held)
     }
 
-    /// Returns whether the kernel has confirmed that our VIP is off, since we last asked for that.
+    /// Returns whether the desired state is `Absent`, and the VIP task has confirmed the removal in
+    /// a report about this very desired state. Always `true` if this daemon does not manage the
+    /// VIP.
     pub(crate) fn is_off(&self) -> bool {
         self.order.is_none_or(|order| {
             order.target == VipTarget::Absent
@@ -84,12 +87,13 @@ impl Vip {
         })
     }
 
-    /// Returns whether the VIP is on this host although another program has added it.
+    /// Returns whether another program has put a copy of the VIP on this host.
     pub(crate) fn has_foreign_copy(&self) -> bool {
         self.is_left_behind || self.report().is_some_and(|report| report.is_bypassed)
     }
 
-    /// Returns whether the kernel mutes our VIP when a lease with these parameters ends.
+    /// Returns whether the VIP is held on a lease with these parameters, and the VIP task has
+    /// confirmed that the kernel will mute the VIP when that lease ends.
     pub(crate) fn is_fenced(&self, terms: &LeaseTerms) -> bool {
         let target = self.order.map(|order| order.target);
         matches!(target, Some(VipTarget::HeldUntil(lease)) if lease.terms() == terms)
@@ -103,11 +107,13 @@ impl Vip {
         self.current_report()?.blocker.as_ref()
     }
 
-    /// Returns how long the store may take to confirm the lock, so that the VIP can still be held.
+    /// Returns the longest time that the store may take to confirm the lock, if the response is
+    /// still to be of use for holding the VIP.
     ///
-    /// The kernel ends a VIP in time by itself only if 2.3 s of the lease are left, which the default
-    /// lock-delay allows for responses within 0.62 s. A fence ends the VIP at any instant, so a later
-    /// response counts only while the fence works. Either way, the lease counts from the request.
+    /// The VIP's lifetime ends within the lease only if 2.3 s of the lease are left, which the
+    /// default lock-delay allows for responses within 0.62 s. The nftables fence can mute the VIP
+    /// at any instant, so a later response is accepted only while the fence works. Either way, the
+    /// lease starts when the request was sent.
     pub(crate) fn longest_answer(&self, terms: &LeaseTerms) -> Duration {
         match self.fence_works {
             true => terms.longest_fenced_answer(),
@@ -115,7 +121,7 @@ impl Vip {
         }
     }
 
-    /// Returns whether the address can be added on this lease.
+    /// Returns whether enough of `lease` is left to add the VIP.
     pub(crate) fn can_add(&self, now: Timestamp, lease: &Lease) -> bool {
         lease.lifetime_to_add(now, self.fence_works).is_some()
     }

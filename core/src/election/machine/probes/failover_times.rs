@@ -1,5 +1,5 @@
-//! Pure: how long another group with this host's settings would take to fail over. A VIP is free
-//! only if no machine has answered for longer than that.
+//! Pure: how long another group with this host's settings would take to fail over. A VIP is
+//! considered free only if probes have gone unanswered for longer than that.
 
 use core::time::Duration;
 
@@ -7,10 +7,11 @@ use crate::election::lease::LeaseTerms;
 use crate::election::rules::Rule;
 use crate::election::time::Timestamp;
 
-/// What a failover takes besides the end of the leader's session and the lock-delay.
+/// The time that a failover needs in addition to the end of the leader's session and the
+/// lock-delay.
 const MARGIN: Duration = Duration::from_secs(1);
 
-/// How often a free VIP is probed, as in RFC 5227.
+/// How many probes a VIP gets before it is considered free, as in RFC 5227.
 pub(crate) const PROBES: u32 = 3;
 
 #[derive(Clone, Copy, Debug)]
@@ -29,11 +30,13 @@ impl FailoverTimes {
         self.usual() / (PROBES - 1)
     }
 
-    /// Returns for how long probes must stay unanswered, given the times of the first and last reply.
+    /// Returns for how long probes must go unanswered before the VIP is considered free. `answered`
+    /// has the times of the first and the last reply, if there was any.
     ///
-    /// Once the other group is known to be there, its slowest failover counts. The longer it has been
-    /// there, the less likely it has gone permanently: its hosts may wait for a service to be promoted,
-    /// or for a leader whose voters are lost.
+    /// A reply shows that another group has the VIP, so that group's slowest failover applies. The
+    /// wait also grows with the time for which the group has replied, because a long-lived group is
+    /// less likely to be gone permanently. Its hosts may be waiting for a service to be promoted,
+    /// or for the lease of a leader whose voters are lost.
     pub(crate) fn silence_after(&self, answered: Option<(Timestamp, Timestamp)>) -> Duration {
         match answered {
             _ if !self.terms.keeps(Rule::FirstLeaderWaits) => Duration::ZERO,

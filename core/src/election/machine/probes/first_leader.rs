@@ -1,17 +1,20 @@
 //! Pure: before the first leader of a key takes the lock, it probes whether the VIP is in use.
 //!
-//! A lock keeps apart only the hosts that use the same key. One with a mistyped key is alone in an election of its own, and
-//! only the network can tell it so. The group that has the address may be in a failover just then, so one question is not
-//! enough: nobody must have answered for longer than a failover takes.
+//! A lock excludes only the hosts that use the same key. A host with a mistyped key is alone in an
+//! election of its own, and only a probe can reveal that. The group that owns the VIP may be in the
+//! middle of a failover, so one probe is not enough: probes must go unanswered for longer than a
+//! failover takes.
 //!
-//! While another program has the address on this very host, the silence says nothing about a standby of that program, which
-//! would take the address together with us. So that time counts only if an operator has named this host in a switchover.
+//! While another program, such as keepalived, has the VIP on this very host, unanswered probes say
+//! nothing about that program's standby, which would add the VIP at the same time as we do. So this
+//! time shortens the wait only if an operator has named this host in a switchover.
 //!
-//! The operator may be wrong, or have started that standby again since. So for as long as the skipped wait would have run,
-//! this host gives way to any machine that has the address, and leaves the key as if nobody had led.
+//! The operator may be wrong, or may have restarted that standby since. So for as long as the
+//! skipped wait would have lasted, this host steps down if any other machine has the VIP, and
+//! resets the key as if it had never had a leader.
 //!
-//! Invariant: the VIP counts as unused only after an unbroken series of unanswered probes that has
-//! lasted longer than a failover.
+//! Invariant: the VIP is considered unused only after an unbroken series of unanswered probes that
+//! has lasted longer than a failover.
 
 use alloc::format;
 
@@ -25,39 +28,44 @@ use crate::election::time::Timestamp;
 pub(crate) struct FirstLeader {
     /// When the next probe is due; `None` before the first one.
     due: Option<Timestamp>,
-    /// When the probe was asked for that is under way.
+    /// When the probe in flight was requested.
     asked_at: Option<Timestamp>,
-    /// How many probes were made in a row.
+    /// The number of probes since the wait was last restarted.
     probes: u32,
-    /// When the first probe ended since which nobody has answered.
+    /// When the first of the current run of unanswered probes ended.
     silent_since: Option<Timestamp>,
-    /// Since when that has lasted for long enough.
+    /// When probes had gone unanswered for long enough to consider the VIP unused.
     unused_at: Option<Timestamp>,
-    /// The last machine that has answered.
+    /// The last machine that replied to a probe.
     occupant: Option<Occupant>,
-    /// When a machine has first answered, and when last.
+    /// The times of the first and the last reply to a probe.
     answered: Option<(Timestamp, Timestamp)>,
-    /// Whether the wait runs while another program has the address on this host.
+    /// Whether the wait is running early: another program still has the VIP on this host, and a
+    /// switchover names this host.
     is_ahead: bool,
-    /// When the wait would be over if it had begun only after that.
+    /// When the wait would end if it had started only after the other program had removed the VIP.
+    /// `None` unless this host is skipping that wait.
     skipped_until: Option<Timestamp>,
-    /// The machine to which this host has yet to give way.
+    /// A machine that has the VIP, and because of which this host has yet to step down.
     rival: Option<Occupant>,
 }
 
 impl FirstLeader {
-    /// Stops waiting for the probe that is under way.
+    /// Stops waiting for the result of the probe in flight.
     pub(crate) const fn cancel_probe(&mut self) {
         self.asked_at = None;
     }
 
-    /// Returns whether this host would still wait, had no switchover let it begin early.
+    /// Returns whether this host would still be waiting if a switchover had not let it start the
+    /// wait early.
     pub(crate) const fn skips_wait(&self) -> bool {
         self.skipped_until.is_some()
     }
 
-    /// Updates the skipped wait. `is_beside` says that another program has the VIP on this host,
-    /// `is_named` that a switchover names this host, and `is_first` that no other host has led.
+    /// Updates whether this host skips the wait.
+    ///
+    /// `is_beside` means that another program has the VIP on this host, `is_named` that a
+    /// switchover names this host, and `is_first` that no other host has led.
     pub(crate) fn update(
         &mut self,
         now: Timestamp,
@@ -93,28 +101,29 @@ impl FirstLeader {
         self.rival.take()
     }
 
-    /// Returns since when the VIP has counted as unused.
+    /// Returns since when the VIP has been considered unused, or `None` while the wait is running.
     pub(crate) const fn unused_at(&self) -> Option<Timestamp> {
         self.unused_at
     }
 
-    /// Returns when the VIP will count as unused if no machine answers any more.
+    /// Returns when the VIP will be considered unused if no further probe is answered.
     pub(crate) fn expected_unused_at(&self, times: FailoverTimes) -> Option<Timestamp> {
         Some(self.silent_since? + times.silence_after(self.answered))
     }
 
-    /// Returns the machine because of which this host waits.
+    /// Returns the last machine that replied to a probe, as long as this host is still waiting.
     pub(crate) fn occupant(&self) -> Option<Occupant> {
         self.occupant.filter(|_| self.unused_at.is_none())
     }
 
-    /// Returns when the next probe is due, except for the first one.
+    /// Returns when the next probe is due. Returns `None` before the first probe, and while one is
+    /// in flight.
     pub(crate) fn deadline(&self) -> Option<Timestamp> {
         self.due.filter(|_| self.is_ready_to_probe())
     }
 
-    /// Returns the probe to send if one is due and `may_probe` allows it. Time without the store does
-    /// not count as silence, because another group cannot fail over then.
+    /// Returns the probe to send if one is due and `may_probe` allows it. A store outage restarts
+    /// the wait, because another group that owns the VIP cannot fail over during the outage.
     pub(crate) fn poll(
         &mut self,
         now: Timestamp,
@@ -123,7 +132,8 @@ impl FirstLeader {
         lacks_store: bool,
     ) -> Option<Action> {
         let is_due = may_probe && self.is_ready_to_probe() && self.due <= Some(now);
-        // A machine may have had the VIP during a pause between the probes.
+        // A long gap between two probes restarts the wait, because a machine may have had the VIP
+        // meanwhile.
         let has_paused = self.asked_at.is_none()
             && self
                 .due
@@ -152,7 +162,8 @@ impl FirstLeader {
         self.due = Some(now + times.probe_interval());
         if let Some(occupant) = found {
             self.record_occupant(now, occupant);
-        // A probe may leave long after it was requested, so the silence counts from its end.
+        // A probe may be sent long after it was requested, so the wait starts when the first
+        // unanswered probe has ended.
         } else if asked_at
             >= *self.silent_since.get_or_insert(now) + times.silence_after(self.answered)
         {
@@ -167,7 +178,8 @@ impl FirstLeader {
     }
 
     const fn is_ready_to_probe(&self) -> bool {
-        // A probe would take the place of the holder probe that precedes the acquire.
+        // The driver runs one probe at a time, so a probe now would cancel the probe for an old
+        // holder that precedes the acquire.
         let is_about_to_lead = self.skips_wait() && self.unused_at.is_some();
         !is_about_to_lead && self.asked_at.is_none()
     }
@@ -177,7 +189,7 @@ impl FirstLeader {
     }
 }
 
-/// Returns why a first leader gives way.
+/// Returns the step-down reason of a first leader that has found the VIP on the machine `rival`.
 pub(crate) fn ending_beside(rival: Occupant) -> Ending {
     Ending::Blocked(Blocker::Refused(format!(
         "{rival} right after this host took it over; stop keepalived there, or what else adds the address"

@@ -1,14 +1,16 @@
 //! Pure: holds back a newly configured VIP until probes show that no other machine uses it.
 //!
 //! Holding the lock does not prove that a VIP just added to the config file is free; it may belong
-//! to another server. So leaders record in the store which VIPs they serve, and every host probes
-//! its other VIPs, also as a standby. The wait only ever keeps a VIP off.
+//! to another server. So leaders write a *VIP record* to the store for each VIP that they serve,
+//! and every host, even a standby, probes those of its VIPs that the group does not serve. The wait
+//! only ever keeps a VIP off.
 //!
-//! A VIP that the leader's file lacks may be given away, so each tenure clears its record. It does
-//! so only once, because an operator may write a record to end the wait of a standby.
+//! A VIP that is missing from the leader's config file may be given to another server, so the
+//! leader clears that VIP's record. It does so only once per tenure, because an operator may write
+//! a record to end a standby's wait.
 //!
-//! Invariant: a new VIP stops being awaited only after an unanswered probe, or when a record or the
-//! leader shows that the group serves it.
+//! Invariant: the wait for a new VIP ends only after an unanswered probe, or when a record or the
+//! leader shows that the group serves the VIP.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -26,16 +28,19 @@ use crate::election::status::Occupant;
 use crate::election::target::Blocker;
 use crate::election::time::Timestamp;
 
-/// The folder below the trigger key that has a key for each address that the group serves. An empty key takes that back.
-/// They are among the `reports` of a read, as [the marks](crate::election::machine::removed::REMOVED) are.
+/// The prefix, below the trigger key, of the VIP records: one key for each VIP that the group
+/// serves. An empty value means that the group does not serve the VIP. A read returns the records
+/// among its `reports`, like [the tombstones](crate::election::machine::removed::REMOVED).
 pub const HELD: &str = "held/";
 
-/// Returns what a read says about whether the group has held an address; `None` if it has no key for it.
+/// Returns whether the VIP record in `read` shows that the group serves `address`. Returns `None`
+/// if the VIP has no record.
 pub fn was_held(read: &GroupRead, address: IpAddr) -> Option<bool> {
     records(read).find_map(|(recorded, is_held)| (recorded == address).then_some(is_held))
 }
 
-/// Returns whether the records alone show a VIP as new. In a group without any record, none is.
+/// Returns whether the VIP records alone show `address` as new to the group. If the group has no
+/// record at all, no VIP is new.
 pub fn is_new(read: &GroupRead, address: IpAddr) -> bool {
     has_records(read) && was_held(read, address) != Some(true) && !is_removed(read, address)
 }
@@ -51,13 +56,14 @@ fn records(read: &GroupRead) -> impl Iterator<Item = (IpAddr, bool)> {
     })
 }
 
-/// What a host needs before it adds a new VIP for which no machine has answered.
+/// The check that must pass before a host adds a new VIP for which no machine has replied so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NewAddressCheck {
-    /// One unanswered probe. A VIP without a record is not new if the leader's entry names it.
+    /// One unanswered probe. A VIP that has no record in the store is not new if the leader's
+    /// candidate entry names it.
     SingleProbe,
-    /// The wait of [a first leader](super::first_leader), for files with `machine-file`. Only the
-    /// records say which VIPs are new.
+    /// The full wait of [a first leader](super::first_leader), used with `machine-file`. Only the
+    /// VIP records in the store decide which VIPs are new.
     FullWait,
 }
 
@@ -68,7 +74,8 @@ pub struct ProbeReply {
     pub source: ReplySource,
 }
 
-/// Who has replied, by the MAC addresses that the hosts of the group have reported.
+/// Which machine has replied to a probe, judged by the MAC addresses that the group's hosts have
+/// reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplySource {
     /// The current leader, or the last one if there is none.
@@ -83,22 +90,24 @@ pub struct NewAddresses {
     pub all: Vec<IpAddr>,
     /// The new VIPs that must not be added yet.
     pub awaited: Vec<IpAddr>,
-    /// The last machine that has answered, until all new VIPs are free.
+    /// The last machine that replied to a probe. Cleared once all new VIPs are free.
     pub occupant: Option<Occupant>,
     /// For how long the probes must stay unanswered.
     pub needed_silence: Duration,
     /// When the first of the current run of unanswered probes ended.
     pub silent_since: Option<Timestamp>,
-    /// The VIPs whose records this host has yet to clear, because it leads without them.
+    /// The VIPs whose records in the store this leader has yet to clear, because they are not in
+    /// its config file.
     pub unserved: Vec<IpAddr>,
-    /// The VIPs that another machine uses and that have no record yet. They need an empty one, or
-    /// a host that starts later would trust the entry of a leader that is still waiting for them.
+    /// The new VIPs that another machine uses, and that have no record in the store yet. They need
+    /// an empty record. Otherwise a host that starts later would find them in the leader's
+    /// candidate entry, and assume that the group serves them.
     pub contested: Vec<IpAddr>,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct NewAddressWait {
-    /// `None` if no VIP counts as new.
+    /// `None` if no VIP is treated as new.
     check: Option<NewAddressCheck>,
     new: NewAddresses,
     /// The VIPs of this host that have no tombstone.
@@ -107,18 +116,22 @@ pub(crate) struct NewAddressWait {
     due: Option<Timestamp>,
     /// When the probe in flight was requested.
     asked_at: Option<Timestamp>,
-    /// The new VIPs for which a machine has answered, until the silence has lasted long enough.
+    /// The new VIPs for which a machine has replied. Cleared once probes have gone unanswered for
+    /// long enough.
     taken: Vec<IpAddr>,
-    /// The first and the last reply that lengthen the wait.
+    /// The times of the first and the last reply that lengthen the wait.
     answered: Option<(Timestamp, Timestamp)>,
-    /// Whether each VIP with a record is held; `None` before the first read.
+    /// The VIP records in the store, each with whether the group serves that VIP. `None` before the
+    /// first read.
     records: Option<BTreeMap<IpAddr, bool>>,
-    /// The VIPs in the entry of the last other host that was seen leading. An empty list vouches
-    /// for every VIP: that entry named none, or the group had no record at the first read.
+    /// The VIPs in the candidate entry of the last other host that was seen leading. If the list is
+    /// empty, no VIP is new merely for lack of a record: that entry named no VIP, or the group had
+    /// no record at the first read.
     leader_vips: Option<Arc<[IpAddr]>>,
-    /// The held VIPs that this host's file lacks; `None` before the first read.
+    /// The VIPs that the store records as served, but that this host's config file lacks. `None`
+    /// before the first read.
     recorded_for_others: Option<Vec<IpAddr>>,
-    /// Whether this tenure has chosen the records that it clears.
+    /// Whether the records to clear have already been chosen in the current tenure.
     has_chosen: bool,
     /// Set if this host has no VIP that it could add.
     blocker: Option<Blocker>,
@@ -157,7 +170,7 @@ impl NewAddressWait {
             .then(|| self.due.unwrap_or(Timestamp::ZERO))
     }
 
-    /// Takes the records from a read of the group. `own` are the VIPs of this host.
+    /// Updates the VIP records from a read of the group. `own` are this host's VIPs.
     pub(crate) fn record_read(&mut self, read: &GroupRead, own: &[IpAddr]) {
         if self.check.is_none() || own.is_empty() {
             return;
@@ -166,7 +179,8 @@ impl NewAddressWait {
         let others = Vec::from_iter(others.map(|(address, _)| address));
         self.new.unserved.retain(|address| others.contains(address));
         self.recorded_for_others = Some(others);
-        // The first records are written one by one, and must not make the other VIPs look new.
+        // A group's first records are written one by one. The first of them must not make the other
+        // VIPs look new.
         if self.records.is_none() && !has_records(read) {
             self.leader_vips.get_or_insert_default();
         }
@@ -179,7 +193,7 @@ impl NewAddressWait {
         self.find_new_addresses();
     }
 
-    /// Takes the VIPs that the entry of another host names, while that host has the lock.
+    /// Records the VIPs in the candidate entry of another host that holds the lock.
     pub(crate) fn record_served_addresses(&mut self, vips: Arc<[IpAddr]>) {
         let known = &mut self.leader_vips;
         if known.as_ref() != Some(&vips) {
@@ -188,7 +202,7 @@ impl NewAddressWait {
         }
     }
 
-    /// Updates the wait. This comes before any decision.
+    /// Updates the wait. Must be called before the step makes any decision.
     pub(crate) fn update(
         &mut self,
         now: Timestamp,
@@ -201,7 +215,8 @@ impl NewAddressWait {
             return;
         }
 
-        // Nobody knows who would have answered in a time without questions.
+        // A long gap between two probes restarts the wait, because a machine may have had the VIP
+        // meanwhile.
         let has_paused = self.asked_at.is_none()
             && self
                 .due
@@ -241,7 +256,8 @@ impl NewAddressWait {
             if !self.taken.contains(&address) {
                 self.taken.push(address);
             }
-            // A host of the group usually answers because the VIP is moving from another group.
+            // A reply from one of the group's hosts usually means that the VIP is moving here from
+            // another group, so it does not lengthen the wait of `SingleProbe`.
             if reply.source == ReplySource::Unknown || !self.is_single_probe() {
                 self.answered.get_or_insert((now, now)).1 = now;
             }
@@ -280,8 +296,11 @@ impl NewAddressWait {
         }
     }
 
-    /// Returns whether a reply comes from a leader that has just added the VIP, and has not
-    /// written its record yet. A host cannot lead while it waits for its only VIP.
+    /// Returns whether a reply comes from a leader that has just added the VIP, and has not written
+    /// the VIP's record yet.
+    ///
+    /// If the leader's entry names only this VIP, the reply's source does not matter: a host cannot
+    /// lead while it is waiting for its only VIP.
     fn is_from_leader(&self, reply: &ProbeReply) -> bool {
         let named = self.leader_vips.as_deref().unwrap_or_default();
         named.contains(&reply.occupant.address)
@@ -290,7 +309,8 @@ impl NewAddressWait {
 
     /// Replaces the list of new VIPs.
     fn set_new(&mut self, all: Vec<IpAddr>) {
-        // Replies are remembered, or a change of another VIP would shorten the wait for this one.
+        // Keep the replies for VIPs that are still new. Otherwise a change to another VIP would
+        // shorten their wait.
         self.taken.retain(|address| all.contains(address));
         self.answered = self.answered.filter(|_| !self.taken.is_empty());
         let is_restarted =
@@ -323,7 +343,8 @@ impl NewAddressWait {
         self.update_contested();
     }
 
-    /// A leader that cannot add its own addresses takes nothing back, so that the next one need not wait.
+    /// Chooses, once per tenure, the VIP records that this leader clears. A leader that cannot add
+    /// its own VIPs clears none, so that the next leader need not wait.
     fn choose_unserved(&mut self, is_held: bool) {
         if !is_held {
             self.has_chosen = false;

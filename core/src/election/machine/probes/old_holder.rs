@@ -1,13 +1,16 @@
 //! Pure: before a host leads, it probes whether another host of the group still has the VIP.
 //!
-//! The store may be wrong about that: it was restored or copied, or the last leader's kernel has not kept to the lease.
-//! This is a second safeguard. It only puts requests off, so silence shortens no wait and proves nothing.
+//! The lock may wrongly suggest that no host has the VIP: the store may have been restored or
+//! copied, or the last leader's kernel may have failed to enforce the lease. The probe is a second
+//! safeguard. It only delays requests, so an unanswered probe shortens no wait and proves nothing.
 //!
-//! A stranger with the address must not prevent a failover, so only the hosts that this process has met count. But a
-//! process that has just started may know them from an old copy of the keys, or not at all. For it, every machine counts,
-//! unless some addresses of the group are silent: see [`duplicates`](crate::vip::duplicates).
+//! An unknown machine with the VIP must not prevent a failover, so only replies from hosts that
+//! this process has seen in the group block it. But a process that has just started may know the
+//! hosts only from an old copy of the keys, or not at all. A reply from any machine blocks such a
+//! process, unless that machine has only some of the group's VIPs: see
+//! [`duplicates`](crate::vip::duplicates).
 //!
-//! Invariant: clearance is given only on a recent probe that no counted machine has answered.
+//! Invariant: a host gets clearance to lead only after a recent probe that got no blocking reply.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -21,40 +24,43 @@ use crate::election::machine::store_state::group::Group;
 use crate::election::status::Occupant;
 use crate::election::time::Timestamp;
 
-/// How long a kernel on the same network may take to answer [`Action::AskForHolder`].
+/// How long a kernel on the same network may take to reply to [`Action::AskForHolder`].
 ///
-/// A lease ends at least 60 ms before the wait for it does. So the question fits into the end of that wait, where a
-/// leader that keeps to its lease no longer answers.
+/// A lease ends at least 60 ms before the standby's wait does. The probe therefore fits into the
+/// end of that wait, when a leader that respects its lease no longer replies.
 pub const HOLDER_ANSWER_TIME: Duration = Duration::from_millis(30);
 
-/// How often the question is repeated within a lock-delay.
+/// How many times the probe is repeated within one lock-delay.
 const REPEATS: u32 = 4;
 
 #[derive(Debug, Default)]
 pub(crate) struct OldHolder {
-    /// The addresses of the hosts that this process has met, the newest first.
+    /// The IP addresses of the group's hosts that this process has seen, newest first.
     hosts: VecDeque<IpAddr>,
-    /// Whether it has seen the group at work, and so can tell its hosts from strangers.
+    /// Whether this process has seen the group in operation, and so can tell the group's hosts from
+    /// unknown machines.
     knows_group: bool,
-    /// Whether an operator has accepted a stranger, with `failover --force`.
+    /// Whether an operator has run `failover --force`, which accepts that an unknown machine may
+    /// have the VIP.
     is_forced: bool,
-    /// Since when the lock has been seen held.
+    /// Since when the lock has been held, as seen by this host. `None` while the lock is free.
     held_since: Option<Timestamp>,
-    /// The index at which it was last seen held.
+    /// The index at which the lock was last seen held.
     held_at: Option<u64>,
-    /// When the question that is under way was asked for.
+    /// When the probe in flight was requested.
     asking: Option<Timestamp>,
-    /// When the last question was sent.
+    /// When the last completed probe was sent.
     asked_at: Timestamp,
-    /// Whether that is recent enough to act on.
+    /// Whether the last completed probe is recent enough to act on.
     is_recent: bool,
-    /// When the first question was sent since which nobody has answered.
+    /// When the first of the current run of unanswered probes was sent.
     silent_since: Option<Timestamp>,
-    /// The last host that has answered, until somebody leads.
+    /// The last host that replied to a probe. Cleared when any host begins to lead.
     found: Option<Occupant>,
 }
 
-/// What has to happen before a request that makes this host lead.
+/// The state of the probe that must precede a request that makes this host lead: passed, due at
+/// some instant, or in flight.
 pub(crate) enum Clearance {
     Given,
     AskAt(Timestamp),
@@ -69,7 +75,8 @@ impl OldHolder {
         }
     }
 
-    /// Records a heartbeat of the leader that the store names, which no copy of the keys can send.
+    /// Records a heartbeat from the leader that the store names. That shows that the store's keys
+    /// belong to a live group, and are not a copy.
     pub(crate) const fn hear_leader(&mut self) {
         self.knows_group = true;
     }
@@ -79,7 +86,8 @@ impl OldHolder {
         self.forget_answers();
     }
 
-    /// Lets every machine count again, as in a process that has just started.
+    /// Makes a reply from any machine block a takeover again, as in a process that has just
+    /// started.
     pub(crate) const fn heed_strangers(&mut self) {
         self.knows_group = false;
         self.forget_answers();
@@ -100,7 +108,8 @@ impl OldHolder {
         self.found = found.or(self.found);
     }
 
-    /// Returns the machine because of which this host waits. Once it has stopped asking, something else is in the way.
+    /// Returns the machine whose reply keeps this host from leading. Returns `None` once this host
+    /// has not probed for `longest_wait`, because it must then be waiting for another reason.
     pub(crate) fn holder_in_the_way(
         &self,
         now: Timestamp,
@@ -109,7 +118,8 @@ impl OldHolder {
         self.found.filter(|_| now < self.asked_at + longest_wait)
     }
 
-    /// Remembers the hosts in the last read of the group. Their entries may go before their addresses do.
+    /// Remembers the hosts in the last read of the group, because a host's entry may disappear
+    /// while the host still has the VIP.
     pub(crate) fn meet_hosts(&mut self, group: &Group) {
         let held = group.held_entries().filter_map(|entry| entry.contact);
         let entered = held.chain(group.members().iter().map(|member| member.contact));
@@ -130,19 +140,21 @@ impl OldHolder {
         state: &LockState,
         slowest_failover: Duration,
     ) {
-        // This is for networks that let no heartbeat through: the session in a copy of the keys has ended by then.
+        // On a network that blocks heartbeats, a long-held lock shows that the group is live. A
+        // session in a mere copy of the keys would have ended by then.
         let has_lived = self.is_held_longer_than(now, slowest_failover);
         self.is_forced |= matches!(state, LockState::Abandoned { value, .. } if value == FORCED);
         self.knows_group |= has_lived && self.found.is_none() || self.is_forced;
         self.held_since = state.holder().map(|_| self.held_since.unwrap_or(now));
         if state.holder().is_some() && self.held_at != state.index() {
-            // This leader is meant to answer.
+            // The lock has a new holder or index. Its leader is supposed to answer for the VIP, so
+            // earlier probes are obsolete.
             self.held_at = state.index();
             self.forget_answers();
         }
     }
 
-    /// Forgets a silence that says nothing about the present, as after a pause of this process.
+    /// Discards unanswered probes that are too old to act on, as after a pause of this process.
     pub(crate) fn forget_old_silence(&mut self, now: Timestamp, longest_wait: Duration) {
         let interval = longest_wait / REPEATS;
 
@@ -152,8 +164,8 @@ impl OldHolder {
         }
     }
 
-    /// Returns whether the network allows a request that is due at `at`. Probes must have gone
-    /// unanswered for `needed`.
+    /// Returns whether the probes allow a request that is due at `at`, or else when to probe next.
+    /// Probes must have gone unanswered for `needed`.
     pub(crate) fn clearance(&self, at: Timestamp, needed: Duration) -> Clearance {
         let last_at = at.before(HOLDER_ANSWER_TIME);
         let enough_at = self.silent_since.map(|since| last_at.max(since + needed));
@@ -168,11 +180,12 @@ impl OldHolder {
         }
     }
 
-    /// Returns for how long probes must go unanswered before this host leads.
+    /// Returns for how long probes must go unanswered before this host leads. Zero means that one
+    /// probe is enough.
     ///
-    /// One probe may fall into a handover between two hosts that use another store. That is to be feared
-    /// once one of them has answered, and by a new process. A new process probes all through its wait
-    /// for the lock, if it `waits`.
+    /// A single probe may fall into a handover between two hosts that use another store. That risk
+    /// exists once such a host has replied, and in a process that does not know the group yet. Such
+    /// a process probes throughout its wait for the lock, if it has one (`waits`).
     pub(crate) fn needed_silence(
         &self,
         waits: bool,
@@ -203,10 +216,12 @@ impl OldHolder {
         self.asking.is_none() && (!self.is_recent || self.silent_since.is_none())
     }
 
-    /// Returns the next probe of the host at `here`. With `counts_all`, unknown hosts count too.
+    /// Returns the next probe. `here` is this host's IP address. With `counts_all`, replies from
+    /// unknown machines block this host too.
     pub(crate) fn ask(&mut self, now: Timestamp, here: Option<IpAddr>, counts_all: bool) -> Action {
         self.asking = Some(now);
-        // Without heartbeats, no host publishes an address.
+        // If heartbeats are off, no host publishes its IP address, so the group's hosts cannot be
+        // told from other machines.
         let knows_others = self.knows_group && self.hosts.iter().any(|host| Some(*host) != here);
         Action::AskForHolder {
             hosts: (!counts_all && (knows_others || self.is_forced)).then(|| self.hosts()),

@@ -1,14 +1,16 @@
-//! Pure: whether the VIP of a leader answers the other hosts, and what the leader does if not.
+//! Pure: tracks whether the standbys can reach the leader's VIP, and decides what the leader does
+//! if they cannot.
 //!
-//! Every standby asks for itself, and tells the leader what it finds. If an operator wants that, a leader
-//! whose address answers none of them hands the lock over.
+//! Every standby probes the VIP, and reports the result to the leader. If the operator has enabled
+//! it, a leader whose VIP no standby can reach hands the lock over.
 //!
-//! It does so **once**. The lock goes to a host that has got no answer itself. So that host knows that the
-//! address has moved because of this, and keeps it, until the address has answered for a while. Nothing
-//! has to be remembered for that in the store. Neither does such a leader give way to a better candidate,
-//! which may be the host that nobody reached.
+//! The VIP moves only **once** for this reason. The lock goes to a host that could not reach the
+//! VIP itself. That host therefore knows why the VIP has moved, and keeps it until the VIP has been
+//! reachable for a while. This needs no state in the store. Nor does such a leader hand over to a
+//! candidate with a higher priority, which may be the unreachable host.
 //!
-//! Invariant: a finding only causes a handover, or ends vouching. It never extends a lease.
+//! Invariant: a probe's result only causes a handover, or makes a voter stop vouching. It never
+//! extends a lease.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -24,44 +26,47 @@ use crate::election::session::SessionId;
 use crate::election::status::{Holder, Unanswered};
 use crate::election::time::Timestamp;
 
-/// How often a standby repeats what it has found.
+/// The interval at which a standby repeats its report to the leader.
 pub(crate) const REPEAT: Duration = Duration::from_secs(5);
 
-/// How long that counts. Two datagrams may be lost.
+/// How long a standby's report stays valid. That allows for two lost datagrams.
 const ANSWER_LIFETIME: Duration = Duration::from_secs(12);
 
-/// For how long the address must have answered no standby before the leader gives it up.
+/// For how long the VIP must have been unreachable for all standbys before the leader hands over.
 const GIVES_UP_AFTER: Duration = Duration::from_secs(8);
 
-/// For how long it must have answered all standbys before it may move again for this reason.
+/// For how long the VIP must have been reachable for all standbys before it may move again for
+/// being unreachable.
 const SETTLED: Duration = Duration::from_secs(10 * 60);
 
-/// How long a leader listens before it decides. By then, every standby that asks has had its say: they
-/// ask for an address one right after the other.
+/// How long a leader collects reports before it decides. By then, every standby that probes has
+/// reported, because the standbys probe a VIP in quick succession.
 const HEARING: Duration = Duration::from_secs(6);
 
-/// From how many standbys answers are kept.
+/// The maximum number of standbys whose reports are stored.
 const MAX_STANDBYS: usize = 256;
 
 #[derive(Debug, Default)]
 pub(crate) struct AddressReachability {
-    /// What this standby has last found, and the leader whose address that is about.
+    /// The leader whose VIP this standby has last probed, and the result.
     found: Option<(SessionId, Reachability)>,
-    /// Whether that address, which has answered before, has missed its last question while another machine answers.
+    /// Whether the leader's VIP, which has replied before, has missed the last probe although
+    /// another machine replied.
     is_missed: bool,
-    /// Whether its leader has found itself cut off meanwhile. A leader that dies misses a question, too.
+    /// Whether the leader has also found itself cut off since that missed probe. A missed probe
+    /// alone may just mean that the leader has died.
     is_miss_confirmed: bool,
-    /// When to tell that leader.
+    /// When to send the next report to the leader.
     tell_at: Timestamp,
-    /// What the standbys have told this leader, by their sessions.
+    /// The latest report that this leader has from each standby, by the standby's session.
     told: BTreeMap<SessionId, Told>,
-    /// Since when at least one has had its say.
+    /// Since when this leader has had a valid report from at least one standby.
     told_since: Timestamp,
-    /// Since when all of them have got answers.
+    /// Since when all standbys have reported the VIP as reachable.
     answers_since: Option<Timestamp>,
-    /// Whether the address did not answer before this host led.
+    /// Whether this host found the VIP unreachable on the previous leader.
     came_unanswered: bool,
-    /// Whether this leader may give the address up because it answers nobody.
+    /// Whether this leader may hand over because no standby reaches the VIP.
     may_give_up: bool,
 }
 
@@ -73,8 +78,8 @@ struct Told {
 }
 
 impl AddressReachability {
-    /// Returns what is known at the start. A leader that goes on with the session of the previous process
-    /// does not know why that process led.
+    /// Returns the initial state. A leader that adopts the previous process's session does not know
+    /// whether the VIP came here for being unreachable, so it assumes that it did.
     pub(crate) fn after(previous: &PreviousSession) -> Self {
         Self {
             may_give_up: !matches!(previous, PreviousSession::Adoptable { .. }),
@@ -82,13 +87,14 @@ impl AddressReachability {
         }
     }
 
-    /// Returns since when none of the standbys has got an answer, if that is so.
+    /// Returns since when the VIP has been unreachable for all standbys that report, or `None` if
+    /// any of them reaches it or none reports.
     fn silent_since(&self) -> Option<Timestamp> {
         let silences = self.told.values().map(|told| told.silent_since);
         silences.collect::<Option<Vec<_>>>()?.into_iter().max()
     }
 
-    /// Records whether the address of `leader` answers this host.
+    /// Records whether this host reaches the VIP of `leader`.
     pub(crate) fn record_finding(
         &mut self,
         now: Timestamp,
@@ -103,7 +109,7 @@ impl AddressReachability {
         self.tell_at = now;
     }
 
-    /// Tells the leader whether its address answers this standby, if that is due.
+    /// Reports to the leader whether this standby reaches its VIP, if a report is due.
     pub(crate) fn tell_leader(
         &mut self,
         now: Timestamp,
@@ -140,7 +146,7 @@ impl AddressReachability {
         Some((self.tell_at, DeadlineReason::Reachability))
     }
 
-    /// Returns what this host has found out about the address of `leader`, and how to reach that host.
+    /// Returns the leader's contact, and this host's last probe result for the VIP of `leader`.
     fn finding_to_tell(
         &self,
         leader: Option<&Holder>,
@@ -152,7 +158,8 @@ impl AddressReachability {
         (leader.session == *of).then_some((candidate.contact?, *found))
     }
 
-    /// Records what a standby tells this leader.
+    /// Records a standby's report to this leader. `silence` is the time for which the standby has
+    /// not reached the VIP, or zero if it does reach it.
     pub(crate) fn record_told(&mut self, now: Timestamp, said: Datagram, silence: Duration) {
         let last = self.told.get(&said.from);
         if last.is_some_and(|last| said.sequence <= last.sequence)
@@ -176,18 +183,21 @@ impl AddressReachability {
         };
     }
 
-    /// Forgets what standbys have said that have been silent themselves since.
+    /// Drops the reports that have expired. Allows another handover once the VIP has been reachable
+    /// for `SETTLED`.
     pub(crate) fn forget_old_answers(&mut self, now: Timestamp) {
         self.told.retain(|_, told| now < told.at + ANSWER_LIFETIME);
         let answers_since = self.answers_since;
         self.may_give_up |= answers_since.is_some_and(|since| now >= since + SETTLED);
     }
 
-    /// Begins to count the answers of this host's own address.
+    /// Resets the standbys' reports because this host begins to lead, and remembers whether the VIP
+    /// was unreachable on the previous leader.
     pub(crate) fn begin_tenure(&mut self) {
         self.told.clear();
         self.answers_since = None;
-        // Without a new finding, this host may lead again after a moment, and nothing has changed.
+        // If there is no new probe result, this host may be leading again after a short break, so
+        // the flags of its previous tenure still apply.
         if let Some((_, found)) = self.found.take() {
             self.came_unanswered =
                 core::mem::take(&mut self.is_miss_confirmed) || found != Reachability::Answers;
@@ -195,8 +205,8 @@ impl AddressReachability {
         }
     }
 
-    /// Returns whether a standby has just said that this leader's address answers it; `Some(false)` if all say that
-    /// it does not.
+    /// Returns `Some(true)` if a standby has recently reported that it reaches this leader's VIP,
+    /// and `Some(false)` if all standbys report that they do not.
     pub(crate) fn is_told_reached(&self, now: Timestamp) -> Option<bool> {
         let mut told = self.told.values();
         match told.any(|told| told.silent_since.is_none() && now < told.at + HEARING) {
@@ -205,12 +215,12 @@ impl AddressReachability {
         }
     }
 
-    /// Returns whether the address did not answer before this host led.
+    /// Returns whether this host found the VIP unreachable on the previous leader.
     pub(crate) const fn came_unanswered(&self) -> bool {
         self.came_unanswered
     }
 
-    /// Returns how many standbys get no answer from this leader's address, if any does not.
+    /// Returns how many standbys cannot reach this leader's VIP, or `None` if there are none.
     pub(crate) fn unanswered(&self) -> Option<Unanswered> {
         let told = &self.told;
         let silent = told.values().filter(|told| told.silent_since.is_some());
@@ -222,27 +232,29 @@ impl AddressReachability {
         self.is_miss_confirmed = self.is_missed;
     }
 
-    /// Returns whether this standby has had no answer to its last question for the address of `leader`.
+    /// Returns whether this standby's last probe of the VIP of `leader` went unanswered.
     pub(crate) fn misses_address(&self, leader: &Holder) -> bool {
         self.address_answers(Some(leader))
             .is_some_and(|answers| !answers || self.is_missed)
     }
 
-    /// Returns whether the address of `leader` stays silent although it has answered before, and another machine answers.
+    /// Returns whether the leader's network port seems dead: its VIP has replied before and no
+    /// longer does, while another machine still replies.
     pub(crate) fn finds_port_dead(&self, leader: &SessionId) -> bool {
         let found = &self.found;
         self.is_missed && matches!(found, Some((of, Reachability::SilentSince(_))) if of == leader)
     }
 
-    /// Returns whether the address of `leader` answers this standby, if it knows that. While it looks again
-    /// who leads, the last finding stays.
+    /// Returns whether this standby reaches the VIP of `leader`, if known. While the standby is
+    /// reading the lock again (`leader` is `None`), returns the last result.
     pub(crate) fn address_answers(&self, leader: Option<&Holder>) -> Option<bool> {
         let (of, found) = self.found.as_ref()?;
         let is_it = leader.is_none_or(|leader| leader.session == *of);
         is_it.then_some(*found == Reachability::Answers)
     }
 
-    /// Returns whether this leader's VIP has answered no standby for so long that it may move.
+    /// Returns whether no standby has reached this leader's VIP for so long that the leader should
+    /// hand over.
     pub(crate) fn should_give_up(&self, now: Timestamp) -> bool {
         let is_long = |since| now >= since + GIVES_UP_AFTER && now >= self.told_since + HEARING;
         self.may_give_up && self.silent_since().is_some_and(is_long)

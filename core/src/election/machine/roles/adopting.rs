@@ -1,10 +1,9 @@
-//! Pure: going on with the session of the previous process.
+//! Pure: adopts the session of the previous process, that is, continues to use it after a restart.
 //!
-//! Only one thing is taken for granted: the previous process has given the session its name, and no
-//! other process ever uses that name. The session may be dead, or may not hold the lock. The
-//! host that goes on with it finds that out like any other: by a consistent read before it
-//! leads, and by a renewal. Until then, nobody prolongs the address, and the kernel removes it when
-//! its lifetime is over.
+//! The only assumption is that the previous process gave the session its name, and that no other
+//! process ever uses that name. The session may have ended, or may not hold the lock. The adopting
+//! host finds that out in the usual way: by a consistent read before it leads, and by a renewal.
+//! Until then, the VIP is not refreshed, and the kernel removes it when its lifetime ends.
 
 use alloc::string::String;
 
@@ -77,7 +76,8 @@ impl Adopting {
                 self.find.schedule_next(sent, retry);
                 None
             }
-            // If we may not look for the session, it dies when its own TTL is over.
+            // The session is gone, or we may not look it up. In the latter case, it expires with
+            // its TTL.
             Ok(_) | Err(_) => Some(State::Clearing),
         }
     }

@@ -1,4 +1,5 @@
-//! Pure: this host's own candidate entry.
+//! Pure: maintains this host's candidate entry, the key in the store which shows that the host is
+//! fit to lead.
 
 use alloc::format;
 use core::time::Duration;
@@ -19,19 +20,21 @@ const ENTRY_PAUSE: Duration = Duration::from_millis(500);
 #[derive(Debug, Default)]
 pub(crate) struct Candidacy {
     entry: Attempt,
-    /// What the request for the entry that is under way asks for: `true` to write it, `false` to
-    /// delete it.
+    /// What the request in flight does: `true` if it writes the entry, `false` if it deletes the
+    /// entry.
     asked: bool,
     entry_backoff: Backoff,
     /// Whether the session holds its entry, as far as we know.
     pub(crate) registered: bool,
-    /// Whether another session was in the way when the entry was last written.
+    /// Whether the last write of the entry failed because another session holds it.
     pub(crate) is_taken: bool,
-    /// Whether the entry says something that is no longer true.
+    /// Whether the entry's content is out of date.
     outdated: bool,
-    /// Whether the last request was that of a host whose check fails.
+    /// Whether this host's `prefer` check was failing at the last request, so that the entry has a
+    /// lowered priority.
     demoted: bool,
-    /// Whether there are so many other candidates that nobody would see this one.
+    /// Whether the group already has the maximum number of candidates, so that reads would not show
+    /// this host's entry.
     left_out: bool,
 }
 
@@ -63,7 +66,7 @@ impl Candidacy {
         self.entry = Attempt::Sent(core.outbox.call(now, timeout, Call::Change(change)));
     }
 
-    /// Has the entry written again, because its content has changed.
+    /// Schedules another write of the entry, because its content has changed.
     pub(crate) fn rewrite(&mut self, now: Timestamp) {
         self.outdated = true;
         if let Attempt::Due(_) = self.entry {
@@ -75,15 +78,19 @@ impl Candidacy {
         core.stands() && !self.left_out
     }
 
-    /// Returns whether the entry must be written or deleted. A group that waits for its turn deletes it then:
-    /// if all did so now, the first handovers would wait behind them, with their addresses on no host.
+    /// Returns whether the entry must be written or deleted.
+    ///
+    /// A group that is waiting for a handover permit postpones the change. If all groups deleted
+    /// their entries at once, the first handovers would queue behind those requests while no host
+    /// has their VIPs.
     fn is_wrong(&self, core: &MachineContext) -> bool {
         let outdated = self.outdated || self.demoted != core.health.is_failing();
         let differs = self.stands(core) != self.registered || outdated && self.registered;
         differs && !core.departure.wants_permit()
     }
 
-    /// Handles an answer. Returns whether `op` is the id of the request for the entry.
+    /// Handles a response from the store. Returns whether `op` is the request that writes or
+    /// deletes the entry.
     pub(crate) fn completed(
         &mut self,
         core: &mut MachineContext,
@@ -106,11 +113,11 @@ impl Candidacy {
         true
     }
 
-    /// Compares what is believed of the entry with what a read of the group has just shown.
+    /// Reconciles the assumed state of the entry with the latest read of the group.
     pub(crate) fn compare(&mut self, core: &mut MachineContext, now: Timestamp, own: &SessionId) {
         let is_full = core.group.is_full(core.params.options.witness);
         let entry = core.group.by_session(own);
-        // A request that was given up may have overtaken a later one.
+        // The store may have applied a timed-out request after a later one.
         self.outdated |= entry.is_some_and(|entry| is_demoted(entry.priority) != self.demoted);
         let is_listed = entry.is_some();
         let left_out = is_full && !is_listed;
@@ -119,12 +126,12 @@ impl Candidacy {
         }
         if is_listed {
             self.entry_backoff.reset();
-            // A request that has failed may have written it all the same, and then it has to be deleted.
+            // A request that seemed to fail may have written the entry anyway. If this host should
+            // not be a candidate, the entry then has to be deleted.
             self.registered |= !self.stands(core);
         } else if self.registered && !self.left_out {
-            // Somebody has deleted the entry, or this read is older than the entry. Writing it
-            // again does no harm. It may also be that the entry is never listed, so the pauses
-            // grow.
+            // The entry was deleted, or this read is older than the entry. Writing it again does no
+            // harm. Reads might never show the entry, so the retries back off.
             self.registered = false;
             if let Attempt::Due(_) = self.entry {
                 self.entry = Attempt::Due(now + self.entry_backoff.next(&mut core.rng));
@@ -132,8 +139,8 @@ impl Candidacy {
         }
     }
 
-    /// Returns why this host does not stand, if there is no room for it. It then deletes its entry, and
-    /// stands again when another host has gone.
+    /// Returns an error for the status if the group has no capacity for another candidate. This
+    /// host then deletes its entry, and registers again when another host has left.
     fn room(&self) -> Result<Answer, Failure> {
         let most = GroupRead::MAX_CANDIDATES;
         match self.left_out {
@@ -165,8 +172,8 @@ impl Candidacy {
                     core.problems.disable(Feature::Candidates, failure);
                     Duration::ZERO
                 }
-                // There is no entry, which is what we asked for. Or another session holds it, until
-                // that session dies.
+                // The deletion has failed because this session holds no entry, which is the desired
+                // result. If another session holds the entry, it disappears with that session.
                 FailureKind::Changed if !asked => {
                     self.registered = false;
                     Duration::ZERO

@@ -9,9 +9,11 @@ use crate::election::machine::{CALL_TIMEOUT, DeadlineReason, MachineContext};
 use crate::election::status::Feature;
 use crate::election::time::Timestamp;
 
-/// How often the first read below the trigger key may fail before a host goes on without it. If
-/// nobody leads, that is worse than if a drained host does. But a process that has never read which
-/// addresses are removed goes on waiting: it might add that of another server.
+/// How many times the first read below the trigger key may fail before this host assumes that it is
+/// not drained. A group without a leader is worse than a drained leader.
+///
+/// A process that has never read the tombstones of removed VIPs keeps waiting, because it might add
+/// another server's IP address.
 const FIRST_LOOKS: u32 = 3;
 
 #[derive(Debug, Default)]
@@ -19,11 +21,11 @@ pub(crate) struct GroupWatch {
     watch: Attempt,
     backoff: Backoff,
     index: u64,
-    /// How often the first read has failed.
+    /// How many reads have failed since the watch was created.
     unseen: u32,
-    /// Whether the last answer about the trigger key has shown none.
+    /// Whether the last read of the trigger key has shown that the key is missing.
     is_key_missing: bool,
-    /// Whether it has shown an abandoned lock.
+    /// Whether the last read of the trigger key has shown an abandoned lock.
     is_abandoned: bool,
 }
 
@@ -57,7 +59,8 @@ impl GroupWatch {
             });
     }
 
-    /// Handles an answer. Returns whether the group was read, or `None` if `op` is the id of another request.
+    /// Handles a response from the store. Returns whether the group was read successfully, or
+    /// `None` if `op` is another request.
     pub(crate) fn completed(
         &mut self,
         core: &mut MachineContext,
@@ -72,7 +75,8 @@ impl GroupWatch {
         let sent_at = self.watch.answered_by(op)?.issued_at;
         let read = match result {
             Ok(Answer::Group(read)) => read.clone(),
-            // Only the next session would try again, and a host that is ill may never get one.
+            // Disable the feature only if this host has a session. Otherwise it would stay disabled
+            // until the next session, which an unhealthy host may never get.
             Err(failure) if failure.is_final() && !core.sessions.is_lacking() => {
                 core.problems.disable(Feature::Candidates, failure);
                 // The watch starts over if the feature is enabled again.
@@ -90,13 +94,14 @@ impl GroupWatch {
         };
         self.backoff.reset();
         if read.index < self.index {
-            // The server has fallen behind, or was restored. The entries that it no longer shows
-            // may still exist, so the store's leader is asked.
+            // The index has fallen: the server is lagging, or was restored. Entries that it no
+            // longer shows may still exist, so read again through the store's raft leader.
             self.index = 0;
             self.watch = Attempt::Due(sent_at + WATCH_PACE);
             return Some(false);
         }
-        // While there is no candidate, every write to any other key ends the watch.
+        // Rate-limit the watch while there is no candidate entry, because every write to any other
+        // key then ends it.
         let at_once = read.index > self.index && !read.candidates.is_empty();
         self.index = read.index.max(1);
         self.watch = Attempt::Due(if at_once {
@@ -108,8 +113,9 @@ impl GroupWatch {
         Some(true)
     }
 
-    /// Reads the group anew if the lock was abandoned while this host had lost the store. The watch may hang for longer than
-    /// the wait for that lock, and would not show that the last leader is back.
+    /// Restarts the watch if the lock was abandoned while this host had lost the store. The old
+    /// watch may hang for longer than the wait for that lock, and so would not show that the last
+    /// leader is a candidate again.
     fn look_for_last_leader(&mut self, core: &MachineContext, now: Timestamp, key: &LockState) {
         let is_abandoned = matches!(key, LockState::Abandoned { .. });
         let is_news = !core::mem::replace(&mut self.is_abandoned, is_abandoned);
@@ -118,9 +124,13 @@ impl GroupWatch {
         }
     }
 
-    /// Reads the group anew if the list of voters may have been deleted together with the trigger key: nobody can mark the
-    /// missing key beside a list that is gone. When a whole tree is deleted, Consul's index of a folder in it may fall to that
-    /// of an earlier deletion, and a watch ends only if its index rises.
+    /// Restarts the watch if the trigger key has disappeared, because the voter list may have been
+    /// deleted with it. Recreating the key fails for as long as this host expects a list that is
+    /// gone.
+    ///
+    /// The old watch might miss the deletion. When a whole tree is deleted, Consul's index for a
+    /// prefix in it may fall to that of an earlier deletion, and a watch returns only if the index
+    /// rises.
     fn look_for_deletion(&mut self, core: &MachineContext, now: Timestamp, key: &LockState) {
         let was_missing = core::mem::replace(&mut self.is_key_missing, *key == LockState::Missing);
         if self.is_key_missing && !was_missing && core.group.voters().is_some() {

@@ -1,4 +1,5 @@
-//! Pure: getting a session, and never a second one that would be renewed as well.
+//! Pure: creates this host's session in the store, and ensures that the host never renews two
+//! sessions at once.
 
 use core::time::Duration;
 
@@ -14,8 +15,8 @@ use crate::election::session::SessionId;
 use crate::election::status::{Ending, Feature, Outcome, StoreOperation};
 use crate::election::time::Timestamp;
 
-/// How often to retry if a check is missing or critical. Consul itself runs no check more often
-/// than once a second.
+/// The pause before another attempt to create the session if a health check is missing or critical.
+/// Consul itself runs no check more often than once a second.
 const CHECK_PAUSE: Duration = Duration::from_secs(1);
 
 /// How many times to search for the session of an earlier process if only its name is known.
@@ -25,15 +26,15 @@ const SEARCHES: u32 = 5;
 pub(crate) struct Joining {
     attempt: Attempt,
     backoff: Backoff,
-    /// Whether the last request to create a session was never answered. There may be a session with
-    /// our name then, which is looked for before another one is created.
+    /// Whether the last request to create a session got no response. A session with our name may
+    /// then exist, and is looked up before another one is created.
     unanswered: bool,
     /// The session of an earlier process, which is found and destroyed before another one is
     /// created.
     leftover: Option<Leftover>,
-    /// How many searches for it were not answered.
+    /// How many searches for the earlier process's session have got no response.
     searches: u32,
-    /// Whether the last request registers the liveness check. It may still be under way.
+    /// Whether the last request, which may still be in flight, registers the liveness check.
     registering: bool,
     /// Whether the process is stopping, and removes its liveness check.
     deregistering: bool,
@@ -97,8 +98,8 @@ impl Joining {
         }
     }
 
-    /// Returns the next state if the process is stopping. A creation that is under way is waited
-    /// for, so that its session can be destroyed.
+    /// Returns the next state if the process is stopping. Waits for the response to a request in
+    /// flight, so that a session that it creates can be destroyed.
     pub(crate) fn next_state(&self, core: &MachineContext) -> Option<State> {
         let is_done = matches!(self.attempt, Attempt::Due(_)) && !core.liveness.may_exist();
         let outcome = match self.unanswered || self.leftover.is_some() {
@@ -117,7 +118,7 @@ impl Joining {
     ) -> Option<State> {
         let sent = self.attempt.answered_by(op)?;
         if self.deregistering {
-            // Consul removes the check by itself after a while.
+            // Ignore a failure: Consul removes the check by itself after a while.
             core.liveness.removed();
             self.attempt = Attempt::Due(now);
             return None;
@@ -132,9 +133,10 @@ impl Joining {
             )
         };
         if result.as_ref().err().is_none_or(is_ill) {
-            // Creating a session takes several requests, and its check must pass until the session
-            // exists. It also tells the other hosts that this one is ill, and not off. That prolongs no
-            // lease, and an earlier session that is bound to the same liveness check ends with its TTL.
+            // Keep the liveness check passing, because creating a session takes several requests
+            // and needs the check. A passing check also shows the other hosts that this host is
+            // unhealthy rather than off. This extends no lease, and an earlier session that is
+            // bound to the same check still ends with its TTL.
             core.liveness.record_sign_of_life();
         }
         if self.registering {
@@ -151,7 +153,7 @@ impl Joining {
             Ok(Answer::Found(Some(session))) if self.leftover.is_some() => {
                 return Some(State::Resigning(Resigning::holding_nothing(session, now)));
             }
-            // Nobody knows when this session was created.
+            // It is unknown when the store created this session.
             Ok(Answer::Found(Some(session))) => return Some(joined(core, now, session, None)),
             Ok(Answer::Found(None)) => {
                 self.give_up_searching(core);
@@ -166,7 +168,8 @@ impl Joining {
                     core.drop_carried(now, Ending::Unhealthy((&failure).into()));
                 }
                 if let FailureKind::CheckMissing | FailureKind::CheckRemoved = failure.kind {
-                    // The liveness check may be missing too: Consul names only the first one.
+                    // The liveness check may be missing too, because Consul reports only the first
+                    // missing check.
                     core.liveness.forget();
                 }
                 Attempt::Due(now + jitter(CHECK_PAUSE, &mut core.rng))
@@ -175,9 +178,11 @@ impl Joining {
                 self.search(core);
                 Attempt::Due(now + self.backoff.next(&mut core.rng))
             }
-            // If we may not look for sessions, one that was left dies when its own TTL is over.
+            // The request was refused. If we may not look up sessions, a leftover session expires
+            // with its TTL.
             Err(_) => {
-                // The rights may be back before the next attempt, for the liveness check too.
+                // The token may have regained its permissions by the next attempt, including those
+                // for the liveness check.
                 core.problems.enable_all();
                 self.give_up_searching(core);
                 Attempt::Due(now + self.backoff.next(&mut core.rng))
@@ -186,7 +191,8 @@ impl Joining {
         None
     }
 
-    /// Handles the answer to the registration of the liveness check. Returns when to go on.
+    /// Handles the response to the registration of the liveness check. Returns when to send the
+    /// next request.
     fn service_registered(
         &mut self,
         core: &mut MachineContext,
@@ -207,9 +213,12 @@ impl Joining {
         }
     }
 
-    /// Searches for a session before another one is created. In a large cluster, a search among all
-    /// sessions may never be answered. So the search for an earlier process's session is given up
-    /// after a while: that session dies when its own TTL is over.
+    /// Handles a request that got no response, by searching for the session before another one is
+    /// created.
+    ///
+    /// In a large cluster, a search among all sessions may always time out. So the search by name
+    /// for an earlier process's session is abandoned after `SEARCHES` attempts, and that session
+    /// expires with its TTL.
     fn search(&mut self, core: &mut MachineContext) {
         match &self.leftover {
             Some((_, None)) if self.searches >= SEARCHES => self.give_up_searching(core),
@@ -218,9 +227,10 @@ impl Joining {
         }
     }
 
-    /// Gives up searching. An unanswered creation may still be carried out later. That makes a
-    /// session that nobody renews, so the next session gets another name and is not taken for that
-    /// one.
+    /// Stops searching for a session.
+    ///
+    /// The store may still apply a creation that got no response, which makes a session that no
+    /// process renews. So the next session gets another name, and cannot be confused with that one.
     fn give_up_searching(&mut self, core: &mut MachineContext) {
         if self.unanswered {
             core.sessions.use_name();

@@ -1,4 +1,5 @@
-//! Pure: holding the lock, and proving again and again that it is still ours.
+//! Pure: the leader's role. The leader holds the lock, and extends its lease by having the store
+//! confirm the lock again and again.
 
 mod step_down;
 mod switchover;
@@ -23,34 +24,37 @@ use crate::election::session::SessionId;
 use crate::election::status::{Ending, Holder, StoreOperation};
 use crate::election::time::Timestamp;
 
-/// How old what a new leader knows of the group may be. For so long, it leaves a switchover request
-/// alone that is older than its own tenure, because the handover that followed the request may have
-/// deleted it already. And it gives way to nobody: the better candidate may be the host that has just
-/// handed over because it stops.
+/// How outdated a new leader's view of the group may be.
+///
+/// For this long, the leader does not delete a switchover request from before its tenure, because
+/// the handover may already have deleted that request. Nor does the leader hand over to a better
+/// candidate, which may be the previous leader in the middle of shutting down.
 const NEWS_DELAY: Duration = Duration::from_secs(1);
 
-/// The pause before the key is restored or a request is deleted again, if that has not worked.
+/// The pause before another attempt to rewrite the trigger key or to delete a switchover request.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct Leading {
     pub(crate) tenure: Tenure,
-    /// How many proofs in a row were too late to be followed up, including the one with which this host has begun to lead.
+    /// How many confirmations in a row arrived so late that the lease would end before the next
+    /// one. Includes the confirmation that began this tenure.
     pub(crate) late: u32,
     confirm: Series,
     /// Since when the store has confirmed the lock without a break.
     confirmed_since: Timestamp,
-    /// Whether the next confirm is due later, because the voters answer.
+    /// Whether confirmations are requested less often, because all voters are replying.
     relaxed: bool,
-    /// Whether a confirm was hurried because nobody is heard.
+    /// Whether an early confirmation was already requested because no voter replies any more.
     may_be_deaf: bool,
-    /// Whether a hint came while a confirm was under way. The answer to that confirm may be older
-    /// than the hint, so another confirm follows at once.
+    /// Whether another confirmation must follow the one in flight at once. Set if the lock may have
+    /// changed, for example according to a watch, since the request in flight was sent.
     again: bool,
-    /// The request that restores the key after somebody has overwritten it, or after a refused move.
+    /// The request that rewrites the trigger key after another program has overwritten it, or after
+    /// a planned move was refused.
     restore: Option<Attempt>,
-    /// The index of the last switchover request that is not followed, and the request to the store
-    /// that deletes it, until that is answered.
+    /// The index of the last switchover request that this leader has rejected, and the store
+    /// request that deletes it. The latter is `None` once the store has responded.
     dropping: Option<(u64, Option<Attempt>)>,
     pub(crate) moves: PlannedMoves,
 }
@@ -79,13 +83,15 @@ impl Leading {
         into: &mut Vec<(Timestamp, DeadlineReason)>,
     ) {
         let challenged_at = self.challengers(core, own).map(|(_, at)| at).min();
-        // For a check that fails, each confirm and each heartbeat is soon enough.
+        // A leader whose `prefer` check fails needs no deadline for the handover, because it takes
+        // a step for each confirmation and each heartbeat.
         let challenged_at =
             challenged_at.filter(|_| !core.departure.wants_permit() && !core.health.is_failing());
         let is_moving = self.moves.is_pending() || self.moves.is_drain_paused();
         let challenged_at = challenged_at.filter(|_| !is_moving);
         into.extend(self.moves.deadline());
-        // A leader that stands on its voters gives way to nobody. It looks again with each heartbeat.
+        // Use no deadline before the next heartbeat. A leader whose lease rests only on its voters
+        // does not hand over, and checks again with each heartbeat.
         let (beat_at, _) = core
             .beat_deadline()
             .unwrap_or((Timestamp::ZERO, DeadlineReason::Heartbeat));
@@ -135,13 +141,15 @@ impl Leading {
             self.relaxed = false;
             self.confirm.hurry(now);
         }
-        // While all voters answer, the lease needs no proof, and a slow store is asked no more often than a quick one.
+        // While all voters reply, the lease does not depend on confirmations, so a slow store gets
+        // no more requests than a fast one.
         let is_slow = core.backing.proof_took() > often || self.is_proof_old(now);
         let pace = match self.relaxed && is_slow {
             true => often.max(terms.relaxed_interval()),
             false => often,
         };
-        // Beside the answers of the voters, a proof is of use however late it comes.
+        // While the voters extend the lease, even a late confirmation is useful, because it
+        // restarts the vouching limit.
         let counts = match backed {
             Some(_) => CALL_TIMEOUT,
             None => core.vip.longest_answer(&terms),
@@ -154,13 +162,14 @@ impl Leading {
             .confirm
             .send_if_due(&mut core.outbox, now, pace, counts, confirm)
         {
-            // An overdue confirm counts like one that has failed.
+            // An overdue confirmation keeps the liveness check passing, just as a failed one does.
             core.liveness.record_sign_of_life();
         }
         let is_late = now >= self.tenure.proven_at() + terms.confirm_interval() * 2;
         core.heartbeats
             .rely_on_voters(now, is_late, &core.params.pacing);
-        // A restore that is carried out after a list would take its guard off.
+        // Write no voter list while a rewrite of the trigger key is pending. If the store applied
+        // that rewrite after the list, it would remove the list's guard from the lock.
         if self.restore.is_none() && !self.is_proof_old(now) {
             let (rng, outbox) = (&mut core.rng, &mut core.outbox);
             core.backing
@@ -181,7 +190,8 @@ impl Leading {
         }
     }
 
-    /// Handles what a watch shows. That is a reason to look, and no more.
+    /// Handles the result of a watch. A watch may be out of date, so it only prompts a consistent
+    /// read.
     pub(crate) fn on_watch_result(
         &mut self,
         core: &MachineContext,
@@ -194,14 +204,15 @@ impl Leading {
         }
     }
 
-    /// Returns whether the trigger key says that this host is leaving although no move is pending.
-    /// A delayed write causes that, and so does a process that ended during a planned move. No
-    /// vip-manager adds the VIP until the key is restored.
+    /// Returns whether the trigger key marks this host as leaving although no planned move is
+    /// pending. A delayed write causes that, and so does a process that ended during a planned
+    /// move. No vip-manager adds the VIP until the key is rewritten.
     fn is_left_vacated(&self, core: &MachineContext, state: &LockState) -> bool {
         state.is_leaving() && !self.moves.is_pending() && core.keeps(Rule::VacatedKeyIsRestored)
     }
 
-    /// Makes sure that a confirm is sent from now on.
+    /// Requests a confirmation now, or right after the one in flight, so that its result is newer
+    /// than this call.
     fn confirm_again(&mut self, now: Timestamp) {
         if self.confirm.is_under_way() {
             self.again = true;
@@ -221,7 +232,8 @@ impl Leading {
         self.moves.completed(core, now, op, &result);
         if let Some(sent) = self.confirm.answered_by(op) {
             if result.is_err() && sent.issued_at < self.tenure.proven_at() {
-                // A confirm that was sent later has already been answered.
+                // Ignore the failure, because a request that was sent later has already confirmed
+                // the lock.
                 return None;
             }
             if matches!(&result, Ok(Answer::Lock(read)) if core.backing.is_overtaken(sent, &read.state, &core.params.terms))
@@ -236,14 +248,16 @@ impl Leading {
                 .as_ref()
                 .is_some_and(|attempt| attempt.answered_by(op).is_some())
         {
-            // No leader follows this request, but no other one can be made while it stands.
+            // Retry the deletion if it got no response. No leader will follow this switchover
+            // request, but it blocks new ones for as long as it exists.
             let is_lost = result.is_err_and(|failure| failure.kind == FailureKind::Unavailable);
             *attempt = is_lost.then_some(Attempt::Due(now + RETRY_PAUSE));
             return None;
         }
         self.restore.as_ref()?.answered_by(op)?;
         core.problems.record(StoreOperation::Locking, &result);
-        // The next confirm will show whether that worked.
+        // Schedule a retry, which the next confirmation cancels if it shows that the rewrite has
+        // worked.
         self.restore = Some(Attempt::Due(now + RETRY_PAUSE));
         None
     }
@@ -264,8 +278,8 @@ impl Leading {
                 return None;
             }
             core.liveness.record_sign_of_life();
-            // A confirm that timed out has used up its interval. One that failed at once is
-            // repeated after a part of the interval.
+            // Retry a request that timed out at once, because its interval has already passed.
+            // Retry one that failed quickly after a fraction of the interval.
             let retry = now + jitter(interval / 4, &mut core.rng);
             self.confirm
                 .schedule_next(sent, retry.max(sent.issued_at + interval / 2));
@@ -274,7 +288,7 @@ impl Leading {
         core.record_lock_state(now, &read);
         let state = &read.state;
         if core.backing.is_left_to_us(now, state, &core.params.value) {
-            // Our session has ended, and nobody else has had the lock.
+            // Our session has ended, but no other host has held the lock since.
             return Some(Next::SessionGone);
         }
         if let LockState::Held {
@@ -282,8 +296,8 @@ impl Leading {
         } = state
             && by == own
         {
-            // A list of the previous process has arrived late, and may say a shorter lock-delay than
-            // any lease of ours.
+            // The store has applied a delayed voter list of the previous process. That list may
+            // state a lock-delay that is shorter than our lease, so drop the lease.
             if core.backing.is_foreign_list(*list, &core.params.terms) {
                 return Some(Next::StandBy(Standby::in_doubt(now), Ending::LeaseExpired));
             }
@@ -310,7 +324,8 @@ impl Leading {
             return Some(Next::Seen(read.index));
         }
         let ending = ending_of(state);
-        // Otherwise a store that is restored to this tenure would not seem to have gone back.
+        // Record that the lock is lost. Otherwise a later restore of the store to this tenure would
+        // go undetected.
         core.record_proof(now, sent.issued_at, Some(own), &read);
         Some(Next::StandBy(
             Standby::seeing(core, now, read.state),
@@ -318,8 +333,9 @@ impl Leading {
         ))
     }
 
-    /// Returns when to send a confirm that is due at `at`. With several groups, that is a little
-    /// earlier, at an instant at which the other groups of the process can confirm, too.
+    /// Returns when to send a confirmation request that is due at `at`. With several groups, that
+    /// is slightly earlier, at an instant at which the process can batch the requests of its
+    /// groups.
     fn shared_confirm_time(&self, core: &MachineContext, at: Timestamp) -> Timestamp {
         if !core.params.pacing.aligns_confirms {
             return at;
@@ -327,26 +343,30 @@ impl Leading {
         core.shared_instant(at, self.tenure.lease().terms().confirm_interval())
     }
 
-    /// Returns whether the lease no longer rests on a proof of the store, although there should have
-    /// been one.
+    /// Returns whether only the voters' promises keep the lease alive: the store's next
+    /// confirmation is overdue, and the lease from its last one has expired.
     pub(crate) fn stands_on_voters(&self, now: Timestamp) -> bool {
         let terms = *self.tenure.lease().terms();
         self.is_proof_old(now) && !Lease::new(terms, self.tenure.proven_at()).is_live(now)
     }
 
-    /// Returns whether there should have been another proof of the store by now.
+    /// Returns whether the store's next confirmation of the lock is overdue.
     pub(crate) fn is_proof_old(&self, now: Timestamp) -> bool {
         now >= self.tenure.proven_at() + self.tenure.lease().terms().relaxed_interval() * 2
     }
 
-    /// Returns when a voter has missed a question, if the oldest answer is to one sent at `at`.
+    /// Returns when a voter is considered missing, if the newest vouch request that all voters have
+    /// answered was sent at `at`.
     fn missed_at(&self, core: &MachineContext, at: Timestamp) -> Timestamp {
         let interval = self.tenure.lease().terms().confirm_interval();
         at.max(self.tenure.proven_at()) + interval.max(core.params.voter_timeout())
     }
 
-    /// Records a read that has shown the lock as ours. Unless it `gives_lease`, it only counts for the time that a
-    /// leader may rely on its voters.
+    /// Records a consistent read which shows that our session holds the lock, and schedules the
+    /// next one.
+    ///
+    /// The read extends the lease only if `gives_lease` is set. Otherwise it only restarts the
+    /// vouching limit, the time for which the voters can extend the lease without the store.
     fn prolong(
         &mut self,
         core: &MachineContext,
@@ -379,7 +399,7 @@ impl Leading {
     }
 }
 
-/// Returns why a leader leads no more whose lock is in this state.
+/// Returns why a leader has lost the lock, given the state in which it found the lock.
 pub(crate) fn ending_of(state: &LockState) -> Ending {
     match state {
         LockState::Held { by, value, .. } => Ending::TakenBy(Holder {
@@ -393,7 +413,8 @@ pub(crate) fn ending_of(state: &LockState) -> Ending {
     }
 }
 
-/// Returns whether our session holds the lock, and the key says what we write into it.
+/// Returns whether our session holds the lock, and the key still has our trigger value and the lock
+/// flag.
 fn is_ours(core: &MachineContext, own: &SessionId, state: &LockState) -> bool {
     matches!(state, LockState::Held { by, value, is_marked: true, .. } if by == own && *value == core.params.value)
 }

@@ -37,7 +37,8 @@ pub(crate) enum Position {
 }
 
 impl Member {
-    /// Returns a standby that knows what was proven before the machine ran, if anything was.
+    /// Returns a member that starts as a standby. If the process has read the lock before the
+    /// machine started, the standby continues from that read.
     pub(crate) fn new(core: &mut MachineContext, now: Timestamp) -> Self {
         let mut watches = Watches::new(core, now);
         let standby = match core.params.proven.clone() {
@@ -55,7 +56,8 @@ impl Member {
         }
     }
 
-    /// Looks at everything anew, because a session begins or ends. A wait that has begun goes on.
+    /// Restarts the watches and reads the lock again, because a session begins or ends. A wait for
+    /// an abandoned lock keeps its start time.
     pub(crate) fn change_session(
         &mut self,
         core: &MachineContext,
@@ -85,7 +87,7 @@ impl Member {
         }
     }
 
-    /// Returns the time for which this host leads, if it does.
+    /// Returns this host's tenure if it leads.
     pub(crate) const fn tenure(&mut self) -> Option<&mut Tenure> {
         match &mut self.position {
             Position::Leading(leading) => Some(&mut leading.tenure),
@@ -93,7 +95,7 @@ impl Member {
         }
     }
 
-    /// Looks at the key at once, unless this host leads.
+    /// Makes a standby read the lock again at once. Does nothing for a leader.
     pub(crate) fn look_again(&mut self, now: Timestamp) {
         if let Position::Standby(standby) = &mut self.position {
             standby.look_again(now);
@@ -140,7 +142,7 @@ impl Member {
         mut session: Option<&mut Session>,
     ) {
         let own = session.as_ref().map(|session| &session.id);
-        // The datagrams and requests that a takeover waits for go first.
+        // Send the datagrams and requests on the critical path of a takeover first.
         match (&mut self.position, own) {
             (Position::Leading(leading), Some(own)) => {
                 core.beat(now, own);
@@ -203,7 +205,8 @@ impl Member {
         let led_since = self.leading().map(|leading| leading.tenure.since());
         let (ending, plan) = match &mut self.position {
             Position::Leading(leading) if !leading.tenure.lease().is_live(now) => {
-                // The lock may well still be ours. If a proof shows that, this host leads again.
+                // The lease has expired, but our session may well still hold the lock. This host
+                // leads again if the store confirms that.
                 core.departure.record_reason(Ending::LeaseExpired);
                 core.listener.hold_off(now);
                 self.position = Position::Standby(Standby::lapsed(core, now, leading.late));
@@ -222,8 +225,8 @@ impl Member {
                     core.flaps
                         .record_flap(now, leading.tenure.since(), blocker.clone());
                 }
-                // A host that was not fit may try again as soon as it is fit. By then, the others
-                // have had their turn.
+                // Let other hosts acquire the lock first. A drained or unhealthy host needs no such
+                // delay: by the time it is fit again, the other hosts have had their chance.
                 if !matches!(ending, Ending::Drained | Ending::Unhealthy(_)) {
                     core.flaps.step_back(now, &mut core.rng);
                 }
@@ -309,7 +312,7 @@ impl Member {
                 core.departure.record_reason(ending);
                 core.listener.hold_off(now);
                 self.position = Position::Standby(standby);
-                // The session may have died together with the lock.
+                // The session may have ended together with the lock, so check it now.
                 session?.renew_now(now);
             }
             Next::SessionGone => return Some(self.session_gone(core, now, session?)),
@@ -317,13 +320,15 @@ impl Member {
         None
     }
 
-    /// Destroys the session, although it is said to be gone. If that were wrong, the session would
-    /// live on and keep the lock from everybody, including us. The address need not be off first:
-    /// unlike a release, the end of a session is waited out, and our lease is over
-    /// before that wait is.
+    /// Handles the store's report that our session is gone, and destroys the session anyway. If the
+    /// report were wrong, the session would live on and block the lock for all hosts, including
+    /// this one. The VIP need not be removed first: unlike a release, the end of a session makes
+    /// the standbys wait for the lock-delay, and our lease ends before that wait does.
     ///
-    /// A leader goes on until then, and longer if its voters vouch for it. One that is cut off gives way,
-    /// unless the store was silent: then no standby has ended the session.
+    /// With vouching enabled, a leader becomes a sessionless leader: it keeps the VIP until its
+    /// lease ends, and its voters can extend the lease. A leader that is cut off from the VIP's
+    /// network steps down instead, unless the store was unreachable, in which case no standby can
+    /// have ended the session.
     fn session_gone(
         &mut self,
         core: &mut MachineContext,
@@ -353,8 +358,8 @@ impl Member {
         State::Resigning(Resigning::holding_nothing(session.id.clone(), now))
     }
 
-    /// Handles what a watch shows. That starts and extends no lease. At most, it leads to a read, or
-    /// to an acquire that checks the index.
+    /// Handles the result of a watch, which never starts or extends a lease. At most, it prompts a
+    /// consistent read, or an acquire that checks the lock's index.
     fn on_watch_result(
         &mut self,
         core: &mut MachineContext,
@@ -386,9 +391,9 @@ impl Member {
     }
 }
 
-/// What the member must do after one of its parts has handled an answer.
+/// What the member must do after the standby or leader has handled a response from the store.
 pub(crate) enum Next {
-    /// A proof was read at this index, which the watches continue from.
+    /// A consistent read has returned this index. The watches continue from it.
     Seen(u64),
     Lead(Leading),
     StandBy(Standby, Ending),

@@ -1,8 +1,11 @@
-//! Pure: the entry by which the leader knows a host that is no candidate.
+//! Pure: maintains the *member entry*, the key through which the leader knows a host that is not a
+//! candidate.
 //!
-//! It needs no session, so nothing removes it when its daemon dies. A host deletes the entry with its name when
-//! it is a candidate again, and the leader deletes those of hosts that it does not hear. A host that still needs
-//! its entry writes it again. That is how a live twin differs from what this host has left at an earlier address.
+//! The entry needs no session, so it stays when its daemon dies. A host deletes the entry with its
+//! name when it becomes a candidate again, and the leader deletes the entries of hosts that do not
+//! reply to heartbeats. A host that still needs its entry writes it again. That distinguishes a
+//! live host with the same name from an entry that this host has left behind under an earlier IP
+//! address.
 
 use core::time::Duration;
 
@@ -14,10 +17,11 @@ use crate::election::machine::{CALL_TIMEOUT, DeadlineReason, MachineContext};
 use crate::election::rules::Rule;
 use crate::election::time::Timestamp;
 
-/// The pause after each change. The watch shows meanwhile whether it was carried out, so no answer is needed.
+/// The pause after each write or deletion of a member entry. The watch shows meanwhile whether the
+/// store has applied the change, so the response is ignored.
 const PACE: Duration = Duration::from_secs(3);
 
-/// For how long a leader keeps the entry of a host that does not answer.
+/// For how long a leader keeps the member entry of a host that does not reply to heartbeats.
 const KEPT: Duration = Duration::from_secs(10 * 60);
 
 #[derive(Debug)]
@@ -48,7 +52,8 @@ impl MemberEntry {
         self.change(core, now, wanted(core, session));
     }
 
-    /// Deletes the entry of a host that has long not answered this one, which has led since `led_since`.
+    /// Deletes the member entry of a host that has not replied to this leader for `KEPT`.
+    /// `led_since` is the start of the tenure.
     pub(crate) fn delete_silent(
         &mut self,
         core: &mut MachineContext,
@@ -73,8 +78,8 @@ impl MemberEntry {
     }
 }
 
-/// Deletes this host's entry because it stops. A large process leaves that to the leaders, so that
-/// it stops in time.
+/// Deletes this host's member entry at shutdown. A process with many groups leaves that to the
+/// leaders, so that it stops in time.
 pub(crate) fn leave_members(core: &mut MachineContext, now: Timestamp) {
     let own = core.group.member(&core.params.value);
     let own = own.filter(|entry| Some(entry.contact) == core.identity.contact());
@@ -84,7 +89,8 @@ pub(crate) fn leave_members(core: &mut MachineContext, now: Timestamp) {
     }
 }
 
-/// Returns how this host's own entry has to change. A host that is about to be a candidate writes none.
+/// Returns the write or deletion that this host's member entry needs, if any. A host that is about
+/// to become a candidate writes no member entry.
 fn wanted(core: &MachineContext, session: Option<&Session>) -> Option<Change> {
     let is_read = core.minds_voters() && core.group.members_since().is_some();
     if !is_read || core.departure.has_withdrawn() || core.departure.wants_permit() {
@@ -110,7 +116,8 @@ fn wanted(core: &MachineContext, session: Option<&Session>) -> Option<Change> {
     (is_needed && !is_there && keeps_rule).then_some(Change::RegisterMember)
 }
 
-/// Returns the change that deletes a member's entry, unless it is written again first.
+/// Returns the change that deletes a member's entry, on the condition that the entry has not been
+/// rewritten since it was read.
 fn deletion(member: &Member) -> Change {
     Change::UnregisterMember {
         value: member.value.clone(),

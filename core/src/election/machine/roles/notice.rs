@@ -1,11 +1,12 @@
-//! Pure: the datagrams with which two hosts speed up a handover. Neither proves anything.
+//! Pure: the two datagrams that speed up a handover. Neither of them gives a lease.
 //!
-//! The last leader sends its successor a *notice*, because a watch would show the new lock later. In a large process, the
-//! successor sends a *receipt* when it has the address. Only then is it the turn of another group to hand over: a
-//! host that gave thousands of addresses up faster than the next one adds them would leave them on no host.
+//! The old leader sends its successor a *notification* (`Notice`), which arrives sooner than the
+//! result of a watch. In a process with many groups, the successor sends an *acknowledgement*
+//! (receipt) once it has the VIP. Only then may the next group hand over: if a host gave up
+//! thousands of VIPs faster than its successor adds them, no host would serve them for a while.
 //!
-//! A notice is accepted only from the session that is seen as the leader. That session never leads again, so a
-//! replayed notice means nothing.
+//! A notification is accepted only from the session that the successor sees as the leader. That
+//! session never leads again, so a replayed notification has no effect.
 
 use core::time::Duration;
 
@@ -14,22 +15,23 @@ use crate::election::peer::{Datagram, Message};
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
-/// How often a handover notification is sent without an acknowledgement. The number is limited
-/// because some networks let no datagram through.
+/// How many times a handover notification is sent if no acknowledgement arrives. The number is
+/// limited because some networks block all datagrams.
 const NOTICES: u32 = 3;
 const NOTICE_PAUSE: Duration = Duration::from_millis(200);
 
-/// A notice whose receipt has not come yet.
+/// A handover notification that the successor has not acknowledged yet.
 #[derive(Debug)]
 pub(crate) struct Notice {
     successor: SessionId,
     sent: u32,
-    /// When to send it again, or to give up.
+    /// When to resend the notification, or to stop waiting.
     pub(crate) due: Timestamp,
 }
 
 impl Notice {
-    /// Sends the notice again if that is due. Returns whether to go on waiting for the receipt.
+    /// Resends the notification if that is due. Returns whether to keep waiting for the
+    /// acknowledgement.
     pub(crate) fn repeat(
         &mut self,
         core: &mut MachineContext,
@@ -56,7 +58,8 @@ impl Notice {
         said.from == self.successor && core.says_given(said, &self.successor)
     }
 
-    /// Tells the next leader that the lock is now its own. Returns the notice if its receipt is waited for.
+    /// Notifies the successor `to` that it now holds the lock. Returns the notification if this
+    /// host has to wait for an acknowledgement.
     pub(crate) fn send(
         core: &mut MachineContext,
         now: Timestamp,

@@ -1,9 +1,10 @@
 //! Pure: alongside vip-manager, refuses a planned move while the VIP stays on this host.
 //!
 //! A stopped vip-manager leaves the VIP on the interface, so a handover would cause a permanent
-//! split brain. For a switchover, a drain or a preemption, the leader therefore vacates the trigger
-//! key while it still leads, and resigns only afterwards. The order matters because a session that
-//! has begun to resign is spent, and cannot lead again.
+//! split brain. For a switchover, a drain or a preemption, the leader therefore first *vacates* the
+//! trigger key, by writing a value that names no host, and keeps leading. It resigns only after
+//! vip-manager has removed the VIP. The order matters because a session that has begun to resign
+//! must never lead again.
 
 use alloc::string::String;
 use core::time::Duration;
@@ -19,8 +20,8 @@ use crate::election::time::Timestamp;
 /// The delay before the trigger key is vacated again after a failed write.
 const WRITE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// The delay before a refused drain is tried again if nobody has withdrawn it. The delay does not
-/// grow, so a `drain` command that starts in the meantime sees an attempt before it times out.
+/// The delay before a refused drain is tried again, if the host is still drained. The delay does
+/// not grow, so a `drain` command that starts in the meantime sees an attempt before it times out.
 const DRAIN_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// To whom a leader wants to give the lock, and whether that was requested.
@@ -28,9 +29,10 @@ const DRAIN_RETRY_DELAY: Duration = Duration::from_secs(10);
 pub(crate) struct HandoverPlan {
     /// The trigger value of the next leader, if it must be a certain host.
     pub(crate) to: Option<String>,
-    /// Whether a switchover request is followed.
+    /// Whether the handover follows an operator's switchover request.
     pub(crate) requested: bool,
-    /// Whether the wait for vip-manager has already ended without a refusal.
+    /// Whether the leader has already waited for vip-manager to remove the VIP, and has not refused
+    /// the move.
     pub(crate) has_vacated: bool,
 }
 
@@ -44,7 +46,8 @@ impl HandoverPlan {
     }
 }
 
-/// The planned moves of one tenure.
+/// The switchovers, drains and preemptions of one tenure, which wait for vip-manager to remove the
+/// VIP.
 #[derive(Debug, Default)]
 pub(crate) struct PlannedMoves {
     pending: Option<PendingMove>,
@@ -69,7 +72,7 @@ impl PlannedMoves {
         self.pending.is_some()
     }
 
-    /// Starts a move of a leader that has led since `led_since`.
+    /// Starts a planned move. `led_since` is the start of this leader's tenure.
     pub(crate) fn begin(
         &mut self,
         now: Timestamp,
@@ -84,7 +87,8 @@ impl PlannedMoves {
         });
     }
 
-    /// Returns the pending move once the leader may resign for it.
+    /// Takes the pending move once the wait for vip-manager has succeeded, so that the leader may
+    /// resign.
     pub(crate) fn take_cleared(&mut self) -> Option<(Ending, HandoverPlan)> {
         let cleared = self.pending.take_if(|pending| pending.plan.has_vacated)?;
         Some((cleared.ending, cleared.plan))
@@ -137,7 +141,9 @@ impl PlannedMoves {
         }
     }
 
-    /// Handles [`Event::Looked`](crate::election::machine::Event::Looked). Returns the move if it is refused now.
+    /// Handles [`Event::Looked`](crate::election::machine::Event::Looked). Returns the move's
+    /// step-down reason if the move is refused now, because vip-manager has not removed the VIP in
+    /// time.
     pub(crate) fn looked(
         &mut self,
         core: &MachineContext,

@@ -1,5 +1,5 @@
-//! Pure: a first look at the key, before anything else is requested. If the key is not a lock, it
-//! is left alone, and no session is created for it.
+//! Pure: the first read of the trigger key, before any other request. If the key is not a lock, the
+//! machine stops without changing the key or creating a session.
 
 use super::joining::Joining;
 use crate::election::backoff::Backoff;
@@ -47,7 +47,8 @@ impl Preflight {
                 LockState::NotALock { found, .. } => State::Stopped(Outcome::NotALock(found)),
                 LockState::Held { .. } => State::Joining(Joining::new(core, now)),
                 LockState::Missing | LockState::Released { .. } | LockState::Abandoned { .. } => {
-                    // This host vouches already, and the next read may be long in coming.
+                    // This host already replies to heartbeats as a voter, and its next read may be
+                    // a long time away. So let this read decide whether it may keep doing so.
                     core.vouching.see(&read.state);
                     State::Joining(Joining::new(core, now))
                 }

@@ -1,15 +1,17 @@
-//! Pure: giving everything up in the only safe order: first the address, then the lock, then the
-//! session.
+//! Pure: steps down in the only safe order: first removes the VIP, then gives up the lock, then
+//! destroys the session.
 //!
-//! A session that gets here is **spent**. A release that was sent may take effect at any later
-//! time. So whatever the store answers, the session is destroyed, and it never leads again, in any
-//! process. That it is spent is written down before the release is sent. If it cannot be written
-//! down, no release is sent. The session is destroyed at once instead, and everybody waits out its
-//! lock-delay.
+//! A session that reaches this role is **spent**: it never leads again, in any process. The reason
+//! is that a release in flight may take effect at any later time. So the session is destroyed
+//! whatever the store responds. Before the release is sent, the session is recorded on disk as
+//! spent. If that fails, no release is sent. The session is destroyed at once instead, and all
+//! hosts wait for the lock-delay.
 //!
-//! The same happens if a busy kernel does not remove an address that the fence has muted: other groups may keep the session
-//! alive for ever. The host then only vouches until the address is off. A process that has started without a fence does
-//! nothing to end the session, because its address still answers. A fence that was lost since is hazard H25.
+//! The session is also destroyed without a release if a busy kernel does not remove a VIP that the
+//! fence has muted, because other groups could keep a shared session alive forever. The host then
+//! only vouches for other leaders until the VIP is gone. A process that has started without the
+//! fence does not end the session in this case, because its VIP still answers. Losing the fence
+//! after the start is hazard H25.
 
 mod requests;
 
@@ -39,15 +41,19 @@ use crate::election::time::Timestamp;
 /// later.
 pub(crate) const DEREGISTER_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// How long one of several groups usually waits for the answer to its handover or release. It sends heartbeats for
-/// no longer, and no withdrawal waits longer.
+/// How long one of several groups usually waits for the response to its handover or release. This
+/// also limits how long a resigning group sends heartbeats, and the timeout for withdrawing a
+/// candidacy.
 const MANY_TIMEOUT: Duration = Pacing::SEVERAL.handover_timeout;
 
-/// How long the lock is kept for a mute address that the kernel does not remove. That is longer than a takeover by a direct
-/// list takes, which the end of the session would delay, and shorter than a stop may take.
+/// How long a resigning leader keeps the lock while the kernel fails to remove its muted VIP.
+///
+/// This is longer than a fast takeover needs, because ending the session would delay that takeover.
+/// It is shorter than the time limit for a shutdown.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How often a first leader tries to take its tenure back. A list of voters that is under way makes one try fail.
+/// How many times a first leader tries to reset the lock to `(vacant)`. A voter list in flight
+/// makes one attempt fail.
 const RETRACTIONS: u8 = 3;
 
 #[derive(Debug)]
@@ -57,39 +63,43 @@ pub(crate) struct Resigning {
     name: String,
     /// Whether the session's candidate entry exists.
     registered: bool,
-    /// Who should get the lock.
+    /// Which host should get the lock.
     plan: HandoverPlan,
-    /// Since when this host has led, if it has.
+    /// The start of the tenure that is ending. `None` if this host was not leading.
     led_since: Option<Timestamp>,
     step: Step,
     backoff: Backoff,
-    /// How often the session could not be destroyed. Counted anew when the process begins to stop.
+    /// How many attempts to destroy the session have completed. Reset when the process begins to
+    /// stop.
     tries: u32,
     hurried: bool,
-    /// Until when heartbeats tell the other hosts that the process is alive, if it sends any.
+    /// Until when this host keeps sending heartbeats, so that no standby ends a session that other
+    /// groups share.
     heard_until: Option<Timestamp>,
-    /// Whether the store has carried out the handover or the release.
+    /// Whether the store has applied the handover or the release.
     has_given_away: bool,
-    /// Whether the session is given up although the address may still be there.
+    /// Whether the session is being destroyed although the muted VIP may still be on the interface.
     is_address_stuck: bool,
-    /// How many tries are left to mark the lock as vacant, which then takes the place of a release.
+    /// How many attempts are left to mark the lock as `(vacant)` instead of releasing it. Zero for
+    /// an ordinary step-down.
     retractions: u8,
 }
 
 #[derive(Debug)]
 enum Step {
-    /// Waiting since this instant until the kernel has said that the VIP is off.
+    /// Waiting, since this instant, for the kernel to confirm that the VIP is gone.
     AddressOff(Timestamp),
-    /// Waiting until it is written down that the session is spent.
+    /// Waiting until the session is recorded on disk as spent, so that no process leads with it
+    /// again.
     Spend(OpId),
     /// Waiting until vip-manager has removed the VIP.
     Vacate(Vacating),
     /// Waiting for the store.
     Store(Request, Attempt),
-    /// Waiting until the successor says that it leads.
+    /// Waiting for the successor to acknowledge the handover.
     Receipt(Notice),
-    /// The session is gone, and the VIP is not. A host that cannot change its addresses must not
-    /// get the lock again.
+    /// The session is gone, but the VIP is still on the interface. The host creates no new session
+    /// meanwhile, because a host that cannot change its addresses must not get the lock again.
     Stuck,
 }
 
@@ -101,7 +111,7 @@ impl Step {
 }
 
 impl Resigning {
-    /// Gives up a session that may hold the lock. Starts with the address.
+    /// Starts to give up a session that may hold the lock. The first step is to remove the VIP.
     pub(crate) fn holding_the_lock(
         session: &Session,
         plan: HandoverPlan,
@@ -119,8 +129,8 @@ impl Resigning {
         }
     }
 
-    /// Gives up a session that may hold the lock, but leaves the key as if nobody had led. After a
-    /// release, the next host would not wait as a first leader.
+    /// Starts to give up a session that may hold the lock, and resets the key as if it had never
+    /// had a leader. After an ordinary release, the next host would skip the first leader's wait.
     pub(crate) fn retracting(session: &Session, now: Timestamp) -> Self {
         Self {
             retractions: RETRACTIONS,
@@ -128,7 +138,8 @@ impl Resigning {
         }
     }
 
-    /// Gives up a session that holds nothing, or is said to be gone. Starts with the session.
+    /// Starts to give up a session that holds no lock, or that the store reports as gone. Only
+    /// destroys the session.
     pub(crate) fn holding_nothing(session: SessionId, now: Timestamp) -> Self {
         Self {
             session,
@@ -147,9 +158,11 @@ impl Resigning {
         }
     }
 
-    /// Gives up the session of a standby that does not hold the lock, as far as it knows. A leader
-    /// may be handing over to a candidate at this moment. If the session ended with the lock, all
-    /// hosts would have to wait for the lock-delay. So a candidate withdraws, and then reads the lock.
+    /// Starts to give up the session of a standby that, as far as it knows, does not hold the lock.
+    ///
+    /// The leader may be handing over to this standby right now. If the session then ended while
+    /// holding the lock, all hosts would have to wait for the lock-delay. So a candidate first
+    /// withdraws, and then reads the lock.
     pub(crate) fn of_standby(session: &Session, now: Timestamp) -> Self {
         let mut resigning = Self::holding_nothing(session.id.clone(), now);
         if session.candidacy.registered {
@@ -175,17 +188,19 @@ impl Resigning {
         [next, beat].into_iter().flatten().min()
     }
 
-    /// Returns whether heartbeats should tell the other hosts at `at` that the process is alive. A
-    /// process with many groups gives their locks away one after the other. A host that considered
-    /// it dead meanwhile would end the session of all of them. This is limited in time, because
-    /// this host may be cut off. The wait for vip-manager has its own limit.
+    /// Returns whether this host should still send heartbeats at `at`, although it is resigning.
+    ///
+    /// A process with many groups gives up its locks one after the other. A standby that considered
+    /// it dead meanwhile would end the session that all these groups share. The heartbeats stop
+    /// after a while, because this host may be cut off. The wait for vip-manager has its own time
+    /// limit.
     fn is_heard(&self, core: &MachineContext, at: Timestamp) -> bool {
         let until = self.heard_until.filter(|_| self.holds_the_lock());
         core.params.pacing.shares_heartbeats && until.is_some_and(|until| at < until)
             || matches!(self.step, Step::Vacate(_))
     }
 
-    /// Returns whether the session still has the lock, as far as it knows.
+    /// Returns whether the session still holds the lock, as far as this host knows.
     fn holds_the_lock(&self) -> bool {
         match &self.step {
             Step::AddressOff(_) | Step::Spend(_) | Step::Vacate(_) => true,
@@ -197,18 +212,20 @@ impl Resigning {
         }
     }
 
-    /// Returns whether this host has led until it began to give the session up.
+    /// Returns whether this host was the leader when it began to resign.
     pub(crate) const fn has_led(&self) -> bool {
         self.led_since.is_some()
     }
 
-    /// Returns whether other groups should wait: the store or the successor is still busy with this one. Nobody
-    /// waits for a group that has to try again.
+    /// Returns whether this group still needs its handover permit, because the store or the
+    /// successor is still busy with the handover. A group that has to retry destroying its session
+    /// no longer blocks other groups.
     pub(crate) fn uses_turn(&self) -> bool {
         matches!(self.step, Step::Receipt(_)) || !self.has_given_away && self.tries == 0
     }
 
-    /// Goes on if this datagram is the successor's receipt.
+    /// Proceeds to destroy the session if `said` is the successor's acknowledgement of the
+    /// handover.
     pub(crate) fn heard(&mut self, core: &MachineContext, now: Timestamp, said: &Datagram) {
         if matches!(&self.step, Step::Receipt(notice) if notice.is_answered_by(core, said)) {
             self.step = Step::send(Request::Destroy, now);
@@ -256,7 +273,8 @@ impl Resigning {
         if self.is_heard(core, now) {
             core.beat(now, &self.session);
         } else {
-            // A process that was frozen may have missed the last heartbeat. It is not due any more.
+            // A process that was frozen may have missed its last heartbeat. Clear the deadline,
+            // because that heartbeat is no longer due.
             self.heard_until = None;
         }
         if let Step::Receipt(notice) = &mut self.step
@@ -271,14 +289,17 @@ impl Resigning {
         self.send_request(core, now);
     }
 
-    /// Returns the step that gives the lock to the successor in one transaction or, without a
-    /// successor, to the first host that asks for it.
+    /// Returns the step that gives up the lock: a handover to the successor in one transaction, or
+    /// a plain release if there is no suitable successor. A first leader that retracts its tenure
+    /// marks the lock as `(vacant)` instead.
     fn give_away(&self, core: &MachineContext, now: Timestamp) -> Step {
         if self.retractions > 0 && core.keeps(Rule::TenureIsRetracted) {
             return Step::send(Request::Retract(None), now);
         }
         let to = self.plan.to.as_deref();
-        // A successor does not ask the network, so only a host hands over that has had the address, and now has no copy of it.
+        // The successor of a handover does not probe the VIP. So hand over only if this host has
+        // had the VIP itself, and has no foreign copy of it. After a plain release, the next leader
+        // probes.
         let was_refused = matches!(
             core.departure.reason(),
             Some(Ending::Blocked(Blocker::Refused(_)))
@@ -304,7 +325,8 @@ impl Resigning {
             return;
         }
         let must_vacate = core.is_beside_manager() && !self.plan.has_vacated;
-        // A release says that no address is up, and a leader that the store has forgotten may still have one.
+        // A release declares that no host has the VIP. After a restore of the store, a leader that
+        // the store has forgotten may still have it.
         let may_release = kept && now >= core.history.forgotten_until();
         self.step = match (may_release, must_vacate) {
             (true, true) => Step::Vacate(Vacating::new(now, self.led_since.unwrap_or(now))),
@@ -330,7 +352,8 @@ impl Resigning {
     }
 }
 
-/// Returns when to stop waiting for a removal that was ordered at `since`, if ever.
+/// Returns when to stop waiting for a removal of the VIP that was requested at `since`. Returns
+/// `None` (wait forever) if no fence mutes the VIP.
 fn removal_deadline(core: &MachineContext, since: Timestamp) -> Option<Timestamp> {
     let is_mute = core.params.terms.is_muted_until_gone();
     is_mute.then(|| since + core.queued_timeout(REMOVAL_TIMEOUT))

@@ -1,4 +1,5 @@
-//! Pure: this host's live session. Renewals keep it alive, and prove nothing about the lock.
+//! Pure: this host's live session in the store. Renewals keep the session alive, but never confirm
+//! the lock.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -17,19 +18,20 @@ use crate::election::time::Timestamp;
 pub(crate) struct Session {
     pub(crate) id: SessionId,
     pub(crate) name: String,
-    /// Whether the previous process has created it, and may have led with it.
+    /// Whether the previous process created this session, and so may have led with it.
     pub(crate) is_adopted: bool,
     pub(crate) candidacy: Candidacy,
-    /// When the last answered renewal was sent, or the request that created the session.
+    /// The send time of the last successful renewal, or of the request that created the session.
+    /// `None` if neither is known.
     proven_at: Option<Timestamp>,
-    /// Since when renewals have been answered without a break.
+    /// Since when renewals have succeeded without a break.
     renewed_since: Timestamp,
     renewal: Series,
     backoff: Backoff,
 }
 
 impl Session {
-    /// Returns a session that was requested at `made_at`, if that is known.
+    /// Returns a new session. `made_at` is when its creation was requested, if known.
     pub(crate) fn new(
         core: &MachineContext,
         name: String,
@@ -49,7 +51,7 @@ impl Session {
         }
     }
 
-    /// Returns the session of the previous process.
+    /// Returns a session that is adopted from the previous process.
     pub(crate) fn adopted(
         core: &MachineContext,
         name: String,
@@ -71,14 +73,16 @@ impl Session {
         into.extend(self.candidacy.deadline(core));
     }
 
-    /// Finds out now whether the session still lives, and not at the next renewal.
+    /// Makes a renewal due now, unless one is in flight, to find out whether the session still
+    /// exists.
     pub(crate) fn renew_now(&mut self, now: Timestamp) {
         if !self.renewal.is_under_way() {
             self.renewal.hurry(now);
         }
     }
 
-    /// Handles an answer. Returns whether the session is gone, or `None` if `op` is not the id of a renewal.
+    /// Handles the response to a renewal. Returns whether the session is gone, or `None` if `op` is
+    /// another request.
     pub(crate) fn renewed(
         &mut self,
         core: &mut MachineContext,
@@ -90,7 +94,7 @@ impl Session {
         let sent = self.renewal.answered_by(op)?;
         let failed = result.as_ref().err().map(|failure| failure.kind);
         if failed == Some(FailureKind::Unavailable) && self.proven_at > Some(sent.issued_at) {
-            // A renewal that was sent later has already been answered.
+            // Ignore the failure, because a renewal that was sent later has already succeeded.
             return Some(false);
         }
         core.problems.record(StoreOperation::Renewing, result);
@@ -104,7 +108,8 @@ impl Session {
                 self.proven_at = self.proven_at.max(Some(sent.issued_at));
                 let interval = renewal_interval(core, leads);
                 match core.params.pacing.aligns_renewals {
-                    // Groups that renew at the same instant share a request, whenever they got their sessions.
+                    // Align the renewal with those of the other groups, whenever they got their
+                    // sessions, so that all share one request.
                     true => core.shared_instant(sent.issued_at + interval, interval),
                     false => sent.issued_at + interval,
                 }
@@ -119,13 +124,15 @@ impl Session {
         Some(false)
     }
 
-    /// Returns whether another renewal should have been answered by now.
+    /// Returns whether a successful renewal is overdue, which suggests that the store is
+    /// unreachable.
     pub(crate) fn is_proof_old(&self, core: &MachineContext, now: Timestamp) -> bool {
         self.proven_at
             .is_none_or(|at| now >= at + core.renewal_interval() * 2)
     }
 
-    /// Returns whether the store answers this host, and has done so for that long.
+    /// Returns whether renewals are succeeding, and have done so without a break for at least
+    /// `time`.
     pub(crate) fn reaches_store_for(
         &self,
         core: &MachineContext,
@@ -135,8 +142,8 @@ impl Session {
         !self.is_proof_old(core, now) && self.proven_at >= Some(self.renewed_since + time)
     }
 
-    /// Renews the session if that is due. A renewal may take as long as a leader's confirm, so that
-    /// a host which is able to lead can keep its session, too.
+    /// Renews the session if that is due. A renewal may take as long as a leader's confirmation, so
+    /// a store that is fast enough for leading is also fast enough for keeping the session.
     pub(crate) fn renew(&mut self, core: &mut MachineContext, now: Timestamp) {
         let terms = core.params.terms;
         let pace = (terms.ttl() / 5).min(core.renewal_interval());
@@ -150,8 +157,8 @@ impl Session {
         }
     }
 
-    /// Handles a renewal that has failed or is overdue. The liveness check may still be passed as
-    /// long as the session's TTL has not run out since the last successful renewal.
+    /// Handles a renewal that has failed or is overdue. Keeps the liveness check passing until the
+    /// session's TTL has elapsed since the last successful renewal.
     fn handle_late_renewal(&self, core: &mut MachineContext, now: Timestamp) {
         let ttl = core.params.terms.ttl();
         if self.proven_at.is_some_and(|at| now < at + ttl) {
@@ -160,8 +167,8 @@ impl Session {
     }
 }
 
-/// Returns the interval between two renewals. A leader's confirms prove as well as renewals that it is
-/// alive, as long as they come often enough for the liveness check.
+/// Returns the interval between two renewals. A leader renews less often if its lock confirmations
+/// are frequent enough to keep the liveness check passing.
 fn renewal_interval(core: &MachineContext, leads: bool) -> Duration {
     let terms = &core.params.terms;
     match leads && terms.confirm_interval() <= core.renewal_interval() {

@@ -1,4 +1,4 @@
-//! Pure: watching the lock, and acquiring it when it is free.
+//! Pure: the standby's role. A standby watches the lock, and acquires it when that is safe.
 
 mod answers;
 mod lapse;
@@ -30,65 +30,79 @@ use crate::election::session::SessionId;
 use crate::election::status::Holder;
 use crate::election::time::Timestamp;
 
-/// How many proofs in a row may come too late to hold the address before another host should try.
+/// How many confirmations in a row may arrive too late for holding the VIP before this host gives
+/// the lock to another candidate.
 const LATE_PROOFS: u32 = 3;
 
 #[derive(Debug, Default)]
 pub(crate) struct Standby {
     view: View,
     under_way: Option<(Pending, Request)>,
-    /// The proofs that were sent before that request, and may still be answered. The first answer counts.
+    /// Consistent reads that were sent before the request in `under_way`, and are still in flight.
+    /// The first successful response to any of the reads is used.
     earlier: Vec<Pending>,
-    /// When the last proof was sent.
+    /// When the last consistent read was sent.
     asked_at: Option<Timestamp>,
-    /// The last request on which this host may lead without another question to the network.
+    /// The last request that was sent right after a successful probe for an old holder of the VIP.
+    /// This host may lead on that request's response without probing again.
     cleared: Option<OpId>,
     held: Option<HeldLock>,
     lapse: Option<Lapse>,
     not_before: Timestamp,
     backoff: Backoff,
-    /// An abandoned lock, and when that state was first proven. Its index alone is not enough: a restored etcd may give
-    /// it to the end of another tenure.
+    /// The state of an abandoned lock, and when a consistent read first showed that state. The wait
+    /// for the lock-delay starts then.
+    ///
+    /// The whole state is stored, because a restored etcd may reuse the index for the end of
+    /// another tenure.
     abandoned: Option<(Arc<LockState>, Timestamp)>,
     /// The index of a released lock, and when it was first seen.
     released: Option<(u64, Timestamp)>,
     /// The index of the lock, if it was held when it was last seen.
     held_at: Option<u64>,
-    /// When the last proof was asked for.
+    /// The send time of the last consistent read which showed that our session does not hold the
+    /// lock.
     proven_at: Option<Timestamp>,
-    /// Whether the last acquire was refused because of the lock-delay, and nothing has been proven
-    /// since.
+    /// Whether Consul has refused the last acquire because of its own lock-delay, and no consistent
+    /// read has completed since.
     delayed: bool,
-    /// The index of the last hint. A proof with a lower index is older, and proves nothing.
+    /// The index that a watch has last returned. A consistent read with a lower index is out of
+    /// date, and is repeated.
     hint: u64,
-    /// Whether an acquire of ours may have been carried out, or may still be.
+    /// Whether our session may hold the lock, for example because the store may have applied an
+    /// acquire, or may still apply it.
     may_hold: bool,
-    /// The state of the lock that an acquire was based on whose answer is missing, and when it was sent.
+    /// The lock index that was checked by an acquire that got no response, and the send time of
+    /// that acquire.
     unanswered: Option<(u64, Timestamp)>,
-    /// Whether the previous process may have left the address up, and nothing has shown yet that it
-    /// must go.
+    /// Whether the previous process may have left the VIP up, and no read has shown yet that the
+    /// VIP must be removed.
     adopted: bool,
-    /// How many proofs in a row have shown that the lock is ours, but came too late to hold the
-    /// address.
+    /// How many confirmations in a row have shown the lock as ours, but arrived too late for
+    /// holding the VIP.
     late: u32,
 }
 
-/// What is known of the lock: a proof, or a hint that a proof or the acquire will check.
+/// What a standby knows about the lock. A known state comes from a consistent read, or from a
+/// watch. A watch's result is checked by a consistent read or by the acquire before this host acts
+/// on it.
 #[derive(Debug, Default)]
 enum View {
     #[default]
     Unknown,
     Known(LockState),
-    /// Our session holds the lock, and this host leads once this request has succeeded.
+    /// Our session holds the lock, but this host leads only after the given request has succeeded.
     Ours(Claim),
 }
 
-/// What gives a lease on a lock that is ours already.
+/// The request that is still needed to get a lease on a lock that our session already holds.
 #[derive(Debug)]
 enum Claim {
-    /// Another proof, because the network was not asked before the last one.
+    /// Another consistent read, because no probe for an old holder of the VIP preceded the last
+    /// one.
     Proof,
-    /// A write at this index, because of the list beside the lock.
+    /// A write that checks this index. A read gives no lease here, because the voter list may
+    /// permit a fast takeover.
     Write(u64),
 }
 
@@ -101,7 +115,8 @@ impl Standby {
         }
     }
 
-    /// Returns a standby that knows nothing but since when this one has waited.
+    /// Returns a standby that reads the lock again, but keeps this standby's start of the wait for
+    /// an abandoned lock.
     pub(crate) fn waiting_on(&self, now: Timestamp) -> Self {
         Self {
             abandoned: self.abandoned.clone(),
@@ -118,7 +133,8 @@ impl Standby {
         }
     }
 
-    /// Returns a standby that goes on with the session of the previous process, which may have led.
+    /// Returns a standby that has adopted the session of the previous process, which may have been
+    /// the leader.
     pub(crate) fn adopted(now: Timestamp) -> Self {
         Self {
             adopted: true,
@@ -126,15 +142,17 @@ impl Standby {
         }
     }
 
-    /// Returns a standby that starts from a proof that the lock is not ours.
+    /// Returns a standby that starts from a consistent read which shows that our session does not
+    /// hold the lock.
     pub(crate) fn seeing(core: &mut MachineContext, now: Timestamp, state: LockState) -> Self {
         let mut standby = Self::in_doubt(now);
         standby.prove(core, now, state);
         standby
     }
 
-    /// Returns a standby that starts from what was proven before the machine ran. If the key has changed
-    /// since, a watch shows that, and an acquire fails.
+    /// Returns a standby that starts from a consistent read that the process made before the
+    /// machine started. If the key has changed since, a watch shows that, and an acquire fails its
+    /// index check.
     pub(crate) fn after(
         core: &mut MachineContext,
         LockProof { read, answered }: LockProof,
@@ -148,8 +166,11 @@ impl Standby {
         self.adopted
     }
 
-    /// Once another holder was seen, a stop does not release the lock without a look at it: a restored store may have given
-    /// it back to us, and the release would say that the address of that holder is off.
+    /// Clears `may_hold` if another session holds the lock, so that a shutdown sends no release
+    /// without reading the lock first.
+    ///
+    /// A restore of the store may give the lock back to our session. A release would then wrongly
+    /// declare that the other leader's VIP is gone.
     pub(crate) fn notice_successor(&mut self, own: &SessionId) {
         self.may_hold &= self.holder().is_none_or(|holder| holder.session == *own);
     }
@@ -159,7 +180,8 @@ impl Standby {
         self.may_hold || under_way.is_some_and(|(_, request)| request.takes_lock())
     }
 
-    /// Returns whether the lock is ours, but the proofs of that come too late to hold the address.
+    /// Returns whether our session holds the lock, but the store's confirmations keep arriving too
+    /// late for holding the VIP.
     pub(crate) fn proofs_come_too_late(&self) -> bool {
         self.late >= LATE_PROOFS
     }
@@ -178,7 +200,8 @@ impl Standby {
         }
     }
 
-    /// Returns the trigger value of a leader with voters that has lost the lock, and since when that is known.
+    /// If the lock is abandoned and has a voter list, returns the last leader's trigger value, and
+    /// when a consistent read first showed that state.
     pub(crate) fn abandoned_by(&self) -> Option<(&str, Timestamp)> {
         let View::Known(LockState::Abandoned {
             list: Some(_),
@@ -203,7 +226,8 @@ impl Standby {
         self.proven_at >= Some(then)
     }
 
-    /// Returns the leader that this host vouches for although the leader's session has ended.
+    /// Returns the trigger value of a sessionless leader whose lease this host is still extending
+    /// as a voter.
     pub(crate) fn vouches_for(&self, core: &MachineContext, now: Timestamp) -> Option<String> {
         let ((value, since), last) = (self.abandoned_by()?, core.vouching.last_at()?);
         (since < last && now < last + core.longest_wait()).then(|| value.to_owned())
@@ -221,7 +245,8 @@ impl Standby {
         matches!(self.view, View::Known(_))
     }
 
-    /// Records a proof of the lock's state.
+    /// Records the lock's state from a consistent read. If the lock is newly abandoned, this starts
+    /// the wait for the lock-delay.
     fn prove(&mut self, core: &mut MachineContext, now: Timestamp, state: LockState) {
         let each = core.params.terms.keeps(Rule::EachEndingWaitedOut);
         if let LockState::Abandoned { .. } = state
@@ -239,7 +264,8 @@ impl Standby {
         let lets_others_go_first =
             core.flaps.hold_down().is_some() || core.connectivity.is_cut_off();
         if matches!(state, LockState::Released { .. }) && lets_others_go_first {
-            // This host could not hold the address lately, or nobody could reach it here.
+            // Let other hosts acquire the lock first, because this host has recently failed to hold
+            // the VIP, or is cut off.
             core.flaps.delay_campaign(now + DELAY_AFTER_SETBACK);
         }
         if let LockState::Released { index } = state
@@ -255,7 +281,9 @@ impl Standby {
             .take()
             .is_some_and(|at| Some(at) == state.index())
         {
-            // Another program has led, which leaves no trace on etcd: the lock says only how the tenure before that has ended.
+            // The lock is free at the index at which it was held, so another program has led on
+            // etcd. Such a program leaves no trace: the lock only shows how the tenure before has
+            // ended. So wait for the lock-delay from now on, even if the lock looks released.
             core.flaps.delay_campaign(now + core.longest_wait());
             if let Some((_, since)) = &mut self.abandoned {
                 *since = now;
@@ -269,7 +297,8 @@ impl Standby {
         self.view = View::Known(state);
     }
 
-    /// Handles what a watch shows. That may be old, and somebody may have undone it since.
+    /// Handles the result of a watch. The result may be out of date, so the lock may have changed
+    /// again since.
     pub(crate) fn on_watch_result(
         &mut self,
         core: &mut MachineContext,
@@ -280,7 +309,7 @@ impl Standby {
         self.hint = read.index;
         let state = &read.state;
         if core.carried.is_some() && !matches!(&self.view, View::Known(known) if known == state) {
-            // Only a proof decides whether this host goes on leading.
+            // Only a consistent read may decide whether a sessionless leader keeps leading.
             self.look_again(now);
             return None;
         }
@@ -290,39 +319,42 @@ impl Standby {
             return Some(Next::Lead(Leading::new(Tenure::new(lease, None))));
         }
         if self.under_way.is_some() {
-            // The answer that is under way says more. If it is a proof that turns out to be older
-            // than this hint, the key is read again.
+            // Wait for the response to the request in flight, which is more reliable than a watch.
+            // If that response is a read with a lower index than the watch's, the key is read
+            // again.
             return None;
         }
         let free = matches!(state, LockState::Released { .. });
         match state {
-            // This is proven already. Marking the lock as abandoned will show whether it is still
-            // missing.
+            // A consistent read has already shown the missing key. The write that creates the key
+            // will fail if the key exists by then.
             LockState::Missing if matches!(self.view, View::Known(LockState::Missing)) => {}
-            // These states must be proven. If the lock seems to be ours, it was handed to us, or an
-            // acquire of ours was never answered.
+            // These states need a consistent read. If the lock seems to be ours, a leader has
+            // handed it over, or the store has applied an acquire that got no response.
             LockState::Missing => self.view = View::Unknown,
             LockState::Held { .. } if ours => self.view = View::Unknown,
-            // A proof of this begins or ends the wait for a leader that the store has forgotten.
+            // This state may show a restore of the store, or end the wait for a leader that the
+            // restore has erased. Both need a consistent read.
             _ if core.history.is_old(read) || core.history.is_over(state) => {
                 self.view = View::Unknown
             }
             LockState::Abandoned { .. } if !self.waits_out(state) => self.view = View::Unknown,
-            // These need no proof now: an acquire checks the index, and the other states are only
-            // shown.
+            // These states need no consistent read now. An acquire checks the lock's index, and the
+            // other states are only displayed.
             LockState::Abandoned { .. }
             | LockState::Held { .. }
             | LockState::Released { .. }
             | LockState::NotALock { .. } => self.know(core, now, state.clone()),
         }
         if free || ours {
-            // Somebody has just been able to write, so there is no reason to pause any longer.
+            // Another host has just written to the store, so the store works. Cancel any backoff.
             self.not_before = now;
         }
         None
     }
 
-    /// Reads the key again at once, without the pause that was planned.
+    /// Reads the key again at once, cancelling any backoff. Does nothing while a request is in
+    /// flight.
     pub(crate) fn look_again(&mut self, now: Timestamp) {
         self.invalidate(now);
         if self.under_way.is_none() {
@@ -330,7 +362,8 @@ impl Standby {
         }
     }
 
-    /// Forgets what is known of the lock, so that the key is read again.
+    /// Forgets the lock's state, so that the key is read again after any backoff. Does nothing
+    /// while a request is in flight.
     pub(crate) fn invalidate(&mut self, now: Timestamp) {
         if self.under_way.is_none() {
             self.view = View::Unknown;
@@ -338,8 +371,8 @@ impl Standby {
         }
     }
 
-    /// Reads the key again, because it seems to have gone back in time. The answer to a request
-    /// that is under way may show the key as it was before that, and does not count as a proof.
+    /// Reads the key again, because a watch suggests that the store has gone back in time. The
+    /// response to a read in flight may predate the restore, and is discarded.
     pub(crate) fn restored(&mut self, now: Timestamp) {
         self.invalidate(now);
         self.earlier.clear();
@@ -349,15 +382,16 @@ impl Standby {
         };
     }
 
-    /// Reads the key again if a watch without news shows another state than is known.
+    /// Reads the key again if a watch returns an unchanged index, but a state that differs from the
+    /// known one.
     pub(crate) fn compare(&mut self, now: Timestamp, read: &LockRead) {
         if matches!(&self.view, View::Known(known) if *known != read.state) {
             self.invalidate(now);
         }
     }
 
-    /// Forgets the abandoned lock that was seen, because something else has happened since. If
-    /// the store brings that state back from a snapshot, it must be waited out anew.
+    /// Discards the running wait for an abandoned or held lock, because the lock has changed since.
+    /// If a restore of the store brings the old state back, the wait must start over.
     fn forget_ending(&mut self, core: &MachineContext) {
         let terms = &core.params.terms;
         if terms.keeps(Rule::EachEndingWaitedOut) && terms.keeps(Rule::RestoredStateIsWaitedOut) {

@@ -1,8 +1,9 @@
-//! Pure: has vip-manager take the address off this host before another one gets the key.
+//! Pure: makes vip-manager remove the VIP from this host before another host gets the trigger key.
 //!
-//! Each vip-manager reads the key in its own rhythm. If the key went from one name to the next, the successor's might
-//! see that first. So the leader first writes a value that is nobody's name, and keeps the lock: hosts of any version,
-//! and the Go tool, wait for that.
+//! Each vip-manager polls the key on its own schedule. If the key changed directly from one host's
+//! name to the next, the successor's vip-manager might see the change first. So the leader first
+//! writes a value that names no host, and keeps the lock. Hosts of any version, including the Go
+//! vip-elector, wait while the lock is held.
 
 use core::time::Duration;
 
@@ -13,18 +14,20 @@ use crate::election::session::SessionId;
 use crate::election::status::StoreOperation;
 use crate::election::time::Timestamp;
 
-/// The pause between two looks at this host's addresses.
+/// The pause between two checks of whether the VIP is still on this host.
 const LOOK_PAUSE: Duration = Duration::from_millis(25);
 
-/// How long vip-manager needs to add the address if it sees the key change. An earlier look would find nothing.
+/// How long vip-manager needs to add the VIP after the key has changed. An earlier check would
+/// wrongly find that there is no VIP to remove.
 const ADDING: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
 pub(crate) struct Vacating {
     step: Step,
-    /// When the key was known not to name this host any more.
+    /// When the store responded to the write that removes this host's name from the key.
     written_at: Option<Timestamp>,
-    /// vip-manager's interval may be longer than the session would last by itself.
+    /// Renews the session during the wait, because vip-manager's polling interval may be longer
+    /// than the session's TTL.
     renewal: Attempt,
 }
 
@@ -36,7 +39,7 @@ enum Step {
 }
 
 impl Vacating {
-    /// Begins for a host that has known since `named_at` that the key names it.
+    /// Starts the wait. `named_at` is when this host learned that the trigger key names it.
     pub(crate) fn new(now: Timestamp, named_at: Timestamp) -> Self {
         Self {
             step: Step::Look(named_at + ADDING),
@@ -68,7 +71,8 @@ impl Vacating {
         }
     }
 
-    /// Renews the session during the wait, for a host that has resigned and no longer does so.
+    /// Renews the session and the liveness check during the wait. Only a resigning host needs this,
+    /// because its regular renewals have stopped.
     pub(crate) fn keep_session_alive(
         &mut self,
         core: &mut MachineContext,
@@ -84,8 +88,8 @@ impl Vacating {
         }
     }
 
-    /// Handles what a look has shown. Returns whether the wait is over: the VIP is gone, or
-    /// vip-manager has had its time.
+    /// Handles the result of a check for the VIP on this host. Returns whether the wait is over,
+    /// because the VIP is gone or vip-manager's time is up.
     pub(crate) fn looked(&mut self, now: Timestamp, stays_for: Option<Duration>) -> bool {
         self.step = match (stays_for, self.written_at) {
             (Some(_), None) => Step::Write(Attempt::Due(now)),
@@ -95,7 +99,8 @@ impl Vacating {
         false
     }
 
-    /// Handles an answer. Returns `false` if the key could not be written.
+    /// Handles a response from the store. Returns `false` if the write of the trigger key has
+    /// failed.
     pub(crate) fn completed(
         &mut self,
         core: &mut MachineContext,

@@ -1,10 +1,12 @@
-//! Pure: the blocking reads that tell us to look at the trigger key.
+//! Pure: the watches (blocking reads) that notice changes of the trigger key.
 //!
-//! There are two, because each is strong where the other is weak. A server that follows the raft
-//! leader learns of a lone commit only with the leader's next message, up to a tenth of a second
-//! later. A read through a raft leader that has vanished hangs until its timeout.
+//! There are two watches, one through any server and one through the raft leader, because each has
+//! a weakness. A raft follower learns of an isolated commit only with the raft leader's next
+//! message, up to 100 ms later. A read through a raft leader that has vanished hangs until its
+//! timeout.
 //!
-//! The groups of a large process share both, so each group needs only one watch of what they have shown.
+//! A process with many groups runs both watches once for all groups, so each group needs only one
+//! watch on their results.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -20,7 +22,8 @@ use crate::election::time::Timestamp;
 #[derive(Debug)]
 pub(crate) struct Watches {
     all: Vec<Watch>,
-    /// The newest index that was seen. 0 until a proof has been read.
+    /// The newest index that any read has returned. It is 0 until the first consistent read, and no
+    /// watch is sent until then.
     seen: u64,
 }
 
@@ -30,13 +33,13 @@ struct Watch {
     call: fn(u64) -> Call,
     attempt: Attempt,
     backoff: Backoff,
-    /// The index that it continues from.
+    /// The index after which this watch waits for a change.
     index: u64,
 }
 
-/// What the answer to a watch shows.
+/// The result of a watch. It is only a hint, because it may be out of date.
 pub(crate) enum Hint {
-    /// Something has happened to the key.
+    /// The index has risen, so the key may have changed.
     News(LockRead),
     /// The index has fallen. A snapshot was restored, or a lagging server has answered.
     Restored(LockRead),
@@ -60,7 +63,7 @@ impl Watches {
         Self { all, seen: 0 }
     }
 
-    /// Continues from the index that a proof has shown.
+    /// Makes the watches continue from the index that a consistent read has returned.
     pub(crate) fn proven(&mut self, index: u64) {
         self.seen = self.seen.max(index);
         for watch in &mut self.all {
@@ -88,8 +91,8 @@ impl Watches {
         }
     }
 
-    /// Handles an answer. Returns `None` if `op` is not the id of a watch, and `Some(None)` if the
-    /// watch failed.
+    /// Handles a response from the store. Returns `None` if `op` is not a watch, and `Some(None)`
+    /// if the watch has failed.
     pub(crate) fn completed(
         &mut self,
         core: &mut MachineContext,
@@ -106,12 +109,13 @@ impl Watches {
             return Some(None);
         };
         watch.backoff.reset();
-        // An index that has not risen is no news: the watch's time was over, or the other watch was
-        // first.
+        // The index need not have risen: the watch may have timed out, or the other watch may have
+        // seen the change first.
         let risen = read.index > watch.index;
         let fallen = read.index < watch.index;
         watch.index = read.index.max(1);
-        // While there is no key, every write to any other key ends the watch.
+        // Rate-limit the watch while the key is missing, because every write to any other key then
+        // ends it.
         let at_once = risen && read.state != LockState::Missing;
         watch.attempt = Attempt::Due(if at_once {
             now + WATCH_DELAY_AFTER_NEWS

@@ -1,7 +1,9 @@
-//! Pure: the keys below the trigger key as last read, and since when each candidate has been there.
+//! Pure: the last read of the keys below the trigger key, and since when each candidate has been
+//! registered.
 //!
-//! Invariant: only a read changes the entries, and they are only a hint. A handover checks its
-//! successor in the same transaction, and a host that gets the lock confirms that before it leads.
+//! Invariant: only a read changes the entries, and safety does not depend on them being current. A
+//! handover checks its successor's entry in the same transaction, and a host that gets the lock
+//! confirms that before it leads.
 
 mod agreement;
 pub(crate) mod check_skew;
@@ -27,28 +29,30 @@ use crate::election::voters::VotersRead;
 /// For how long a candidate still gets datagrams after its entry is gone.
 const GONE_CANDIDATE_GRACE: Duration = Duration::from_secs(5);
 
-/// How long it takes until a host that has come and gone counts as settled again.
+/// The time window in which a host's registrations as a candidate are counted, to detect flapping.
 const SETTLING: Duration = Duration::from_secs(10 * 60);
 
-/// How often a host must have become a candidate in that time to count as one that comes and goes.
+/// How many times a host must have become a candidate within `SETTLING` to be considered flapping.
 const RESTLESS: usize = 3;
 
-/// How soon a host is back that has only changed its session, as after a handover or a reload.
+/// A host that is a candidate again within this time has only changed its session, as after a
+/// handover or a reload, and is not considered flapping.
 const SESSION_CHANGE: Duration = Duration::from_secs(1);
 
 /// What the last read below the trigger key has shown.
 #[derive(Debug, Default)]
 pub(crate) struct Group {
     candidates: Vec<Candidate>,
-    /// The hosts that vouch and never lead.
+    /// The hosts that only vouch for the leader, and never lead.
     witnesses: Vec<Candidate>,
-    /// The hosts that are neither, and since when they have been the same. `None` before the first read.
+    /// The hosts that are neither candidates nor witnesses, and when that list last changed (`None`
+    /// before the first read).
     members: Vec<Member>,
     members_since: Option<Timestamp>,
     /// When each candidate was first seen, by its session.
     since: Vec<(SessionId, Timestamp)>,
-    /// Which hosts have become candidates lately, and when. A host that comes and goes is there
-    /// [`RESTLESS`] times.
+    /// Which hosts have recently become candidates, and when. A flapping host appears [`RESTLESS`]
+    /// times.
     arrivals: Vec<(String, Timestamp)>,
     /// The candidates whose entry is gone, and since when. They still get datagrams for a while.
     gone: Vec<(Candidate, Timestamp)>,
@@ -57,7 +61,8 @@ pub(crate) struct Group {
     drained: BTreeSet<String>,
     voters: Option<VotersRead>,
     vips: NamedVips,
-    /// The virtual IPs of the last leader, if one is known. Empty if it has named none.
+    /// The VIPs of the last leader, if one is known. Empty if that leader has not published its
+    /// VIPs.
     leader_vips: Option<Arc<[IpAddr]>>,
 
     tombstones: Tombstones,
@@ -73,7 +78,7 @@ impl Group {
         let (candidates, voters, members) = (read.candidates, read.voters, read.members);
         self.check_skew.record_candidates(now, &candidates);
         self.arrivals.retain(|(_, at)| now < *at + SETTLING);
-        // A host whose check passes again counts as one that has just come.
+        // Treat a host whose `prefer` check passes again as a newly arrived candidate.
         for entry in candidates
             .iter()
             .filter(|entry| !is_demoted(entry.priority))
@@ -121,7 +126,8 @@ impl Group {
         }
     }
 
-    /// Returns whether there is no room for another candidate, or for another witness.
+    /// Returns whether the group has the maximum number of candidates or, with `of_witnesses`, of
+    /// witnesses.
     pub(crate) fn is_full(&self, of_witnesses: bool) -> bool {
         let listed = match of_witnesses {
             true => &self.witnesses,
@@ -141,13 +147,13 @@ impl Group {
         self.candidates.iter().chain(&self.witnesses)
     }
 
-    /// Returns whether a host is fit to lead that has none of these trigger values.
+    /// Returns whether there is an undrained candidate whose trigger value is not in `values`.
     pub(crate) fn has_candidate_except(&self, values: [&str; 2]) -> bool {
         self.fit().any(|one| !values.contains(&one.value.as_str()))
     }
 
-    /// Returns whether a new candidate was one a moment ago, with another session. If that counted as coming and
-    /// going, a few switchovers would make every host look as bad as one that flaps.
+    /// Returns whether a new candidate was already one a moment ago, with another session. If that
+    /// were counted as flapping, a few switchovers would make every host look like a flapping one.
     fn has_only_changed_session(&self, now: Timestamp, new: &Candidate) -> bool {
         let gone = self.gone.iter();
         let just_gone = gone.filter(|(_, left)| now < *left + SESSION_CHANGE);
@@ -183,8 +189,10 @@ impl Group {
             .filter(move |candidate| candidate.session != *own)
     }
 
-    /// Returns the candidates that get our datagrams. These include candidates whose entry has just
-    /// gone: they may not know that yet, and would take our silence for our death.
+    /// Returns the hosts that get our datagrams: the other candidates and the witnesses.
+    ///
+    /// That includes candidates whose entry has just disappeared. They may not know that yet, and
+    /// would consider this leader dead if its heartbeats stopped.
     pub(crate) fn datagram_receivers(
         &self,
         now: Timestamp,
@@ -200,7 +208,7 @@ impl Group {
             .chain(witnesses)
     }
 
-    /// Returns the other hosts that may vouch.
+    /// Returns the entries of all candidates and witnesses, except the entry of the session `own`.
     pub(crate) fn other_voters(&self, own: &SessionId) -> impl Iterator<Item = &Candidate> {
         self.held_entries().filter(move |one| one.session != *own)
     }
@@ -227,8 +235,8 @@ impl Group {
             .find(|candidate| candidate.session == *session)
     }
 
-    /// Returns whether a host has become a candidate again and again lately. A host that was set up a moment
-    /// ago, and then restarted once, has not.
+    /// Returns whether a host is flapping, that is, has recently become a candidate `RESTLESS`
+    /// times. A host that was just set up and then restarted once is not.
     pub(crate) fn is_restless(&self, value: &str) -> bool {
         let arrivals = self.arrivals.iter().filter(|(host, _)| host == value);
         arrivals.count() >= RESTLESS
@@ -242,8 +250,8 @@ impl Group {
         better.count().try_into().unwrap_or(u32::MAX)
     }
 
-    /// Returns how many other candidates with this priority go first in this group. The order is another one
-    /// in each group, and the same on all hosts.
+    /// Returns how many other candidates with the same priority go before this host. The order is
+    /// pseudo-random: it differs between groups, but all hosts compute the same one.
     pub(crate) fn ahead(&self, own: &SessionId, value: &str, priority: i32, group: GroupId) -> u32 {
         let turn = draw(group, value);
         let ahead = self.fit_others(own).filter(|candidate| {
@@ -257,7 +265,7 @@ impl Group {
         &self.members
     }
 
-    /// Returns since when those entries have been the same; `None` before the first read.
+    /// Returns when the list of member entries last changed. Returns `None` before the first read.
     pub(crate) const fn members_since(&self) -> Option<Timestamp> {
         self.members_since
     }
@@ -285,7 +293,8 @@ impl Group {
         &self.check_skew
     }
 
-    /// Records whether the host whose session holds the lock is failing, if it is another host.
+    /// Records whether the `prefer` check of the lock's holder is failing, unless the holder is
+    /// this host.
     pub(crate) fn record_leader_health(&mut self, holder: &SessionId, own_value: &str) {
         let mut entries = self.candidates.iter().chain(&self.witnesses);
         let leader = entries.find(|entry| entry.session == *holder);
@@ -295,7 +304,7 @@ impl Group {
     }
 }
 
-/// Returns a number that is as good as random for each pair of a group and a host.
+/// Returns a deterministic pseudo-random number for a pair of a group and a host.
 fn draw(group: GroupId, value: &str) -> u64 {
     let mix = |sum: u64| (sum ^ (sum >> 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     let add = |sum, byte| mix(sum ^ u64::from(byte));

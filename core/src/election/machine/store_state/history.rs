@@ -1,14 +1,16 @@
 //! Pure: remembers the states of the trigger key, and detects a store that has gone back in time.
 //!
-//! A store that was restored from a snapshot shows the key as it once was. A host that has got the
-//! lock since then goes on acting until its lease ends, as after any other loss. So nothing that
-//! such a store shows is acted on before a lock-delay is over: neither that the last leader
-//! released the lock after its address was off, nor that the lock is ours. The list of voters that it
-//! shows may be an old one, too. A leader may go on for much longer if its own list has not this host
-//! on it, so a host that was on an older list only waits for as long as one that is on none.
+//! A store that was restored from a snapshot shows the key as it once was. A host that has acquired
+//! the lock since the snapshot, the *forgotten leader*, keeps the VIP until its lease ends. So for
+//! one lock-delay, this host acts on nothing that the restored store shows: neither on a released
+//! lock, nor on a lock that its own session holds.
 //!
-//! A store that has lost everything counts from zero. What it writes from then on has lower indexes
-//! than were seen before, but belongs to a key that was created anew.
+//! The restored voter list may be out of date too. The forgotten leader's voters can extend its
+//! lease for much longer if its own list does not name this host. So a host that is only on an
+//! older list waits as long as a host that is on none.
+//!
+//! A store that has lost all its data counts its indexes from zero again. Its writes then have
+//! lower indexes than were seen before, but belong to a newly created key.
 //!
 //! Invariant: after a restore, [`History::forgotten_until`] is no earlier than the end of the lease
 //! of any leader that this host has seen, unless a later state of the key ends the wait.
@@ -27,7 +29,8 @@ use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 use crate::election::voters::ListNumber;
 
-/// A state of the key, by the indexes of when the key was created and when it was last changed.
+/// Identifies a state of the key by two store indexes: that of the key's creation, and that of its
+/// last change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Version {
     created: u64,
@@ -35,7 +38,8 @@ struct Version {
 }
 
 impl Version {
-    /// A key that was deleted. Whatever state it had is an old one if it comes back.
+    /// The version of a deleted key. It is the highest possible one, so any earlier state that
+    /// reappears is recognised as old.
     const GONE: Self = Self {
         created: u64::MAX,
         changed: u64::MAX,
@@ -50,41 +54,48 @@ impl Version {
 
 #[derive(Debug, Default)]
 pub(crate) struct History {
-    /// The state of the key that counts as the newest, and since when it is known.
+    /// The version of the key that is considered current, and when this host learned of it.
     newest: Option<(Version, Timestamp)>,
-    /// The highest version that was ever seen of the key, for each time that it was created.
+    /// The highest version seen of each incarnation of the key. Deleting and recreating the key
+    /// starts a new incarnation.
     highest: VecDeque<Version>,
-    /// The last states of the key, in a store whose indexes alone do not tell them from later ones.
+    /// The most recent states of the key. Recorded only for a store that reuses indexes after a
+    /// restore (etcd), where an index alone does not identify a state.
     states: VecDeque<LockState>,
-    /// The state that the store has gone back to, until a leader that it has forgotten is over.
+    /// The last detected restore of the store, until a later state of the key ends the wait for the
+    /// leader that the store has forgotten.
     restored: Option<Restored>,
-    /// The list that guarded the lock in that state.
+    /// The voter list that guarded the lock in the state to which the store was restored.
     restored_list: Option<ListNumber>,
-    /// The number of the list of voters that guarded the lock in that newest state.
+    /// The voter list that guarded the lock in its newest state.
     guarded_by: Option<ListNumber>,
-    /// The highest index that a read of the group has had, and the list of voters that it has shown.
+    /// The highest index of any read of the group, and the voter list that this read has shown.
     newest_list: (u64, Option<ListNumber>),
-    /// The list of voters beside which the last leader was seen to hold the lock.
+    /// The voter list under which the last leader was seen holding the lock.
     held_beside: Option<ListNumber>,
-    /// The index of the lock then.
+    /// The lock's index when a leader was last seen holding it.
     held_at: u64,
-    /// The last lists of voters that named this host.
+    /// The most recent voter lists that named this host.
     voter_on: VecDeque<ListNumber>,
-    /// The last sessions of this process.
+    /// The most recent sessions of this process.
     sessions: VecDeque<SessionId>,
-    /// What the key was in that newest state, if it was a lock.
+    /// The last state in which the key was recognised as a lock. `None` if it never was.
     lock: Option<SeenLock>,
-    /// The session that last held the key after somebody had written over it.
+    /// The last session that was seen holding the key after a plain write had removed the lock
+    /// flag.
     overwritten: Option<SessionId>,
     /// The index at which another host was last seen to hold the lock.
     led_elsewhere_at: u64,
-    /// Whether the key has ever been another lock than the one that a host writes in place of a missing key.
+    /// Whether the key shows that it has had a leader, that is, has been any lock other than the
+    /// `(vacant)` placeholder for a missing key.
     has_trace: bool,
-    /// The host that a switchover has named as the first leader, while the key has shown no other. It may take its tenure back.
+    /// The host that a switchover has named as the key's first leader, as long as no other host has
+    /// led. That host may still reset the lock to `(vacant)`.
     heir: Option<String>,
 }
 
-/// What the wait for a forgotten leader depends on, besides the history itself.
+/// The inputs, apart from the history itself, that decide how long to wait for a leader that a
+/// restored store has forgotten.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WaitBasis {
     pub(crate) terms: LeaseTerms,
@@ -101,30 +112,33 @@ pub(crate) struct WaitBasis {
 /// How a state of the key relates to those seen before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Sighting {
-    /// The state is known or outdated, and was not recorded.
+    /// The state is already known or outdated, and was not recorded.
     Ignored,
     Newer,
     /// The store has gone back in time.
     Restored,
 }
 
-/// How many keys, lists and sessions are remembered. A snapshot that is older than that costs some time.
+/// How many incarnations of the key, lock states, voter lists and sessions are remembered.
+/// Restoring a snapshot that is older than these can make the failover slower.
 const REMEMBERED: usize = 16;
 
-/// The store shows an older state of the key again.
+/// A detected restore: the store shows an older state of the key again.
 #[derive(Debug)]
 struct Restored {
-    /// The highest index of the key that it shows.
+    /// The highest index of the key that was seen before the restore. Only a higher index shows a
+    /// change that was made after the restore.
     index: u64,
-    /// Until when a leader that the store has forgotten may still act.
+    /// Until when a leader that the store has forgotten may still have a lease.
     until: Timestamp,
-    /// When that was noticed.
+    /// When this host detected the restore.
     since: Timestamp,
-    /// Whether that leader had voters, and this host was none of them.
+    /// Whether the forgotten leader had voters, and this host was not one of them.
     is_unlisted: bool,
 }
 
-/// A lock that this process has seen. Somebody may have written over it since.
+/// A state in which this process has recognised the key as a lock. The key may have been
+/// overwritten since.
 #[derive(Debug)]
 struct SeenLock {
     holder: Option<SessionId>,
@@ -138,7 +152,8 @@ pub(crate) fn remember<T: PartialEq>(all: &mut VecDeque<T>, one: T) {
 }
 
 impl History {
-    /// Records a state of the key. Returns the highest index that was seen of that key.
+    /// Records a version of the key. Returns the highest index seen since that incarnation of the
+    /// key was created.
     fn remember_version(&mut self, shown: Version) -> u64 {
         let known = |seen: &&mut Version| seen.created == shown.created;
         if let Some(seen) = self.highest.iter_mut().find(known) {
@@ -149,21 +164,23 @@ impl History {
         shown.changed
     }
 
-    /// Records that the key was missing when the store had counted to `index`.
+    /// Records that the key was missing at the store index `index`.
     fn note_deletion(&mut self, index: u64) {
         let Some((last, known)) = self.newest else {
             return;
         };
         self.newest = Some((Version::GONE, known));
         self.heir.take_if(|_| self.has_trace);
-        // Such a store does not tell the next key from this one, except by a higher index.
+        // A store that reuses indexes (etcd) reports no creation index. Only an index above that of
+        // the deletion then distinguishes a recreated key from a restored one.
         if last.created == COUNTS_AGAIN {
             let changed = index;
             self.remember_version(Version { changed, ..last });
         }
     }
 
-    /// Records the list of voters in a read of the group, unless the store has gone back in time.
+    /// Records the voter list from a read of the group, unless the read is older than an earlier
+    /// one.
     pub(crate) fn note_list(&mut self, read: &GroupRead) {
         if read.index >= self.newest_list.0 {
             self.newest_list = (
@@ -173,8 +190,9 @@ impl History {
         }
     }
 
-    /// Returns whether another session holds the key than before, and somebody wrote over it. Consul
-    /// may have gone back to that session, which then shows only in who holds the key.
+    /// Returns whether the key has lost its lock flag, and is held by another session than before.
+    /// A restore of Consul may have brought that session back, and the change of holder is then the
+    /// only evidence.
     fn is_brought_back(&self, state: &LockState) -> bool {
         let before = self.lock.as_ref().and_then(|lock| lock.holder.as_ref());
         let is_other = |by| before.is_some_and(|before| before != by);
@@ -195,7 +213,7 @@ impl History {
         }
     }
 
-    /// Records what the newest state of the key says.
+    /// Records the holder, the voter list and the other details of the key's newest state.
     fn note(&mut self, read: &LockRead) {
         let state = &read.state;
         if read.created == COUNTS_AGAIN {
@@ -208,7 +226,8 @@ impl History {
             self.led_elsewhere_at = *index;
         }
         match state {
-            // A plain write takes the mark off, and with it the guard. Its holder goes on.
+            // A plain write has removed the lock flag, and with it the voter list's guard. The
+            // session still holds the lock, and its leader continues.
             LockState::Held {
                 by,
                 is_marked: false,
@@ -229,7 +248,8 @@ impl History {
             }
             LockState::Abandoned { list, value, .. } => {
                 self.guarded_by = *list;
-                // Somebody had written over the lock or deleted it. Its leader may not know the list.
+                // A `(vacant)` lock was overwritten or deleted, and then repaired. Its last leader
+                // may not have used the voter list that now guards it.
                 self.held_beside.take_if(|_| value == VACANT);
                 self.lock = Some(SeenLock { holder: None });
             }
@@ -263,8 +283,11 @@ impl History {
         Sighting::Newer
     }
 
-    /// Takes a key that somebody wrote over for a lock if a candidate holds it. A host that started
-    /// after that has never seen the mark of the lock. Returns the holder of the lock.
+    /// Returns the session that holds the lock, if any.
+    ///
+    /// Treats an overwritten key as a lock if a candidate's session holds it. A host that started
+    /// after the overwrite has never seen the lock flag, and would not recognise the lock
+    /// otherwise.
     pub(crate) fn recognise_lock(&mut self, group: &Group) -> Option<SessionId> {
         let holder = self.overwritten.as_ref();
         if self.lock.is_none()
@@ -276,7 +299,8 @@ impl History {
         self.lock.as_ref()?.holder.clone()
     }
 
-    /// Records the switchover target of a key without a leader, and the voter list that names this host.
+    /// Records two facts from a read of the group: the switchover target if the key has never had a
+    /// leader, and the voter list if it names this host.
     pub(crate) fn record_group(&mut self, group: &Group, list_with_us: Option<ListNumber>) {
         if !self.has_trace
             && let Some(request) = group.request()
@@ -297,14 +321,18 @@ impl History {
         self.restored_list == Some(list)
     }
 
-    /// Returns whether this host has seen the last leader hold the lock beside this list. If not, the
-    /// list may come from a snapshot, and say nothing about that leader.
+    /// Returns whether this host has seen the last leader hold the lock under the voter list
+    /// `list`. If not, the list may come from a snapshot, and may not be that leader's.
     pub(crate) fn was_held_beside(&self, list: Option<ListNumber>) -> bool {
         list.is_some() && self.held_beside == list
     }
 
-    /// Returns whether the voters may take the lock from this leader, or have done so. The new holder and the end of the list
-    /// are seen one after the other, and perhaps while this host's own takeover is not answered yet.
+    /// Returns whether the voters may take the lock from `leader` by a fast takeover, or have
+    /// already done so. The leader's session must then not be ended.
+    ///
+    /// This host sees the new holder and the deletion of the voter list at different times, perhaps
+    /// while its own takeover is still in flight. So any list that is not known to forbid a fast
+    /// takeover is assumed to permit one.
     pub(crate) fn is_for_voters_to_take(&self, leader: &SessionId, group: &Group) -> bool {
         let (lock, held_beside) = (&self.lock, self.held_beside);
         let list = group.voters().map(|read| &read.voters);
@@ -315,8 +343,9 @@ impl History {
                 .is_some_and(|lock| lock.holder.as_ref() != Some(leader))
     }
 
-    /// Returns whether this host has last seen the leader hold the lock beside a list that does not
-    /// name this host, and no list was written since.
+    /// Returns whether the last leader was seen holding the lock under a voter list that does not
+    /// name this host, and no list has been written since. `list_index` is the index of the current
+    /// list.
     pub(crate) fn was_led_without_us(&self, list_index: Option<u64>) -> bool {
         let is_replaced = list_index > Some(self.held_at);
         !is_replaced
@@ -333,7 +362,8 @@ impl History {
         self.led_elsewhere_at > 0
     }
 
-    /// Returns whether anything shows that the key has had a leader, or an operator has said that it may have one.
+    /// Returns whether the key has had a leader, or an operator has declared with a forced failover
+    /// that it may have had one.
     pub(crate) const fn has_trace_of_leader(&self) -> bool {
         self.has_trace
     }
@@ -343,12 +373,14 @@ impl History {
         self.heir.is_some()
     }
 
-    /// Makes the tenure of that leader final.
+    /// Forgets that a switchover has named the first leader, so that this leader can no longer
+    /// reset the lock to `(vacant)`.
     pub(crate) fn forget_heir(&mut self) {
         self.heir = None;
     }
 
-    /// Returns whether the key was a lock before somebody wrote over it.
+    /// Returns whether this host has seen the key as a lock. If so, a key that is no lock now was
+    /// overwritten, and may be repaired.
     pub(crate) fn was_lock(&self, terms: &LeaseTerms) -> bool {
         self.lock.is_some() && terms.keeps(Rule::GuardIsRestored)
     }
@@ -367,7 +399,9 @@ impl History {
         if was_known && read.state == LockState::Missing {
             self.note_deletion(read.index);
         }
-        // A watch may have overtaken the read, but then the read cannot have the higher index.
+        // A read that a watch has overtaken looks old without any restore. But such a read cannot
+        // have a higher index than the watch, so an old state with a higher index does show a
+        // restore.
         let is_later =
             |shown: &Version| newest.is_some_and(|(newest, _)| shown.changed > newest.changed);
         let older = |shown: &Version| (was_known || is_later(shown)) && self.is_old(read);
@@ -383,9 +417,12 @@ impl History {
         }
         let mut highest = 0;
         if shown.created == COUNTS_AGAIN {
-            // Otherwise each change would pass for another restore, until the store has counted as far again.
+            // This store reuses indexes. Forget the old ones, or each change would look like
+            // another restore until the index has caught up.
             self.highest.clear();
-            // A deletion may uncover another state of the snapshot, with a higher index. Nobody has waited for that one.
+            // Deleting a key may uncover another state from the snapshot, with a higher index. No
+            // host has waited for that state, so only an index above the read's own may end the
+            // wait.
             highest = read.index;
         }
         let highest = highest.max(self.remember_version(shown));
@@ -397,12 +434,14 @@ impl History {
         Sighting::Restored
     }
 
-    /// Returns whether this is another state than the newest one, and no newer than any that was ever
-    /// seen. Consul goes on counting after it was restored, so what is written then is newer.
+    /// Returns whether `read` shows an old state of the key: one that is not the newest, and is no
+    /// newer than what was seen before. Consul's indexes keep rising after a restore, so a state
+    /// written after the restore is not old.
     ///
-    /// A key that was not seen before is old if it was created before something that was. If it is
-    /// newer, an operator has deleted the last one, and its lock has been waited for since. That
-    /// shows in its first state, unless it comes from a snapshot of another Consul.
+    /// An unknown incarnation of the key is old if it was created before some change that this host
+    /// has seen. A newer incarnation normally means that an operator has deleted the key, and that
+    /// its next holder has waited for the lock-delay. But one that is already released when first
+    /// seen may come from a snapshot of another Consul cluster, and is treated as old.
     pub(crate) fn is_old(&self, read: &LockRead) -> bool {
         let (Some(shown), Some((newest, _))) = (Version::of(read), self.newest) else {
             return false;
@@ -410,13 +449,14 @@ impl History {
         if shown == newest {
             return false;
         }
-        // A second restore may lead forward, to what the first one has undone.
+        // A second restore may move forward in time, to a state that the first restore had undone.
         if self.states.contains(&read.state) {
             return true;
         }
         let of_this_key = |seen: &&Version| seen.created == shown.created;
         match self.highest.iter().find(of_this_key) {
-            // That key was deleted or replaced, so only a restore brings it back.
+            // That incarnation of the key was deleted or replaced, so only a restore can bring it
+            // back.
             Some(_) if shown.created != newest.created && shown.created != COUNTS_AGAIN => true,
             Some(seen) => shown.changed <= seen.changed,
             None => {
@@ -427,17 +467,21 @@ impl History {
         }
     }
 
-    /// Waits for a leader that the store has forgotten.
+    /// Starts the wait for the lease of a leader that a restored store has forgotten. Only a state
+    /// of the key with an index above `index` can show that a host has taken the lock since.
     fn wait_for_forgotten_leader(&mut self, now: Timestamp, index: u64, basis: WaitBasis) {
         let mut wait = basis.longest_wait;
         if basis.lacks_lock_delay {
-            // A holder was seen, and its lock-delay may be any. The restored store does not know it.
+            // This host has seen a leader whose lock-delay it has not learned, and the restored
+            // store no longer knows it. Assume the longest possible lock-delay.
             wait = wait.max(MAX_LOCK_DELAY + WAIT_EXTRA);
         }
-        // A leader that puts an overwritten key back takes the guard off, and relies on its list until its next proof.
+        // Even a voter list that does not guard the lock may be in use. A leader that rewrites an
+        // overwritten key removes the guard, but relies on its list until its next confirmation.
         let (_, unguarded) = core::mem::take(&mut self.newest_list);
         let list = self.guarded_by.or(unguarded);
-        // That list may itself come from an earlier restore, which this host has not noticed.
+        // The newest voter list may itself come from an earlier restore that this host has missed.
+        // So also check the list under which the last leader was seen.
         let is_unlisted = list.is_some_and(|list| !self.was_voter_on(list))
             || self.was_led_without_us(basis.list_index);
         if is_unlisted {
@@ -452,9 +496,14 @@ impl History {
         });
     }
 
-    /// Ends that wait. Another host may have taken or freed the lock without having waited: it has never seen the forgotten
-    /// leader, or its request is from before the restore. So that cuts the wait only down to a lock-delay. A lock that is ours
-    /// cuts nothing, and does not end a promise either.
+    /// Ends or shortens the wait for a leader that a restored store has forgotten.
+    ///
+    /// Another host may have taken or freed the lock without waiting, because it never saw the
+    /// forgotten leader, or sent its request before the restore. So such a change only shortens the
+    /// wait to one lock-delay after the restore was detected.
+    ///
+    /// If our own session holds the lock, the wait is not shortened, and also lasts for one
+    /// lock-delay after this host's last promise as a voter.
     fn end_wait_for_forgotten_leader(
         &mut self,
         now: Timestamp,
@@ -477,9 +526,10 @@ impl History {
         }
     }
 
-    /// Checks an acquire of this host that was carried out, and that was only to be carried out if the
-    /// key was still as it was at `index`. If another host has led since, the store has gone back to that
-    /// state in between, and that host may still act.
+    /// Records a successful acquire that checked the lock's index against `index`.
+    ///
+    /// If this host has seen another leader at a higher index, the store must have been restored to
+    /// `index` in between. That leader may still have a lease, so this starts the wait for it.
     pub(crate) fn record_acquire(&mut self, now: Timestamp, index: u64, basis: WaitBasis) {
         self.has_trace = true;
         let terms = &basis.terms;
@@ -489,29 +539,34 @@ impl History {
         }
     }
 
-    /// Returns the instant before which this host must neither acquire a released lock, nor lead
-    /// because the lock seems to be its own. Until then, another leader may still act.
+    /// Returns until when a leader that a restored store has forgotten may still have a lease, or
+    /// zero if there is none. Until then, this host must neither acquire or free the lock, nor lead
+    /// if its session holds the lock.
     pub(crate) fn forgotten_until(&self) -> Timestamp {
         let restored = self.restored.as_ref();
         restored.map_or(Timestamp::ZERO, |restored| restored.until)
     }
 
-    /// Returns that instant if it is so late because this host was no voter of the forgotten leader.
+    /// Returns the end of the wait for a forgotten leader, if that wait is the long one for a host
+    /// that was not among that leader's voters.
     pub(crate) fn forgotten_unlisted_until(&self) -> Option<Timestamp> {
         let restored = self.restored.as_ref()?;
         restored.is_unlisted.then_some(restored.until)
     }
 
-    /// Returns whether this state of the key may end the wait for a forgotten leader: a host has got the lock since the store
-    /// went back, or an operator has ended the wait.
+    /// Returns whether this state of the key may end the wait for a leader that a restored store
+    /// has forgotten. It may if, since the restore, a host has taken or released the lock, an
+    /// operator has forced a failover, or the key was deleted.
     pub(crate) fn is_over(&self, state: &LockState) -> bool {
         let Some(restored) = &self.restored else {
             return false;
         };
         match state {
-            // A missing key is waited out, but only for as long as a voter waits.
+            // A missing key has a wait of its own, but only for one lock-delay. That is too short
+            // if this host was not one of the forgotten leader's voters.
             LockState::Missing => !restored.is_unlisted,
-            // The snapshot itself may show an earlier declaration.
+            // The snapshot itself may contain an earlier forced failover, so accept only one that
+            // was seen after the restore.
             LockState::Abandoned { value, .. } if value == FORCED => {
                 self.newest.is_some_and(|(_, known)| known > restored.since)
             }
@@ -532,7 +587,7 @@ impl History {
         remember(&mut self.sessions, session.clone());
     }
 
-    /// Returns whether this process has used a session.
+    /// Returns whether `session` is one of this process's recent sessions.
     pub(crate) fn has_had(&self, session: &SessionId) -> bool {
         self.sessions.contains(session)
     }

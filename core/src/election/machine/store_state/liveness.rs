@@ -1,14 +1,14 @@
-//! Pure: a check in Consul that passes only as long as this daemon runs. With it, a daemon that is
-//! killed or frozen is noticed before its session's TTL is over.
+//! Pure: the liveness check, a check in Consul that passes only while this daemon runs. It lets
+//! Consul notice a killed or frozen daemon before the session's TTL has expired.
 //!
-//! The check is passed when a renewal or a confirm has been answered, and never by a timer: a
-//! daemon that does not run does not pass it. A renewal or confirm that has failed or is overdue
-//! counts, too, as long as the last proof is still good: a leader's lease, or the session's TTL.
-//! Until then, this daemon rides out a Consul that has no leader. When Consul has a leader again,
-//! it must not end our session because of that time. Passing the check too often makes a session
-//! live longer, but never a lease.
+//! The check is refreshed after each response to a session renewal or lock confirmation, and never
+//! by a timer, so a daemon that is stuck does not refresh it. A failed or overdue request also
+//! refreshes the check, as long as the leader's lease or the session's TTL has not expired. The
+//! daemon thus rides out a time in which Consul has no raft leader, and the next raft leader does
+//! not end our session because of that time. Refreshing the check too often extends a session, but
+//! never a lease.
 //!
-//! Invariant: at most one request is in flight, and each needs a new sign of life.
+//! Invariant: at most one request is in flight, and each request needs a new sign of life.
 
 use core::time::Duration;
 
@@ -20,12 +20,14 @@ use crate::election::time::Timestamp;
 
 #[derive(Debug, Default)]
 pub(crate) struct Liveness {
-    /// What the agent last learned about us: whether we lead. `None` if it does not know the check.
+    /// Whether the check is registered with Consul's agent as that of a leader. `None` if the agent
+    /// does not know the check.
     registered_leads: Option<bool>,
-    /// Whether an agent may know the check, although we believe that it has forgotten it.
+    /// Whether the check may exist on an agent, even if we believe that the agent has lost it.
     may_exist: bool,
     fed_at: Option<Timestamp>,
-    /// The request under way. If it registers the check, also whether it says that we lead.
+    /// The request in flight. If it registers the check, the second value is whether it describes
+    /// this host as the leader.
     under_way: Option<(Pending, Option<bool>)>,
     due: bool,
 }
@@ -43,7 +45,7 @@ impl Liveness {
         self.registered_leads = None;
     }
 
-    /// Records that the check was removed, or that this was tried.
+    /// Records that the check was removed, or that its removal was attempted.
     pub(crate) fn removed(&mut self) {
         self.registered_leads = None;
         self.may_exist = false;
@@ -58,13 +60,15 @@ impl Liveness {
         self.may_exist
     }
 
-    /// Records a sign of life: a renewal or a confirm was answered, or has failed while the last
-    /// proof is still good.
+    /// Records a sign of life, which allows one refresh of the check. A sign of life is a response
+    /// to a renewal or confirmation, or such a request's failure while the lease or the session's
+    /// TTL has not expired.
     pub(crate) fn record_sign_of_life(&mut self) {
         self.due = true;
     }
 
-    /// Passes the check if there was a sign of life, and the check was last passed long enough ago.
+    /// Refreshes the check if there was a sign of life, and the last refresh is old enough.
+    /// Registers the check again if the agent has lost it, or if `leads` has changed.
     pub(crate) fn refresh(
         &mut self,
         now: Timestamp,
@@ -74,7 +78,7 @@ impl Liveness {
         outbox: &mut Outbox,
     ) {
         if self.under_way.is_some() {
-            // A sign of life that comes meanwhile counts when this request is answered.
+            // Keep any new sign of life until the request in flight has completed.
             return;
         }
         let alive = core::mem::take(&mut self.due);
@@ -83,8 +87,8 @@ impl Liveness {
         };
         let interval = terms.feed_interval(ttl);
         let wrong = self.registered_leads != Some(leads);
-        // There is about one sign of life per interval. Passing the check a little early is in
-        // time, but leaving one out would be late.
+        // There is about one sign of life per interval. Accept one that is slightly early, because
+        // waiting for the next one would refresh the check too late.
         let due = self.fed_at.is_none_or(|at| now >= at + interval * 3 / 4);
         if !alive || !(due || wrong) {
             return;
@@ -95,7 +99,8 @@ impl Liveness {
             Call::PassLivenessCheck
         };
         self.fed_at = Some(now);
-        // The check is passed more often for the sake of a takeover. That leaves a slow store no less time to answer.
+        // With the fast takeover, the check is refreshed more often. Derive the timeout from the
+        // TTL then, so that a slow store has no less time to respond.
         let timeout = match terms.may_be_direct() {
             true => ttl / 3,
             false => interval,
@@ -104,7 +109,7 @@ impl Liveness {
         self.under_way = Some((pending, wrong.then_some(leads)));
     }
 
-    /// Handles an answer. Returns whether `op` is the id of a request for the liveness check.
+    /// Handles a response from the store. Returns whether `op` is a request for the liveness check.
     pub(crate) fn completed(&mut self, op: OpId, result: &Result<Answer, Failure>) -> bool {
         let Some((_, registered_leads)) = self.under_way.take_if(|(pending, _)| pending.op == op)
         else {
@@ -118,8 +123,8 @@ impl Liveness {
             }
             // The agent was restarted, and does not know the check any more.
             Err(failure) if failure.kind == FailureKind::CheckMissing => self.forget(),
-            // A session that is bound to the check cannot do without it. So the check is tried
-            // again even if it was refused.
+            // Retry even if the request was refused, because a session that is bound to the check
+            // ends without it.
             Err(_) => self.fed_at = None,
         }
         true

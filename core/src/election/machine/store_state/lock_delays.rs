@@ -1,11 +1,11 @@
-//! Pure: learns the lock-delays of other hosts, from their entries and by asking the store about
-//! the holder's session.
+//! Pure: learns the lock-delays of other hosts, from their candidate entries and by querying the
+//! store for the session that holds the lock.
 //!
-//! The query delays no other request, and outlives the role that sent it. Its response counts
-//! however late it comes.
+//! The query delays no other request, and outlives the role that sent it. Its response is used
+//! however late it arrives.
 //!
-//! Invariant: the longest known lock-delay never shrinks, because another leader may act for that
-//! long without our knowledge.
+//! Invariant: the longest known lock-delay never shrinks, because a leader that this host has not
+//! seen may have a lease of that length.
 
 use core::time::Duration;
 
@@ -20,23 +20,23 @@ use crate::election::rules::Rule;
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
-/// The pause before an unanswered question is asked again.
+/// The pause before a failed query is repeated.
 const PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(crate) struct LockDelays {
-    /// The holder whose lock-delay is being asked for, until there is an answer.
+    /// The session whose lock-delay is being queried, until the store has responded.
     open: Option<(SessionId, Attempt)>,
-    /// The holder that the last answer was about.
+    /// The session whose lock-delay was last queried successfully.
     answered: Option<SessionId>,
     /// The longest lock-delay of any holder or candidate seen.
     longest: Duration,
 }
 
 impl LockDelays {
-    /// Asks for the lock-delay of the session that holds the lock, unless it is known. The question
-    /// is sent a moment later, because a new holder has just sent the read that it needs before it
-    /// may take the address.
+    /// Schedules a query for the lock-delay of the session that holds the lock, unless it is known.
+    /// The query is delayed briefly, so that it does not slow down the read that a new leader needs
+    /// before it adds the VIP.
     pub(crate) fn query(&mut self, now: Timestamp, holder: &SessionId) {
         let is_open = self.open.as_ref().is_some_and(|(open, _)| open == holder);
         if !is_open && self.answered.as_ref() != Some(holder) {
@@ -66,7 +66,7 @@ impl LockDelays {
         }
     }
 
-    /// Handles an answer. Returns whether `op` is the id of this question.
+    /// Handles a response from the store. Returns whether `op` is the query for a lock-delay.
     pub(crate) fn completed(
         &mut self,
         now: Timestamp,
@@ -80,7 +80,8 @@ impl LockDelays {
         if attempt.answered_by(op).is_none() {
             return false;
         }
-        // If we may not read the holder's lock-delay, our own lock-delay has to do.
+        // If the token may not read the holder's session, fall back on the lock-delays that are
+        // already known.
         let known = match result {
             Ok(Answer::LockDelay(lock_delay)) => Some(lock_delay.unwrap_or_default()),
             Err(failure) if failure.kind == FailureKind::Denied => Some(Duration::ZERO),
@@ -97,8 +98,8 @@ impl LockDelays {
         true
     }
 
-    /// Returns for how long the last leader, whoever it was, may still act after a proof that
-    /// nobody holds the lock.
+    /// Returns how long any earlier leader's lease may still last after a consistent read has shown
+    /// the lock as free: the longest known lock-delay, plus a margin.
     pub(crate) fn longest_wait(&self, terms: &LeaseTerms) -> Duration {
         let others = match terms.keeps(Rule::LongestLockDelayWaited) {
             true => self.longest,

@@ -16,7 +16,7 @@ use crate::election::status::{Feature, StoreOperation, StoreProblem};
 #[derive(Debug, Default)]
 pub(crate) struct StoreProblems {
     current: BTreeMap<StoreOperation, StoreProblem>,
-    /// The features that the current session does without.
+    /// The features that are disabled for the current session.
     disabled: BTreeSet<Feature>,
     /// The features that the status reports as lost, each with the reason. An entry outlasts its
     /// entry in `disabled` while this host has no session, so that a retry is not logged again.
@@ -24,7 +24,7 @@ pub(crate) struct StoreProblems {
 }
 
 impl StoreProblems {
-    /// Records that an answer took so long that a leader could not hold the address on it.
+    /// Records that the store's response came too late for a leader to hold the VIP.
     pub(crate) fn record_slow_answer(&mut self, store: &str, took: Duration, limit: Duration) {
         let message = format!(
             "{store} answers after {} ms, and with this lock-delay the address can be held on answers that take {} ms at \
@@ -36,21 +36,22 @@ impl StoreProblems {
         self.record(StoreOperation::Reading, &Err(failure));
     }
 
-    /// Records the result of a request, under what we were doing.
+    /// Records the result of a store request as the current state of the operation `doing`.
     pub(crate) fn record(&mut self, doing: StoreOperation, result: &Result<Answer, Failure>) {
         match result {
             Ok(_) => {
                 self.end(doing);
-                // A watch does not show that the store is back: any server answers it, even one that
-                // has lost its leader. Nor does the liveness check, which the agent keeps by itself.
+                // Most successes end a store outage, but not these two. Any server answers a watch,
+                // even without a raft leader, and Consul's agent handles the liveness check
+                // locally.
                 if !matches!(doing, StoreOperation::Watching | StoreOperation::Living) {
                     self.current
                         .retain(|_, problem| problem.kind != FailureKind::Unavailable);
                 }
             }
             Err(failure) if failure.kind.is_conflict() => self.end(doing),
-            // A watch is only a hint. Whether the store is reachable shows in the requests that must
-            // be answered.
+            // Ignore a watch that gets no response. The requests that need a timely response show
+            // whether the store is reachable.
             Err(failure)
                 if failure.kind == FailureKind::Unavailable
                     && doing == StoreOperation::Watching => {}
@@ -61,8 +62,8 @@ impl StoreProblems {
         }
     }
 
-    /// Ends the problem of an operation that the store has accepted. If the store had denied it, the
-    /// rights have changed, so all other denials are out of date too.
+    /// Clears the problem of an operation that the store has accepted. If the store had denied that
+    /// operation, the token's permissions have changed, so all other denials are cleared too.
     fn end(&mut self, doing: StoreOperation) {
         let is_denial = |problem: &StoreProblem| problem.kind == FailureKind::Denied;
         if self.current.remove(&doing).as_ref().is_some_and(is_denial) {
@@ -73,7 +74,7 @@ impl StoreProblems {
         }
     }
 
-    /// Does without a feature that the store has refused.
+    /// Disables a feature that the store has refused.
     pub(crate) fn disable(&mut self, feature: Feature, failure: &Failure) {
         self.disabled.insert(feature);
         self.current.remove(&feature.doing());
@@ -96,14 +97,15 @@ impl StoreProblems {
         self.disabled.clear();
     }
 
-    /// Forgets what the store has refused to the previous session. The next one may take long to get.
+    /// Clears the store's refusals when a session ends, because getting the next session may take
+    /// long. Keeps the problems that show an outage.
     pub(crate) fn end_session(&mut self) {
         self.current
             .retain(|_, problem| problem.kind == FailureKind::Unavailable);
         self.enable_all();
     }
 
-    /// Forgets what was learned without a session, because it may be out of date.
+    /// Clears the problems that were recorded without a session, because they may be out of date.
     pub(crate) fn begin_session(&mut self) {
         self.current.clear();
         self.disabled.remove(&Feature::Candidates);
@@ -121,7 +123,7 @@ impl StoreProblems {
         &self.lost
     }
 
-    /// Disables a feature if its request was refused, so that repeating it is of no use.
+    /// Disables a feature if the store has refused its request, so that a retry would be pointless.
     pub(crate) fn disable_if_refused(
         &mut self,
         feature: Feature,

@@ -1,10 +1,12 @@
-//! Pure: the addresses that an operator has removed from the group, although this host's file may still have them.
+//! Pure: the tombstones of VIPs that an operator has removed from the group, although this host's
+//! config file may still have them.
 //!
-//! Such an address may be another server's by now, so no host adds it. A leader that has it up keeps it: it cannot have been
-//! given away, and the clients of an address that is being changed have no other yet.
+//! Such a VIP may belong to another server by now, so no host adds it. A leader that still has the
+//! VIP up keeps it: the VIP cannot have been given away yet, and during a change of VIP, clients
+//! have no other one yet.
 //!
 //! Invariant: [`Tombstones`] reflects exactly one read of the group. It blocks this host only if
-//! that read has a tombstone for each of its VIPs.
+//! that read has a tombstone for each of the host's VIPs.
 
 use alloc::format;
 use alloc::string::ToString;
@@ -15,29 +17,32 @@ use crate::election::candidate::GroupRead;
 use crate::election::machine::Machine;
 use crate::election::target::Blocker;
 
-/// The folder below the trigger key that has a key for each removed address. [`GroupRead`] can get no field for them, so they
-/// are among its `reports`, under the names of their keys. No host's name has a slash.
+/// The prefix, below the trigger key, of the tombstones: one key for each removed VIP.
+///
+/// [`GroupRead`] has no field for tombstones, so they are among its `reports`, under the names of
+/// their keys. They cannot collide with a host's report, because host names contain no slash.
 pub const REMOVED: &str = "removed/";
 
-/// Returns whether a read shows an address as removed.
+/// Returns whether `read` has a tombstone for the VIP `address`.
 pub fn is_removed(read: &GroupRead, address: IpAddr) -> bool {
     let names = read.reports.iter().map(|(name, _)| name);
     let mut marks = names.filter_map(|name| name.strip_prefix(REMOVED));
     marks.any(|mark| mark.parse() == Ok(address))
 }
 
-/// Returns those of a machine's addresses that must not be added; `None` until it has read that.
+/// Returns this host's VIPs that have a tombstone, and so must not be added. Returns `None` until
+/// the tombstones have been read.
 pub fn removed_addresses(machine: &Machine) -> Option<&[IpAddr]> {
     let core = &machine.core;
     (!core.lacks_marks()).then_some(core.group.tombstones().addresses())
 }
 
-/// What the last read of the group means for this host's addresses.
+/// The tombstones that the last read of the group has shown for this host's VIPs.
 #[derive(Debug, Default)]
 pub(crate) struct Tombstones {
     is_read: bool,
     addresses: Vec<IpAddr>,
-    /// Set if no address is left.
+    /// Set if all of this host's VIPs have tombstones.
     blocker: Option<Blocker>,
 }
 

@@ -1,6 +1,6 @@
 //! Pure: names this process's sessions, and tracks those that the previous process left behind.
 //!
-//! Invariant: a name is not used again once a session may exist under it, and the entries are
+//! Invariant: a name is not reused once a session may exist under it, and the candidate entries are
 //! searched for the previous process's session only once.
 
 use alloc::format;
@@ -21,10 +21,12 @@ pub(crate) struct OwnSessions {
     next_number: u64,
     /// The session of an earlier process, to be found and destroyed.
     leftover: Option<Leftover>,
-    /// A session of an earlier process that no session record has named.
+    /// A session of an earlier process that was missing from the session record on disk, and was
+    /// found through its candidate entry.
     predecessor: Option<SessionId>,
     has_searched: bool,
-    /// Whether a request has failed that this host needs for its next session.
+    /// Whether this host is without a session for longer than usual, because a request on the way
+    /// to the next session has failed or the VIP cannot be removed.
     is_lacking: bool,
 }
 
@@ -62,7 +64,7 @@ impl OwnSessions {
         self.is_lacking = true;
     }
 
-    /// Records that a session begins. Returns whether this host has had to wait for it.
+    /// Records that a session begins. Returns whether a failure had delayed that session.
     pub(crate) fn end_lack(&mut self) -> bool {
         core::mem::take(&mut self.is_lacking)
     }
@@ -71,22 +73,26 @@ impl OwnSessions {
         self.predecessor.as_ref()
     }
 
-    /// Returns the previous process's session if no record names it. The caller destroys it.
+    /// Finds the previous process's session among `entries` if there is no session record on disk.
+    /// The caller destroys that session. Its entry has our trigger value and UDP address, but
+    /// another secret.
     ///
-    /// This process passes the liveness check of that session too, so the session would live for
-    /// twice its TTL, keep this host's candidate entry, and could be handed the lock. Its entry has
-    /// our trigger value and UDP address, but another secret. If the session is in use after all, its
-    /// groups lose their locks for a lock-delay, which causes no split brain.
+    /// This process refreshes the liveness check of that session too. So the session would live for
+    /// twice its TTL, keep this host's candidate entry, and could be handed the lock. If the
+    /// session is in use after all, its groups lose their locks for a lock-delay, which causes no
+    /// split brain.
     ///
-    /// Only the first call searches: clones with one address must not end each other's sessions for
-    /// ever. A failed request is repeated whenever the session blocks our own entry.
+    /// Only the first call searches, so that clones with the same address do not keep ending each
+    /// other's sessions. If destroying the session fails, it is tried again whenever that session
+    /// blocks our own entry.
     pub(crate) fn find_predecessor<'a>(
         &mut self,
         params: &Params,
         mut entries: impl Iterator<Item = &'a Candidate>,
     ) -> Option<SessionId> {
         let ours = params.options.first_contact?;
-        // Other groups may go on with the session that a record names.
+        // Do not search if there is a session record, because other groups may have adopted the
+        // session that it names.
         if core::mem::replace(&mut self.has_searched, true)
             || params.previous_session != PreviousSession::Nothing
             || !params.terms.keeps(Rule::PredecessorIsEnded)

@@ -1,9 +1,10 @@
-//! Pure: a leader's voters: the hosts that vouch for it, and the voter list that it keeps beside
-//! the lock. A voter extends the leader's lease by promising not to take the lock.
+//! Pure: the leader's side of vouching. Tracks the voters' replies, and maintains the voter list in
+//! the store. A voter *vouches* by promising not to take the lock for one lock-delay, which extends
+//! the leader's lease.
 //!
 //! Invariant: [`VoterSupport::backed`] returns an instant only if every voter on every list that
-//! may be active in the store has vouched since. [`voters`](crate::election::voters) has the
-//! argument.
+//! may be active in the store has vouched since that instant. [`voters`](crate::election::voters)
+//! has the safety argument.
 
 mod alone;
 mod direct;
@@ -30,44 +31,55 @@ use crate::election::status::{LongLeaseReason, NoVotersReason, VoterSupport as S
 use crate::election::time::Timestamp;
 use crate::election::voters::{Host, ListNumber, Voters};
 
-/// How long a host may be silent before it is taken off the list. A daemon that is restarted
-/// answers again before that.
+/// How long a host may fail to reply before the leader removes it from the voter list. A restarted
+/// daemon replies again within this time.
 pub(crate) const SILENT_FOR: Duration = Duration::from_secs(2);
 
-/// The shortest time between two changes of the list, unless it becomes direct or ceases to be.
+/// The shortest interval between two writes of the voter list. It does not apply to a write that
+/// enables or disables the fast takeover.
 const LIST_PACE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(crate) struct VoterSupport {
-    /// The other hosts of the group that can vouch.
+    /// The other hosts of the group that can act as voters.
     known: Vec<KnownHost>,
-    /// The lists that may be in force: one that a proof has shown, and those that were sent since.
+    /// The voter lists that may be active in the store: the last confirmed one, and all that were
+    /// sent since.
     lists: Vec<SentList>,
-    /// The number of the list that the last proof has shown to be in force.
+    /// The number of the active voter list, according to the last consistent read or successful
+    /// write.
     in_force: Option<ListNumber>,
-    /// The index of the lock at the last proof, unless this host has written since. A new list is written only over that.
+    /// The lock's index at the last consistent read. `None` if this host has written since. The
+    /// write of a new voter list checks this index.
     lock_index: Option<u64>,
-    /// The lowest index that the lock can have by the last proof or write, and when that answer came.
+    /// A lower bound on the lock's index, from the last consistent read or successful write, and
+    /// when that response arrived.
     least_index: Option<(u64, Timestamp)>,
-    /// The request that writes a list, the index that it checks, and the number of that list.
+    /// The write of a voter list that is in flight, the lock index that it checks, and the list's
+    /// number.
     writing: Option<(Pending, u64, Option<ListNumber>)>,
-    /// Whether a write has ended or this host has begun to lead, so that the lock's index is not known.
+    /// Whether a consistent read is needed to learn the lock's index, because a write has completed
+    /// or this host has just begun to lead.
     wants_proof: bool,
-    /// When the list may be changed next.
+    /// The earliest time for the next write of the voter list.
     change_at: Timestamp,
-    /// Whether to write the list even if it is as wanted.
+    /// Whether to write the voter list even if its content is unchanged, to show the other hosts
+    /// that this leader is alive.
     must_write: bool,
-    /// Whether the list is to be direct.
+    /// Whether the voter list should be direct, that is, permit a fast takeover.
     wants_direct: bool,
-    /// Why it is not, although there are voters.
+    /// Why the voter list cannot permit a fast takeover, although there are voters.
     obstacle: Option<LongLeaseReason>,
-    /// When a voter was last missed, unless all have long answered since.
+    /// When a voter's reply was last overdue. `None` once all voters have replied steadily for
+    /// `STEADY`.
     missed_at: Option<Timestamp>,
-    /// The last answer of the host that has most recently fallen silent.
+    /// The send time of the last heartbeat that was answered by the host that has most recently
+    /// stopped replying.
     silent_since: Option<Timestamp>,
-    /// When the last heartbeat was due. A leader that lists only itself answers its own question then.
+    /// When the last heartbeat was due. A leader whose voter list names only itself vouches for
+    /// itself at that instant.
     asked_at: Option<Timestamp>,
-    /// How long the last proof has taken.
+    /// How long the store took for the last confirmation of the lock.
     proof_took: Duration,
     warning: Option<Warning>,
 }
@@ -75,22 +87,24 @@ pub(crate) struct VoterSupport {
 /// What the voter list depends on, besides the voters' replies.
 #[derive(Debug)]
 pub(crate) struct ListBasis {
-    /// Why this leader can have no voters, whoever replies.
+    /// Why this leader cannot have voters, even if hosts reply to its heartbeats.
     pub(crate) obstacle: Option<NoVotersReason>,
     /// The leader's UDP address.
     pub(crate) address: Option<SocketAddr>,
-    /// Whether the fence already enforces the short lease.
+    /// Whether the kernel has confirmed that the fence mutes the VIP at the end of the short lease.
+    /// A list that permits a fast takeover must not be sent before that.
     pub(crate) is_fenced: bool,
 }
 
-/// A list that was sent to the store. Without a number, the request takes the guard off.
+/// A voter list that was sent to the store. If `number` is `None`, the request removes the list,
+/// and the lock's guard with it.
 #[derive(Debug)]
 struct SentList {
     number: Option<ListNumber>,
-    /// The address of this leader in it.
+    /// This leader's UDP address in the list.
     address: Option<SocketAddr>,
     others: Vec<Host>,
-    /// Their trigger values, which the status shows after each heartbeat.
+    /// The trigger values of `others`, cached because the status shows them after each heartbeat.
     names: Arc<[String]>,
     is_direct: bool,
     /// The index of the lock that the request checks.
@@ -109,14 +123,15 @@ impl VoterSupport {
         self.known.iter().find(|known| known.host == *host)
     }
 
-    /// Returns whether the store's own leader runs on the host with this trigger value, as far as that
-    /// host has said.
+    /// Returns whether the host with this trigger value has reported that it also runs the store's
+    /// raft leader.
     pub(crate) fn is_beside_store_leader(&self, value: &str) -> bool {
         let mut known = self.known.iter();
         known.any(|known| known.host.value == value && !known.is_apart())
     }
 
-    /// Returns when the newest question was sent that a host with this trigger value has answered.
+    /// Returns the send time of the newest heartbeat to which a host with this trigger value has
+    /// replied.
     pub(crate) fn last_answer_of(&self, value: &str) -> Option<Timestamp> {
         let named = self.known.iter().filter(|known| known.host.value == value);
         named.filter_map(|known| known.answered).max()
@@ -126,7 +141,9 @@ impl VoterSupport {
         self.known.iter().filter_map(|known| known.answered).max()
     }
 
-    /// Records that a proof has shown the lock as ours. Requests that check an older index are void.
+    /// Records that a consistent read has shown our lock at `index`, guarded by the voter list
+    /// `number`. Drops the other sent lists whose writes check another index, because the store can
+    /// no longer apply them.
     pub(crate) fn observe(&mut self, now: Timestamp, index: u64, number: Option<ListNumber>) {
         self.lists
             .retain(|list| list.index == index || number.is_some() && list.number == number);
@@ -137,12 +154,13 @@ impl VoterSupport {
 
     fn enforce(&mut self, now: Timestamp, number: Option<ListNumber>) {
         if core::mem::replace(&mut self.in_force, number).is_none() && number.is_some() {
-            // The first list may name only the host that was the first to answer.
+            // Allow the next write at once, because the first voter list may name only the host
+            // that replied first.
             self.change_at = now;
         }
     }
 
-    /// Returns whether a proof is wanted, and resets that.
+    /// Returns whether a consistent read of the lock is needed, and clears that flag.
     pub(crate) fn wants_proof(&mut self) -> bool {
         core::mem::take(&mut self.wants_proof)
     }
@@ -151,13 +169,18 @@ impl VoterSupport {
         self.known.iter().map(|known| known.contact)
     }
 
-    /// Returns whether this leader has written the list with this number.
+    /// Returns whether this leader has sent the voter list with this number, and that list may
+    /// still be active.
     pub(crate) fn wrote(&self, number: Option<ListNumber>) -> bool {
         number.is_some() && self.lists.iter().any(|list| list.number == number)
     }
 
-    /// Returns when the oldest question was sent that the voters have answered, if all of them have:
-    /// those on the list that is in force, and those on every list that may be.
+    /// Returns the instant from which the voters' promises extend the lease: the send time of the
+    /// newest vouch request that every voter has answered.
+    ///
+    /// That covers the voters on the active list, and on every list that may have become active
+    /// since. Returns `None` if one of them has never replied, or if the lock may not be guarded by
+    /// one of our lists.
     pub(crate) fn backed(
         &self,
         terms: &LeaseTerms,
@@ -165,8 +188,8 @@ impl VoterSupport {
     ) -> Option<Timestamp> {
         let in_force = self.in_force?;
         if !self.wrote(Some(in_force)) {
-            // The process before this one wrote it. Another list of that process may still be on its
-            // way to the store, so none counts before this process has written one.
+            // The previous process wrote the active list. Another of its lists may still be in
+            // flight, so no promise extends the lease until this process has written a list.
             return None;
         }
         let each = terms.keeps(Rule::EveryListCounts);
@@ -174,7 +197,8 @@ impl VoterSupport {
             .lists
             .iter()
             .filter(|list| each || list.number == Some(in_force));
-        // A clone may get the address that this leader has left, and would take itself for listed.
+        // Do not rely on a list that has this leader's former IP address. A clone may get that
+        // address, and would then consider itself listed.
         let has_moved = |list: &SentList| list.address.is_some() && list.address != address;
         if lists
             .clone()
@@ -193,8 +217,12 @@ impl VoterSupport {
         }
     }
 
-    /// Returns whether a proof shows an older lock than one that came while it was under way. By its index, the
-    /// lists that were sent since would be taken for void. An older lock in a later proof comes from a snapshot.
+    /// Returns whether the read `sent` must be ignored, because a response with a higher lock index
+    /// arrived while the read was in flight. Its index would wrongly discard the voter lists that
+    /// were sent since.
+    ///
+    /// A lower index in a read that was sent after that response is not ignored: it shows a restore
+    /// from a snapshot.
     pub(crate) fn is_overtaken(
         &self,
         sent: Pending,
@@ -206,27 +234,30 @@ impl VoterSupport {
             && terms.keeps(Rule::OvertakenProofIsIgnored)
     }
 
-    /// Records that this host has just got the lock, and that no list guards it.
+    /// Records that this host has just acquired the lock, and that no voter list guards the lock.
     pub(crate) fn forget_lists(&mut self) {
         self.lists.clear();
         self.in_force = None;
     }
 
-    /// Records that this host leads after a time in which it did not hold the lock, or did not know.
+    /// Forgets the lock's index, because this host begins to lead after a time in which it did not
+    /// hold the lock, or was not sure of it.
     pub(crate) fn forget_lock_index(&mut self, terms: &LeaseTerms) {
         (self.lock_index, self.least_index) = (None, None);
-        // No list is written without the index, and until one is direct, a death costs the long lock-delay.
+        // Read the index at once. No voter list can be written without it, and a failover takes the
+        // long lock-delay until a list permits the fast takeover.
         self.wants_proof |= terms.may_be_direct();
     }
 
-    /// Records that a tenure begins.
+    /// Resets the state of the fast takeover and any quorum warning, because a new tenure begins.
     pub(crate) fn forget_mode(&mut self) {
         (self.wants_direct, self.must_write) = (false, false);
         (self.obstacle, self.missed_at, self.warning) = (None, None, None);
     }
 
-    /// Returns whether the lock is free, and nobody has had it since this host led: it says our
-    /// trigger value, and is guarded by a list of ours.
+    /// Returns whether the lock is abandoned, and no other host has held it since this host led.
+    /// That is so if the lock still has our trigger value, and is guarded by one of our voter
+    /// lists. If so, also records the lock's index.
     pub(crate) fn is_left_to_us(
         &mut self,
         now: Timestamp,
@@ -243,8 +274,9 @@ impl VoterSupport {
         ours
     }
 
-    /// Returns who keeps this leader leading if the store is silent. `needed` says whether it has been
-    /// silent for so long that the leader stands on their word now.
+    /// Returns, for the status, the voters that extend this leader's lease if the store is
+    /// unreachable, or why there are none. `needed` means that the lease already rests only on
+    /// these voters.
     pub(crate) fn shown(
         &self,
         now: Timestamp,
@@ -264,7 +296,7 @@ impl VoterSupport {
         }
     }
 
-    /// Sends another list if that is due.
+    /// Writes a new voter list if the active one is not as wanted, and a write is allowed now.
     pub(crate) fn write_list(
         &mut self,
         now: Timestamp,
@@ -283,7 +315,9 @@ impl VoterSupport {
         let usual = params.terms;
         let direct = usual.direct();
         let is_kept = basis.is_fenced || !usual.keeps(Rule::LeaseFollowsList);
-        // The next process takes a long lease if it finds no list, and this one may still be on its way then.
+        // Write a direct list (one that permits a fast takeover) only over another list. A
+        // restarted daemon that finds no list takes a long lease, which would be unsafe if a direct
+        // list were still in flight.
         let in_force = self.in_force;
         let follows_list = in_force.is_some() || !usual.keeps(Rule::ShortListFollowsList);
         let is_direct = self.wants_direct && is_kept && follows_list;
@@ -301,7 +335,8 @@ impl VoterSupport {
                 && list.is_direct == is_direct
                 && list.address == address
         };
-        // A list that was lost on its way counts until the lock changes, so it is written over as well.
+        // Compare all sent lists. One whose write got no response may still be applied until the
+        // lock's index changes, so it must be superseded too.
         let is_right = match self.wrote(in_force) {
             true => self.lists.iter().all(is_as_wanted) && !self.must_write,
             false => in_force.is_none() && !is_guarded,
@@ -311,7 +346,8 @@ impl VoterSupport {
         }
         let mut others: Vec<Host> = wanted.iter().map(|voter| voter.host.clone()).collect();
         others.sort();
-        // With the same number again, the lock would keep its index.
+        // The new list needs another number than the active one, or the write would not change the
+        // lock's index.
         let drawn = NonZero::new(rng.u32(1..)).map(ListNumber);
         if drawn == in_force {
             return;
@@ -320,7 +356,8 @@ impl VoterSupport {
         let host = |machine| Host {
             value: params.value.clone(),
             machine,
-            // No host has this address, so no clone takes itself for a leader that has none.
+            // A leader without a UDP address lists the unspecified address. No host has that
+            // address, so no clone mistakes this entry for its own.
             address: address.or(Some((Ipv4Addr::UNSPECIFIED, 0).into())),
         };
         let leader = params.options.machine.map(host);
@@ -331,7 +368,8 @@ impl VoterSupport {
             unlisted_wait: usual.unlisted_wait(),
             hosts: leader.into_iter().chain(others.iter().cloned()).collect(),
         });
-        // From now on, this list may be in force.
+        // From now on, the store may apply this list at any time, so the lease needs the promises
+        // of its voters too.
         self.lists.push(SentList {
             number,
             address,
@@ -351,8 +389,11 @@ impl VoterSupport {
         self.change_at = now + LIST_PACE * params.pacing.voter_time_factor;
     }
 
-    /// Handles an answer, if `op` is the id of the request that writes the list. The inner value is that request, if it
-    /// is the newest proof of the lock.
+    /// Handles the response to the write of a voter list. Returns `None` if `op` is another
+    /// request.
+    ///
+    /// The inner value is the request if the write has succeeded and no read has superseded it.
+    /// Such a write confirms the lock, and extends the lease.
     pub(crate) fn completed(
         &mut self,
         now: Timestamp,
@@ -361,14 +402,16 @@ impl VoterSupport {
     ) -> Option<Option<Pending>> {
         let writing = &mut self.writing;
         let (sent, index, number) = writing.take_if(|(pending, ..)| pending.op == op)?;
-        // A list that was refused still counts until the next proof. The request may have been sent
-        // twice, through two endpoints, and refused only because it had been carried out already.
+        // Keep even a refused list among the possibly active ones until the next consistent read.
+        // The request may have been sent twice, through two endpoints, and refused only because the
+        // first copy was applied.
         if result.is_err() || self.lock_index != Some(index) {
             self.wants_proof |=
                 matches!(result, Err(failure) if failure.kind == FailureKind::Changed);
             return Some(None);
         }
-        // The lock has another index now, so all other lists are replaced or void.
+        // The write has changed the lock's index, so all other sent lists are replaced or can no
+        // longer be applied.
         self.lists
             .retain(|list| number.is_some() && list.number == number);
         self.enforce(now, number);
@@ -377,10 +420,12 @@ impl VoterSupport {
         Some(Some(sent))
     }
 
-    /// Returns the hosts that should vouch for this leader, or why none can. The host of the store's
-    /// own leader is left out if another one answers: if that host is lost, the store is silent until
-    /// it has another leader. It stays if it is the only one that is ready, because the others may not reach the
-    /// store to free the lock for it.
+    /// Returns the hosts that should be on the voter list, or why there are none.
+    ///
+    /// The host that runs the store's raft leader is left out if another host replies. Losing that
+    /// host would cost both a voter and, until the next raft election, the store. It stays on the
+    /// list if it is the only replying host with a session, because the others may be unable to
+    /// reach the store to free the lock for it.
     fn wanted_voters(
         &self,
         now: Timestamp,
@@ -394,7 +439,8 @@ impl VoterSupport {
         let answering = |known: &&KnownHost| known.answered.is_some_and(|at| now < at + silent_for);
         let mut voters: Vec<&KnownHost> = self.known.iter().collect();
         voters.retain(answering);
-        // A list has one host of each name. Its twin waits as a host that is no voter.
+        // List only one host per trigger value. Another host with the same value waits like any
+        // unlisted host.
         voters.dedup_by(|one, other| one.host.value == other.host.value);
         let is_any_ready = voters.iter().any(|voter| voter.is_ready);
         if voters

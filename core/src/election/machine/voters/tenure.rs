@@ -1,7 +1,7 @@
 //! Pure: one host's time as leader, which may outlast the session that took the lock.
 //!
-//! Invariant: the lease is extended only by a confirmation of the lock, or by the voters while it
-//! is still live.
+//! Invariant: the lease is extended only by the store's confirmation of the lock, or by the voters'
+//! promises while the lease has not expired.
 
 use core::time::Duration;
 
@@ -15,7 +15,7 @@ pub(crate) struct Tenure {
     lease: Lease,
     /// Since when this host has led.
     since: Timestamp,
-    /// When the request was sent whose answer last proved that the lock is ours.
+    /// The send time of the last request whose response confirmed that our session holds the lock.
     proven_at: Timestamp,
     /// The index at which the lock was first seen as ours. An older switchover request was not
     /// meant for this leader.
@@ -32,17 +32,20 @@ impl Tenure {
         }
     }
 
-    /// Counts the lease by these terms from now on. Returns whether it is shorter than before.
+    /// Recomputes the lease with the parameters `terms`. Returns whether the lease now ends earlier
+    /// than before.
     pub(crate) fn follow(&mut self, terms: LeaseTerms) -> bool {
         let before = self.lease;
         if *before.terms() != terms {
-            // It may rest on the voters, whose word has a limit that longer terms must not pass.
+            // The lease may rest on the voters' promises, so apply the vouching limit. Longer
+            // parameters must not extend the lease beyond that limit.
             self.lease = Lease::vouched(terms, before.confirmed_at(), self.proven_at);
         }
         self.lease.end() < before.end()
     }
 
-    /// Makes the lease count by these terms, and from a proof unless there was a newer one.
+    /// Records a confirmation of the lock that was requested at `sent_at`. Switches to the
+    /// parameters `terms`, and extends the lease from `sent_at` unless it already ends later.
     pub(crate) fn prove(&mut self, terms: LeaseTerms, sent_at: Timestamp, now: Timestamp) {
         self.follow(terms);
         self.proven_at = self.proven_at.max(sent_at);
@@ -52,15 +55,17 @@ impl Tenure {
         }
     }
 
-    /// Makes the lease count from the oldest question that the voters have answered.
+    /// Extends the lease from `backed`, the send time of the newest vouch request that all voters
+    /// have answered.
     ///
-    /// A lease that has run out stays so: somebody may have led since, and the voters may vouch
-    /// again because of that.
+    /// An expired lease is not revived. Another host may have led in the meantime, which may be the
+    /// very reason why the voters vouch again.
     pub(crate) fn vouch(&mut self, now: Timestamp, backed: Timestamp) {
         let terms = *self.lease.terms();
         let lease = Lease::vouched(terms, backed, self.proven_at);
-        // Each step makes the kernel prolong the address, so the steps are as long as those between
-        // two confirms. With a fence, every answer counts: the lease is short, and a step costs little.
+        // Each extension causes a refresh of the VIP in the kernel, so extend about as often as
+        // confirmations would. If the VIP relies on the fence, use every reply: the lease is short,
+        // and an extension is cheap.
         let step = match terms.is_fenced() {
             true => Duration::ZERO,
             false => terms.confirm_interval() * 3 / 4,
@@ -87,12 +92,13 @@ impl Tenure {
         self.taken_at
     }
 
-    /// Records a read, sent at `sent_at`, that has shown the lock as ours but gives no lease.
+    /// Records a consistent read, sent at `sent_at`, that has shown the lock as ours but gives no
+    /// lease. The read only restarts the vouching limit.
     pub(crate) fn record_read(&mut self, sent_at: Timestamp) {
         self.proven_at = self.proven_at.max(sent_at);
     }
 
-    /// Records an index at which the lock is ours. Only the first one counts.
+    /// Records the index at which the lock was first seen as ours. Later calls have no effect.
     pub(crate) fn record_index(&mut self, index: u64) {
         self.taken_at.get_or_insert(index);
     }

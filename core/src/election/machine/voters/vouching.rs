@@ -1,12 +1,13 @@
-//! Pure: this host as a voter: for which leader it vouches, and when it last promised not to take
-//! the lock.
+//! Pure: this host as a voter. Tracks for which leader it *vouches*, that is, promises not to take
+//! the lock, and when it last did so.
 //!
-//! To refuse is always safe, and so is to vouch, as long as the promise is kept. But a host vouches for one tenure
-//! only. If two hosts ever believe that they lead, the earlier one thus loses its lease if it has a voter. And it
-//! carries a leader over a silent store, but not past a host that could do better.
+//! Refusing to vouch is always safe, and so is vouching, as long as the promise is kept. But a host
+//! vouches for only one tenure at a time. If two hosts ever believe that they lead, the earlier one
+//! therefore loses its lease, provided that it has a voter. A voter keeps a leader in place through
+//! a store outage, but not if a fitter host could take over.
 //!
 //! Invariant: the time of the last promise never moves back. A session whose tenure is over gets no
-//! promise until it is seen to hold the lock again.
+//! promise until it is seen holding the lock again.
 
 use alloc::collections::VecDeque;
 
@@ -18,30 +19,35 @@ use crate::election::voters::ListNumber;
 
 #[derive(Debug, Default)]
 pub(crate) struct Vouching {
-    /// When this host last vouched.
+    /// When this host last promised a leader not to take the lock.
     last_at: Option<Timestamp>,
-    /// The sessions of the last tenure that was seen, and its list. A leader that takes its lock again has
-    /// another session, and the same list.
+    /// The sessions of the last tenure that was seen, and its voter list. A tenure has several
+    /// sessions if its leader has acquired the lock again with a new session and the same list.
     tenure: VecDeque<SessionId>,
     list: Option<ListNumber>,
-    /// Whether the lock was last seen in a state in which no leader may go on.
+    /// Whether this host vouches for no leader at all, for example because the lock was last seen
+    /// missing, released, or abandoned without a voter list.
     is_vacant: bool,
-    /// The sessions of tenures that are over.
+    /// The sessions of tenures that have ended. They get no more promises.
     over: VecDeque<SessionId>,
-    /// A session that asks although another one was seen to hold the lock, and since when.
+    /// A session that sends vouch requests although another session was seen holding the lock, and
+    /// since when it has done so.
     stranger: Option<(SessionId, Timestamp)>,
-    /// A session that holds the lock although its leader gives way, and until when it is not vouched for.
+    /// A session that holds the lock although its leader wants to step down, and until when that
+    /// session gets no promises.
     suspended: Option<(SessionId, Timestamp)>,
 }
 
 impl Vouching {
-    /// Records a promise that was made at `now` or before.
+    /// Records a promise not to take the lock that was made at or before `now`.
     pub(crate) fn promise(&mut self, now: Timestamp) {
         self.last_at = self.last_at.max(Some(now));
     }
 
-    /// Returns whether this host vouches for a session. It does for one that it has never seen, because the store
-    /// may be silent to this host only, or since before this process began.
+    /// Returns whether this host vouches for the session `leader`.
+    ///
+    /// It does so even for a session that it has never seen in the lock. The store may be
+    /// unreachable for this host alone, or may have been down since before this process started.
     pub(crate) fn is_for(&self, leader: &SessionId) -> bool {
         let is_suspended = self
             .suspended
@@ -50,7 +56,8 @@ impl Vouching {
         !self.is_vacant && !self.over.contains(leader) && !is_suspended
     }
 
-    /// Records that a session asks. If no leader may go on, this one stays refused until it is seen to hold the lock.
+    /// Records a vouch request from `leader`. If the lock's state currently allows no leader, that
+    /// session is refused until it is seen holding the lock.
     pub(crate) fn hear(&mut self, now: Timestamp, leader: &SessionId) {
         self.suspended.take_if(|(_, until)| now >= *until);
         if self.is_vacant {
@@ -58,12 +65,13 @@ impl Vouching {
         }
     }
 
-    /// Vouches for nobody until another state of the lock is seen.
+    /// Stops vouching for any leader until the lock's state is recorded again.
     pub(crate) fn refuse(&mut self) {
         self.is_vacant = true;
     }
 
-    /// Records that another tenure has begun, so that the last one is over.
+    /// Records that a new tenure has begun, so that the sessions of the previous tenure get no more
+    /// promises.
     pub(crate) fn begin_tenure(&mut self) {
         self.is_vacant = false;
         for session in self.tenure.drain(..).rev() {
@@ -98,7 +106,8 @@ impl Vouching {
         self.tenure.contains(session)
     }
 
-    /// Records that `leader` asks although another session holds the lock. Returns since when it has.
+    /// Records that `leader` sends vouch requests although another session holds the lock. Returns
+    /// since when it has done so.
     pub(crate) fn meet_stranger(&mut self, now: Timestamp, leader: &SessionId) -> Timestamp {
         self.stranger.take_if(|(session, _)| session != leader);
         self.stranger.get_or_insert_with(|| (leader.clone(), now)).1

@@ -14,8 +14,11 @@ use crate::election::status::Ending;
 use crate::election::time::Timestamp;
 
 impl Leading {
-    /// Returns why this host resigns now, and to whom. Returns `None` while it waits for a handover
-    /// permit, and for a planned move that must first wait for vip-manager; it starts that move.
+    /// Returns why this leader steps down now, and to whom it hands over.
+    ///
+    /// Returns `None` if the leader has no reason to step down, or is waiting for a handover
+    /// permit. Also returns `None` for a planned move that must first wait for vip-manager to
+    /// remove the VIP, and starts that wait.
     pub(crate) fn resigns_now(
         &mut self,
         core: &mut MachineContext,
@@ -25,7 +28,8 @@ impl Leading {
         self.moves.update_drain_pause(core, now);
         let (ending, plan) = self.reason_to_resign(core, now, own)?;
         let may_refuse = core.may_refuse(&ending);
-        // A drained leader retries early for a switchover request, which must not go unanswered.
+        // A switchover request ends the pause after a refused drain, because the operator is
+        // waiting for the request's outcome.
         let is_paused = self.moves.is_drain_paused() && self.new_request(core).is_none();
         if may_refuse && (self.moves.is_pending() || is_paused) {
             return None;
@@ -40,8 +44,9 @@ impl Leading {
         None
     }
 
-    /// Handles [`Event::Looked`](crate::election::machine::Event::Looked). If that refuses a planned move, writes this
-    /// host's name back and deletes the switchover request.
+    /// Handles [`Event::Looked`](crate::election::machine::Event::Looked). If vip-manager has not
+    /// removed the VIP in time, refuses the planned move: writes this host's name back into the
+    /// trigger key, and deletes the switchover request.
     pub(crate) fn looked(
         &mut self,
         core: &mut MachineContext,
@@ -59,7 +64,7 @@ impl Leading {
         }
     }
 
-    /// Returns why this host should give the lock up, and to whom, if there is a reason.
+    /// Returns why this host should give up the lock, and to whom, if there is a reason.
     fn reason_to_resign(
         &self,
         core: &mut MachineContext,
@@ -71,7 +76,8 @@ impl Leading {
             return to_any_host(Ending::Blocked(blocker.clone()));
         }
         if self.stands_on_voters(now) {
-            // The store is silent, so the lock cannot be handed over.
+            // The store is unreachable, so the lock cannot be handed over. Step down only if the
+            // health check has failed.
             return to_any_host(core.health.illness(&core.params.terms)?);
         }
         if let Health::Bad(reason) = core.fitness() {
@@ -108,7 +114,8 @@ impl Leading {
         Some((Ending::Preempted(best.value.clone()), plan))
     }
 
-    /// Returns the better candidates, and when each has been so for long enough.
+    /// Returns the candidates that should replace this leader, each with the instant from which it
+    /// should.
     pub(super) fn challengers<'a>(
         &self,
         core: &'a MachineContext,

@@ -12,15 +12,15 @@ use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
 impl Leading {
-    /// Returns the switchover request that was made to this leader, unless it was found that it
-    /// cannot be followed.
+    /// Returns the switchover request if it was made during this tenure, and this leader has not
+    /// rejected it.
     pub(super) fn new_request<'a>(&self, core: &'a MachineContext) -> Option<&'a Request> {
         let request = core.group.request()?;
         (request.index > self.tenure.taken_at()? && !self.has_dropped(request)).then_some(request)
     }
 
-    /// Returns the switchover request that is not followed, when to delete it, and whether it is
-    /// older than this leader's tenure.
+    /// Returns the switchover request that this leader rejects, when to delete it, and whether the
+    /// request is older than this tenure.
     pub(super) fn unwanted<'a>(
         &self,
         core: &'a MachineContext,
@@ -28,7 +28,8 @@ impl Leading {
     ) -> Option<(&'a Request, Timestamp, bool)> {
         let (request, taken_at) = (core.group.request()?, self.tenure.taken_at()?);
 
-        // A request that waits for its turn, or for vip-manager, is followed.
+        // Keep a request that is only waiting for a handover permit, for vip-manager or for the
+        // voters, and skip one that was already rejected.
         if core.departure.wants_permit()
             || self.moves.is_pending()
             || core
@@ -39,7 +40,8 @@ impl Leading {
             return None;
         }
         let old = request.index <= taken_at;
-        // A silent host soon answers again, or loses its entry.
+        // Keep a request whose target has stopped replying to heartbeats. The target will soon
+        // either reply again or lose its candidate entry.
         let mut named = core.eligible(own, request.to.as_deref());
         if !old && named.any(|candidate| core.has_fallen_silent(candidate)) {
             return None;

@@ -13,18 +13,19 @@ use crate::election::rules::Rule;
 use crate::election::status::{Outcome, StoreOperation};
 use crate::election::time::Timestamp;
 
-/// How often a process that is stopping tries to destroy its session.
+/// How many times a process that is stopping tries to destroy its session.
 const STOPPING_TRIES: u32 = 2;
 
 #[derive(Debug)]
 pub(super) enum Request {
-    /// Leaves the candidates, so that no leader hands over to the session any more.
+    /// Deletes the candidate entry, so that no leader can hand over to this session any more.
     Withdraw,
-    /// Reads whether a leader has handed over to the session before that.
+    /// Reads the lock, to find out whether a leader handed over to this session before it withdrew.
     ReadLock,
     HandOver(Successor),
     Release,
-    /// Reads the index of the lock, or marks the lock as vacant at that index.
+    /// With `None`, reads the lock's index. With an index, marks the lock as `(vacant)` if it still
+    /// has that index.
     Retract(Option<u64>),
     Destroy,
     /// Removes the liveness check of a process that is stopping.
@@ -83,7 +84,8 @@ impl Resigning {
         if let Step::Vacate(vacating) = &mut self.step
             && !vacating.completed(core, now, op, &result)
         {
-            // The lock-delay gives vip-manager its time instead.
+            // The trigger key could not be rewritten, so destroy the session. The lock-delay then
+            // gives vip-manager time to remove the VIP.
             self.step = destroy;
             return None;
         }
@@ -113,7 +115,8 @@ impl Resigning {
                 self.has_given_away = result.is_ok();
                 let leads_again = result.is_err() && !core.keeps(Rule::SpentSessionNeverLeads);
                 if leads_again && !core.departure.is_stopping() {
-                    // Nothing is written down about this session, so it needs no name.
+                    // Only the simulation gets here. The session is not recorded on disk, so it
+                    // needs no name.
                     let session = Session::adopted(core, String::new(), self.session.clone(), now);
                     return Some(State::InSession(session));
                 }
@@ -158,18 +161,20 @@ impl Resigning {
                     .map_or(destroy_later, Step::Receipt)
             }
             (_, None) => destroy_later,
-            // After `Unavailable`, the handover may have been carried out, or may still be.
+            // The store has rejected the handover, so release the lock instead. `Unavailable` is
+            // excluded, because the store may then have applied the handover, or may still do so.
             (Step::Store(Request::HandOver(_), _), Some(kind))
                 if kind != FailureKind::Unavailable =>
             {
                 Step::send(Request::Release, now)
             }
-            // We may have lost the rights to the candidate entry, but not those to the lock.
+            // The token may have lost its permission for the candidate entry, but not for the lock.
+            // Retry without deleting the entry.
             (_, Some(FailureKind::Denied)) if self.registered => {
                 self.registered = false;
                 Step::send(Request::Release, now)
             }
-            // The end of the session gives the lock up too, but the next leader must then wait out
+            // Destroying the session also frees the lock, but the next leader must then wait for
             // the lock-delay.
             (_, Some(_)) => Step::send(Request::Destroy, now),
         }

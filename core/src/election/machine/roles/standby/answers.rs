@@ -1,4 +1,4 @@
-//! Pure: handles the store's answers to a standby.
+//! Pure: handles the store's responses to a standby's requests.
 
 use core::time::Duration;
 
@@ -17,11 +17,11 @@ use crate::election::session::SessionId;
 use crate::election::status::StoreOperation;
 use crate::election::time::Timestamp;
 
-/// The pause before an acquire is tried again that Consul refuses because of the lock-delay.
+/// The pause before retrying an acquire that Consul has refused because of its own lock-delay.
 const LOCK_DELAY_PAUSE: Duration = Duration::from_millis(100);
 
-/// How long a request may be under way. Later, a lock that is ours was handed to us, and was not acquired
-/// by a request that nobody has answered.
+/// The longest time after which the store may still apply an acquire that got no response. If our
+/// session gets the lock later than that, it is attributed to a handover.
 const MAX_DELIVERY: Duration = Duration::from_secs(60);
 
 impl Standby {
@@ -63,7 +63,8 @@ impl Standby {
                     self.not_before = now + self.backoff.next(&mut core.rng);
                 }
                 if matches!(request, Request::Mark { index: Some(_) }) {
-                    // The list may be gone, which only the watch of the group can show.
+                    // The write may have failed because the voter list is gone. Give the watch of
+                    // the group time to show that.
                     self.not_before = self.not_before.max(now + WATCH_PACE);
                 }
                 None
@@ -71,7 +72,8 @@ impl Standby {
             Request::Acquire { index, voters, .. } => {
                 self.acquired(core, now, sent, index, voters, result)
             }
-            // This host can never lead on this lock, and others need it.
+            // The store refuses the write that this host needs for a lease. Give up the session, so
+            // that other hosts can get the lock.
             Request::Reclaim { .. } if result.as_ref().is_err_and(Failure::is_final) => {
                 Some(Next::SessionGone)
             }
@@ -89,15 +91,17 @@ impl Standby {
         own: Option<&SessionId>,
         result: Result<Answer, Failure>,
     ) -> Option<Next> {
-        // What a watch has shown meanwhile was dropped, so the key is read again unless this answer tells.
+        // Results of watches were dropped while this read was in flight. So read the key again,
+        // unless the code below accepts this response.
         self.view = View::Unknown;
         let Ok(Answer::Lock(read)) = result else {
             core.listener.not_proven();
             self.not_before = now + self.backoff.next(&mut core.rng);
             return None;
         };
-        // A slow store answers in any order. The question is as recent for this proof as for an earlier one that is still
-        // under way. After a suspend, that one may be far beyond its timeout.
+        // A slow store responds in any order. If the probe for an old holder of the VIP has cleared
+        // an earlier read that is still in flight, it also clears this read. That applies only to a
+        // recent read: after a suspend, a read in flight may be far beyond its timeout.
         let recent = now.before(CALL_TIMEOUT)..=sent.issued_at;
         let is_cleared =
             |proof: &Pending| Some(proof.op) == self.cleared && recent.contains(&proof.issued_at);
@@ -120,7 +124,8 @@ impl Standby {
             core.drop_carried(now, ending_of(&state));
         }
         if holds {
-            // It has gone from another session to ours without a request of ours.
+            // The lock has passed from another session to ours without an acquire of ours, which is
+            // a handover. The successor of a handover need not probe the VIP.
             let is_handed_over = self.held.is_some() && self.unanswered.is_none();
             if is_handed_over {
                 self.cleared = Some(sent.op);
@@ -131,7 +136,8 @@ impl Standby {
                 core.history.record_acquire(now, index, core.wait_basis());
             }
             if core.history.forgotten_until() > now + core.longest_wait() {
-                // Others need not wait for as long, but they need the lock.
+                // This host must wait longer than a lock-delay for a leader that a restore has
+                // erased. Other hosts may not have to, so give up the session to free the lock.
                 return Some(Next::SessionGone);
             }
             if now < core.history.forgotten_until() {
@@ -166,7 +172,8 @@ impl Standby {
                 self.wait_for_forgotten_leader(core);
                 return None;
             }
-            // The lease may have run out while this host was taking its lock again. Its list is still in force then.
+            // Keep the voter lists if a sessionless leader has acquired its lock again. Its list is
+            // then still active, even if the lease has expired meanwhile.
             if !matches!(voters, VotersChange::Kept { .. }) {
                 core.backing.forget_lists();
             }
@@ -200,7 +207,11 @@ impl Standby {
         None
     }
 
-    /// Waits with a lock that is ours. This host will lead without asking for it, so it must not keep that leader going.
+    /// Waits, while our session holds the lock, for the lease of a leader that a restore of the
+    /// store has erased.
+    ///
+    /// This host will lead after the wait without another acquire, so it must stop extending that
+    /// leader's lease as a voter.
     fn wait_for_forgotten_leader(&mut self, core: &mut MachineContext) {
         core.vouching.refuse();
         self.view = View::Unknown;
@@ -208,7 +219,9 @@ impl Standby {
         (self.held, self.lapse) = (None, None);
     }
 
-    /// Handles a proof that our session holds the lock.
+    /// Handles a consistent read which shows that our session holds the lock. Leads if the read
+    /// gives a lease, and otherwise schedules a write that does. A sessionless leader continues on
+    /// its existing lease.
     fn holds(
         &mut self,
         core: &mut MachineContext,
@@ -229,8 +242,11 @@ impl Standby {
         None
     }
 
-    /// Leads on the strength of a write or a proof, unless its answer took so long that the
-    /// address cannot be held on it.
+    /// Starts to lead on a successful write or consistent read. The lease starts at the request's
+    /// send time.
+    ///
+    /// Does not lead yet if the response came too late for holding the VIP, or if the probe for an
+    /// old holder of the VIP is still missing.
     fn lead(
         &mut self,
         core: &mut MachineContext,
@@ -252,7 +268,8 @@ impl Standby {
             }
             let mut leading = Leading::new(Tenure::new(lease, taken_at));
             if lease.left(now) <= now.since(sent.issued_at) {
-                // The next answer has to be faster, or the lease ends before it.
+                // The lease will expire before the next confirmation, unless the store responds
+                // faster next time.
                 leading.late = self.late.saturating_add(1);
             }
             return Some(Next::Lead(leading));

@@ -1,7 +1,9 @@
-//! Pure: a leader whose lease has run out under a direct list, and that may still hold the lock.
+//! Pure: a former leader whose lease has expired, but whose session may still hold the lock under a
+//! voter list that permits a fast takeover.
 //!
-//! It goes on sending heartbeats, which ask for no vouch. A voter that hears them leaves it one lock-delay to write,
-//! so the same host goes on after a silence of everybody.
+//! The host keeps sending heartbeats, without a vouch request. A voter that receives them gives the
+//! host one more lock-delay to regain its lease with a write. So the same host leads again after an
+//! outage of the whole network.
 
 use super::Standby;
 use crate::election::machine::{DeadlineReason, MachineContext};
@@ -28,7 +30,9 @@ impl Standby {
         }
     }
 
-    /// They end after the usual lock-delay: a host that hears them does not end the session either.
+    /// Returns when a former leader whose lease has expired sends its next heartbeat. These
+    /// heartbeats stop after the long lock-delay, because they also keep the standbys from ending
+    /// the session.
     pub(super) fn beat_deadline(
         &self,
         core: &MachineContext,

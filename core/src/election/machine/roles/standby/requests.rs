@@ -17,7 +17,8 @@ use crate::election::time::Timestamp;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Request {
     Proof,
-    /// Marks a missing lock as abandoned, or guards one that has lost its guard.
+    /// Creates a missing key as an abandoned lock (`index` is `None`). With an index, turns an
+    /// overwritten key back into an abandoned lock, guarded by the voter list if one exists.
     Mark {
         index: Option<u64>,
     },
@@ -26,18 +27,21 @@ pub(super) enum Request {
         index: u64,
         voters: VotersChange,
     },
-    /// Takes the guard off a lock that is ours.
+    /// Removes the voter list from a lock that our session holds. Unlike a read, this write gives a
+    /// lease even if the list has permitted a fast takeover.
     Reclaim {
         session: SessionId,
         index: u64,
     },
-    /// Takes the lock from its holder: for this session, or else for others.
+    /// The fast takeover: takes the lock from a session that still holds it. If `session` is
+    /// `None`, frees the lock for other hosts instead.
     TakeOver {
         holder: Holder,
         index: u64,
         session: Option<SessionId>,
     },
-    /// Releases the lock for others, because this host cannot lead.
+    /// Turns an abandoned lock into a released one, so that other hosts can acquire it. Sent by a
+    /// voter that cannot lead itself.
     Free {
         index: u64,
     },
@@ -148,8 +152,9 @@ impl Standby {
         self.under_way = Some((sent, request));
     }
 
-    /// Returns whether the network allows a request that is due at `at`; `None` if the request is not meant to
-    /// make this host add the address.
+    /// Returns whether the probe for an old holder of the VIP allows a request that is due at `at`.
+    /// Returns `None` if the request needs no probe, because it is not meant to make this host add
+    /// the VIP.
     fn clearance(
         &self,
         core: &MachineContext,
@@ -172,13 +177,14 @@ impl Standby {
         core.asks_for_old_holder() && !self.has_address(core)
     }
 
-    /// Returns whether the address has stayed here while the session or the process has changed.
+    /// Returns whether the VIP has stayed on this host throughout a change of session or a restart,
+    /// which makes the probe for an old holder unnecessary.
     fn has_address(&self, core: &MachineContext) -> bool {
         let is_kept = self.adopted && !core.params.options.has_long_lifetime;
         core.carried.is_some() || is_kept && core.vip.is_held()
     }
 
-    /// Returns the next request, when to send it, and why then.
+    /// Returns the next request, with its due time and the reason for that time.
     fn wanted(
         &self,
         core: &MachineContext,
@@ -209,7 +215,8 @@ impl Standby {
         }
     }
 
-    /// Returns the next request for a lock that no session holds, when to send it, and why then.
+    /// Returns the next request for a lock that no session holds, with its due time and the reason
+    /// for that time.
     fn wanted_for_free_lock(
         &self,
         core: &MachineContext,
@@ -227,7 +234,8 @@ impl Standby {
             })
         };
         match lock {
-            // This host leads on without a session, and takes its lock again.
+            // A sessionless leader acquires its lock again without a wait, provided that its voters
+            // reply. Its voter list stays active.
             LockState::Abandoned {
                 index,
                 list: Some(number),
@@ -256,7 +264,8 @@ impl Standby {
                 let voters = core.voters_when_taken(false, true);
                 Some((at, DeadlineReason::Retry, acquire(index, voters)?))
             }
-            // Somebody has written over the lock.
+            // A voter list exists but does not guard the lock, so the key was overwritten. Restore
+            // the guard before the wait begins.
             LockState::Abandoned {
                 index, list: None, ..
             } if core.has_lost_guard() => retry(Request::Mark {
@@ -269,7 +278,8 @@ impl Standby {
                     index: Some(*index),
                 })
             }
-            // A voter that lets others go first frees the lock instead: they may not be on the list.
+            // Acquire the lock after the wait. A voter whose VIPs differ from the group's frees the
+            // lock instead (next arm), because the better hosts may not be on the voter list.
             LockState::Abandoned { index, list, value }
                 if can_hold && !(core.is_outvoted() && core.voters_of(*list).is_some()) =>
             {
@@ -280,7 +290,8 @@ impl Standby {
                 let voters = core.voters_when_taken(list.is_some(), false);
                 Some((at, DeadlineReason::WaitedOut, acquire(index, voters)?))
             }
-            // This host may have been the last leader itself.
+            // A voter that does not acquire the lock frees it for the other hosts. Its own VIP must
+            // be gone first, because this host may have been the last leader.
             LockState::Abandoned { index, list, value }
                 if core.voters_of(*list).is_some() && core.vip.is_off() =>
             {

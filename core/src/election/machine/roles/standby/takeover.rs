@@ -1,13 +1,19 @@
-//! Pure: taking the lock from a leader that still holds it, under a direct list.
+//! Pure: the fast takeover, in which a voter takes the lock while the old leader's session still
+//! holds it. The voter list must be *direct*, that is, permit this.
 //!
 //! # The argument
 //!
-//! A voter sends the takeover no earlier than the list's lock-delay D after the later of two instants: when it last
-//! vouched, and when it first saw the lock at its present index. The store carries it out only if the lock still has
-//! that index. So the leader's last successful write, and its last read of a list that is not direct, were sent before
-//! the second instant. The last question that all voters have answered was sent before the first. The lease counts
-//! from one of these, and is shorter than D. Once it has run out, only a write brings it back, and then the takeover
-//! fails.
+//! A voter sends the takeover only when the list's lock-delay D has passed since both of these
+//! instants:
+//!
+//! - *v*, when the voter last vouched, that is, promised not to take the lock;
+//! - *i*, when the voter first saw the lock's current index.
+//!
+//! The store applies the takeover only if the lock still has that index. So the leader's last
+//! successful write, and its last read under a list that is not direct, were sent before *i*. The
+//! last vouch request that all voters have answered was sent before *v*. The lease starts from one
+//! of these three requests and is shorter than D, so it has expired. Only a write can revive the
+//! lease, and a write makes the takeover fail.
 //!
 //! No session ends, so the store's own lock-delay is no second safeguard.
 
@@ -26,15 +32,17 @@ use crate::election::status::Holder;
 use crate::election::time::Timestamp;
 use crate::election::voters::ListNumber;
 
-/// For how many heartbeats a voter listens after the store has answered. If the whole network was silent, the leader
-/// is then heard first.
+/// For how many heartbeat intervals a voter waits between the store's response and its takeover. If
+/// the whole network was down, the leader's next heartbeat then arrives first.
 const LISTENS: u32 = 2;
 
-/// The pause between two proofs while the address may be on no host. A request that was sent into a silence may hang
-/// for long after it.
+/// The shortest pause between two consistent reads while possibly no host has the VIP. The reads
+/// overlap, because a request that was sent during an outage may hang long after the outage has
+/// ended.
 const URGENT_PACE: Duration = Duration::from_millis(100);
 
-/// The pause grows with the outage, and is this part of it.
+/// The pause between those reads grows with the outage: it is the outage's duration divided by this
+/// number.
 const URGENT_SHARE: u32 = 32;
 
 /// A lock that another session holds.
@@ -43,14 +51,16 @@ pub(super) struct HeldLock {
     by: SessionId,
     index: u64,
     list: Option<ListNumber>,
-    /// When an answer first showed this index.
+    /// When a response of the store first showed this index.
     since: Timestamp,
-    /// When the first proof was sent with which the voter began to listen, and when it was answered.
+    /// The send time and the response time of the consistent read that must precede the takeover.
     proof: Option<(Timestamp, Timestamp)>,
 }
 
 impl HeldLock {
-    /// Returns the lock-delay of its list, if that is direct and names this host.
+    /// Returns the lock-delay of the lock's voter list, if this host may use the fast takeover. The
+    /// list must permit that and name this host, and this host must have seen the leader hold the
+    /// lock under this list.
     fn lock_delay(&self, core: &MachineContext) -> Option<Duration> {
         let voters = core.voters_of(self.list)?;
         let is_direct = voters.is_direct || !core.params.terms.keeps(Rule::TakeoverNeedsDirectList);
@@ -58,7 +68,9 @@ impl HeldLock {
             .then(|| core.lock_delay_of(voters))
     }
 
-    /// Returns when the holder's lease is certainly over, unless it writes.
+    /// Returns when the holder's lease has certainly expired, provided that the lock's index stays
+    /// the same. That is one lock-delay after both this host's last promise and its first sight of
+    /// the index. Returns `None` if this host may not use the fast takeover.
     fn lease_over_at(&self, core: &MachineContext) -> Option<Timestamp> {
         let keeps = |rule| core.params.terms.keeps(rule);
         let vouched = core.vouching.last_at();
@@ -74,7 +86,8 @@ impl HeldLock {
         Some(self.lease_over_at(core)?.before(listening(core)))
     }
 
-    /// Returns when the store has answered, since this host began to look.
+    /// Returns when the response to the consistent read arrived, if that read was sent late enough
+    /// (at or after `look_at`) to precede a takeover.
     fn proven_at(&self, core: &MachineContext) -> Option<Timestamp> {
         let (sent, answered) = self.proof?;
         (sent >= self.look_at(core)?).then_some(answered)
@@ -86,7 +99,8 @@ fn listening(core: &MachineContext) -> Duration {
 }
 
 impl Standby {
-    /// Records who holds the lock, as an answer shows it that comes now.
+    /// Records the lock's holder from a response that has just arrived. A new holder or index
+    /// restarts the wait for a fast takeover.
     pub(super) fn see_holder(
         &mut self,
         core: &mut MachineContext,
@@ -120,7 +134,7 @@ impl Standby {
         });
     }
 
-    /// Records that a proof has shown the holder.
+    /// Records that a consistent read has shown the lock as held by another session.
     pub(super) fn prove_holder(&mut self, core: &MachineContext, now: Timestamp, sent: Pending) {
         if let Some(held) = &mut self.held
             && held.proven_at(core).is_none()
@@ -129,15 +143,16 @@ impl Standby {
         }
     }
 
-    /// Makes the next takeover begin with a proof again.
+    /// Makes the next attempt at a fast takeover start with another consistent read.
     pub(super) fn forget_holder_proof(&mut self) {
         if let Some(held) = &mut self.held {
             held.proof = None;
         }
     }
 
-    /// Returns when to ask for a proof at the latest, whether others are under way or have failed. `None` unless this
-    /// host has to take over, or to get its own lease back.
+    /// Returns the latest time to send the next consistent read, even if earlier reads are in
+    /// flight or have failed. Returns `None` unless this host is preparing a fast takeover, or
+    /// trying to regain its own expired lease.
     pub(super) fn urgent_proof_at(&self, core: &MachineContext) -> Option<Timestamp> {
         let unproven = self
             .held
@@ -151,7 +166,9 @@ impl Standby {
         })
     }
 
-    /// Returns the next step towards a takeover, if the lock is held beside a direct list that names this host.
+    /// Returns the next request of a fast takeover: first a consistent read, then the takeover
+    /// itself. Returns `None` unless the lock's voter list permits a fast takeover and names this
+    /// host.
     pub(super) fn takeover(
         &self,
         core: &MachineContext,
@@ -166,7 +183,8 @@ impl Standby {
             let at = self.urgent_proof_at(core)?;
             return Some((at, DeadlineReason::Silence, Request::Proof));
         };
-        // A leader that is heard without asking for a vouch has lost its lease, and is about to write.
+        // A leader that sends heartbeats without a vouch request is alive but has lost its lease.
+        // Give it one lock-delay to regain the lease with a write.
         let grace = match core.listener.heard_at() > core.vouching.last_at() {
             true => held.lock_delay(core)?,
             false => listening(core),
@@ -176,7 +194,7 @@ impl Standby {
             core.may_lead() && !core.is_outvoted() && core.group.by_session(own).is_some()
         };
         let session = own.filter(is_candidate);
-        // The list has the leader, too.
+        // The voter list also names the leader, so two hosts mean one voter.
         let is_only_voter = core
             .voters_of(held.list)
             .is_some_and(|list| list.hosts.len() <= 2);

@@ -1,4 +1,5 @@
-//! Pure: when a standby stops vouching for a leader, by what it sees of the lock and of the address.
+//! Pure: decides when a standby stops vouching for a leader, that is, stops extending its lease.
+//! The decision depends on the lock's state, and on whether the VIP is reachable.
 
 use core::time::Duration;
 
@@ -11,8 +12,10 @@ use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
 impl Standby {
-    /// Stops vouching for `leader` if another tenure holds the lock. It also does if nobody has held the lock for
-    /// as long as `loyalty`, and another host could lead. Only a new proof decides, so a silent store ends nothing.
+    /// Stops vouching for `leader` in two cases: another leader holds the lock, or the lock has
+    /// been abandoned for `loyalty` and another host could lead.
+    ///
+    /// Both cases need a recent consistent read, so an unreachable store never ends the vouching.
     pub(crate) fn review_leader(
         &mut self,
         core: &mut MachineContext,
@@ -40,8 +43,12 @@ impl Standby {
         }
     }
 
-    /// Has `leader` give way if it has lost its lock, its port is dead, and this host could lead. That leader cannot say so
-    /// through the store. A host that is no voter tells those that are: a witness does not ask for the address.
+    /// Works towards replacing the sessionless leader `leader` if its network port seems dead and
+    /// this host could lead. Without a session, that leader cannot report through the store that it
+    /// is cut off.
+    ///
+    /// A voter stops vouching after `RECOVERY`. Any other host asks the voters to do so, because
+    /// the voters may be witnesses, which do not probe the VIP.
     pub(crate) fn review_port(
         &mut self,
         core: &mut MachineContext,
@@ -62,8 +69,11 @@ impl Standby {
         }
     }
 
-    /// Does not vouch for a leader while it gives way and still holds the lock, if another host could lead. Its
-    /// renewals may reach the store although no answer comes back: then it neither hands over nor loses its session.
+    /// Suspends vouching for a leader that wants to step down but still holds the lock, if another
+    /// host could lead.
+    ///
+    /// That leader's renewals may reach the store although no response gets back to it. It would
+    /// then neither hand over nor lose its session.
     pub(crate) fn suspend_holder(
         &self,
         core: &mut MachineContext,

@@ -1,4 +1,5 @@
-//! Pure: until when a standby waits for a lock that the last leader has not released.
+//! Pure: computes how long a standby waits for an abandoned lock, one that the last leader has not
+//! released.
 
 use super::{Standby, View};
 use crate::election::lock::LockState;
@@ -9,7 +10,8 @@ use crate::election::time::Timestamp;
 use crate::election::voters::ListNumber;
 
 impl Standby {
-    /// Returns what we wait for if the lock is free, but a leader that was lost may still act.
+    /// Returns, for the status, why this host is waiting although the lock is free: a lost leader
+    /// may still have a lease.
     pub(crate) fn lock_delay(&self, core: &MachineContext, now: Timestamp) -> Option<LockDelay> {
         if let Some(until) = self.unlisted_until(core).filter(|until| now < *until) {
             return Some(LockDelay::Unlisted(until));
@@ -33,7 +35,8 @@ impl Standby {
         }
     }
 
-    /// Returns whether this host waits for nothing but another program to take the address off it.
+    /// Returns whether this host is ready to lead as soon as another program, such as keepalived,
+    /// removes the VIP from this host.
     pub(crate) fn is_prepared(&self, core: &MachineContext, now: Timestamp) -> bool {
         core.inherits()
             && match &self.view {
@@ -47,7 +50,8 @@ impl Standby {
             }
     }
 
-    /// Returns until when this host waits for a free lock because it was no voter of the last leader.
+    /// Returns when the wait for a free lock ends, if this host must wait for the vouching limit
+    /// because it was not one of the last leader's voters.
     fn unlisted_until(&self, core: &MachineContext) -> Option<Timestamp> {
         let by_list = match &self.view {
             View::Known(LockState::Abandoned { list, .. }) => {
@@ -60,12 +64,15 @@ impl Standby {
         by_list.max(core.history.forgotten_unlisted_until())
     }
 
-    /// Returns when the last leader's lease is certainly over, whoever that leader was.
+    /// Returns when the last leader's lease has certainly expired, whichever host that leader was.
     ///
-    /// That leader sent its last successful confirm before the key was in the state that we have
-    /// proven, and its lease is no longer than its lock-delay. So the wait counts from the *answer*
-    /// of our proof, never from its request. If the leader relied on voters, the wait also counts
-    /// from when this host last vouched, or is much longer if this host is none of them.
+    /// That leader sent its last successful confirmation before our consistent read showed the lock
+    /// as abandoned, and its lease is no longer than its lock-delay. So the wait starts at the
+    /// *response* to our read, never at its request.
+    ///
+    /// If the leader had voters, they may have extended its lease. A voter therefore also waits for
+    /// the lock-delay after its last promise, and any other host waits for the much longer vouching
+    /// limit.
     pub(super) fn waited_out(&self, core: &MachineContext, list: Option<ListNumber>) -> Timestamp {
         let terms = &core.params.terms;
         if !terms.keeps(Rule::UncleanEndingWaitedOut) {

@@ -1,7 +1,9 @@
-//! Pure: whether this host would hold the same addresses as the rest of its group. Safety does not depend on it.
+//! Pure: checks whether this host is configured with the same VIPs as the rest of its group. Safety
+//! does not depend on this check.
 //!
-//! Two hosts differ if both name their addresses, and have none in common. That is a mistake, or a change that has not
-//! reached all hosts yet. Either way the clients use the last leader's addresses, so the hosts that have those go first.
+//! Two hosts *differ* if both publish their VIPs, and they have none in common. That is a mistake,
+//! or a change that has not reached all hosts yet. Either way, clients use the last leader's VIPs,
+//! so the hosts that have those VIPs go first.
 
 use alloc::sync::Arc;
 use core::net::IpAddr;
@@ -13,8 +15,8 @@ use crate::election::session::SessionId;
 use crate::election::status::Mismatch;
 
 impl Group {
-    /// Remembers the addresses of the host that was last seen to hold the lock: its entry goes with its session.
-    /// `own_vips` is set if that host is this one.
+    /// Remembers the VIPs of the lock's holder, because its candidate entry will disappear with its
+    /// session. `own_vips` is set if the holder is this host.
     pub(crate) fn record_leader_vips(
         &mut self,
         holder: &SessionId,
@@ -31,14 +33,18 @@ impl Group {
         differ(&self.vips.of(candidate), &params.options.vips)
     }
 
-    /// Returns whether this host differs from the last leader.
+    /// Returns whether this host has no VIP in common with the last leader.
     pub(crate) fn differs_from_leader(&self, params: &Params) -> bool {
         let theirs = self.leader_vips.as_deref();
         theirs.is_some_and(|theirs| differ(theirs, &params.options.vips))
     }
 
-    /// Returns whether another candidate should lead instead of this host. Where no leader is known, two hosts that
-    /// agree count for more than one that agrees with nobody.
+    /// Returns whether another candidate should lead instead of this host, because this host is
+    /// configured with other VIPs.
+    ///
+    /// That is so if this host shares no VIP with the last leader, and another candidate does. If
+    /// no leader is known, it is so if this host shares no VIP with any candidate, while two others
+    /// agree with each other.
     pub(crate) fn is_outvoted(&self, params: &Params) -> bool {
         let agreeing = |vips: &[IpAddr]| {
             self.others_vips(params)
@@ -54,7 +60,8 @@ impl Group {
         }
     }
 
-    /// Returns both values if this host differs from the last leader, or from all other candidates.
+    /// Returns both sets of VIPs if this host has no VIP in common with the last leader, or with
+    /// any other candidate.
     pub(crate) fn mismatch(&self, params: &Params) -> Option<Mismatch> {
         let theirs = match self.differs_from_leader(params) {
             true => self.leader_vips.clone(),

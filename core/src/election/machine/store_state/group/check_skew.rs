@@ -1,12 +1,13 @@
 //! Pure: how long a leader with a failing `prefer` check waits before it hands over.
 //!
-//! Hosts run a check at different instants. When it fails or recovers everywhere, one host
+//! Hosts run a check at different instants. When the check fails or recovers everywhere, one host
 //! therefore looks healthier than another for up to one check interval. The first handover does not
-//! wait that long, because the failure is usually the leader's own. A leader that has taken over
-//! from a failing host does, so failures that all hosts share move the VIP at most once.
+//! wait for that interval, because the failure is usually the leader's own. A leader that has taken
+//! over from a failing host does wait, so failures that all hosts share move the VIP at most once.
 //!
 //! Invariant: the wait is never shorter than [`SHORTEST_WAIT`], and an estimated interval is at
-//! most [`LONGEST_ASSUMED_INTERVAL`]. It only delays a handover, so safety does not depend on it.
+//! most [`LONGEST_ASSUMED_INTERVAL`]. The wait only delays a handover, so safety does not depend on
+//! it.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -27,14 +28,16 @@ const LONGEST_ASSUMED_INTERVAL: Duration = Duration::from_secs(30);
 /// What the candidate entries have shown about the hosts' `prefer` checks.
 #[derive(Debug, Default)]
 pub(crate) struct CheckSkew {
-    /// Whether the last other host to lead was failing when it was last seen leading.
+    /// Whether the `prefer` check of the previous leader was failing when that host was last seen
+    /// leading.
     was_previous_leader_failing: bool,
     /// The last state of each host's check, by trigger value. A handover replaces a host's entry,
     /// so the state outlives the entry.
     checks: BTreeMap<String, Check>,
     /// Whether two hosts have ever been failing at the same time.
     has_shared_failure: bool,
-    /// The shortest failure that was seen from start to end. The check interval is no longer.
+    /// The duration of the shortest failure that was seen from start to end. It is an upper bound
+    /// on the check interval.
     shortest_failure: Option<Duration>,
 }
 
@@ -80,10 +83,12 @@ impl CheckSkew {
         }
     }
 
-    /// Returns how long a candidate must pass while this leader fails, before it gets the VIP.
+    /// Returns for how long a candidate's `prefer` check must pass while this leader's fails,
+    /// before the leader hands over.
     ///
-    /// `interval` is that of the failing check, if known. Otherwise it is estimated, but only once
-    /// a failure was shared: a loose estimate must not delay hosts that fail independently.
+    /// `interval` is the interval of the failing check, if known. Otherwise it is estimated, but
+    /// only once two hosts have failed at the same time: a loose estimate must not delay hosts that
+    /// fail independently.
     pub(crate) fn wait(&self, interval: Option<Duration>) -> Duration {
         let estimate = self.has_shared_failure.then(|| {
             let shortest = self.shortest_failure.unwrap_or(Duration::MAX);
@@ -121,7 +126,8 @@ mod tests {
         }
     }
 
-    /// Returns the state after `previous_leader`, and after reads at the given seconds.
+    /// Returns the state after `previous_leader` has led, and after `reads`. Each read has its time
+    /// in seconds, and one letter per candidate.
     fn after(previous_leader: char, reads: &[(u64, &str)]) -> CheckSkew {
         let mut skew = CheckSkew::default();
         skew.record_leader(&entry(previous_leader));

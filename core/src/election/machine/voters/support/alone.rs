@@ -1,11 +1,14 @@
-//! Pure: a leader that is warned that the store is about to lose its quorum, and lists only itself if nobody vouches.
+//! Pure: the leader-only voter list. A leader that has no voters, and is warned that the store is
+//! about to lose its quorum, writes a list that names only itself.
 //!
-//! That is an ordinary list whose only voter is the leader: it counts once the store has confirmed it, every other host waits
-//! as an unlisted one, and the lease ends before that wait does. So a warning that is wrong, late or forged costs only time.
-//! It costs 10 minutes if this leader is then lost, which is why no leader does this unasked.
+//! That is an ordinary voter list whose only voter is the leader. It applies once the store has
+//! confirmed it. Every other host is unlisted and waits for the vouching limit, and the lease ends
+//! before that wait does. So a wrong, late or forged warning costs only time. A failover then takes
+//! 10 minutes, which is why a leader writes such a list only after a warning.
 //!
-//! The warning is a switchover request that names [`QUORUM_ENDS`]. The leader deletes it once it can do without the store,
-//! and the machine that stops waits for that.
+//! The warning is a switchover request that names [`QUORUM_ENDS`]. The leader deletes the request
+//! once it can keep the VIP without the store, and the machine that is stopping waits for that
+//! deletion.
 
 use core::time::Duration;
 
@@ -17,15 +20,18 @@ use crate::election::rules::Rule;
 use crate::election::status::NoVotersReason;
 use crate::election::time::Timestamp;
 
-/// For how long a warning counts. A member of the private etcd has stopped by then, so a store that answers has kept its
-/// quorum, or has it again.
+/// For how long a warning that the store will lose its quorum stays valid. The member of the
+/// private etcd has stopped by then, so a store that still responds has kept or regained its
+/// quorum.
 const WARNING_LASTS: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Warning {
     index: u64,
     at: Timestamp,
-    /// Whether another host has vouched since. If that one falls silent later, it has not said why.
+    /// Whether another host has vouched for this leader since the warning. If so, the warning no
+    /// longer justifies a leader-only list: should that host stop replying later, the cause is
+    /// unknown.
     has_voter: bool,
 }
 
@@ -36,8 +42,8 @@ impl Request {
 }
 
 impl VoterSupport {
-    /// Takes note of the warning with this index, if there is one for this leader. This needs no deadline, because a leader
-    /// is called for each heartbeat.
+    /// Records the quorum warning with this index, if there is one, and expires an old warning.
+    /// This needs no deadline, because a leader takes a step for each heartbeat.
     pub(crate) fn heed_warning(&mut self, now: Timestamp, index: Option<u64>, terms: &LeaseTerms) {
         let last_answer = self.newest_answer();
         let index = index.filter(|_| terms.keeps(Rule::WarningIsHeeded));
@@ -56,7 +62,8 @@ impl VoterSupport {
         }
     }
 
-    /// Returns whether this request is a warning, and the voters of this leader have not all vouched since.
+    /// Returns whether `request` is a warning that the store will lose its quorum, and not all of
+    /// this leader's voters have vouched since the warning.
     pub(crate) fn is_unprepared_for(
         &self,
         request: &Request,
@@ -68,7 +75,11 @@ impl VoterSupport {
             && terms.keeps(Rule::WarningWaitsForList)
     }
 
-    /// Without a contact, the next process on this host would not find itself on the list.
+    /// Returns whether this leader should write a voter list that names only itself, because it has
+    /// a quorum warning and no host replies.
+    ///
+    /// The leader needs a UDP address for that. Without one, the next process on this host would
+    /// not recognise itself on the list.
     pub(super) fn wants_lone_list(
         &self,
         now: Timestamp,
@@ -86,7 +97,7 @@ impl VoterSupport {
             )
     }
 
-    /// Returns whether no list that may be in force names another host.
+    /// Returns whether none of the voter lists that may be active names another host.
     pub(crate) fn lists_nobody_else(&self, terms: &LeaseTerms) -> bool {
         let mut lists = self.lists.iter();
         match terms.keeps(Rule::LoneListIsConfirmed) {

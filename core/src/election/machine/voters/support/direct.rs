@@ -1,11 +1,12 @@
-//! Pure: whether a leader's list of voters is direct.
+//! Pure: decides whether the leader's voter list is *direct*, that is, permits a fast takeover.
 //!
-//! Under a direct list, a voter takes the lock from a leader that it has not vouched for during the list's
-//! lock-delay. The lease is as short for as long as such a list may be in force. So it gets shorter, and the kernel
-//! knows that, before the list is sent.
+//! Under a direct list, a voter takes the lock from a leader for which it has not vouched during
+//! the list's short lock-delay. So the lease must be short for as long as such a list may be
+//! active. The leader first shortens its lease, waits until the kernel enforces that, and only then
+//! sends the list.
 //!
-//! There are two changes of mode. A leader that misses a voter writes a list that is not direct. When no voter has
-//! been missed for [`STEADY`], it writes a direct one again.
+//! When a voter's reply is overdue, the leader writes an ordinary list. When no reply has been
+//! overdue for [`STEADY`], it writes a direct list again.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -18,11 +19,13 @@ use crate::election::status::LongLeaseReason;
 use crate::election::time::Timestamp;
 use crate::election::voters::{ListNumber, VoterKind};
 
-/// For how long no voter must have been missed. With the write that follows, that takes less than a second.
+/// For how long all voters must have replied on time before the leader permits a fast takeover
+/// again. Together with the write of the voter list, that takes less than a second.
 const STEADY: Duration = Duration::from_millis(900);
 
 impl VoterSupport {
-    /// Returns the terms of the lease of this host while it leads.
+    /// Returns this leader's lease parameters: the short ones while a voter list that permits a
+    /// fast takeover is wanted or may be active, and otherwise `usual`.
     pub(crate) fn tenure_terms(&self, usual: LeaseTerms) -> LeaseTerms {
         let is_direct = self.wants_direct || self.may_have_direct_list();
         match is_direct && usual.keeps(Rule::LeaseFollowsList) {
@@ -31,14 +34,17 @@ impl VoterSupport {
         }
     }
 
-    /// Returns whether a direct list of this process may be in force.
+    /// Returns whether a voter list of this process that permits a fast takeover may be active in
+    /// the store.
     pub(crate) fn may_have_direct_list(&self) -> bool {
         self.lists.iter().any(|list| list.is_direct)
     }
 
-    /// Returns whether a read that shows our lock beside this list may start or prolong a lease. Beside a direct list
-    /// it may not, because a voter may have sent its takeover already. A list of another process may be a direct one,
-    /// or be about to be replaced by one.
+    /// Returns whether a read that shows our lock under the voter list `list` may start or extend a
+    /// lease. It may if there is no list, or if the list is ours and permits no fast takeover.
+    ///
+    /// Under a list that permits one, a voter's takeover may already be in flight. Another
+    /// process's list may permit one too, or may be about to be replaced by a list that does.
     pub(crate) fn read_gives_lease(&self, list: Option<ListNumber>, terms: &LeaseTerms) -> bool {
         let is_plain = |sent: &SentList| sent.number == list && !sent.is_direct;
         list.is_none()
@@ -50,7 +56,8 @@ impl VoterSupport {
         list.is_some() && !self.wrote(list) && !self.read_gives_lease(list, terms)
     }
 
-    /// Decides whether the list is to be direct.
+    /// Decides whether the voter list should permit a fast takeover, which also selects the short
+    /// or the long lease.
     pub(crate) fn choose_terms(
         &mut self,
         now: Timestamp,
@@ -74,7 +81,8 @@ impl VoterSupport {
         } else {
             self.missed_at.map(|_| LongLeaseReason::MissedVoter)
         };
-        // A lease that is shortened must last until the next answers have come.
+        // Shorten the lease only if more than half of the short lease would be left, so that it
+        // lasts until the voters' next replies.
         let shortened = Lease::new(usual.direct(), lease.confirmed_at());
         let may_begin = shortened.left(now) > usual.direct().span() / 2;
         let was_wanted = self.wants_direct;
@@ -86,7 +94,11 @@ impl VoterSupport {
         }
     }
 
-    /// A leader writes its list, direct or not, whenever another host falls silent. That host then sees that it is alive.
+    /// Updates whether a voter's reply is overdue.
+    ///
+    /// Whenever another host stops replying, also schedules a write of the voter list, even an
+    /// unchanged one. That host may be missing our heartbeats, and the write shows it that this
+    /// leader is alive.
     fn look_for_missed_voter(
         &mut self,
         now: Timestamp,
@@ -109,9 +121,14 @@ impl VoterSupport {
         }
     }
 
-    /// Returns whether neither a host nor the store has been heard since all hosts fell silent. Such a leader asks for a
-    /// proof, and keeps its direct list until that comes. A write might arrive although no answer does, and make the
-    /// others wait for a long lease that this host never gets. A slow store leaves no time for that proof.
+    /// Returns whether this leader may be able to send but not to receive: all hosts have stopped
+    /// replying, and the store has not responded since.
+    ///
+    /// Such a leader requests a confirmation, and keeps its direct list (which permits a fast
+    /// takeover) until the response arrives. Otherwise its write of an ordinary list could reach
+    /// the store, and make the other hosts wait out a long lease that this leader never got.
+    /// Returns `false` if the store is slow, because the short lease leaves no time for that
+    /// confirmation.
     pub(crate) fn may_be_deaf(&self, now: Timestamp, params: &Params) -> bool {
         let store_heard_at = self.least_index.map(|(_, came_at)| came_at);
         let interval = params.options.peer_interval.unwrap_or_default();
@@ -132,7 +149,7 @@ impl VoterSupport {
             .is_some_and(|at| now >= at)
     }
 
-    /// Returns when the leader has to look whether it misses a voter.
+    /// Returns when the leader must check whether a voter's reply is overdue.
     pub(crate) fn deadline(
         &self,
         params: &Params,
@@ -142,7 +159,8 @@ impl VoterSupport {
             .filter(|_| self.missed_at.is_none())
     }
 
-    /// The groups of a large process take note of few answers, and so miss none.
+    /// Returns when the slowest voter's reply becomes overdue. Returns `None` in a process with
+    /// many groups, which processes too few of the replies to tell.
     fn voter_due_at(&self, params: &Params, address: Option<SocketAddr>) -> Option<Timestamp> {
         let backed = self
             .backed(&params.terms, address)
@@ -150,7 +168,8 @@ impl VoterSupport {
         Some(backed + params.voter_timeout())
     }
 
-    /// Returns why no direct list is in force, or soon will not be.
+    /// Returns why the fast takeover is unavailable, or is about to become so. Returns `None` if it
+    /// is available.
     pub(crate) fn long_lease_reason(&self) -> Option<LongLeaseReason> {
         let in_force = |list: &SentList| list.is_direct && list.number == self.in_force;
         let is_direct = self.lists.iter().any(in_force);

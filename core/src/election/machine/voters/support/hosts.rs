@@ -1,4 +1,5 @@
-//! Pure: the other hosts that can vouch for this one, and when each has last done so.
+//! Pure: tracks the other hosts that can act as this leader's voters, and when each of them last
+//! replied to a heartbeat.
 
 use alloc::borrow::ToOwned;
 use alloc::string::String;
@@ -14,25 +15,28 @@ use crate::election::rules::Rule;
 use crate::election::time::Timestamp;
 use crate::election::voters::{Host, MachineId, VoterKind};
 
-/// A host that is still a candidate after so long a silence is alive: only its datagrams are lost.
+/// For how long a candidate that has stopped replying is presumed dead. A host that is still a
+/// candidate after this time is alive, and only its datagrams are being lost.
 const PRESUMED_DEAD_FOR: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
 pub(super) struct KnownHost {
     pub(super) host: Host,
     pub(super) contact: Contact,
-    /// Whether a session holds its entry. Then it reaches the store, and takes or frees the lock at once.
+    /// Whether a session holds this host's entry. If so, the host reaches the store, and can take
+    /// or free the lock without delay.
     pub(super) is_ready: bool,
-    /// When the newest question was sent that this host has answered.
+    /// The send time of the newest heartbeat to which this host has replied.
     pub(super) answered: Option<Timestamp>,
-    /// When its entry was first read.
+    /// When this host's entry was first read from the store.
     met_at: Option<Timestamp>,
-    /// What it said when it last vouched. Before that, nothing is expected of it.
+    /// The kind of voter that this host has declared in its last reply. `Seldom` until its first
+    /// reply.
     pub(super) voter: VoterKind,
 }
 
 impl KnownHost {
-    /// Returns the host of an entry, if it can vouch.
+    /// Returns the host that an entry describes, or `None` if that host has vouching turned off.
     fn new(
         value: &str,
         machine: Option<MachineId>,
@@ -58,15 +62,15 @@ impl KnownHost {
         (&self.host.value, !self.is_ready, self.host.address)
     }
 
-    /// Returns whether the store's own leader runs elsewhere, as far as this host has said.
+    /// Returns `true` unless this host has reported that it also runs the store's raft leader.
     pub(super) fn is_apart(&self) -> bool {
         self.voter != VoterKind::BesideStoreLeader
     }
 }
 
 impl VoterSupport {
-    /// Returns whether this candidate has vouched, and then stopped. It is probably dead, which the store notices only
-    /// seconds later.
+    /// Returns whether `candidate` has replied to heartbeats and then stopped. It is then probably
+    /// dead, which the store notices only seconds later.
     pub(crate) fn has_fallen_silent(
         &self,
         candidate: &Candidate,
@@ -77,8 +81,10 @@ impl VoterSupport {
         let missed = params.options.peer_interval.unwrap_or_default() * MISSED_BEATS;
         let missed = missed.max(params.pacing.least_voter_silence);
         let last = self.last_answer_of(&candidate.value);
-        // If no other host answers either, the silence says less. A large process takes note of few answers, voters refuse
-        // a leader that gives way, and after a TTL a firewall is more likely than a death.
+        // Measure the silence against our own last heartbeat only if replies are expected, and
+        // otherwise against the other hosts' newest reply. Missing replies mean little in three
+        // cases: a process with many groups processes few of them, voters do not answer a leader
+        // that wants to step down, and after a TTL a firewall is more likely than a crash.
         let expects_answers = params.pacing.allows_short_lease && !gives_way;
         let is_recent = |at: &Timestamp| last > Some(at.before(params.terms.ttl()));
         let asked_at = self.asked_at.filter(|at| expects_answers && is_recent(at));
@@ -90,7 +96,8 @@ impl VoterSupport {
             && silence.is_some_and(|silence| missed < silence && silence < PRESUMED_DEAD_FOR)
     }
 
-    /// Returns the hosts that reach the store, but have long not answered this host, which has led `since`.
+    /// Returns the hosts that reach the store, but have not replied to this leader's heartbeats for
+    /// a long time. `since` is the start of the tenure.
     pub(crate) fn silent_hosts(
         &self,
         now: Timestamp,
@@ -106,8 +113,9 @@ impl VoterSupport {
         silent.map(|known| known.host.value.clone()).collect()
     }
 
-    /// Updates how the other hosts are reached, after their entries have been read. A host without an entry is
-    /// remembered for as long as it answers or is listed, unless it has come back under another name or address.
+    /// Updates the known hosts from a read of the group. A host whose entry has disappeared is kept
+    /// for as long as it replies or is on a voter list, unless it has come back under another name
+    /// or address.
     pub(crate) fn meet_voters(&mut self, now: Timestamp, group: &Group, params: &Params) {
         let held = group.held_entries();
         let held = held
@@ -152,13 +160,15 @@ impl VoterSupport {
         for host in &mut entered {
             host.met_at.get_or_insert(now);
         }
-        // Twins stand side by side, in an order that does not depend on which of them has written last.
+        // Sort hosts with the same trigger value next to each other, in an order that does not
+        // depend on which of them wrote its entry last.
         entered.sort_by(|one, other| one.rank().cmp(&other.rank()));
         *known = entered;
     }
 
-    /// Records that the host with this secret has answered a question that was sent at `asked_at`. If it was renamed,
-    /// it may have an entry under both names for a while.
+    /// Records that the host with the secret `by` has replied to the vouch request that was sent at
+    /// `asked_at`. Updates all matching hosts, because a renamed host may have entries under both
+    /// names for a while.
     pub(crate) fn vouched(&mut self, asked_at: Timestamp, by: &Secret, voter: VoterKind) {
         let known = self.known.iter_mut();
         for known in known.filter(|known| known.contact.secret == *by) {
