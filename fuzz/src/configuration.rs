@@ -1,8 +1,9 @@
-//! The configuration of a host: its files, flags and environment.
+//! Fuzzes the loading of a host's configuration from files, flags and the environment.
 //!
 //! The first part of an input, up to a line `===`, contains flags (lines that begin with a dash)
-//! and environment variables (`NAME=value`). Each part after it is a file: `/0`, `/1` and so on,
-//! which the flags may name. If no flag names a file of vip-manager, all of them are read as such.
+//! and environment variables (`NAME=value`). Each later part is a file named `/0`, `/1` and so on,
+//! which the flags may refer to. If no flag names a vip-manager config file, all parts are read as
+//! such files.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,11 +19,12 @@ use vip_store::consul::Client;
 
 const END: &str = "\n===\n";
 
-/// The token that applies if the input sets none. No input contains it, and no output may.
+/// The default Consul token. No input contains it, so finding it in any output means that a secret
+/// has leaked.
 const TOKEN: &str = "7ac1e0c4-secret-a";
 
-/// The path and the content of a token file, which an input may name. The same holds for its
-/// content.
+/// The path and content of a token file that an input may refer to. Its content must not appear in
+/// any output either.
 const TOKEN_FILE: (&str, &str) = ("/token", "7ac1e0c4-secret-b");
 
 pub(crate) fn take(input: &[u8]) {
@@ -69,7 +71,7 @@ fn assert_timed_well(config: &Config, group: &Group) {
     assert!((-1000..=1000).contains(&group.priority));
 }
 
-/// Asserts what the rest of the program relies on.
+/// Asserts the invariants of a loaded configuration that the rest of the daemon relies on.
 fn assert_usable(config: &Config) {
     assert!(!config.groups.is_empty());
     for group in &config.groups {
@@ -91,7 +93,8 @@ fn assert_usable(config: &Config) {
     }
     let access = &config.access;
     assert!(!access.endpoints.is_empty());
-    // With TLS, the machine's trust store would be read every time.
+    // Only build a client without TLS, because TLS would read the system's trust store for every
+    // input.
     let plain = |endpoint: &Endpoint| match endpoint {
         Endpoint::Http(url) => url.scheme() == "http",
         Endpoint::Unix(_) => true,

@@ -1,10 +1,9 @@
-//! The answers of Consul: every call of the election and of the health watch gets arbitrary
-//! answers.
+//! Fuzzes the Consul client, by giving arbitrary responses to each call of the election and the
+//! health watch.
 //!
-//! The first byte of an input chooses the call. The answers to its requests follow, separated by
-//! lines `--`; the last one is repeated as often as necessary. The first line of an answer contains
-//! its status, its `X-Consul-Index`, and any third word if the ACL has hidden something. The rest
-//! is its body.
+//! The first byte of an input selects the call. The responses follow, separated by lines `--`, and
+//! the last one is repeated as needed. The first line of a response has its status, its
+//! `X-Consul-Index`, and any third word to mark it as filtered by ACLs. The rest is its body.
 
 pub(crate) mod agent;
 
@@ -17,7 +16,7 @@ use self::agent::{Agent, TIMEOUT};
 use crate::election::{LONGEST_LOCK_DELAY, assert_answer, calls, terms};
 use crate::text::{assert_line, assert_name};
 
-/// Our session and that of a successor, as they appear in the seeds.
+/// The session IDs of this host and of a successor, as they appear in the seed corpus.
 const OURS: &str = "11111111-1111-4111-8111-111111111111";
 const THEIRS: &str = "22222222-2222-4222-8222-222222222222";
 
@@ -40,7 +39,7 @@ pub(crate) fn take(input: &[u8]) {
     });
 }
 
-/// Makes a call of the election, and checks the answer.
+/// Makes one of the election's store calls, and checks its result.
 fn elect(agent: &Agent, call: Call, heard: &[u8]) {
     let binding = ConsulGroup::new(agent.client(), terms(), Published::default());
     let (answer, took) = agent.run(binding.call(call.clone(), TIMEOUT));
@@ -64,7 +63,7 @@ fn elect(agent: &Agent, call: Call, heard: &[u8]) {
     }
 }
 
-/// Makes a call that does not belong to the election, and checks the answer.
+/// Makes one of the store calls outside the election, and checks its result.
 fn look(agent: &Agent, choice: u8) {
     let client = agent.client();
     match choice {

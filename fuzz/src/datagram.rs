@@ -1,5 +1,4 @@
-//! Datagrams from other hosts: unsigned bytes, and the same bytes signed by somebody who knows the
-//! secret.
+//! Fuzzes the parsing of datagrams from other hosts, both as raw bytes and with a valid signature.
 
 use std::time::Duration;
 
@@ -12,10 +11,11 @@ use vip_elector::peers::wire::{Key, LENGTH, Unverified, list, vouch};
 
 const SECRET: Secret = Secret([7; 32]);
 const SIGNED: usize = LENGTH - 32;
-/// The offset where the parts of a list begin to differ from other datagrams, and their kind.
+/// The length of the common header of a connection-list datagram, and the type byte of such a
+/// datagram.
 const HEAD: usize = 38;
 const LIST: u8 = 5;
-/// The offset where a host that vouches begins to say for what, and the kind of its datagram.
+/// The length of the common header of a vouch datagram, and the type byte of such a datagram.
 const SAID: usize = 22;
 const VOUCH: u8 = 6;
 const UUID: &str = "00000000-0000-0000-0000-000000000000";
@@ -29,7 +29,8 @@ pub(crate) fn take(input: &[u8]) {
     inquired(input);
 }
 
-/// Checks the input as an inquiry, which anybody may send: its answer is no longer, and gets no answer itself.
+/// Parses the input as an unauthenticated `Inquiry`. To prevent amplification and loops, the reply
+/// must be no longer than the request, and must not parse as a request.
 fn inquired(input: &[u8]) {
     if let Some(inquiry) = Inquiry::parse(input) {
         assert_eq!(inquiry.question(), input);
@@ -69,16 +70,16 @@ fn signed(key: &Key, input: &[u8]) {
     });
     assert_eq!(read.is_some(), matches!(kind, 1..=4 | 7), "kind {kind}");
     let Some(datagram) = read else { return };
-    // What was read can be written, and reads back the same.
+    // Check that a parsed datagram survives a round trip through signing and parsing.
     let again = key.sign(&datagram).expect("its sessions are UUIDs");
     let read = Unverified::parse(&again).and_then(|sealed| sealed.open(key));
     assert_eq!(read, Some(datagram));
-    // A key with another secret does not accept it.
+    // Check that a key with another secret rejects the datagram.
     let other = Key::new(&Secret([8; 32]));
     assert!(Unverified::parse(&bytes).is_some_and(|sealed| sealed.open(&other).is_none()));
 }
 
-/// Returns a datagram whose magic, version and id of the secret are correct.
+/// Returns a template datagram with a valid magic number, version and key ID.
 fn envelope(key: &Key) -> [u8; LENGTH] {
     key.sign(&Datagram {
         from: SessionId::new(UUID),
@@ -92,8 +93,7 @@ fn envelope(key: &Key) -> [u8; LENGTH] {
     .expect("its sessions are UUIDs")
 }
 
-/// Signs and checks a datagram of a host that vouches. After its head comes the input, whatever its
-/// length.
+/// Signs and parses a vouch datagram whose body is the input, of any length.
 fn vouched(key: &Key, input: &[u8]) {
     let mut bytes = envelope(key)[..SAID].to_vec();
     bytes[5] = VOUCH;
@@ -107,16 +107,16 @@ fn vouched(key: &Key, input: &[u8]) {
     });
     let Some(said) = said else { return };
     assert!(said.groups.len() <= vouch::MAX_GROUPS);
-    // What was read can be written, and reads back the same.
+    // Check that a parsed datagram survives a round trip through signing and parsing.
     let again = said.sign(key);
     let read = vouch::Unverified::parse(&again).and_then(|sealed| sealed.open(key));
     assert_eq!(read, Some(said));
-    // A key with another secret does not accept it.
+    // Check that a key with another secret rejects the datagram.
     let other = Key::new(&Secret([8; 32]));
     assert!(vouch::Unverified::parse(&bytes).is_some_and(|sealed| sealed.open(&other).is_none()));
 }
 
-/// Signs and checks a part of a list. After its head comes the input, whatever its length.
+/// Signs and parses one fragment of a connection list whose body is the input, of any length.
 fn listed(key: &Key, input: &[u8]) {
     let mut bytes = envelope(key)[..HEAD].to_vec();
     bytes[5] = LIST;
@@ -130,7 +130,7 @@ fn listed(key: &Key, input: &[u8]) {
     });
     let Some(part) = part else { return };
     assert!(part.number < part.of);
-    // What was read can be written, and reads back the same.
+    // Check that the parsed connections survive a round trip through writing and parsing.
     let connections: Vec<_> = part.connections().collect();
     let letters = list::write(&part.head, &connections).expect("its session is a UUID");
     let read = letters.iter().flat_map(|letter| {

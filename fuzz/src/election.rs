@@ -1,4 +1,5 @@
-//! The calls of an election, and what must hold for their answers on every store.
+//! The election's store calls, and the invariants that their results must satisfy on both Consul
+//! and etcd.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use vip_store::connection::BindingSettings;
 
 use crate::text::assert_name;
 
-/// Consul's own limit (`MaxLockDelay`).
+/// The longest lock-delay that Consul allows (`MaxLockDelay`).
 pub(crate) const LONGEST_LOCK_DELAY: Duration = Duration::from_secs(60);
 
 pub(crate) fn assert_answer(answer: &Answer) {
@@ -71,7 +72,8 @@ pub(crate) fn terms() -> BindingSettings {
     }
 }
 
-/// Returns the call that a byte chooses, which is a small letter or any other byte.
+/// Maps a byte to a store call. The letters from `a` onwards select the calls in order, and other
+/// bytes wrap around.
 pub(crate) fn calls(choice: u8, [ours, theirs]: [SessionId; 2]) -> Call {
     let name = "vip-elector web1 0".to_owned();
     match choice.wrapping_sub(b'a') % 21 {

@@ -1,6 +1,8 @@
-//! The answers of etcd: every call of the election, a stream of events, and what commands ask get arbitrary answers.
+//! Fuzzes the etcd client, by giving arbitrary responses to the election's calls, to watches, and
+//! to the requests of operator commands.
 //!
-//! The first byte of an input chooses the call. The answers follow, as `member` reads them.
+//! The first byte of an input selects the call. The responses follow, in the format that `member`
+//! describes.
 
 mod member;
 
@@ -22,10 +24,12 @@ use vip_store::renewal::Renewal;
 use crate::election::{assert_answer, calls, terms};
 use crate::text::assert_line;
 
-/// No other program has such a key, so the first answer is that to the call itself.
+/// The trigger key. It does not look like another program's key, so the client sends no extra
+/// request before the call under test.
 const KEY: &str = "vip";
 
-/// The member always answers at once. A watch does not wait if it has no more time than this.
+/// The timeout of a call. The fake member responds at once, and a watch with no more time than this
+/// returns without waiting.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) fn take(input: &[u8]) {
@@ -36,7 +40,8 @@ pub(crate) fn take(input: &[u8]) {
     }
 }
 
-/// Makes one call. Each input has a client of its own, because a client remembers its cluster.
+/// Makes one call against a fake etcd member. Each input gets a new client, because a client
+/// remembers its cluster's ID.
 #[expect(
     clippy::unwrap_in_result,
     reason = "only a failure of the client is a result"

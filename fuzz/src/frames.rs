@@ -1,5 +1,7 @@
-//! Frames on the network. For any address, the announcements must match the standards byte for
-//! byte, and must be read as the claims that they are. Frames from others may contain any bytes.
+//! Fuzzes ARP and IPv6 neighbour discovery frames.
+//!
+//! For any VIP, the generated announcements must match the standards byte for byte, and must parse
+//! back as claims to that VIP. Received frames may contain any bytes.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -10,7 +12,8 @@ const BROADCAST: [u8; 6] = [0xff; 6];
 const ALL_NODES_MAC: [u8; 6] = [0x33, 0x33, 0, 0, 0, 1];
 const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
 
-/// Takes six bytes of an Ethernet address and 16 of an IP address from the input.
+/// Parses the input as a received frame, and then builds announcements from its first 6 bytes (a
+/// MAC address) and the next 16 (an IP address).
 pub(crate) fn take(input: &[u8]) {
     hear(input);
     let mut bytes = [0; 23];
@@ -26,7 +29,8 @@ pub(crate) fn take(input: &[u8]) {
     }
 }
 
-/// Reads arbitrary bytes from the network. A claim that is accepted must name an address.
+/// Parses arbitrary bytes as a received frame. If it is accepted as a claim to an IP address, that
+/// address must not be unspecified.
 fn hear(input: &[u8]) {
     if let Some(claim) = Claim::read(input).or(Claim::of_echo_reply(input)) {
         assert!(!claim.address.is_unspecified(), "{claim:?}");

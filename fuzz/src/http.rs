@@ -1,5 +1,7 @@
-//! The bytes that come back over the connection to Consul: heads, chunks and everything else that
-//! HTTP allows. The input is the answer to the read of a key, after which the connection is closed.
+//! Fuzzes the HTTP client's handling of raw bytes from Consul, including headers and chunked
+//! bodies.
+//!
+//! The input is the response to a read of one key, after which the connection is closed.
 
 use vip_store::consul::kv::Consistency;
 

@@ -1,14 +1,16 @@
-//! A `keepalived.conf`, as `import` reads it.
+//! Fuzzes the `keepalived.conf` parser of `vip-elector import`.
 
 use vip_elector::cli;
 use vip_elector::config::{Sources, load};
 use vip_elector::setup::import_bytes;
 
-/// Stands before and behind every input. No output may contain it.
+/// A password that is put into `auth_pass` lines before and after every input. It must not appear
+/// in any output.
 const PASSWORD: &str = "7ac1e0c4secret";
 
 pub(crate) fn take(input: &[u8]) {
-    // The fuzzer learns what is compared.
+    // Skip inputs that contain the password themselves, which the fuzzer can learn from string
+    // comparisons.
     if String::from_utf8_lossy(input).contains("7ac1") {
         return;
     }

@@ -1,5 +1,5 @@
-//! The kernel's netlink messages: decoded by the codec that reads them from the socket, and then
-//! read as addresses and interfaces.
+//! Fuzzes the decoding of the kernel's netlink messages, and their interpretation as addresses and
+//! interfaces.
 
 use bytes::BytesMut;
 use netlink_packet_core::{NetlinkMessage, NetlinkPayload};
@@ -7,7 +7,7 @@ use netlink_packet_route::RouteNetlinkMessage;
 use rtnetlink::proto::{NetlinkCodec, NetlinkMessageCodec};
 use vip_netlink::message;
 
-/// More messages than any real answer has in one datagram.
+/// An iteration limit that detects endless decoding loops. No real datagram has this many messages.
 const MESSAGES: usize = 100_000;
 
 pub(crate) fn take(input: &[u8]) {

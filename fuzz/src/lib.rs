@@ -1,9 +1,8 @@
-//! Checks that bytes from outside cannot make the program do anything that it must not do.
+//! Fuzz targets for every part of the daemon that reads untrusted bytes.
 //!
-//! Each [`Target`] takes bytes that an attacker might choose. It passes them to the product through
-//! the same functions that the daemon calls, and asserts what must hold for any input. If an
-//! assertion fails, it panics. `fuzz/run` starts a fuzzer that searches for such bytes. The inputs
-//! that it has found are kept in `corpus/`, and `cargo test` runs all of them.
+//! Each [`Target`] passes its input to the same functions that the daemon calls, and panics if an
+//! invariant is violated. `fuzz/run` starts a fuzzer that searches for such inputs. The inputs that
+//! it has found are kept in `corpus/`, and `cargo test` runs all of them.
 #![forbid(unsafe_code)]
 
 pub mod etcd;
@@ -22,14 +21,14 @@ mod question;
 mod runtime;
 mod text;
 
-/// A part of the program that takes bytes from outside.
+/// A fuzz target: one part of the daemon that reads untrusted bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct Target {
     /// The target's name, which is also its directory in `corpus/`.
     pub name: &'static str,
-    /// Takes the bytes, and panics if an assertion fails.
+    /// Runs one input, and panics if an invariant is violated.
     pub take: fn(&[u8]),
-    /// How many bytes of memory may be allocated at once for an input.
+    /// The limit for the peak memory that one input may allocate, in bytes.
     pub memory: usize,
 }
 
@@ -100,8 +99,8 @@ impl Target {
         TARGETS.into_iter().find(|target| target.name == name)
     }
 
-    /// Runs an input, and panics if it takes more memory than it may. The memory is measured only
-    /// in a program whose allocator is [`memory::Allocator`].
+    /// Runs one input, and panics if it exceeds the target's memory limit. Memory is only measured
+    /// if the global allocator is [`memory::Allocator`].
     pub fn check(&self, input: &[u8]) {
         let taken = memory::taken_by(|| (self.take)(input));
         assert!(

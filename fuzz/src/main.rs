@@ -1,4 +1,4 @@
-//! The fuzzer: libFuzzer's `main`, and its arguments. `fuzz/run` builds it with what it needs.
+//! The libFuzzer binary, which `fuzz/run` builds with the required flags.
 #![no_main]
 
 use std::sync::LazyLock;
@@ -10,7 +10,8 @@ use vip_fuzz::memory::Allocator;
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;
 
-/// The environment variable that names the target. libFuzzer's own arguments are files and options.
+/// The environment variable that selects the fuzz target, since the command line belongs to
+/// libFuzzer.
 const VARIABLE: &str = "VIP_FUZZ_TARGET";
 
 static TARGET: LazyLock<Target> = LazyLock::new(|| {

@@ -1,4 +1,4 @@
-//! Measures how much memory something takes.
+//! Measures the peak heap allocation of a function.
 
 pub use peak_alloc::PeakAlloc as Allocator;
 

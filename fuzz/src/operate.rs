@@ -1,10 +1,9 @@
-//! What the operator's commands read: `status` reads the answers of Consul and of this host's
-//! daemon, and the others read Consul's answers to their requests.
+//! Fuzzes the operator commands with arbitrary responses from Consul and from the local daemon.
 //!
-//! The first byte of an input chooses the command: `s` is `status`, and `l` is `status` with the
-//! daemon's answer first, up to the first line `--`. Any other byte is another command. Consul's
-//! answers follow as in the `consul` inputs: the trigger key, the keys below it, sessions,
-//! services, and the check of each node.
+//! The first byte of an input selects the command: `s` is `status`, and `l` is `status` with the
+//! daemon's response first, up to the first line `--`. Any other byte selects a command that
+//! writes. Consul's responses follow as in the `consul` target: the trigger key, the keys below it,
+//! sessions, services, and each node's check.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -23,7 +22,7 @@ const KEY: &str = "service/db/leader";
 const OWN: &str = "web1";
 const CHECK: &str = "vip-http";
 
-/// The longest time for one look: the largest possible number of requests, with 5 s for each.
+/// The time limit for one `status` query: the maximum number of requests, at 5 s each.
 const LONGEST: Duration = Duration::from_secs((4 + 256) * 5);
 
 pub(crate) fn take(input: &[u8]) {
@@ -46,7 +45,7 @@ pub(crate) fn take(input: &[u8]) {
 fn look(agent: &Agent, daemon: &[u8]) {
     let looker = Inspector {
         client: agent.client(),
-        // No daemon has its socket in this directory.
+        // Use a nonexistent directory, so that no real daemon's socket is found.
         directories: vec![RuntimeDirectory::of(Some("/nowhere"))],
     };
     let group = Group {
@@ -103,7 +102,7 @@ fn assert_view(view: &GroupView) {
     assert_eq!(led, usize::from(view.leader.is_some()));
 }
 
-/// Asserts that texts from others contain no control characters for the terminal.
+/// Asserts that the rendered status contains no terminal control characters from untrusted text.
 fn assert_shown(survey: Survey) {
     let plain = show(&survey, Style::Plain);
     assert_harmless(&plain);

@@ -1,5 +1,7 @@
-//! Requests to the daemon's own port, which may be any bytes. The response must have the head and
-//! the body that it announces, and none of its lines may be made by the sender.
+//! Fuzzes the daemon's HTTP status server with arbitrary request bytes.
+//!
+//! Each response must be well-formed, with a correct `content-length`, and the request must not be
+//! able to inject header lines.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -14,11 +16,11 @@ use vip_elector::status::serve::respond;
 use vip_elector::status::snapshot::{About, Snapshot};
 use vip_elector::status::takeover::Obstacles;
 
-/// More bytes than the description of two groups takes.
+/// An upper bound for the size of a response about two groups, in bytes.
 const LONGEST: usize = 64 * 1024;
 
 pub(crate) fn take(input: &[u8]) {
-    // The server reads no more than this.
+    // Truncate the input as the real server does.
     let head = &input[..input.len().min(MAX_HEAD)];
     let Some(read) = http::parse(head) else {
         assert!(head.len() < MAX_HEAD, "it would wait for ever");

@@ -1,4 +1,5 @@
-//! Files that another process may have left in the runtime directory.
+//! Fuzzes the parsing of the session and VIP files that a previous process may have left in the
+//! runtime directory.
 
 use std::cell::RefCell;
 use std::fs;
@@ -36,7 +37,8 @@ fn files_of_a_group() -> Files {
 }
 
 fn look(files: &mut Files, input: &[u8]) {
-    // The file contains the input, or a record whose texts come from it.
+    // First parse the raw input as each file's content, and then round-trip records that are built
+    // from it.
     fs::write(files.address.path(), input).expect("a file");
     if let Some(record) = files.address.read() {
         files.address.write(&record).expect("a file");

@@ -1,4 +1,4 @@
-//! Checks of texts for the operator, whatever they are about.
+//! Assertions that apply to every text that is shown to the operator.
 
 /// Asserts that a text is one line, and no longer than `limit` characters.
 pub(crate) fn assert_line(text: &str, limit: usize) {
@@ -11,7 +11,7 @@ pub(crate) fn assert_line(text: &str, limit: usize) {
     assert!(length <= limit, "a line of {length} characters: {text}");
 }
 
-/// Asserts that a name from outside fits into a line, a path and a file.
+/// Asserts that an untrusted name is a single non-empty line of at most 256 characters.
 pub(crate) fn assert_name(name: &str) {
     assert_line(name, 256);
 }

@@ -1,4 +1,5 @@
-//! Driver: the processors that packages are built for, and which of them a program needs.
+//! Driver: the CPU architectures that packages are built for, and detection of a binary's
+//! architecture.
 
 use std::fs::File;
 use std::io::Read;
@@ -16,7 +17,8 @@ pub(crate) enum Architecture {
 }
 
 impl Architecture {
-    /// Reads it from the ELF header, so that a package cannot be named after another processor than its program's.
+    /// Reads a binary's architecture from its ELF header, so that a package is never labelled with
+    /// the wrong one. Returns `None` for any other architecture or file format.
     pub(crate) fn of(program: &Path) -> anyhow::Result<Option<Self>> {
         let mut header = [0; 20];
         File::open(program)

@@ -1,5 +1,5 @@
-//! Applier: the command `cargo pack`. The paths of the packages go to standard output, and what it
-//! does meanwhile to standard error.
+//! Applier: the command `cargo pack`. It prints the packages' paths to standard output, and its
+//! progress to standard error.
 
 use std::env::consts::ARCH;
 use std::ffi::OsString;
@@ -95,10 +95,10 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
 
 /// A format of packages.
 struct Format {
-    /// The distributions that install it.
+    /// The distributions that use this format, for progress messages.
     of: &'static str,
-    /// Builds the package of a release, from the files in a directory to work in, and in an output
-    /// directory. Returns its path.
+    /// Builds the package from the files in the work directory, writes it to the output directory,
+    /// and returns its path.
     build: fn(&Release, &Work, &Path) -> anyhow::Result<PathBuf>,
 }
 
@@ -138,7 +138,7 @@ fn packages(arguments: &Arguments, release: &Release, formats: &[Format]) -> any
     Ok(())
 }
 
-/// Says what is done now, or why it failed. Nobody may be listening, and that is no error.
+/// Prints a progress or error message to standard error, ignoring write errors.
 fn say(words: &str) {
     let _ = writeln!(io::stderr(), "cargo pack: {words}");
 }

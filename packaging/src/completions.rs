@@ -1,5 +1,5 @@
-//! Shell completions, generated from the daemon's own command-line definitions, and for names of hosts
-//! and groups the scripts in `packaging/completions`.
+//! Generates shell completions from the daemon's command-line definitions. Host and group names are
+//! completed by the scripts in `packaging/completions`.
 
 use std::sync::LazyLock;
 
@@ -21,8 +21,8 @@ pub fn script(shell: Shell) -> anyhow::Result<String> {
     clap_complete::generate(shell, &mut command, "vip-elector", &mut script);
     let script = String::from_utf8(script).context("the completions are no text")?;
     if shell == Shell::Bash {
-        // clap_complete spells the dash in the program's name in two ways, and would then never
-        // find the flags of a subcommand.
+        // Work around clap_complete encoding the dash in the program's name in two different ways,
+        // which breaks the completion of subcommand flags.
         let script = script.replace("vip__subcmd__elector", "vip__elector");
         Ok(script + &BASH.replace("@switches@", &switches()))
     } else if shell == Shell::Fish {
@@ -34,7 +34,8 @@ pub fn script(shell: Shell) -> anyhow::Result<String> {
     }
 }
 
-/// Returns the commands and flags that a help page shows. clap_complete would also offer hidden ones.
+/// Returns the command definition without hidden commands and flags, which clap_complete would
+/// otherwise offer.
 fn offered() -> Command {
     static PROGRAM: LazyLock<Command> = LazyLock::new(cli::command);
     let listed = PROGRAM
@@ -52,7 +53,7 @@ fn offered() -> Command {
         .subcommands(commands)
 }
 
-/// Returns the flags that may stand without a value, as a pattern of bash.
+/// Returns the boolean flags, whose value is optional, as a bash pattern such as `--a|--b`.
 fn switches() -> String {
     let flags = cli::daemon_flags();
     let flags = flags.iter().filter(|flag| is_switch(flag));
@@ -65,7 +66,8 @@ fn is_switch(flag: &Arg) -> bool {
     names.iter().any(|name| name == "BOOL")
 }
 
-/// Lets the script for zsh call our functions where a name of a host or a group belongs.
+/// Patches the zsh script to call the functions in `names.zsh` wherever a host or group name is
+/// expected.
 fn named_in_zsh(script: &str) -> anyhow::Result<String> {
     let lines = script.lines().map(|line| {
         let names = [
@@ -88,7 +90,8 @@ fn named_in_zsh(script: &str) -> anyhow::Result<String> {
     Ok(format!("{head}{ZSH}{}{body}", &begin[1..]))
 }
 
-/// Adds what a flag accepts: its words, or a hint chosen by the name of the flag's value.
+/// Adds completion data to a flag: its possible values, or a hint derived from its value name, such
+/// as `FILE`.
 fn hinted(flag: Arg) -> Arg {
     // Otherwise zsh would complete only the first group.
     if flag.get_id() == "groups" {

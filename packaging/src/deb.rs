@@ -15,15 +15,17 @@ use crate::tree::{CONFIGURATION, DOC};
 use crate::work::Work;
 use crate::{completions, elf, tool};
 
-/// The scripts that run on the host, by Debian's names for them.
+/// The maintainer scripts, by their Debian names.
 const SCRIPTS: [(&str, &str); 3] = [
     ("postinst", include_str!("../scripts/after-install.sh")),
     ("prerm", include_str!("../scripts/before-remove.sh")),
     ("postrm", include_str!("../scripts/after-remove.sh")),
 ];
 
-/// The first installation copies this to [`CONFIGURATION`]. As a conffile, each new comment in it would make dpkg ask every
-/// owner, and fail without a terminal.
+/// The config template that the first installation copies to [`CONFIGURATION`].
+///
+/// It is not a conffile, because any change to its comments would then make dpkg prompt on upgrade,
+/// and fail without a terminal.
 const TEMPLATE: &str = "usr/share/vip-elector/vip.yml";
 
 /// Builds a package from the tree, in the directory `out`, and returns its path.
@@ -55,7 +57,7 @@ pub fn build(release: &Release, work: &Work, out: &Path) -> anyhow::Result<PathB
     ] {
         control = control.replace(mark, value);
     }
-    // The sums are computed before `DEBIAN/` exists, which does not belong to the tree.
+    // Compute the checksums before creating `DEBIAN/`, which must not be listed in them.
     let sums = sums(tree)?;
     put(tree, "DEBIAN/control", control.as_bytes())?;
     put(tree, "DEBIAN/md5sums", sums.as_bytes())?;
@@ -65,7 +67,8 @@ pub fn build(release: &Release, work: &Work, out: &Path) -> anyhow::Result<PathB
         fs::set_permissions(tree.join(&place), fs::Permissions::from_mode(0o755))?;
     }
     let package = out.join(format!("vip-elector_{version}_{architecture}.deb"));
-    // The Vagrant lab takes the newest package, so a build that is cut short must leave none.
+    // Build under a temporary name. The Vagrant lab installs the newest package, so an interrupted
+    // build must not leave a partial one.
     let partial = package.with_extension("partial");
     tool::run(
         Command::new("dpkg-deb")

@@ -8,7 +8,8 @@ use anyhow::Context;
 
 use crate::files;
 
-/// Where the files for monitoring are installed. In the source, they are next to the pages.
+/// The directory in which the monitoring examples are installed. In the source, they are in
+/// `docs/monitoring`.
 const MONITORING: &str = "examples/monitoring";
 
 /// Returns every document, by its path below the documents' directory. Links to files that are not

@@ -13,7 +13,8 @@ pub fn debian_dependencies(program: &Path) -> anyhow::Result<String> {
     packages(&objdump("-p", program)?, &objdump("-T", program)?)
 }
 
-/// Returns the packages that have the libraries in `headers`, and these `symbols` in them.
+/// Returns the Debian dependencies for a binary, given the output of `objdump -p` (`headers`) and
+/// `objdump -T` (`symbols`).
 fn packages(headers: &str, symbols: &str) -> anyhow::Result<String> {
     let mut packages = Vec::new();
     for library in needed(headers) {
@@ -24,11 +25,11 @@ fn packages(headers: &str, symbols: &str) -> anyhow::Result<String> {
                 format!("libc6 (>= {major}.{minor})")
             }
             "libgcc_s.so.1" => "libgcc-s1 (>= 4.2)".to_owned(),
-            // Later releases call it libssl3t64, which provides this name.
+            // Later Debian releases call this package `libssl3t64`, which provides `libssl3`.
             "libcrypto.so.3" | "libssl.so.3" => "libssl3".to_owned(),
             "libcrypto.so.1.1" | "libssl.so.1.1" => "libssl1.1".to_owned(),
             "libcrypto.so.4" | "libssl.so.4" => "libssl4".to_owned(),
-            // Part of libc6, and since glibc 2.34 mostly empty.
+            // These libraries are part of `libc6`, and have been mostly empty since glibc 2.34.
             "libdl.so.2" | "libm.so.6" | "libpthread.so.0" | "librt.so.1" | "libutil.so.1" => {
                 continue;
             }
@@ -57,8 +58,8 @@ fn needed(headers: &str) -> impl Iterator<Item = &str> {
         .map(str::trim)
 }
 
-/// Returns the newest version of glibc to which a symbol is bound. A weak symbol may be missing at
-/// run time, but its version may not.
+/// Returns the newest glibc version that any symbol requires. Weak symbols are included, because
+/// the loader requires their version even if the symbol is missing.
 fn newest_glibc(symbols: &str) -> Option<(u32, u32)> {
     symbols
         .split("GLIBC_")
@@ -90,7 +91,7 @@ mod tests {
 
     #[test]
     fn a_portable_program_needs_an_old_glibc_and_nothing_else() {
-        // Before version 2.34, glibc was in more files.
+        // Before version 2.34, glibc was split into several libraries.
         let headers = "\
   NEEDED               libm.so.6
   NEEDED               libpthread.so.0

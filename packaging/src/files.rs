@@ -15,7 +15,8 @@ pub fn root() -> PathBuf {
     here.parent().unwrap_or(here).to_owned()
 }
 
-/// Writes a file that everybody may read, whatever the umask is.
+/// Writes a file with mode 0644, and its missing parent directories with 0755, regardless of the
+/// umask.
 pub fn put(tree: &Path, place: &str, bytes: &[u8]) -> anyhow::Result<()> {
     let path = tree.join(place);
     let failed = || format!("cannot write {}", path.display());
@@ -29,8 +30,8 @@ pub fn put(tree: &Path, place: &str, bytes: &[u8]) -> anyhow::Result<()> {
     fs::set_permissions(&path, fs::Permissions::from_mode(0o644)).with_context(failed)
 }
 
-/// Writes a compressed text to `place` with `.gz` appended. The compressed file contains no time
-/// and no name.
+/// Writes `text` gzip-compressed to `place` with `.gz` appended. For reproducibility, the gzip
+/// header has no timestamp or file name.
 pub fn put_compressed(tree: &Path, place: &str, text: &str) -> anyhow::Result<()> {
     put(tree, place, text.as_bytes())?;
     tool::run(
@@ -60,7 +61,7 @@ pub fn files(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// Reads a text.
+/// Reads a text file, and names the path in any error.
 pub fn read(path: &Path) -> anyhow::Result<String> {
     fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
 }

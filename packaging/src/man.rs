@@ -44,7 +44,7 @@ fn command(command: &Command) -> String {
     text + &String::from_iter(shown.map(option))
 }
 
-/// Returns how an argument without a flag is written, such as `[GROUP...]`.
+/// Returns the usage notation of a positional argument, such as `[GROUP...]`.
 fn placeholder(argument: &Arg) -> String {
     let name = argument.get_value_names().and_then(|names| names.first());
     let name = name.map_or("", |name| name.as_str());
@@ -186,13 +186,13 @@ mod tests {
         assert!(seen > 12, "only {seen}");
     }
 
-    /// Returns the environment variables that the source has in quotes.
+    /// Returns the names of environment variables that appear as string literals in the source.
     fn variables(under: &std::path::Path) -> std::collections::BTreeSet<String> {
         let mut found = std::collections::BTreeSet::new();
         for entry in std::fs::read_dir(under).unwrap() {
             let path = entry.unwrap().path();
             if path.is_dir() {
-                // The fields of the log lines in the journal have names of the same form.
+                // Skip `logging`, whose journal field names look like environment variables.
                 if !path.ends_with("logging") {
                     found.extend(variables(&path));
                 }

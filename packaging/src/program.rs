@@ -1,4 +1,4 @@
-//! Applier: builds the program that is packed, with Cargo, which shows its progress.
+//! Applier: builds the daemon's binary for packaging, with Cargo's progress shown.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -8,22 +8,22 @@ use anyhow::Context;
 use crate::architecture::Architecture;
 use crate::{files, tool};
 
-/// The oldest C library that a portable program runs with. It is that of RHEL 7, and Rust's own
-/// standard library needs no older one.
+/// The oldest glibc that a portable binary supports. It is that of RHEL 7, and the minimum for
+/// Rust's standard library.
 const OLDEST_GLIBC: &str = "2.17";
 
-/// Builds the program in the same way as `cargo build --release --package vip-elector`, and returns its path.
-/// What that has built is not built again.
+/// Builds the daemon like `cargo build --release --package vip-elector`, reusing that command's
+/// artifacts, and returns its path.
 pub fn for_this_machine() -> anyhow::Result<PathBuf> {
     tool::watch(cargo().arg("build").args(arguments()), "a Rust toolchain")?;
-    // This command is an example, and was built with the same profile: in `examples/`, beside the
-    // daemon.
+    // This tool is a Cargo example built with the same profile, so the daemon is in the parent of
+    // its `examples/` directory.
     let own = std::env::current_exe().context("cannot find this command's own program")?;
     let built = own.ancestors().nth(2).unwrap_or(&own).join("vip-elector");
     Ok(built)
 }
 
-/// Builds the program for this distribution on another processor, and returns its path.
+/// Cross-compiles the daemon for this distribution on another architecture, and returns its path.
 pub(crate) fn cross_compiled(architecture: Architecture) -> anyhow::Result<PathBuf> {
     let (name, debian) = (architecture.name(), architecture.debian_name());
     let target = format!("{name}-unknown-linux-gnu");
@@ -33,7 +33,7 @@ pub(crate) fn cross_compiled(architecture: Architecture) -> anyhow::Result<PathB
     cargo
         .args(["--target", &target, "--target-dir"])
         .arg(&directory);
-    // These are Debian's places. Whoever has others sets the variables.
+    // Default to Debian's cross-compilation paths, unless the user has set these variables.
     let linker = format!(
         "CARGO_TARGET_{}_UNKNOWN_LINUX_GNU_LINKER",
         name.to_uppercase()
@@ -68,7 +68,7 @@ pub fn portable(architecture: &str) -> anyhow::Result<PathBuf> {
         Command::new("cargo-zigbuild")
             .arg("zigbuild")
             .args(arguments())
-            // Distributions do not agree on a version of OpenSSL.
+            // Link OpenSSL statically, because distributions ship different versions of it.
             .arg("--features=vendored-openssl")
             .arg(format!("--target={target}.{OLDEST_GLIBC}"))
             .arg("--target-dir")
@@ -79,8 +79,8 @@ pub fn portable(architecture: &str) -> anyhow::Result<PathBuf> {
     Ok(directory.join(target).join("release/vip-elector"))
 }
 
-/// Returns Cargo without the variables by which the outer one describes this package. ring's build script watches
-/// them, so ring and all that needs it would be compiled again.
+/// Returns a Cargo command without the `CARGO_PKG_*` and `CARGO_MANIFEST_*` variables of the outer
+/// Cargo. The `ring` crate's build script tracks them, so it and its dependents would be rebuilt.
 pub fn cargo() -> Command {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     for (name, _) in std::env::vars_os() {
@@ -103,7 +103,8 @@ fn arguments() -> [String; 5] {
     ]
 }
 
-/// Returns the compiler's flags, with others that keep the paths of this machine out of messages.
+/// Returns `RUSTFLAGS`, extended with path remappings that keep this machine's paths out of the
+/// binary.
 fn flags() -> String {
     let home = std::env::var("CARGO_HOME")
         .or_else(|_| std::env::var("HOME").map(|home| format!("{home}/.cargo")));

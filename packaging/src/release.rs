@@ -12,7 +12,7 @@ use crate::tool;
 pub struct Release {
     /// The version, as in Cargo.toml.
     pub version: String,
-    /// The time in seconds since 1970, which every file and every date in the packages gets.
+    /// The Unix timestamp that is used for every file and date in the packages.
     pub epoch: u64,
     /// The maintainer of the packages: a name, and an address in angle brackets. As in Cargo.toml.
     pub maintainer: &'static str,

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use tempfile::TempDir;
 
-/// A directory that vanishes with this value.
+/// A temporary directory for building one package. It is deleted on drop.
 #[derive(Debug)]
 pub struct Work {
     directory: TempDir,
@@ -25,12 +25,13 @@ impl Work {
         })
     }
 
-    /// The directory itself.
+    /// Returns the path of the temporary directory.
     pub fn path(&self) -> &Path {
         self.directory.path()
     }
 
-    /// Where the files of the package are, as they will be below `/`.
+    /// Returns the staging directory, in which the package's files are laid out as they will be
+    /// below `/`.
     pub fn tree(&self) -> PathBuf {
         self.path().join("tree")
     }

@@ -1,5 +1,5 @@
-//! A Consul agent that gives prepared answers. Its clock is paused, and advances only when nothing
-//! else can be done.
+//! A fake Consul agent that returns prepared responses. It runs on Tokio's paused clock, which
+//! advances only when all tasks are idle.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -41,7 +41,7 @@ thread_local! {
     static AGENT: RefCell<Option<Agent>> = const { RefCell::new(None) };
 }
 
-/// Reads the answers in an input, and formats them as Consul would.
+/// Splits a fuzz input into responses, and formats each as an HTTP response from Consul.
 pub(crate) fn answers(input: &[u8]) -> Vec<Vec<u8>> {
     let mut answers = Vec::new();
     let mut rest = input;
@@ -66,7 +66,7 @@ fn answer(written: &[u8]) -> Vec<u8> {
     let head = String::from_utf8_lossy(head);
     let mut words = head.split_whitespace();
     let status = words.next().and_then(|word| word.parse::<u16>().ok());
-    // A lower status would not be the final answer.
+    // Exclude 1xx statuses, because they are not final responses.
     let status = status
         .filter(|status| (200..=599).contains(status))
         .unwrap_or(200);
@@ -126,7 +126,8 @@ impl Agent {
         });
     }
 
-    /// Sets the bytes that answer every request. The connection is closed after them.
+    /// Makes the agent respond to every request with these raw bytes, and then close the
+    /// connection.
     pub(crate) fn say(&self, bytes: &[u8]) {
         self.set(Answers {
             last: bytes.to_vec(),

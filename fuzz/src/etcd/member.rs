@@ -1,7 +1,8 @@
-//! A member of etcd that gives prepared answers, on loopback.
+//! A fake etcd member on loopback that returns prepared responses.
 //!
-//! Answers are separated by lines `--`, and the last one is repeated. The first line of each has its gRPC status and the text
-//! for that. The rest is its message. After the status `raw`, it is the whole body instead, with any number of messages.
+//! Responses are separated by lines `--`, and the last one is repeated. The first line of each has
+//! the gRPC status and status message, and the rest is the protobuf message. With the status `raw`,
+//! the rest is the whole body instead, with any number of messages.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -25,13 +26,14 @@ pub(super) async fn start(answers: &[u8]) -> SocketAddr {
 async fn serve(listener: TcpListener, answers: Vec<u8>) -> Option<()> {
     let (stream, _) = listener.accept().await.ok()?;
     stream.set_nodelay(true).ok()?;
-    // Closed connections would use up all ports within a minute.
+    // Close with a reset, because connections in `TIME_WAIT` would use up all ports within a
+    // minute.
     stream.set_zero_linger().ok()?;
     let mut connection = h2::server::handshake(stream).await.ok()?;
     let (mut rest, mut requests) = (&answers[..], Vec::new());
     loop {
         let (request, respond) = connection.accept().await?.ok()?;
-        // To drop it unread would reset the stream.
+        // Keep the request alive, because dropping it unread would reset the HTTP/2 stream.
         requests.push(request);
         let (next, others) = cut(rest).unwrap_or((rest, rest));
         rest = others;

@@ -1,4 +1,4 @@
-//! Driver: does one thing to a cluster with Patroni, repairs it, and measures what clients saw.
+//! Driver: injects one fault into a Patroni cluster, repairs it, and measures what the clients saw.
 
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -14,11 +14,12 @@ use crate::time::until;
 /// How long Patroni may take to promote another host.
 const PROMOTION_LIMIT: Duration = Duration::from_secs(90);
 
-/// How long a fault lasts after that. A follower's lock-delay is well within it.
+/// How long a fault is kept after Patroni has promoted a new primary. It is much longer than the
+/// daemon's lock-delay.
 const HELD: Duration = Duration::from_secs(8);
 
-/// For how long the store or a dead replica is silent: until every key of Patroni would have expired, and every
-/// promise of a follower has.
+/// How long to observe a store outage or a dead replica: until all of Patroni's keys would have
+/// expired, and so have the daemons' promises not to take over.
 const SILENCE: Duration = PATRONI_TTL.saturating_add(Duration::from_secs(5));
 
 /// What happens to a cluster with Patroni.
@@ -40,20 +41,21 @@ pub enum Scene {
     Failsafe,
 }
 
-/// What a scene has cost.
+/// The impact of one Patroni scenario on the clients.
 #[derive(Clone, Copy, Debug)]
 pub struct Cost {
-    /// The longest time without an answer from the address, until all was repaired.
+    /// The longest time without a reply from the VIP, until the cluster had recovered.
     pub outage: Duration,
-    /// How long two hosts answered for the address, until all was repaired: see [`Cluster::breach`].
+    /// How long two hosts answered for the VIP, until the cluster had recovered: see
+    /// [`Cluster::breach`].
     pub overlap: Duration,
-    /// How often the address was removed from a host before the repair.
+    /// How often the VIP was removed from a host before the fault was repaired.
     pub removals: usize,
-    /// The time from the new primary's first write until its first write through the address. `None`
-    /// if there was no such write before the repair.
+    /// The time from the new primary's first direct write until its first write through the VIP;
+    /// `None` if there was no such write before the repair.
     pub reached: Option<Duration>,
-    /// How the clients that were connected to the old primary followed before the repair. `None` if
-    /// no other host answered by then.
+    /// How the old primary's TCP clients reconnected before the repair; `None` if no other host
+    /// answered by then.
     pub clients: Option<Following>,
 }
 
@@ -74,7 +76,8 @@ impl Scene {
         matches!(self, Self::SilentStore | Self::DeadReplica | Self::Failsafe)
     }
 
-    /// Waits until the cluster is settled, plays the scene, and waits until it is settled again.
+    /// Waits for a healthy cluster, injects and repairs the fault, and waits until the cluster is
+    /// healthy again.
     pub fn play(self, cluster: &mut Cluster) -> Result<Cost, Error> {
         let old = &cluster.settle_on_primary()?;
         let replica = &cluster.plain_replica(old)?;
@@ -105,7 +108,9 @@ impl Scene {
         } else {
             let first = first_write(&replicas, start)?;
             let left = || (first.at + HELD).saturating_duration_since(Instant::now());
-            // If the old Patroni is too busy to say 503, the new follower waits until its promise is over.
+            // Allow more time for a frozen daemon: if the old primary's Patroni is too busy to
+            // respond with 503, the new primary's daemon waits until its promise not to take over
+            // has expired.
             let limit = if self == Self::FrozenFollower {
                 PROMOTION_LIMIT
             } else {
@@ -184,7 +189,8 @@ impl fmt::Display for Scene {
     }
 }
 
-/// Waits until one of the `replicas` takes a write at its own address.
+/// Waits until one of the `replicas` accepts a write at its own IP address, which shows that it was
+/// promoted.
 fn first_write(replicas: &[(String, Writer)], from: Instant) -> Result<Answer, Error> {
     let taken =
         |(name, writer): &(String, Writer)| writer.wait_for(name, from, Duration::ZERO).ok();

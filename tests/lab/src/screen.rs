@@ -27,12 +27,12 @@ impl Screen {
         }
     }
 
-    /// Prints what is being done or waited for.
+    /// Prints a progress message.
     pub(crate) fn note(self, text: &str) {
         self.line(Instant::now(), DIM, "  ", text);
     }
 
-    /// Prints what is done to a host.
+    /// Prints a fault that is being injected or repaired.
     pub(crate) fn fault(self, text: &str) {
         self.line(Instant::now(), YELLOW, "! ", text);
     }
@@ -98,8 +98,8 @@ impl Screen {
         }
     }
 
-    /// Prints a line. Ignores errors, because somebody who has closed the output does not need a
-    /// message about that.
+    /// Prints a line. Write errors are ignored, because they usually mean that the reader has
+    /// closed the pipe.
     fn print(self, line: &str) {
         let _ = writeln!(stdout().lock(), "{line}");
     }

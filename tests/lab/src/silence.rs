@@ -1,5 +1,5 @@
-//! Driver: `cargo lab silence`: how long clients get no answer while the store is silent, restarts
-//! or forgets the leader.
+//! Driver: `cargo lab silence`, which measures client outages while the store is unreachable,
+//! restarts, or loses the leader's session.
 
 use std::path::{Path, PathBuf};
 use std::thread::sleep;
@@ -14,7 +14,7 @@ use crate::logs;
 use crate::screen::Screen;
 use crate::table::{align, milliseconds};
 
-/// Why one scene is left out on etcd.
+/// The message for the one scenario that is skipped on etcd.
 const NO_AGENTS: &str = "agent-leaves: not done: etcd has no agents";
 
 /// The arguments of `cargo lab silence`.
@@ -75,8 +75,8 @@ impl Scene {
     }
 }
 
-/// Runs everything. Returns whether two hosts never answered for the address at the same time, and
-/// whether only the loss of the leader's host cost the address.
+/// Runs all scenarios. Returns `true` if there was no split brain, and only the crash of the
+/// leader's host caused an outage.
 pub(super) fn run(arguments: &Arguments, daemon: &Path) -> anyhow::Result<bool> {
     let screen = Screen::new();
     let mut rows = vec![["", "runs", "median", "longest", "overlap"].map(str::to_owned)];
@@ -98,7 +98,7 @@ pub(super) fn run(arguments: &Arguments, daemon: &Path) -> anyhow::Result<bool> 
             .daemon(program)
             .start()?;
         cluster.settle(SETTLE_LIMIT)?;
-        // The hosts begin to vouch when all of them are ready.
+        // Wait for the standbys to start vouching for the leader, which they do once all are ready.
         sleep(Duration::from_secs(3));
         let quiet = Instant::now();
         sleep(Duration::from_secs(arguments.quiet));
@@ -157,7 +157,7 @@ fn row(mode: &str, what: &str, gaps: &[Duration], overlap: Duration) -> [String;
     ]
 }
 
-/// Lets it happen, and waits until the store is whole again. Returns when it began.
+/// Runs one scenario, and waits until the store is healthy again. Returns the time of the fault.
 fn play(
     cluster: &mut Cluster,
     scene: Scene,
@@ -195,7 +195,7 @@ fn play(
         }
         Scene::SessionDestroyed => {
             cluster.destroy_session()?;
-            // Nobody may take the lock for a lock-delay.
+            // Wait out the lock-delay, during which no host may take the lock.
             sleep(Duration::from_secs(5));
         }
         Scene::StandbyLost | Scene::LeaderLost => {}
@@ -204,19 +204,20 @@ fn play(
     Ok(start)
 }
 
-/// Crashes a host, and boots it when the others have had the time to notice.
+/// Crashes a host, and reboots it after the others have had time to notice.
 fn lose_host(cluster: &mut Cluster, scene: Scene, leader: &str) -> anyhow::Result<Instant> {
     let raft = cluster.raft_leader()?;
     let mut leader = leader.to_owned();
-    // The raft leader must be on the host of a standby in both cases: elsewhere, its own election
-    // would be measured.
+    // Both scenarios need the Raft leader on a standby's host. On the leader's host, the outage
+    // would include the store's own election.
     if raft == leader {
         let start = Instant::now();
         cluster.switch_over("")?;
         cluster.wait_for_successor(start, &leader, SETTLE_LIMIT)?;
         leader = cluster.settle(SETTLE_LIMIT)?;
     }
-    // The list of voters follows the raft leader within two seconds.
+    // Give the leader time to adapt its voter list to the Raft leader's location, which takes up to
+    // two seconds.
     sleep(Duration::from_secs(5));
     let victim = match scene {
         Scene::StandbyLost => cluster.raft_leader()?,

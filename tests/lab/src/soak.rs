@@ -1,5 +1,5 @@
-//! Driver: `cargo lab soak`: runs elections as fast as possible, and checks whether anything grows
-//! with their number.
+//! Driver: `cargo lab soak`, which runs elections as fast as possible, and checks for resource
+//! leaks.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -47,13 +47,14 @@ const ROUND: usize = 20;
 const HANDOVER_LIMIT: Duration = Duration::from_secs(20);
 const DEATH_LIMIT: Duration = Duration::from_secs(45);
 
-/// How long to wait for an answer before the handover is requested again.
+/// How long to wait for a new leader before requesting the handover again.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// The host whose daemon is stopped or killed between two samples.
 const RESTARTED_HOST: &str = "web3";
 
-/// Runs elections for the given time. Returns whether nothing grew, and nothing else went wrong.
+/// Runs elections for the configured time. Returns `true` if no resource leaked and no error
+/// occurred.
 pub(super) fn run(arguments: &Arguments, daemon: PathBuf) -> anyhow::Result<bool> {
     let screen = Screen::new();
     screen.note("three hosts on a switch, with a Consul server and the daemon on each");
@@ -135,8 +136,7 @@ impl Soak {
         Ok(())
     }
 
-    /// Makes the leader hand over to the best candidate, and returns the host that has the address
-    /// then.
+    /// Makes the leader hand over to the best candidate, and returns the new leader.
     fn hand_over(&mut self, cluster: &mut Cluster, leader: &str) -> anyhow::Result<String> {
         wait_for_candidates(cluster, leader)?;
         let asked = Instant::now();
@@ -154,8 +154,8 @@ impl Soak {
         }
     }
 
-    /// Stops or kills the daemon of `RESTARTED_HOST`, and starts it again. If it led, another host must
-    /// have the address first.
+    /// Stops or kills the daemon of `RESTARTED_HOST`, and starts it again. If that host was the
+    /// leader, waits for a takeover first.
     fn end_and_start(&mut self, cluster: &mut Cluster, leader: &str) -> anyhow::Result<()> {
         let ending = Instant::now();
         self.endings += 1;

@@ -1,4 +1,4 @@
-//! What all SVG pictures need.
+//! Helpers shared by the SVG generators.
 
 /// Escapes text for use between the tags of an SVG.
 pub(crate) fn escape(text: &str) -> String {

@@ -1,4 +1,5 @@
-//! Compares the product's verdict on a site with what clients see when a machine is then lost.
+//! Tests the daemon's failover readiness verdict, by comparing it with the outage that clients see
+//! when a machine then fails.
 
 mod judge;
 mod reading;

@@ -1,5 +1,7 @@
-//! Driver: `cargo lab verdicts`: tries each state in a process and a sandbox of its own, and prints a table.
-//! `--rounds`, `--rest` and `--week` try the private etcd instead.
+//! Driver: `cargo lab verdicts`, which tests the readiness verdict in each cluster state, each in
+//! its own process and sandbox, and prints a table.
+//!
+//! `--rounds`, `--rest` and `--week` instead test clusters set up by `vip-elector init`.
 
 mod ask;
 mod defect;
@@ -84,7 +86,8 @@ struct Row {
     mistakes: Vec<String>,
 }
 
-/// Returns whether every verdict was right, and every promised time was kept.
+/// Runs the selected tests. Returns `true` if every verdict was right, and every failover met its
+/// predicted time.
 pub(super) fn run(arguments: &Arguments, daemon: &Path) -> anyhow::Result<bool> {
     if arguments.week {
         return week::run(arguments.seed, daemon);
@@ -204,7 +207,7 @@ impl Row {
 }
 
 fn try_apart((state, store): (State, Store), daemon: &Path) -> anyhow::Result<Row> {
-    // This path stays valid if the program is built again meanwhile.
+    // `/proc/self/exe` stays valid even if the lab's binary is rebuilt meanwhile.
     let output = Command::new("/proc/self/exe")
         .args([
             "verdicts",

@@ -26,7 +26,7 @@ pub(crate) fn raise_priority() {
     let _ = unsafe { libc::sched_setscheduler(0, libc::SCHED_FIFO, &raw const parameters) };
 }
 
-/// The thread's end of a [`Worker`], on which it learns that it must stop.
+/// The handle through which a [`Worker`]'s thread learns that it must stop.
 #[derive(Debug)]
 pub struct Stop(OwnedFd);
 

@@ -112,7 +112,8 @@ fn unannounced_overlap() -> Result<(), Failed> {
     Ok(run(&["web2"], &["web1", "web2"])?)
 }
 
-/// A real stall of the machine still earns one, and is then shorter than what this daemon claims.
+/// Checks that a pause in the daemon's log does not cause a retry. A real machine stall still may,
+/// but is then shorter than the pause that this fake daemon logs.
 fn logged_pause() -> Result<(), Failed> {
     let script = "echo the lease ran out late_ms=987654; exec sleep 1000";
     let setup = Setup::new().hosts(1);
@@ -160,7 +161,7 @@ fn run(test: Test) -> Result<(), Failed> {
     test(&mut cluster).map_err(|error| chain(error.as_ref()).into())
 }
 
-/// Runs a test on a single host with a program that can die.
+/// Runs a test on a single host whose supervised "daemon" is `sleep`.
 fn run_alone(test: Test) -> Result<(), Failed> {
     let mut cluster = Setup::new()
         .hosts(1)
@@ -171,7 +172,8 @@ fn run_alone(test: Test) -> Result<(), Failed> {
     test(&mut cluster).map_err(|error| chain(error.as_ref()).into())
 }
 
-/// The test itself adds addresses of both families to the hosts.
+/// Checks split-brain detection with several groups. The test itself adds the IPv4 and IPv6 VIPs to
+/// the hosts.
 fn many_groups() -> Result<(), Box<dyn Error>> {
     let cluster = Setup::new().hosts(2).groups(4).start()?;
     let start = Instant::now();
@@ -215,7 +217,8 @@ fn many_groups() -> Result<(), Box<dyn Error>> {
         }
     })?;
 
-    // The host keeps the address, and drops every packet for it.
+    // Mute the VIP on web1: without its local route, the host keeps the address but drops every
+    // packet for it.
     let vip = address.to_string();
     let own = ["table", "local", "local", &vip, "dev", "eth0"];
     let web1 = cluster.host("web1")?.namespace();
@@ -228,7 +231,7 @@ fn many_groups() -> Result<(), Box<dyn Error>> {
     assert_eq!(cluster.answering_overlap(window.clone()), Duration::ZERO);
     assert_eq!(cluster.breaches(window)?, []);
 
-    // A host that answers without having the address.
+    // Make web2 answer for a VIP that it does not have, by adding only the local route.
     let (start, other) = (Instant::now(), cluster.groups()[2].address());
     let own = ["table", "local", "local", &other.to_string(), "dev", "eth0"];
     let web2 = cluster.host("web2")?.namespace();
@@ -242,8 +245,8 @@ fn many_groups() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// The test adds the virtual IP to one host, which then loses its connection to the clients in
-/// every possible way.
+/// Adds the VIP to one host, and checks each fault that cuts that host off from the clients or from
+/// the store.
 fn two_networks() -> Result<(), Box<dyn Error>> {
     let mut cluster = Setup::new().store_apart().start()?;
     let give = |cluster: &Cluster| -> Result<(), Box<dyn Error>> {
@@ -288,7 +291,7 @@ fn two_networks() -> Result<(), Box<dyn Error>> {
     cluster.restore_addresses("web1")?;
     give(&cluster)?;
     assert_eq!(cluster.mend_addresses()?, Vec::<String>::new());
-    // The host's own address is now a secondary one, which would be removed together with the
+    // Make the host's own address a secondary one, which the kernel would remove together with the
     // primary one.
     let web1 = cluster.host("web1")?.namespace().clone();
     cluster.flush_addresses("web1")?;
@@ -314,8 +317,8 @@ fn two_networks() -> Result<(), Box<dyn Error>> {
     Ok(cluster.wait_for_store(SETTLE_LIMIT)?)
 }
 
-/// The test adds the virtual IP to a host, and twice removes it for a while: once without a reason,
-/// and once while Consul is silent.
+/// Removes the VIP twice for a second, and checks that the outage is reported as unavailability
+/// only while Consul is up.
 fn available() -> Result<(), Box<dyn Error>> {
     let mut cluster = Setup::new().start()?;
     cluster.watch_store()?;
@@ -347,7 +350,7 @@ fn available() -> Result<(), Box<dyn Error>> {
     );
 
     cluster.kill_every_store()?;
-    // Longer than a leader keeps its address without Consul.
+    // Wait for longer than a leader could keep its VIP without Consul.
     std::thread::sleep(Duration::from_secs(2));
     let window = gap(&cluster, known)?;
     let silences = cluster.store_silences(window.clone());
@@ -372,7 +375,7 @@ fn supervisor(cluster: &mut Cluster) -> Result<(), Box<dyn Error>> {
         assert!(daemon.id().is_some() && daemon.id() != old);
     }
     cluster.kill_daemon("web1")?;
-    // Longer than the supervisor takes to restart the program.
+    // Wait for longer than the supervisor's restart delay.
     std::thread::sleep(Duration::from_millis(400));
     let daemon = cluster.host("web1")?.daemon();
     assert_eq!((daemon.id(), daemon.restarts()), (None, 2));
@@ -390,7 +393,7 @@ fn full_disk(cluster: &mut Cluster) -> Result<(), Box<dyn Error>> {
     };
     assert!(write(cluster)?);
     cluster.fill_disk("web1")?;
-    // A file that was there before can still be written, so it is removed, and its space is filled
+    // An existing file could still be overwritten in place, so remove it, and fill the freed space
     // too.
     std::fs::remove_file(cluster.host("web1")?.directory().join("run/file"))?;
     cluster.fill_disk("web1")?;
@@ -447,7 +450,8 @@ fn crash(cluster: &mut Cluster) -> Result<(), Box<dyn Error>> {
     let host = cluster.host("web2")?;
     host.namespace()
         .ip(&["address", "add", &vip, "dev", "eth0"])?;
-    // This process is neither in the host's process group nor a child of the lab.
+    // Start a process that is neither in the daemon's process group nor a child of the lab. The
+    // crash must kill it too.
     host.command("sh")
         .args(["-c", "setsid sleep 1000 &"])
         .spawn()?
@@ -464,7 +468,7 @@ fn crash(cluster: &mut Cluster) -> Result<(), Box<dyn Error>> {
 fn partition(cluster: &mut Cluster) -> Result<(), Box<dyn Error>> {
     cluster.partition("web2")?;
     expect_check(cluster, "web2", "serfHealth", "critical")?;
-    // The server is still running, and knows that it is alone.
+    // The partitioned Consul server keeps running, and must report that it has no Raft leader.
     let agent = cluster.host("web2")?.agent();
     until("the lonely server to notice", LIMIT, || {
         match agent.get::<String>("/v1/status/leader") {

@@ -10,7 +10,7 @@ use libtest_mimic::{Failed, Trial};
 use vip_lab::netns::{Bridge, Losses, Namespace, Port, Switch};
 use vip_lab::runner;
 
-/// Longer than any step takes on a busy machine.
+/// A timeout that is longer than any step takes on a busy machine.
 const LIMIT: Duration = Duration::from_secs(20);
 
 fn main() -> ExitCode {
@@ -142,7 +142,8 @@ fn lossy() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Sends megabytes over TCP: large frames, whose checksums the kernel has not computed.
+/// Sends 4 MB over TCP through the lab's frame forwarding, to test large frames whose checksums the
+/// kernel has not computed.
 fn carried() -> Result<(), Box<dyn Error>> {
     let pair = Pair::new()?;
     let _line = pair.port.degrade(Losses {
@@ -236,7 +237,7 @@ fn arrives(
     let receiver = to.enter(|| UdpSocket::bind((target, 7)))??;
     receiver.set_read_timeout(Some(Duration::from_millis(50)))?;
     for _ in 0..20 {
-        // An unreachable host may be reported as an error, which is also a valid result.
+        // Ignore send errors, which only mean that the host is unreachable.
         let _ = sender.send_to(b"x", (target, 7));
         if receiver.recv(&mut [0; 1]).is_ok() {
             return Ok(true);

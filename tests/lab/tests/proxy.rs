@@ -1,5 +1,5 @@
-//! Driver: tests that the proxy between a daemon and the store causes the trouble that was set, and
-//! no other.
+//! Driver: tests that the proxy between a daemon and the store injects exactly the configured
+//! fault.
 
 use std::error::Error;
 use std::io::{self, Read, Write};
@@ -15,7 +15,7 @@ use vip_lab::netns::Namespace;
 use vip_lab::runner;
 use vip_lab::time::until;
 
-/// Longer than any step takes on a busy machine.
+/// A timeout that is longer than any step takes on a busy machine.
 const LIMIT: Duration = Duration::from_secs(10);
 /// The delay of late requests and answers, and how long the tests wait for something that must not
 /// come.
@@ -26,7 +26,7 @@ const REQUEST: &[u8] = b"PUT /x HTTP/1.1\r\ncontent-length: 4\r\n\r\nbody";
 const PIECEMEAL: &[u8] = b"GET /x HTTP/1.1\r\ncontent-length: 4\r\n\r\nbody";
 const ANSWER: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
 
-/// The size of these pieces, in bytes.
+/// The size of each fragment of the response to `PIECEMEAL`, in bytes.
 const PIECE: usize = 4;
 
 type Test = fn(&Stage) -> Result<(), Box<dyn Error>>;
@@ -164,7 +164,7 @@ fn silence(stage: &Stage) -> Result<(), Box<dyn Error>> {
     stage.proxy.set(Trouble::LateRequests(LATE));
     let mut before = stage.connect()?;
     before.write_all(REQUEST)?;
-    // The proxy has received the request, but not yet forwarded it.
+    // Wait until the proxy has received the request, but not yet forwarded it.
     std::thread::sleep(LATE / 3);
     stage.proxy.set(Trouble::Silence);
     let mut during = stage.connect()?;
@@ -199,7 +199,8 @@ fn refused(stage: &Stage) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// A stream that has lost bytes is silent while the trouble lasts, and is reset after it.
+/// Checks that a stream that has dropped bytes forwards nothing while the fault lasts, and is reset
+/// afterwards.
 fn gap(stage: &Stage, trouble: Trouble, arriving: u32) -> Result<(), Box<dyn Error>> {
     stage.proxy.set(trouble);
     let mut client = stage.connect()?;

@@ -1,8 +1,8 @@
-//! Driver: tests that the results of tests in their own sandboxes are reported as if these tests
-//! had run here.
+//! Driver: tests that the runner reports tests in separate sandboxes as if they had run in one
+//! process.
 //!
-//! The binary has two roles. Run by cargo, it is the tests. Run by these tests, with the name of a
-//! directory in its environment, it is a suite like those of the lab.
+//! This binary has two roles. When run by cargo, it runs the tests. When those tests run it with a
+//! directory in `VIP_LAB_RUNNER_TEST`, it acts as a sample test suite.
 
 use std::error::Error;
 use std::fs::{self, File};
@@ -101,7 +101,8 @@ fn one_summary() -> Result<(), Box<dyn Error>> {
     expect(code, 101, &printed)
 }
 
-/// Each of the two tests waits for the other one, and checks that it is in another network.
+/// Checks that two tests run concurrently: each waits for the other, and verifies that their
+/// network namespaces differ.
 fn at_once() -> Result<(), Box<dyn Error>> {
     let (code, printed) = Suite::new()?.run(&["meets", "--test-threads=2"])?;
     expect(code, 0, &printed)
@@ -195,7 +196,7 @@ fn killed() -> Result<(), Box<dyn Error>> {
     }
 }
 
-/// This binary in its second role.
+/// A handle for running this binary as the sample test suite, with a temporary directory.
 struct Suite(TempDir);
 
 impl Suite {

@@ -1,8 +1,8 @@
-//! Applier: tests that nothing is left behind, however the lab ends.
+//! Applier: tests that the sandbox leaves no process behind, however the lab exits.
 //!
-//! The binary has two roles. Run by cargo, it is the tests. Run by these tests, with a role as its
-//! only argument, it enters a sandbox. The processes inside inherit a pipe from the test, and the
-//! end of file on this pipe means that no process is left inside.
+//! This binary has two roles. When run by cargo, it runs the tests. When those tests run it with a
+//! `role-*` argument, it enters a sandbox. All processes inside inherit a pipe from the test, so
+//! EOF on that pipe means that none is left.
 
 use std::error::Error;
 use std::io::{BufRead, BufReader, Read};
@@ -20,7 +20,7 @@ fn main() -> ExitCode {
     match arguments.next().as_deref() {
         Some("role-linger") => inside(|| {
             loop {
-                // This may return at once, if earlier code has left a wake-up token.
+                // `park` may return spuriously, so call it in a loop.
                 std::thread::park();
             }
         }),
@@ -57,7 +57,7 @@ fn trials() -> Vec<Trial> {
 fn inside(then: fn() -> Result<u8, Box<dyn Error>>) -> ExitCode {
     let result = sandbox::enter().map_err(Box::from).and_then(|_| {
         let host = Namespace::new("host")?;
-        // The process is a daemon, because its parent ends at once.
+        // The shell exits at once, which leaves `sleep` as an orphaned background process.
         host.command("sh")
             .args(["-c", "sleep 1000 & echo ready"])
             .spawn()?

@@ -1,6 +1,7 @@
-//! Pure: chooses the tests of a suite that a list such as `.ci/gate` names.
+//! Pure: selects the tests of a suite that are named in a list file such as `.ci/gate`.
 //!
-//! A line `[tests/netns]` begins the part of a suite, and each line below it is the whole name of a test. `#` begins a comment line.
+//! A line like `[tests/netns]` begins the section of a suite, and each line below it is the full
+//! name of a test. Lines that start with `#` are comments.
 
 use libtest_mimic::Trial;
 

@@ -11,7 +11,8 @@ pub(super) fn passed(printed: &str) -> bool {
 /// Returns the output and the failure message of a failed test, or `None` if its process did not
 /// get that far.
 pub(super) fn of_failed(name: &str, printed: &str) -> Option<String> {
-    // The test's kind may stand before its name.
+    // Do not match the start of the line, because the harness may print the test's kind before its
+    // name.
     let (_, from_test) = printed.split_once(&format!(" {name} ... "))?;
     let verdict = format!("FAILED\n\nfailures:\n\n---- {name} ----\n");
     let (said, from_message) = from_test.rsplit_once(&verdict)?;

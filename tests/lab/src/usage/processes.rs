@@ -11,7 +11,7 @@ pub struct Usage {
     pub processes: usize,
     /// Resident memory, in KiB. Memory that two processes share counts twice.
     pub resident_kib: u64,
-    /// The same, but each process counts only its part of shared memory.
+    /// The proportional set size (PSS), in KiB, which divides shared memory among its processes.
     pub proportional_kib: u64,
     /// The largest resident memory so far, in KiB.
     pub peak_kib: u64,
@@ -69,7 +69,8 @@ struct Stat {
 
 impl Stat {
     fn parse(text: &str) -> Option<Self> {
-        // The name may contain anything. The third field follows its closing bracket.
+        // The process name may contain spaces and brackets, so split at the last closing bracket.
+        // Field 3 follows it.
         let (_, fields) = text.rsplit_once(") ")?;
         let fields: Vec<&str> = fields.split_ascii_whitespace().collect();
         let number = |field: usize| fields.get(field - 3)?.parse::<u64>().ok();

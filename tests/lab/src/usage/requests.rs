@@ -2,11 +2,11 @@
 
 use crate::cluster::{Agent, Cluster, Error};
 
-/// The part of an agent's configuration that makes it keep counters that only grow.
+/// A Consul configuration fragment that enables cumulative Prometheus counters.
 pub const COUNTERS: &str = r#"{ "telemetry": { "prometheus_retention_time": "1h" } }"#;
 
-/// Returns how many requests the agent has answered since it started, without those for its
-/// counters.
+/// Returns the number of HTTP requests that the agent has served since it started, excluding those
+/// for its metrics.
 pub fn requests(agent: &Agent) -> Result<f64, Error> {
     agent
         .text("/v1/agent/metrics?format=prometheus")

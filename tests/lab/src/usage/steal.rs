@@ -1,8 +1,10 @@
-//! The time that a hypervisor keeps from the machine. It slows every program down, and shows in no program's usage.
+//! Measures CPU steal time, which the hypervisor withholds from this machine. It slows down every
+//! program without appearing in any program's usage.
 
 use std::io;
 
-/// The place of the steal time among the times in the first line of `/proc/stat`. Those after it are counted twice.
+/// The index of the steal time in the first line of `/proc/stat`. The guest times after it are
+/// already included in the user times.
 const STEAL: usize = 7;
 
 /// The time of all processors since the boot, in ticks.
@@ -13,7 +15,7 @@ pub struct ProcessorTime {
 }
 
 impl ProcessorTime {
-    /// Reads it from the kernel.
+    /// Reads the current CPU times from `/proc/stat`.
     pub fn now() -> io::Result<Self> {
         let stat = std::fs::read_to_string("/proc/stat")?;
         Self::parse(&stat).ok_or_else(|| io::Error::other("/proc/stat has no steal time"))

@@ -1,14 +1,16 @@
-//! Pure: whether verdicts are the expected ones, and whether their promise was kept.
+//! Pure: checks that readiness verdicts are as expected, and that failovers meet the time that they
+//! predict.
 
 use std::fmt;
 use std::time::Duration;
 
 use super::{Reading, Reason, Verdict};
 
-/// What every host has to say. Each has to give one of the reasons, by their codes.
+/// The verdict that every host must report. Where reason codes are listed, each host must give at
+/// least one of them.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Expected {
-    /// `ready`, with a time.
+    /// The verdict `ready`, with a predicted failover time.
     Ready,
     /// `at-risk`.
     AtRisk(&'static [&'static str]),
@@ -16,16 +18,16 @@ pub enum Expected {
     Down(&'static [&'static str]),
 }
 
-/// What clients saw after a loss.
+/// The outage that clients saw after a machine was powered off.
 #[derive(Clone, Copy, Debug)]
 pub struct Cost {
     /// The longest time without an answer.
     pub outage: Duration,
-    /// Whether they got answers at the end.
+    /// Whether the clients were getting replies again at the end.
     pub is_served: bool,
 }
 
-/// Returns the shortest time that anybody who says `ready` has given.
+/// Returns the shortest failover time that any `ready` verdict predicts.
 pub fn promise(readings: &[Reading]) -> Option<Duration> {
     let ready = verdicts(readings).filter(|it| it.state == "ready");
     ready
@@ -35,7 +37,8 @@ pub fn promise(readings: &[Reading]) -> Option<Duration> {
 }
 
 impl Expected {
-    /// Checks all readings. The error has a line for each that is wrong.
+    /// Checks that all `readings` have the expected verdict. The error has one line per wrong
+    /// reading.
     pub fn check(self, readings: &[Reading]) -> Result<(), String> {
         if readings.is_empty() {
             return Err("no daemon runs that could be asked".to_owned());

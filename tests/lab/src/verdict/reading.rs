@@ -1,4 +1,5 @@
-//! Applier: asks each running daemon, and `vip-elector status` beside it, for the verdict.
+//! Applier: reads the readiness verdict on each host, both from the daemon's `/status` and from
+//! `vip-elector status`.
 
 use std::error::Error;
 use std::fmt;
@@ -14,7 +15,8 @@ use super::Expected;
 use crate::chain;
 use crate::cluster::{Cluster, Host};
 
-/// How long a verdict may take to follow a change: twice the time between a daemon's looks at the store's members.
+/// How long a verdict may take to reflect a change: twice the interval at which a daemon checks the
+/// store's members.
 const NOTICE_LIMIT: Duration = Duration::from_secs(30);
 
 /// Timeout of a daemon's answer.
@@ -23,17 +25,17 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause between two readings.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// The verdict on one group, as programs read it.
+/// The readiness verdict on one group, as it appears in the JSON output.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Verdict {
     /// `ready`, `at-risk`, `down` or `unknown`.
     pub state: String,
-    /// The longest time without service after the loss of any one machine.
+    /// The predicted maximum outage after the loss of any one machine, in milliseconds.
     pub within_ms: Option<u64>,
     /// Why the group is not ready.
     pub reasons: Vec<Reason>,
-    /// What is out of order, but can be spared.
+    /// Problems that do not affect readiness.
     #[serde(default)]
     pub notes: Vec<Reason>,
 }
@@ -41,39 +43,41 @@ pub struct Verdict {
 /// One reason of a verdict.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Reason {
-    /// Its name for programs.
+    /// The machine-readable code of the reason, such as `no-standby`.
     pub code: String,
     /// What is wrong.
     pub what: String,
     /// What to do about it.
     pub remedy: String,
-    /// The machine whose loss would not be survived.
+    /// The machine whose failure the group would not survive.
     pub machine: Option<String>,
 }
 
-/// What one daemon or one command has said.
+/// The verdict that one host reported through one source.
 #[derive(Clone, Debug)]
 pub struct Reading {
     /// The host that was asked.
     pub host: String,
-    /// What was asked there.
+    /// The source of the verdict, such as `/status` or `status --json`.
     pub source: &'static str,
     /// The verdict, or why there is none.
     pub verdict: Result<Verdict, String>,
 }
 
-/// Reads the verdict on the selected group in both ways, on every host with a daemon.
+/// Reads the selected group's verdict from `status --json` and from `/status`, on every host with a
+/// running daemon.
 pub fn read(cluster: &Cluster) -> Vec<Reading> {
     let mut readings = read_each(cluster, "status --json", ask_command);
     readings.extend(read_daemons(cluster));
     readings
 }
 
-/// Reads until all say what is expected, or have had the time for it. Returns the last readings.
+/// Polls until all hosts report the `expected` verdict, or `NOTICE_LIMIT` has passed. Returns the
+/// last readings.
 pub fn wait_for(cluster: &Cluster, expected: Expected) -> Vec<Reading> {
     let start = Instant::now();
     while start.elapsed() < NOTICE_LIMIT {
-        // To ask a daemon costs the machine far less than to run a command.
+        // Check the daemons' sockets first, because that is much cheaper than running `status`.
         if expected.check(&read_daemons(cluster)).is_ok() {
             let readings = read(cluster);
             if expected.check(&readings).is_ok() {
@@ -85,7 +89,8 @@ pub fn wait_for(cluster: &Cluster, expected: Expected) -> Vec<Reading> {
     read(cluster)
 }
 
-/// Reads for `time`, or until a daemon no longer says what is expected. Returns the last readings.
+/// Polls for `time`, or until a daemon stops reporting the `expected` verdict. Returns the last
+/// readings.
 pub(super) fn watch(cluster: &Cluster, expected: Expected, time: Duration) -> Vec<Reading> {
     let start = Instant::now();
     while start.elapsed() < time {
@@ -118,7 +123,8 @@ fn read_daemons(cluster: &Cluster) -> Vec<Reading> {
     read_each(cluster, "/status", ask_daemon)
 }
 
-/// Asks all hosts at once: each command waits for seconds if the store is silent.
+/// Queries all hosts in parallel, because each command blocks for seconds if the store is
+/// unreachable.
 fn read_each(cluster: &Cluster, source: &'static str, ask: fn(&Host) -> Answer) -> Vec<Reading> {
     let key = cluster.key();
     let read = |host: &Host| {
@@ -162,7 +168,8 @@ pub fn daemon_status(runtime: &Path) -> Result<String, Box<dyn Error>> {
     Ok(answer)
 }
 
-/// Finds a group's verdict in JSON that may stand between headers or warnings.
+/// Extracts the verdict of group `key` from JSON, which may be surrounded by HTTP headers or
+/// warnings.
 pub fn parse(text: &str, key: &str) -> Result<Verdict, Box<dyn Error>> {
     let start = text
         .find('{')

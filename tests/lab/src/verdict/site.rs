@@ -11,10 +11,10 @@ use crate::time::until;
 
 pub(super) type Done<T = ()> = Result<T, Box<dyn Error>>;
 
-/// How long a host may take to get into its role.
+/// The timeout for a host to become the leader or a standby.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Which machines there are. Three of them run the store's servers.
+/// The topology of a test cluster. By default, three of its machines run the store's servers.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Shape {
     /// Three hosts that can lead.
@@ -23,11 +23,12 @@ pub(super) enum Shape {
     Witnessed,
     /// Two hosts, and a third machine without a daemon.
     Pair,
-    /// Two hosts without a server. The third machine is the raft leader among three others.
+    /// Two hosts without a store server, and three separate servers. The `Third` role is the server
+    /// that is the Raft leader.
     Apart,
 }
 
-/// One of a site's machines.
+/// The role of a machine in a test cluster.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Role {
     Leader,
@@ -41,16 +42,17 @@ pub(super) struct Site<'a> {
     pub(super) leader: String,
     pub(super) standby: String,
     pub(super) third: String,
-    /// What the hosts are going to run.
+    /// The daemon's command line, which is used when the daemons are started.
     pub(super) program: Program,
 }
 
 impl<'a> Site<'a> {
-    /// Chooses the roles so that the store's raft leader has `raft`. Consul cannot be told whom to elect.
+    /// Assigns the roles so that the store's current Raft leader gets the role `raft`. The roles
+    /// must adapt, because Consul's leader cannot be chosen.
     pub(super) fn cast(cluster: &'a mut Cluster, raft: Role, program: Program) -> Done<Self> {
         let elected = cluster.raft_leader()?;
         let others: Vec<&str> = cluster.others(&elected).map(Host::name).collect();
-        // If there are hosts without a server, they are the last ones.
+        // Take the last two hosts, which are those without a store server if there are any.
         let [one, other] = others
             .last_chunk()
             .ok_or("too few hosts")?
@@ -77,7 +79,7 @@ impl<'a> Site<'a> {
         }
     }
 
-    /// Starts the leader's daemon and, when it has the address, the others.
+    /// Starts the leader's daemon, waits until it has the VIP, and then starts the others.
     pub(super) fn start(&mut self, shape: Shape) -> Done {
         self.start_daemon(Role::Leader, None)?;
         self.cluster.wait_for_answers(Instant::now(), LIMIT)?;
@@ -119,14 +121,15 @@ impl<'a> Site<'a> {
         Ok(())
     }
 
-    /// Lets the leader and the standby change places.
+    /// Switches over to the standby, and swaps the two roles.
     pub(super) fn switch_over(&mut self) -> Done {
         self.command(&self.leader, &["switchover", &self.standby])?;
         std::mem::swap(&mut self.leader, &mut self.standby);
         Ok(())
     }
 
-    /// Gives the address a route without which the client gets no answer. Its gateway is in 10.99.0.0/24.
+    /// Configures a route for the VIP without which the client gets no replies. The route's gateway
+    /// is in 10.99.0.0/24.
     pub(super) fn need_route(&mut self) -> Done {
         self.cluster
             .client()

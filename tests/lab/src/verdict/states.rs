@@ -1,4 +1,5 @@
-//! Applier: the states that a site is put into, each with the verdict that it deserves.
+//! Applier: the healthy and faulty cluster states that are tested, each with its expected readiness
+//! verdict.
 
 use std::thread::sleep;
 use std::time::Duration;
@@ -11,32 +12,34 @@ use super::site::Role::{self, Leader, Standby, Third};
 use super::site::{Done, Shape, Site};
 use crate::cluster::{Setup, Store, Trouble, VIP};
 
-/// A state of a site.
+/// A test case: a cluster state, the expected verdict, and the machine to power off afterwards.
 #[derive(Clone, Copy, Debug)]
 pub struct State {
-    /// Its name on the command line.
+    /// The state's name on the command line.
     pub name: &'static str,
-    /// The only store that can be in it.
+    /// The only store that this state applies to; `None` for both.
     pub only: Option<Store>,
     pub(super) shape: Shape,
-    /// Who runs the store's raft leader.
+    /// The role of the machine that runs the store's Raft leader.
     pub(super) raft: Role,
     pub(super) has_vip_manager: bool,
     pub(super) setup: fn(Setup) -> Setup,
-    /// What is done before the daemons start.
+    /// A setup step that runs before the daemons start.
     pub(super) prepare: fn(&mut Site<'_>) -> Done,
-    /// What is done when they are in their roles.
+    /// A step that creates the state, after the daemons have taken their roles.
     pub(super) change: fn(&mut Site<'_>) -> Done,
     pub(super) expected: Expected,
-    /// Whether the loss follows the first `ready` at once, which finds one that comes too early.
+    /// Whether to power the machine off as soon as the expected verdict appears. This detects a
+    /// `ready` that is reported too early.
     pub(super) is_hurried: bool,
-    /// How soon after the change all hosts must give the verdict, if a later fault would bring it too.
+    /// The deadline for the expected verdict after the change, for states in which a later side
+    /// effect would cause the same verdict.
     pub(super) notice_limit: Option<Duration>,
-    /// Who is lost, unless the verdict names a machine.
+    /// The machine to power off, unless the verdict names one.
     pub(super) loses: Role,
 }
 
-/// All states, the sound ones first.
+/// All tested states, starting with the healthy ones.
 pub const STATES: &[State] = &[
     THREE,
     State {
@@ -54,7 +57,7 @@ pub const STATES: &[State] = &[
         raft: Leader,
         ..THREE
     },
-    // Consul's default timing. All other states have the quickest one.
+    // This state uses Consul's default Raft timing. All others use the fastest.
     State {
         name: "leader-beside-slow-raft",
         only: Some(Store::Consul),
@@ -112,7 +115,7 @@ pub const STATES: &[State] = &[
         prepare: |site| site.flags(&["--peer-watch=off"]),
         ..THREE
     },
-    // The other two hosts run no server.
+    // The third machine is drained, while the leader and the standby run no store server.
     State {
         name: "spare-drained",
         setup: |setup| setup.hosts(5).servers(3),
@@ -174,7 +177,8 @@ pub const STATES: &[State] = &[
         expected: AtRisk(&["no-witness"]),
         ..WITNESSED
     },
-    // The only standby that is left has to vouch, although it runs the raft leader.
+    // The only remaining standby must be the leader's voter although it hosts the Raft leader, so
+    // losing it would interrupt the service.
     State {
         name: "one-of-three-unhealthy",
         change: |site| Ok(site.cluster.fail_local_health(&site.standby)?),
@@ -197,7 +201,7 @@ pub const STATES: &[State] = &[
         expected: AtRisk(&["store-quorum"]),
         ..THREE
     },
-    // On Consul, that host sees no more than that its agent is gone.
+    // On Consul, the standby only sees that its agent is unreachable, and reports `store-silent`.
     State {
         name: "server-stopped",
         change: |site| Ok(site.cluster.kill_store(&site.standby)?),
@@ -212,7 +216,7 @@ pub const STATES: &[State] = &[
         expected: AtRisk(&["store-quorum"]),
         ..THREE
     },
-    // All daemons know only the member on the leader's host.
+    // All daemons are configured with only the etcd member on the leader's host.
     State {
         name: "single-endpoint",
         only: Some(Store::Etcd),
@@ -247,7 +251,8 @@ pub const STATES: &[State] = &[
         expected: AtRisk(&["route"]),
         ..WITNESSED
     },
-    // On etcd, the proxy can only reset the connections, which is silence for that host.
+    // On etcd, the proxy cannot return a 403 and resets the connections instead, so the standby
+    // reports `store-silent`.
     State {
         name: "standby-locked-out",
         prepare: |site| site.use_proxy(),
@@ -277,11 +282,13 @@ pub const STATES: &[State] = &[
         expected: AtRisk(&["store-silent", "store-trouble"]),
         ..THREE
     },
-    // Consul shows the leader's lock for another 15 to 20 s.
+    // The leader is cut off from the store, while Consul still shows its lock for another 15 to 20
+    // s.
     State {
         name: "leader-without-store",
         prepare: |site| {
-            // A liveness check would end the session at once, which a cut-off agent cannot do.
+            // Disable the liveness check, which would end the session at once. An agent that is
+            // really cut off could not report it.
             if site.cluster.store() == Store::Consul {
                 site.flags(&["--liveness-ttl=0s"])?;
             }
@@ -293,8 +300,9 @@ pub const STATES: &[State] = &[
         is_hurried: true,
         ..THREE
     },
-    // The standby is no voter, and starts after the leader's session has expired. On Consul, the
-    // proxy would also hide the leader's check, and the leader would step down.
+    // The standby starts after the leader's session has expired, so it is not a voter. This is not
+    // tested on Consul, where the proxy would also hide the leader's health check and make it step
+    // down.
     State {
         name: "newcomer-without-lock",
         only: Some(Store::Etcd),

@@ -1,4 +1,5 @@
-//! Driver: puts a site into one state, reads the verdict, takes a machine away, and measures what that costs.
+//! Driver: puts a cluster into one state, reads the readiness verdict, powers off a machine, and
+//! measures the outage.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -12,39 +13,44 @@ use crate::cluster::{Cluster, LOCAL_URL, Program, Setup, Store};
 use crate::observer::measure::NOTICED;
 use crate::parts;
 
-/// The time between two questions of the client. Several sites share the machine.
+/// The interval between the client's probes. It is long because several clusters share the machine.
 const PROBE_INTERVAL: Duration = Duration::from_millis(20);
 
-/// How long the daemons run before anything changes: the hosts vouch for the leader by then.
+/// How long the daemons run before the state is changed, so that the standbys have begun to vouch
+/// for the leader.
 const CALM: Duration = Duration::from_secs(4);
 
-/// For how long a verdict has to stay. Each daemon looks at the store's members again within this time.
+/// How long a verdict must remain stable. Each daemon rechecks the store's members within this
+/// time.
 const STEADY: Duration = Duration::from_secs(15);
 
-/// For how long clients have to be served after a loss. A lease may run out seconds after it.
+/// How long clients must be served without interruption after a machine's failure, since a lease
+/// may expire seconds later.
 const SERVED: Duration = Duration::from_secs(5);
 
-/// For how long an outage is watched beyond the promised time.
+/// How much longer than the predicted failover time an outage is observed.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// What was said in a state, and what happened then.
+/// The verdicts that were reported in one state, and the result of then powering off a machine.
 #[derive(Debug)]
 pub struct Outcome {
     /// The verdicts before the loss.
     pub readings: Vec<Reading>,
     /// How long after the change all hosts gave the expected verdict, if they did.
     pub noticed: Option<Duration>,
-    /// Which machine was lost, and what that cost. A site that is down loses none.
+    /// The machine that was powered off, and the resulting outage; `None` if the cluster was
+    /// already down.
     pub loss: Option<(String, Cost)>,
-    /// What was wrong.
+    /// A description of each failed check.
     pub mistakes: Vec<String>,
 }
 
 impl State {
-    /// Describes the cluster. It may fetch programs, so the first call must come before the sandbox.
+    /// Returns the cluster description for this state. It may download programs, so the first call
+    /// must be made before entering the sandbox.
     pub fn setup(&self, store: Store) -> Result<Setup, parts::Error> {
         store.program()?;
-        // It makes the certificates for both stores.
+        // Consul is always needed, because `consul tls` creates the certificates for both stores.
         parts::consul()?;
         let mut setup = Setup::new()
             .store(store)
@@ -63,10 +69,12 @@ impl State {
         Ok((self.setup)(setup))
     }
 
-    /// Tries `daemon` in this state, on a new cluster of [`setup`](Self::setup).
+    /// Tests `daemon` in this state, on a new cluster that was built from [`setup`](Self::setup).
     ///
     /// # Errors
-    /// If the site cannot be put into the state. A wrong verdict is part of the outcome.
+    ///
+    /// Fails if the cluster cannot be put into the state. A wrong verdict is not an error, but part
+    /// of the outcome.
     pub fn play(&self, cluster: &mut Cluster, daemon: &Path) -> Done<Outcome> {
         let program = match self.has_vip_manager {
             true => Program::elector(daemon),
@@ -133,7 +141,8 @@ impl State {
         })
     }
 
-    /// Checks with the observers that the site is in this state.
+    /// Verifies with the observers that the VIP and the Raft leader are where this state expects
+    /// them.
     fn confirm(&self, site: &Site<'_>, raft: &str) -> Done {
         let holders = site.cluster.addresses().holders(site.cluster.vip());
         let is_as_meant = match self.expected {
@@ -143,7 +152,7 @@ impl State {
         if !is_as_meant {
             return Err(format!("{} led, and the address is on {holders:?}", site.leader).into());
         }
-        // A silent store names nobody.
+        // Ignore errors, because a suspended store cannot report its Raft leader.
         match site.cluster.raft_leader() {
             Ok(now) if now != raft => Err(format!("the raft leader has moved to {now}").into()),
             Ok(_) | Err(_) => Ok(()),
@@ -152,7 +161,7 @@ impl State {
 }
 
 impl Outcome {
-    /// Returns every state and every reason that anybody gave, on one line.
+    /// Summarizes all reported verdicts and reason codes on one line.
     pub fn said(&self) -> String {
         let join = |words: BTreeSet<&str>| Vec::from_iter(words).join(", ");
         let states = join(verdicts(&self.readings).map(|it| &*it.state).collect());
@@ -164,7 +173,8 @@ impl Outcome {
     }
 }
 
-/// Cuts a machine's power, and watches until clients are served for good, or have not been for `limit`.
+/// Powers off `machine`, and measures the outage until clients are steadily served again, or
+/// `limit` has passed.
 fn lose(cluster: &mut Cluster, machine: &str, limit: Duration) -> Done<Cost> {
     let start = Instant::now();
     cluster.crash(machine)?;

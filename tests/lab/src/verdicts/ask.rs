@@ -1,4 +1,5 @@
-//! Applier: asks the running machines of a site on the private etcd for the verdict.
+//! Applier: reads the readiness verdict from the running machines of a cluster set up by
+//! `vip-elector init`.
 
 use std::error::Error;
 use std::path::Path;
@@ -17,15 +18,16 @@ const KEY: &str = "vip/vip";
 /// A way to learn the verdict on a machine.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Source<'a> {
-    /// The daemon's own, which costs far less than a command.
+    /// The daemon's `/status` endpoint, which is much cheaper than running a command.
     Daemon,
-    /// `status --check` of this program.
+    /// The command `status --check`, run with this binary.
     Check(&'a Path),
-    /// `status --json` of this program.
+    /// The command `status --json`, run with this binary.
     Json(&'a Path),
 }
 
-/// Asks every running machine in each way, all at once: a command waits for seconds if the store is silent.
+/// Reads the verdict from every source on every running machine. The queries run in parallel,
+/// because a command blocks for seconds if the store is unreachable.
 pub(super) fn everybody(site: &Site, sources: &[Source<'_>]) -> Vec<Statement> {
     std::thread::scope(|scope| {
         let mut threads = Vec::new();
@@ -43,7 +45,7 @@ pub(super) fn everybody(site: &Site, sources: &[Source<'_>]) -> Vec<Statement> {
     })
 }
 
-/// Waits until every daemon says `ready`.
+/// Waits until every daemon reports `ready`.
 pub(super) fn until_ready(site: &Site) -> anyhow::Result<()> {
     patiently("the sound site to be ready", || {
         let statements = everybody(site, &[Source::Daemon]);
@@ -93,7 +95,8 @@ fn check(host: &Console, daemon: &Path) -> Result<(Verdict, String), Box<dyn Err
     Ok((read_check(code, line)?, line.to_owned()))
 }
 
-/// Returns the exit status, and the output followed by the errors.
+/// Runs `vip-elector status` with `flag`. Returns its exit code, and its standard output followed
+/// by its standard error.
 fn status(
     host: &Console,
     daemon: &Path,

@@ -1,4 +1,4 @@
-//! Applier: puts a defect into a site, and looks whether it has its effect.
+//! Applier: injects a hidden defect into a cluster, and verifies that it takes effect.
 
 use std::fs::{self, Permissions};
 use std::net::TcpStream;
@@ -13,7 +13,7 @@ use vip_lab::process::Process;
 use super::plan::{Defect, Traffic};
 use crate::private::{Hook, Host, Role, Site, WITNESS, drop_incoming, patiently};
 
-/// A defect, and the machines that its roles stand for.
+/// A defect to inject, with the mapping of its roles to machines.
 pub(super) struct Sabotage {
     defect: Defect,
     leader: usize,
@@ -21,10 +21,11 @@ pub(super) struct Sabotage {
 }
 
 impl Sabotage {
-    /// Gives out the roles, and harms nothing yet.
+    /// Maps the roles to machines, without injecting the defect yet.
     pub(super) fn cast(defect: Defect, site: &Site) -> anyhow::Result<Self> {
         let holder = site.leader()?;
-        // The hook only runs at a takeover, so it fails on the next leader.
+        // The `on-leader` hook only runs at a takeover, so for that defect the current standby gets
+        // the leader's role.
         let leader = if defect == Defect::HookFailed {
             1 - holder
         } else {
@@ -45,7 +46,7 @@ impl Sabotage {
         }
     }
 
-    /// Makes the defect arise. A disk stays slow until this is dropped.
+    /// Injects the defect. A slow disk stays slow until `self` is dropped.
     pub(super) fn apply(&mut self, site: &mut Site, daemon: &Path) -> anyhow::Result<()> {
         let host = |role| &site.hosts[self.machine(role)];
         let standbys_program = || {
@@ -88,7 +89,8 @@ impl Sabotage {
         Ok(())
     }
 
-    /// Says how much a bad link or a slow disk has hit so far. That depends on what the site has sent and written.
+    /// Describes how many frames a bad link has dropped, or how many flushes a slow disk has
+    /// delayed. Returns `None` for other defects.
     pub(super) fn effect(&self, site: &Site) -> anyhow::Result<Option<String>> {
         if let Defect::Link(..) = self.defect {
             let counts = site.networks.iter().map(|network| network.dropped());
@@ -117,12 +119,12 @@ fn confirm_unreachable(site: &Site, host: &Host) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Moves the address to a host whose `on-leader` fails.
+/// Moves the VIP to `host` after making its `on-leader` hook fail.
 fn fail_takeover(host: &Host, daemon: &Path) -> anyhow::Result<()> {
     let hook = Hook::of(host);
     hook.stop_service()?;
     hook.spoil()?;
-    // The command may rightly call this a failure.
+    // Ignore the exit status, because `switchover` may correctly report the failed hook.
     let said = host
         .console()
         .operate(daemon, &["switchover", host.name()])

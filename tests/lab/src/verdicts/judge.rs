@@ -1,4 +1,5 @@
-//! Pure: compares what the machines said in a round with what the client saw.
+//! Pure: compares the readiness verdicts that the machines reported in a round with the outages
+//! that the client saw.
 
 use std::fmt;
 use std::ops::Range;
@@ -9,43 +10,44 @@ use vip_lab::verdict::{Reading, Verdict};
 
 use crate::table::milliseconds;
 
-/// After an outage has lasted so long, nobody may say that the address is served.
+/// Once an outage has lasted this long, no machine may report `ready` or `at risk`.
 pub(super) const EVIDENT: Duration = Duration::from_secs(12);
 
-/// A verdict with its time.
+/// A reported verdict, with the time of the query.
 #[derive(Clone, Debug)]
 pub(super) struct Statement {
-    /// From the question to the answer.
+    /// The period from sending the query to receiving the verdict.
     pub(super) during: Range<Instant>,
     pub(super) reading: Reading,
     /// What `status --check` has printed.
     pub(super) line: Option<String>,
 }
 
-/// What was said and seen in a round.
+/// The verdicts and outages that were recorded in one round.
 #[derive(Debug, Default)]
 pub(super) struct Record {
     pub(super) is_sound: bool,
-    /// What was said while the daemons had time to notice the defect. It promises nothing.
+    /// The verdicts from the period in which the daemons may not have noticed the defect yet. Their
+    /// failover times are not checked.
     pub(super) early: Vec<Statement>,
-    /// What was said just before the loss.
+    /// The verdicts just before the machine was powered off.
     pub(super) forecasts: Vec<Statement>,
-    /// What was said after the loss.
+    /// The verdicts after the machine was powered off.
     pub(super) late: Vec<Statement>,
     /// When the client was not served.
     pub(super) outages: Vec<Range<Instant>>,
-    /// For how long two living hosts had the address.
+    /// How long two running hosts had the VIP.
     pub(super) overlap: Duration,
 }
 
-/// The time in a `ready`, and the longest outage that followed it.
+/// The failover time that a `ready` verdict predicted, and the longest outage that followed.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 pub(super) struct Promise {
     pub(super) within: Duration,
     pub(super) outage: Duration,
 }
 
-/// Reads the exit status and the line of `status --check`.
+/// Parses the exit code and the output line of `status --check` into a verdict.
 pub(super) fn read_check(code: Option<i32>, line: &str) -> Result<Verdict, String> {
     let state = match (code, line.split(':').next()) {
         (Some(0), Some("READY")) => "ready",
@@ -110,7 +112,8 @@ impl Record {
         self.outages.iter().map(length).max().unwrap_or_default()
     }
 
-    /// Returns the shortest promise, if anybody said `ready` before the loss.
+    /// Returns the shortest predicted failover time with its outage, if any machine reported
+    /// `ready` just before the power failure.
     pub(super) fn promise(&self) -> Option<Promise> {
         let promises = self
             .forecasts
@@ -169,7 +172,8 @@ impl Record {
     }
 }
 
-/// Quotes the last statement that breaks a rule, and names all who broke it.
+/// Returns a message that quotes the last verdict that violates `rule`, and lists all sources that
+/// violated it.
 fn blame<'a>(
     statements: impl Iterator<Item = &'a Statement>,
     rule: impl Fn(&Statement) -> Option<String>,
@@ -205,7 +209,7 @@ mod tests {
         *START + Duration::from_millis(milliseconds)
     }
 
-    /// The answer takes 100 ms, and `ready` promises 2 s.
+    /// Builds a verdict whose query takes 100 ms. A `ready` predicts a failover within 2 s.
     fn says(state: &str, asked: u64) -> Statement {
         let verdict = Verdict {
             state: state.to_owned(),
@@ -225,7 +229,7 @@ mod tests {
         }
     }
 
-    /// The forecasts are made after 25 s.
+    /// Builds a round with these verdicts at 25 s, and with one `outage`, in milliseconds.
     fn record(forecasts: &[&str], outage: Range<u64>) -> Record {
         Record {
             forecasts: forecasts.iter().map(|state| says(state, 25_000)).collect(),
@@ -269,7 +273,7 @@ mod tests {
             ("ready", 11_999, ""),
             ("down", 12_000, ""),
             ("unknown", 12_000, ""),
-            // The outage ends before the answer.
+            // The outage ends before the verdict arrives, so the verdict is not wrong.
             ("at-risk", 19_950, ""),
         ] {
             let mut before = record(&["at-risk"], 0..20_000);

@@ -1,4 +1,5 @@
-//! Pure: draws the site, the defect and the loss of a round.
+//! Pure: randomly chooses a round's cluster layout, its hidden defect, and the machine to power
+//! off.
 
 use std::fmt;
 
@@ -9,7 +10,8 @@ use crate::private::{Layout, Networks, Service};
 
 const ROLES: [Role; 3] = [Leader, Standby, Witness];
 
-/// The kinds take turns, so that a short run has them all. Links have the most variants.
+/// The rotation of defect kinds, so that even a short run covers them all. `Link` occurs twice
+/// because it has the most variants.
 const TURNS: [Kind; 8] = [
     Kind::None,
     Kind::Port,
@@ -33,7 +35,7 @@ pub(super) enum Kind {
     None,
 }
 
-/// What is wrong with a site, without anybody being told.
+/// A hidden defect of a cluster, which the daemons must detect by themselves.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Defect {
     Port(Role),
@@ -47,7 +49,7 @@ pub(super) enum Defect {
     None,
 }
 
-/// What a link loses.
+/// The traffic that a defective link drops.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Traffic {
     Everything,
@@ -55,7 +57,7 @@ pub(super) enum Traffic {
     Heartbeats,
 }
 
-/// A round. The roles are those at the time when the defect arises.
+/// The plan of one round. Its roles are those at the time when the defect is injected.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) struct Plan {
     pub(super) layout: Layout,
@@ -71,11 +73,13 @@ impl Kind {
 }
 
 impl Plan {
-    /// Draws a round. It depends on no other round, so that it can be played again alone.
+    /// Generates the plan of round `number`. It is independent of other rounds, so that one round
+    /// can be replayed alone.
     pub(super) fn draw(seed: u64, number: u32) -> Self {
         let random = &mut Random::new(Random::new(seed).number() ^ u64::from(number));
         let kind = Kind::of_round(number);
-        // A hook that works must not raise an alarm.
+        // Some rounds without a defect also get a hook, to check that a working hook raises no
+        // alarm.
         let has_hook = kind == Kind::Hook || (kind == Kind::None && random.chance(30));
         let layout = Layout {
             networks: match random.below(5) {
@@ -136,7 +140,7 @@ impl Defect {
         }
     }
 
-    /// Returns the machine after whose loss the site depends on what is broken.
+    /// Returns the machine whose failure makes the cluster depend on the defective component.
     fn worst_loss(self) -> Role {
         match self {
             Self::Link([Leader, Standby], Traffic::Everything | Traffic::EtcdPeers) => Witness,

@@ -1,4 +1,5 @@
-//! Driver: `cargo lab verdicts --rest`: leaves two sound sites alone, and reports every alarm.
+//! Driver: `cargo lab verdicts --rest`, which leaves two healthy clusters idle, and reports every
+//! verdict other than `ready`.
 
 use std::path::Path;
 use std::thread::sleep;
@@ -13,10 +14,11 @@ use crate::private::{Layout, Networks, Service, Site, Software};
 use crate::screen::Screen;
 use crate::table::milliseconds;
 
-/// The pause between two questions to all daemons. Each time, the next machine runs `status --check` as well.
+/// The interval between queries of all daemons. Each time, one machine in turn also runs
+/// `status --check`.
 const PAUSE: Duration = Duration::from_secs(2);
 
-/// Returns whether every verdict was `ready`, and the addresses have stayed.
+/// Runs the idle test for `minutes`. Returns `true` if every verdict was `ready`, and no VIP moved.
 pub(super) fn run(minutes: u32, daemon: &Path) -> anyhow::Result<bool> {
     let software = Software::Ours {
         daemon: daemon.to_owned(),

@@ -1,4 +1,5 @@
-//! Driver: plays one round: a sound site, a defect, the verdicts, a loss, and what the client saw.
+//! Driver: runs one round: injects a defect into a healthy cluster, reads the verdicts, powers off
+//! a machine, and measures the outage.
 
 use std::ops::Range;
 use std::path::Path;
@@ -18,13 +19,15 @@ use crate::private::{Role, Site};
 /// How long the daemons have to notice a defect.
 const NOTICE: Duration = Duration::from_secs(25);
 
-/// For how long an alarm, or the service after a loss, has to last. Either may be a passing state.
+/// How long a non-`ready` verdict, or the service after a power failure, must last before it is
+/// considered stable.
 const STEADY: Duration = Duration::from_secs(4);
 
-/// For how long a site is watched after the loss. An outage may only begin when a lease runs out.
+/// The minimum and maximum observation time after the power failure. An outage may begin late, when
+/// a lease expires.
 const WATCH: Range<Duration> = Duration::from_secs(12)..Duration::from_secs(60);
 
-/// The pause between two questions to the daemons.
+/// The interval between queries of the daemons.
 const PAUSE: Duration = Duration::from_secs(1);
 
 struct Round<'a> {
@@ -34,7 +37,8 @@ struct Round<'a> {
     record: Record,
 }
 
-/// Plays the `plan` on a site of its layout. A wrong verdict is no error, but a part of the outcome.
+/// Runs `plan` on a cluster with the plan's layout. A wrong verdict is not an error, but part of
+/// the outcome.
 pub(super) fn play(plan: Plan, mut site: Site, daemon: &Path) -> anyhow::Result<Outcome> {
     let mut sabotage = Sabotage::cast(plan.defect, &site)?;
     site.move_raft_leader(sabotage.machine(plan.raft_leader))?;
@@ -95,13 +99,15 @@ pub(super) fn play(plan: Plan, mut site: Site, daemon: &Path) -> anyhow::Result<
 }
 
 impl Round<'_> {
-    /// Waits until nobody says `ready`, or all have had their time, and takes down what they say then.
+    /// Waits until no machine reports `ready`, or `NOTICE` has passed, and records the verdicts at
+    /// that time.
     fn collect_forecasts(&mut self) {
         let (mut last_ready, mut asked_in_outage) = (self.start, false);
         while self.start.elapsed() < NOTICE {
             let outage = self.present_outage(self.start);
             let is_evident = outage >= EVIDENT;
-            // An outage is left to end or to become evident, so that the verdict on it is heard.
+            // During an outage, continue until it ends or is long enough that the verdict must
+            // report it.
             let may_end = last_ready.elapsed() >= STEADY && (outage < NOTICED || is_evident);
             let statements = match may_end || (is_evident && !asked_in_outage) {
                 true => self.ask_in_every_way(),
@@ -120,8 +126,8 @@ impl Round<'_> {
         self.record.forecasts = self.ask_in_every_way();
     }
 
-    /// Watches until the client is served for good, or an outage is evident and beyond a promise.
-    /// Returns whether the client is served.
+    /// Observes the cluster until the client is steadily served, or an outage has exceeded both
+    /// `EVIDENT` and the predicted time. Returns whether the client is served.
     fn watch(&mut self, loss: Instant) -> bool {
         let promises = self.record.forecasts.iter().filter_map(Statement::promised);
         let promised = promises.min().unwrap_or_default();
@@ -152,7 +158,8 @@ impl Round<'_> {
         )
     }
 
-    /// Returns for how long the client has not been served by now, counted from `start`.
+    /// Returns the duration of the ongoing outage, counted from `start` at the earliest, or zero if
+    /// there is none.
     fn present_outage(&self, start: Instant) -> Duration {
         let now = Instant::now();
         let lasting = self
@@ -170,7 +177,8 @@ impl Round<'_> {
     }
 }
 
-/// Returns what was done, said and seen, in order, on the clock of the programs' logs.
+/// Formats the round's events, verdicts and outages in chronological order, with the same
+/// timestamps as the programs' logs.
 fn timeline(mut events: Vec<(Instant, String)>, record: &Record) -> String {
     events.extend(
         record

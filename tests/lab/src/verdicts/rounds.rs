@@ -18,14 +18,14 @@ use crate::private::{Site, Software};
 use crate::screen::Screen;
 use crate::table::milliseconds;
 
-/// The time between the starts of the first sites. A site needs the processor most when it starts.
+/// The delay between starting the first parallel clusters, because startup needs the most CPU time.
 const STAGGER: Duration = Duration::from_secs(3);
 
 /// Returns whether every round has passed.
 pub(super) fn run(arguments: &Arguments, daemon: &Path) -> anyhow::Result<bool> {
     let (screen, seed, numbers) = (Screen::new(), arguments.seed, numbers(arguments));
     ensure!(daemon.is_file(), "{} is no file", daemon.display());
-    // It may have to be fetched, which only the first process should do.
+    // Locate etcd before starting the rounds' processes, so that only this process downloads it.
     let etcd = parts::etcd()?;
     if arguments.row {
         screen.plain(&serde_json::to_string(&play_here(
@@ -48,7 +48,7 @@ pub(super) fn run(arguments: &Arguments, daemon: &Path) -> anyhow::Result<bool> 
                     .take_if(|logs| std::fs::remove_dir_all(logs).is_ok());
             }
             report(number, Plan::draw(seed, number), &outcome, screen);
-            // The receiver outlives this thread.
+            // Sending cannot fail, because the receiver outlives this thread.
             let _ = finished.send((number, outcome));
         }
     };
@@ -118,7 +118,7 @@ fn report(number: u32, plan: Plan, outcome: &Outcome, screen: Screen) {
 }
 
 fn play_apart(seed: u64, number: u32, daemon: &Path) -> anyhow::Result<Outcome> {
-    // This path stays valid if the program is built again meanwhile.
+    // `/proc/self/exe` stays valid even if the lab's binary is rebuilt meanwhile.
     let output = Command::new("/proc/self/exe")
         .args(["verdicts", "--row"])
         .args([format!("--seed={seed}"), format!("--round={number}")])
@@ -145,7 +145,8 @@ fn play_here(seed: u64, number: u32, daemon: &Path, etcd: &Path) -> anyhow::Resu
     sandbox::enter()?;
     runner::take_priority_of_units();
     let stalls = Stalls::watch()?;
-    // etcd's data is in memory. One disk under all sites would be a defect that nobody has drawn.
+    // Keep etcd's data in memory. A disk shared by all clusters would be slow, which would be an
+    // unplanned defect.
     let outcome = Site::start("", &software, plan.layout, Path::new("/run"), &logs)
         .and_then(|site| round::play(plan, site, daemon))
         .unwrap_or_else(Outcome::unplayed);

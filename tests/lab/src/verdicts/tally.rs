@@ -25,19 +25,20 @@ const HEADINGS: [&str; 6] = [
 /// What the process of a round reports.
 #[derive(Debug, Default, Deserialize, Serialize)]
 pub(super) struct Outcome {
-    /// What was said and seen, in a few words each.
+    /// Short descriptions of the round's verdicts and outages.
     pub(super) notes: Vec<String>,
-    /// A line of `status --check` from before the loss.
+    /// An output line of `status --check` from just before the power failure.
     pub(super) quote: Option<String>,
     pub(super) promise: Option<Promise>,
     pub(super) mistakes: Vec<String>,
-    /// The longest time for which the machine stood still.
+    /// The longest stall of the test machine.
     pub(super) stall: Option<Duration>,
     pub(super) logs: Option<PathBuf>,
 }
 
 impl Outcome {
-    /// `notice` lasts from the defect to the loss.
+    /// Summarizes a round. `notice` is the period from injecting the defect to powering off the
+    /// machine.
     pub(super) fn new(record: &Record, notice: Range<Instant>, is_served: bool) -> Self {
         let states = |statements: &[Statement]| {
             let states = BTreeSet::from_iter(statements.iter().map(Statement::state));
@@ -88,7 +89,8 @@ impl Outcome {
     }
 }
 
-/// Returns a line for each kind of defect among these rounds, which come with their numbers.
+/// Returns a table with one line per kind of defect. Each of `rounds` is a round number with its
+/// outcome.
 pub(super) fn table(rounds: &[(u32, Outcome)]) -> Vec<String> {
     let row = |kind: &Kind| {
         let of_kind = rounds

@@ -1,4 +1,5 @@
-//! Driver: `cargo lab verdicts --week`: does ordinary things to a sound site, and asks for the verdict all the time.
+//! Driver: `cargo lab verdicts --week`, which runs a week's worth of routine events on a healthy
+//! cluster, and checks the verdicts for false alarms.
 
 mod advice;
 mod judge;
@@ -33,9 +34,9 @@ use crate::private::{Host, Layout, Service, Site, Software, flush_firewall, pati
 use crate::screen::Screen;
 use crate::table::milliseconds;
 
-/// From the end of an event to the next one.
+/// The pause between two events.
 const REST: Duration = Duration::from_secs(13);
-/// From an answer to the next question, for each daemon and for the command beside it.
+/// The pause between queries of each daemon's `/status`, and between runs of the `status` command.
 const DAEMON_PAUSE: Duration = Duration::from_millis(300);
 const COMMAND_PAUSE: Duration = Duration::from_millis(700);
 /// How long a new daemon may take to answer.
@@ -44,19 +45,20 @@ const START_LIMIT: Duration = Duration::from_secs(30);
 struct Week<'a> {
     site: Site,
     daemon: &'a Path,
-    /// Which machines are off or paused, so that nobody can ask there.
+    /// Whether each machine is off or paused, and must therefore not be queried.
     away: Arc<[AtomicBool; 3]>,
     record: Record,
 }
 
-/// Plays the week in a process of its own, because only one without threads can enter the sandbox.
+/// Runs the `--week` test in a new process, because only a single-threaded process can enter the
+/// sandbox.
 pub(super) fn run_apart(daemon: &Path) -> anyhow::Result<bool> {
     let mut week = Command::new("/proc/self/exe");
     week.args(["verdicts", "--week", "--daemon"]).arg(daemon);
     Ok(week.status().context("cannot start the week")?.success())
 }
 
-/// Returns whether the week has passed.
+/// Runs the `--week` test, and returns whether it passed.
 pub(super) fn run(seed: u64, daemon: &Path) -> anyhow::Result<bool> {
     ensure!(daemon.is_file(), "{} is no file", daemon.display());
     let software = Software::Ours {
@@ -69,7 +71,7 @@ pub(super) fn run(seed: u64, daemon: &Path) -> anyhow::Result<bool> {
     sandbox::enter()?;
     runner::take_priority_of_units();
     let stalls = Stalls::watch()?;
-    // etcd's data is in memory, so that its disk is sound whatever else this machine does.
+    // Keep etcd's data in memory, so that other disk activity on this machine cannot slow it down.
     let layout = Layout::plain(Service::Checked);
     let site = Site::start("", &software, layout, Path::new("/run"), &logs)?;
     ask::until_ready(&site)?;
@@ -127,7 +129,8 @@ pub(super) fn run(seed: u64, daemon: &Path) -> anyhow::Result<bool> {
 }
 
 impl Week<'_> {
-    /// Asks until the threads are dropped. Each source has its own, so that a slow one delays no other.
+    /// Starts threads that poll the verdicts until they are dropped. Each source has its own
+    /// thread, so that a slow one delays no other.
     fn keep_asking(&self, said: &History<Statement>) -> anyhow::Result<Vec<Worker>> {
         let mut askers = Vec::new();
         for (number, host) in self.site.hosts.iter().enumerate() {
@@ -171,7 +174,8 @@ impl Week<'_> {
         result
     }
 
-    /// Returns when the event is over, and all daemons are back.
+    /// Applies `event` to the machine `target`, and blocks until the event is over and that
+    /// machine's daemon responds again.
     fn apply(&mut self, event: Event, target: usize) -> anyhow::Result<()> {
         let (site, away) = (&mut self.site, &self.away[target]);
         let console = site.hosts[target].console();
@@ -194,7 +198,7 @@ impl Week<'_> {
                 console.signal_all(Signal::SIGKILL)?;
                 site.hosts[target].crash()?;
                 flush_firewall(&site.hosts[target].namespace)?;
-                // A command may have been about to start.
+                // Kill again, in case a `status` command was just starting.
                 console.signal_all(Signal::SIGKILL)?;
                 sleep(time);
                 site.boot(target)?;
@@ -211,7 +215,8 @@ impl Week<'_> {
                 site.networks[0].silence(&all, time)?;
                 sleep(time);
             }
-            // The client is spared, or its own losses would excuse a `down`.
+            // Exempt the client from the packet loss, or its own lost packets would excuse a false
+            // `down` verdict.
             Event::Loss(time) => site.networks[0].lose(LOSS_PERCENT, site.client.name(), time)?,
         }
         away.store(false, Ordering::Relaxed);

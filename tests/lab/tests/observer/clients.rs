@@ -1,4 +1,4 @@
-//! Applier: tests clients that keep connections to an address while the test moves it.
+//! Applier: tests the lab's TCP clients, which stay connected to a VIP while the test moves it.
 
 use std::error::Error;
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -14,7 +14,8 @@ use vip_lab::observer::{Clients, Greeter};
 
 use super::{LIMIT, Stage, VIP};
 
-/// Longer than a busy client pauses, and longer than a question takes to arrive.
+/// A wait that is longer than a busy client's pause between requests, and than a request's transit
+/// time.
 const A_WHILE: Duration = Duration::from_millis(300);
 
 pub(super) fn hang_where_nobody_tells_them() -> Result<(), Box<dyn Error>> {
@@ -27,7 +28,7 @@ pub(super) fn hang_where_nobody_tells_them() -> Result<(), Box<dyn Error>> {
         misled: 0,
     };
     assert_eq!(following, two_hang);
-    // Only the busy client has noticed the move, because it sends questions.
+    // Only the busy client has noticed the move, because only it keeps sending requests.
     let contacts = scene.clients.contacts();
     assert_eq!(measure::connected(&contacts, "right"), [2]);
     Ok(())
@@ -51,7 +52,7 @@ pub(super) fn follow_when_the_old_host_closes() -> Result<(), Box<dyn Error>> {
     scene.expect_all(|| Ok(()))
 }
 
-/// Three clients that the left host has greeted, with no data under way.
+/// A fixture with three clients that are connected to the host `left`, with no data in flight.
 struct Scene {
     clients: Clients,
     left: Option<Greeter>,
@@ -78,8 +79,7 @@ impl Scene {
         })
     }
 
-    /// Moves the address to the right host, and then runs `then`, which may act on the clients as
-    /// that host.
+    /// Moves the VIP to the host `right`, runs `then`, and returns how the clients reconnected.
     fn move_address(
         &self,
         then: impl FnOnce() -> Result<(), Box<dyn Error>>,
@@ -113,7 +113,7 @@ impl Scene {
     }
 }
 
-/// Returns the local ports of a host's connections to the virtual IP.
+/// Returns the local ports of a host's connections to the VIP.
 fn local_ports(host: &Namespace) -> Result<Vec<u16>, Box<dyn Error>> {
     let filter = ["-Htn", "state", "established", "dst", &VIP.to_string()];
     let output = host.command("ss").args(filter).output()?;
@@ -131,15 +131,15 @@ fn local_ports(host: &Namespace) -> Result<Vec<u16>, Box<dyn Error>> {
         .collect())
 }
 
-/// Sends the client a packet that belongs to no connection: a SYN/ACK from the virtual IP. The
-/// client answers it, and the host's own kernel, which does not know the connection, then resets
-/// it.
+/// Makes `host` reset the client's connection from `port`, by sending a stray SYN/ACK from the VIP.
+/// The client responds with an ACK, which the host's kernel rejects because it does not know the
+/// connection.
 fn provoke(host: &Namespace, port: u16) -> Result<(), Box<dyn Error>> {
     let client = Ipv4Addr::new(10, 77, 0, 100);
     let mut segment = [[0; 2]; 10];
     segment[0] = 7700_u16.to_be_bytes();
     segment[1] = port.to_be_bytes();
-    // A header of five words, with the flags SYN and ACK; then the window.
+    // Set the TCP header length (five words), the flags SYN and ACK, and the window.
     segment[6] = [0x50, 0x12];
     segment[7] = [4, 0];
     let addresses = [VIP.octets(), client.octets()].concat();

@@ -1,4 +1,4 @@
-//! Applier: tests the observers themselves, with an address that the test moves.
+//! Applier: tests the observers themselves, with a VIP that the test moves manually.
 
 mod clients;
 mod roll_call;
@@ -91,10 +91,10 @@ fn known_gap() -> Result<(), Box<dyn Error>> {
     let [first, .., last] = asked[..] else {
         return Err("too few questions were asked in the gap".into());
     };
-    // No host had the address between these two questions, and a host had it before and after the
-    // gap.
+    // The outage must cover at least the first and last probe sent during the gap, and at most the
+    // whole test.
     expect_within(outage, *last - *first, end - fault)?;
-    // The silence counts as unavailability, unless the host that had the address was not healthy.
+    // The outage is reported as unavailability, unless the host that had the VIP was faulty.
     assert_eq!(measure::unavailable(&silences, &[], &[]), outage);
     let hurt = |host: &str| Span {
         host: host.into(),
@@ -158,7 +158,8 @@ fn dead_host() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Without an announcement, a moved address does not answer for a while, as for any real client.
+/// Checks that, like a real client, the probing client cannot reach a moved VIP until its ARP cache
+/// is updated.
 fn stale_neighbour() -> Result<(), Box<dyn Error>> {
     let stage = Stage::new()?;
     stage.give(&stage.left)?;
@@ -227,7 +228,8 @@ fn refresh() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// To its threads, a process that is stopped is the same as a machine that stands still.
+/// Checks that a stall is detected. It is simulated with SIGSTOP, which looks the same to the
+/// process's threads.
 fn known_stall() -> Result<(), Box<dyn Error>> {
     const STALL: Duration = Duration::from_millis(400);
     let (start, stalls) = (Instant::now(), Stalls::watch()?);
@@ -248,7 +250,7 @@ fn expect_within(found: Duration, from: Duration, to: Duration) -> Result<(), Bo
     Err(format!("measured {found:?}, which is not between {from:?} and {to:?}").into())
 }
 
-/// Two hosts that may have the address, a client that asks for it, and the observers.
+/// A fixture with two hosts that may have the VIP, a client that probes it, and the observers.
 struct Stage {
     addresses: Addresses,
     probe: Probe,
@@ -273,7 +275,8 @@ impl Stage {
         };
         let hosts = [plug("left", 1)?, plug("right", 2)?];
         let (client, _) = plug("client", 100)?;
-        // The roll call runs in every test, because it must not change what the others see.
+        // Run the per-host pings in every test, to show that they do not affect the other
+        // observers.
         let roll_call = RollCall::start(&hosts, [VIP.into(), roll_call::VIP6.into()])?;
         let [(left, one), (right, two)] = hosts;
         let addresses = Addresses::watch(&[left.clone(), right.clone()])?;
@@ -292,13 +295,13 @@ impl Stage {
         })
     }
 
-    /// Adds the address to a host, without an announcement.
+    /// Adds the VIP to a host, without a gratuitous ARP.
     fn give(&self, host: &Namespace) -> Result<(), Box<dyn Error>> {
         host.ip(&["address", "add", &format!("{VIP}/32"), "dev", "eth0"])?;
         Ok(())
     }
 
-    /// Makes the client forget the hardware address that it had for the virtual IP.
+    /// Flushes the client's ARP cache, which has the same effect as a gratuitous ARP for the VIP.
     fn announce(&self) -> Result<(), Box<dyn Error>> {
         self.client.ip(&["neighbour", "flush", "dev", "eth0"])?;
         Ok(())

@@ -1,4 +1,5 @@
-//! Applier: tests the roll call with two hosts that both have the address, of which one may be mute.
+//! Applier: tests the per-host pings (`RollCall`) with two hosts that both have the VIP, one of
+//! which may be muted.
 
 use std::error::Error;
 use std::net::{IpAddr, Ipv6Addr};
@@ -15,7 +16,8 @@ use super::{KNOWN, LIMIT, Stage, VIP, expect_within};
 pub(super) const VIP6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0x77, 0, 0, 0, 0, 0, 0x200);
 const BOTH: [IpAddr; 2] = [IpAddr::V4(VIP), IpAddr::V6(VIP6)];
 
-/// One of the two hosts is cut off from the network, and still heard.
+/// Checks that a split brain is detected even if one of the two hosts is partitioned from the
+/// network.
 pub(super) fn hears_both_hosts() -> Result<(), Box<dyn Error>> {
     for vip in BOTH {
         let stage = Stage::new()?;
@@ -31,7 +33,7 @@ pub(super) fn hears_both_hosts() -> Result<(), Box<dyn Error>> {
         set(&stage.left, "delete", vip)?;
         let end = Instant::now();
         wait_mute(&stage, vip, "left")?;
-        // The last question before the removal may be an interval old.
+        // The last ping before the removal may have been sent up to one interval earlier.
         let least = taking - both - 2 * RollCall::INTERVAL;
         let window = start..Instant::now();
         expect_within(answering(&stage, vip, window), least, end - start)?;
@@ -39,8 +41,8 @@ pub(super) fn hears_both_hosts() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// A host without the route that makes the address its own behaves as one with a filter: it still
-/// has the address, and drops every packet for it.
+/// Checks that a muted host is recognized. Muting is simulated by deleting the VIP's local route,
+/// so that the host keeps the address but drops every packet for it.
 pub(super) fn knows_who_is_mute() -> Result<(), Box<dyn Error>> {
     for vip in BOTH {
         let stage = Stage::new()?;
@@ -89,7 +91,7 @@ pub(super) fn asks_one_host_for_more() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Nobody can ask a host without a carrier, so it counts as before.
+/// Checks that a host without a carrier, which cannot be pinged, is not reported as muted.
 pub(super) fn accuses_nobody_without_a_carrier() -> Result<(), Box<dyn Error>> {
     let (stage, vip) = (Stage::new()?, VIP.into());
     set(&stage.left, "add", vip)?;
@@ -104,7 +106,7 @@ pub(super) fn accuses_nobody_without_a_carrier() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// The address moves back and forth, each time as fast as possible.
+/// Moves the VIP back and forth as fast as possible, and checks that no split brain is reported.
 pub(super) fn sees_no_overlap_in_a_move() -> Result<(), Box<dyn Error>> {
     let stage = Stage::new()?;
     let (start, vip) = (Instant::now(), VIP.into());
@@ -120,7 +122,7 @@ pub(super) fn sees_no_overlap_in_a_move() -> Result<(), Box<dyn Error>> {
         answering(&stage, vip, start..Instant::now()),
         Duration::ZERO
     );
-    // Nobody was mute: each host answered for as long as it had the address.
+    // No host may be reported as muted, since each replied for as long as it had the VIP.
     assert_eq!(stage.roll_call.mute(vip, &tenures(&stage, vip)?), []);
     Ok(())
 }
@@ -130,7 +132,7 @@ fn set(host: &Namespace, verb: &str, vip: IpAddr) -> Result<(), Box<dyn Error>> 
         IpAddr::V4(vip) => format!("{vip}/32"),
         IpAddr::V6(vip) => format!("{vip}/128"),
     };
-    // IPv6 addresses could otherwise not be used for the first second.
+    // Without `nodad`, an IPv6 address would be unusable for the first second.
     host.ip(&["address", verb, &address, "dev", "eth0", "nodad"])?;
     Ok(())
 }
@@ -143,7 +145,7 @@ fn tenures(stage: &Stage, vip: IpAddr) -> Result<Vec<Span>, Box<dyn Error>> {
     Ok(measure::tenures(&stage.addresses.events()?, vip))
 }
 
-/// Waits until a host answers a question that was sent after now.
+/// Waits until `host` replies to a ping that is sent after this call.
 fn wait_heard(stage: &Stage, vip: IpAddr, host: &str) -> Result<(), Box<dyn Error>> {
     let now = Instant::now();
     until(
@@ -157,7 +159,7 @@ fn wait_heard(stage: &Stage, vip: IpAddr, host: &str) -> Result<(), Box<dyn Erro
     Ok(())
 }
 
-/// Waits until a host has left questions unanswered for a while.
+/// Waits until `host` has not replied to pings for ten intervals.
 fn wait_mute(stage: &Stage, vip: IpAddr, host: &str) -> Result<(), Box<dyn Error>> {
     until(
         &format!("{host} not to answer for {vip}"),

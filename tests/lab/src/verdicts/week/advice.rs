@@ -1,8 +1,11 @@
-//! Pure: the remedies that a sound site may give. Any other counts as a repair of something sound.
+//! Pure: the remedies that a verdict may suggest on a healthy cluster. Any other remedy is treated
+//! as wrong advice.
 //!
-//! A remedy consists of clauses between semicolons. `HOST` stands for any machine, `AWAY` for the one that is missed.
+//! A remedy consists of clauses that are separated by semicolons. `HOST` stands for any machine,
+//! and `AWAY` for the one that is down.
 
-/// To wait, or to read more.
+/// Clauses that are always acceptable, mostly because they only advise waiting or looking up
+/// details.
 const HARMLESS: &[&str] = &[
     "that is normal for some seconds after a move or a start, so ask again",
     "a standby takes over by itself",
@@ -26,7 +29,7 @@ const HARMLESS: &[&str] = &[
     "do not stop any vip-elector meanwhile",
 ];
 
-/// Right if a daemon was stopped, alone or with its machine.
+/// Clauses that are acceptable if a daemon was stopped, alone or with its machine.
 const IF_STOPPED: &[&str] = &[
     "AWAY is on, so start vip-elector there",
     "if it runs, see vip-elector status there",
@@ -34,17 +37,17 @@ const IF_STOPPED: &[&str] = &[
     "if it is gone for good: vip-elector retire AWAY",
 ];
 
-/// Right on the machine of that daemon.
+/// Clauses that are acceptable only on the machine whose daemon was stopped.
 const IF_STOPPED_HERE: &[&str] = &["start vip-elector on this host, or see its log"];
 
-/// Right on the others if a machine was off or paused.
+/// Clauses that are acceptable on the other machines if a machine was off or paused.
 const IF_OFF: &[&str] = &[
     "switch on AWAY",
     "switch on AWAY, or start vip-elector there",
     "if it is on, check the network to it, or run there: sudo vip-elector doctor",
 ];
 
-/// A machine whose daemon does not run, or did not a moment ago.
+/// A machine whose daemon is down, or was down a moment ago.
 #[derive(Clone, Copy)]
 pub(super) struct Away<'a> {
     pub(super) machine: &'a str,
@@ -52,7 +55,7 @@ pub(super) struct Away<'a> {
     pub(super) is_off: bool,
 }
 
-/// Returns whether every clause of a remedy may be read on the machine `reader`.
+/// Returns whether every clause of `remedy` is acceptable advice on the machine `reader`.
 pub(super) fn is_harmless(
     remedy: &str,
     reader: &str,

@@ -1,4 +1,4 @@
-//! Pure: compares the verdicts of a week with what was done, and with what the client saw.
+//! Pure: compares the verdicts of the `--week` test with its events, and with what the client saw.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,30 +14,30 @@ use crate::verdicts::judge::Statement;
 
 const FEWEST_VERDICTS: usize = 1000;
 const READY_PERCENT: usize = 99;
-/// After one host has served for so long, nobody may say `down`.
+/// Once one host has served the client for this long, no machine may report `down`.
 const SERVED: Duration = Duration::from_secs(1);
-/// For how long an event may still be reported when it is over.
+/// How long after an event has ended a verdict may still report it.
 const GRACE: Duration = Duration::from_secs(5);
 
 /// An event that has taken place.
 pub(super) struct Played {
     pub(super) event: Event,
-    /// The name of its [target](Event::target).
+    /// The name of the event's [target](Event::target) machine.
     pub(super) machine: String,
     pub(super) title: String,
-    /// Until it was over, and all daemons were back.
+    /// The period from the start of the event until it was over and all daemons were back.
     pub(super) during: Range<Instant>,
 }
 
-/// What was done, said and seen in a week.
+/// The events, verdicts and client service that were recorded in the `--week` test.
 #[derive(Default)]
 pub(super) struct Record {
     pub(super) machines: Vec<String>,
     pub(super) events: Vec<Played>,
     pub(super) statements: Vec<Statement>,
-    /// See [`service`].
+    /// The periods of uninterrupted service, each with its host: see [`service`].
     pub(super) service: Vec<(Arc<str>, Range<Instant>)>,
-    /// What could not be played.
+    /// The errors of the events that could not be carried out.
     pub(super) errors: Vec<String>,
 }
 
@@ -84,13 +84,15 @@ impl Record {
         mistakes.into_iter().flatten().chain(errors).collect()
     }
 
-    /// Returns what is wrong with a statement, each with the reason that is to blame.
+    /// Returns the rules that a reported verdict violates, each with the verdict's reason that
+    /// caused the violation.
     pub(super) fn offences<'a>(
         &self,
         statement: &'a Statement,
     ) -> Vec<(Offence, Option<&'a Reason>)> {
         let (mut offences, worst) = (Vec::new(), reasons(statement).next());
-        // The verdict may describe any moment between the question and the answer.
+        // A `down` is only false if the client was served throughout the query, since the verdict
+        // may describe any moment of it.
         if statement.state() == "down" && self.is_served(&statement.during) {
             offences.push((Offence::FalseDown, worst));
         }
@@ -115,19 +117,22 @@ impl Record {
         self.offences(statement).iter().any(|it| it.0 == offence)
     }
 
-    /// Returns whether it should be `ready`. A reload or a lossy network takes no daemon away.
+    /// Returns whether the verdict in `statement` should be `ready`, because no recent event
+    /// excuses an alarm. Reloads and packet loss are no excuse.
     pub(super) fn is_calm(&self, statement: &Statement) -> bool {
         self.recent(statement)
             .all(|it| matches!(it.event, Event::Reload | Event::Loss(_)))
     }
 
-    /// Returns whether one host had served for [`SERVED`] at every moment of this time.
+    /// Returns whether a single host served the client throughout `time`, and for [`SERVED`] before
+    /// it.
     pub(super) fn is_served(&self, time: &Range<Instant>) -> bool {
         let mut runs = self.service.iter();
         runs.any(|(_, run)| run.start + SERVED <= time.start && time.end <= run.end)
     }
 
-    /// Returns the events that a statement may report.
+    /// Returns the events that overlap the query of `statement`, or ended less than `GRACE` before
+    /// it.
     fn recent(&self, statement: &Statement) -> impl Iterator<Item = &Played> {
         let Range { start, end } = statement.during;
         let events = self.events.iter();

@@ -1,4 +1,4 @@
-//! Pure: the events of a week, drawn from a seed.
+//! Pure: generates the events of the `--week` test from a seed.
 
 use std::fmt;
 use std::time::Duration;
@@ -9,30 +9,31 @@ use crate::private::{Role, WITNESS};
 
 pub(super) const LOSS_PERCENT: u8 = 5;
 
-/// Something ordinary, and for how long it lasts.
+/// A routine event in a healthy cluster, with its duration where it has one.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Event {
     Switchover,
-    /// Every daemon reads its file again.
+    /// Every daemon reloads its configuration.
     Reload,
-    /// Of the daemon alone.
+    /// The daemon of the machine with this role is restarted.
     Restart(Role),
-    /// An orderly shutdown, a time without power, and a start.
+    /// The machine shuts down cleanly, stays off for this time, and boots.
     Reboot(Role, Duration),
-    /// The machine's processes stand still, and no packet gets through.
+    /// The machine's processes are suspended for this time, and no packet gets through.
     Pause(Role, Duration),
-    /// The switch forwards nothing.
+    /// The switch drops all traffic for this time.
     Blink(Duration),
     Loss(Duration),
 }
 
-/// Every week has the same events. The seed decides their order and lengths.
+/// Generates the list of events. The set of events is fixed, and the seed decides their order and
+/// durations.
 pub(super) fn draw(seed: u64) -> Vec<Event> {
     let mut random = Random::new(seed);
     let mut seconds = |from: u64, to: u64| {
         Duration::from_millis(from * 1000 + random.below((to - from) * 1000 + 1))
     };
-    // The leader comes last, so that the roles stay until each machine has had its turn.
+    // Reboot the leader last, so that the roles do not change until each machine has been rebooted.
     let roles = [Role::Witness, Role::Standby, Role::Leader];
     let reboots = roles.map(|role| Event::Reboot(role, seconds(4, 10)));
     let mut events = Vec::from(roles.map(Event::Restart));
@@ -51,7 +52,8 @@ pub(super) fn draw(seed: u64) -> Vec<Event> {
 }
 
 impl Event {
-    /// Returns the machine that it happens to, or else the `leader`.
+    /// Returns the index of the machine that this event affects, or `leader` for an event that has
+    /// no single target.
     pub(super) fn target(self, leader: usize) -> usize {
         match self {
             Self::Restart(role) | Self::Reboot(role, _) | Self::Pause(role, _) => match role {

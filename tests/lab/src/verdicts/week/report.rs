@@ -1,4 +1,4 @@
-//! Pure: the report and the log of a week.
+//! Pure: formats the report and the log of the `--week` test.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -36,7 +36,7 @@ pub(super) fn offenders(record: &Record) -> Vec<String> {
     lines
 }
 
-/// Returns a line for each source.
+/// Returns one line of statistics per verdict source, such as `/status`.
 pub(super) fn figures(record: &Record) -> Vec<String> {
     let line = |source| {
         let all = || {
@@ -64,7 +64,7 @@ pub(super) fn figures(record: &Record) -> Vec<String> {
     sources.into_iter().map(line).collect()
 }
 
-/// Adds all that was done, said and seen to the `lines`, in order.
+/// Adds all events, verdicts and service changes to `lines`, and sorts them by time.
 pub(super) fn timeline(
     record: &Record,
     mut lines: Vec<(Instant, String)>,
@@ -100,7 +100,8 @@ fn quote<'a>(said: &Statement, reasons: impl Iterator<Item = &'a Reason>) -> Str
     }
 }
 
-/// Leaves out times and counts, which would split a group, and keeps names such as `lb1`.
+/// Removes the words that start with a digit, so that verdicts that differ only in times or counts
+/// are grouped together. Names such as `lb1` are kept.
 fn without_numbers(text: &str) -> String {
     let words = text.split_inclusive(' ');
     String::from_iter(words.filter(|word| !word.starts_with(|it: char| it.is_ascii_digit())))
@@ -110,7 +111,8 @@ fn speaker(said: &Statement) -> String {
     format!("{} on {}", said.reading.source, said.reading.host)
 }
 
-/// Says who has made these statements, how often and when.
+/// Describes which sources reported these verdicts, how often, and when relative to the end of
+/// `event`.
 fn speakers(all: &[&Statement], event: &Played) -> String {
     let mut times = BTreeMap::<_, Vec<f64>>::new();
     for said in all {

@@ -1,4 +1,4 @@
-//! Tests of the week's plan, judge and report.
+//! Tests of the event plan, the checks and the report of `cargo lab verdicts --week`.
 
 use std::ops::Range;
 use std::sync::LazyLock;
@@ -43,7 +43,8 @@ fn says(state: &str, remedy: &str, during: Range<u64>) -> Statement {
     }
 }
 
-/// A week that just passes. The event hits lb2 from 10 to 12 s, when nobody serves. The address moves at 20 s.
+/// Returns a record that barely passes. `event` affects lb2 from 10 to 12 s, during which no host
+/// serves the client. The VIP moves at 20 s.
 fn week(event: Event) -> Record {
     let times = (0..10_000).chain(12_000..30_000).step_by(40);
     let answers = Vec::from_iter(times.map(|time| Answer {
