@@ -65,12 +65,12 @@ pub fn by_address(events: &[AddressEvent]) -> HashMap<IpAddr, Vec<AddressEvent>>
     sorted
 }
 
-/// How an address moved from one host to another.
+/// The times at which a VIP left one host and reached another.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Move {
-    /// When the host lost the address; `None` if it kept it to the end.
+    /// When the old host lost the VIP; `None` if it kept the VIP to the end.
     pub off: Option<Instant>,
-    /// When the first other host got the address.
+    /// When the first other host got the VIP.
     pub on: Instant,
 }
 
