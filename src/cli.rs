@@ -1,7 +1,9 @@
-//! Pure: the command line, as it was typed. What its values mean is decided by the configuration.
+//! Pure: parses the command line. Configuration flags are kept as strings, and are interpreted by
+//! the `config` module.
 //!
 //! `syntax.rs` rewrites the arguments into the form that clap expects, `command.rs` and `setup.rs`
-//! define the subcommands, and `conflicts.rs` refuses combinations that clap cannot describe.
+//! define the subcommands, and `conflicts.rs` rejects invalid combinations that clap cannot
+//! express.
 
 mod command;
 mod conflicts;
@@ -29,32 +31,32 @@ use self::setup::Setup;
 use crate::config::Flags;
 use crate::config::options::{INTERFACE, IP};
 
-/// `EX_USAGE`: the status of a process that was started with flags or a configuration it cannot
-/// use.
+/// The exit status for invalid flags or an invalid configuration: `EX_USAGE` of sysexits.h.
 pub const EXIT_USAGE: u8 = 64;
 
 /// The exit status if a capability is missing: `EX_NOPERM` of sysexits.h.
 pub(crate) const EXIT_NO_PERMISSION: u8 = 77;
 
-/// Tells a command that its file or flags are a follower's.
+/// The flag that makes a command interpret its config file and flags in Patroni mode.
 pub(crate) const FOLLOW: &str = "--follow";
 
-/// Where `vip-elector-follow@.service` has its files.
+/// The directory with the config files of `vip-elector-follow@.service`, the unit for Patroni mode.
 pub(crate) const FOLLOWER_FILES: &str = "/etc/vip-elector/follow";
 
-/// What was typed after `vip-elector`. `command.rs` says which command has which flag, and what the
-/// flag means there.
+/// The parsed command line. `command.rs` defines which flags each subcommand accepts, and what they
+/// mean.
 #[derive(Clone, Debug, Default)]
 pub struct Cli {
-    /// The command; `None` for the elector's daemon, and for the commands that set machines up.
+    /// The subcommand; `None` when running the election daemon or a setup command.
     pub command: Option<Command>,
-    /// A command that sets machines up. All other fields are empty then.
+    /// The setup command, such as `init` or `join`. If it is set, all other fields are empty.
     pub(crate) setup: Option<Setup>,
-    /// The hosts, groups or process that were named behind the command.
+    /// The subcommand's positional arguments: host names, group names or a process ID.
     pub names: Vec<String>,
-    /// The flags of the configuration.
+    /// The flags that configure the daemon.
     pub flags: Flags,
-    /// How many arguments at the end are ignored, as Go's flag package would.
+    /// The number of trailing arguments that were ignored, for compatibility with Go's flag
+    /// package.
     pub ignored: usize,
     pub to: Option<String>,
     pub daemon: Option<String>,
@@ -69,23 +71,25 @@ pub struct Cli {
     pub wide: bool,
 }
 
-/// Reads the arguments, the program's name first.
+/// Parses the command line; `arguments` must start with the program name.
 ///
-/// The error is also how clap asks for `--help` and `--version` to be printed: print it, and leave
+/// clap also returns an error for `--help` and `--version`. In every case, print the error and exit
 /// with [`exit_code`].
 pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Error> {
     let mut arguments = syntax::with_two_dashes(arguments);
     if let Some(position) = syntax::first_word(&arguments) {
         let word = arguments[position].to_string_lossy();
         if syntax::is_command(&word) {
-            // Flags may stand before the command, but clap expects them behind it.
+            // Flags may precede the subcommand, but clap expects them after it, so move the
+            // subcommand to the front.
             arguments[1..=position].rotate_right(1);
         } else if !syntax::resembles_command(&word)
             && let Ok(cli) = parse_in_order(&arguments[..position])
             && !cli.flags.vip_manager_config.is_empty()
         {
-            // Go's flag package stops at the first word, such as a comment or a redirection behind
-            // `ExecStart=`. Without a file before it, the word is a mistake.
+            // Like Go's flag package, ignore everything from the first non-flag argument on, such
+            // as a comment or redirection in `ExecStart=`. If no config file precedes that
+            // argument, it is an error instead.
             let ignored = arguments.len() - position;
             return Ok(Cli { ignored, ..cli });
         }
@@ -98,18 +102,20 @@ pub fn overview() -> String {
     command().render_help().to_string()
 }
 
-/// The status to leave with after [`parse`] failed: 0 for `--help` and `--version`.
+/// Returns the exit status for an error from [`parse`]; 0 for `--help` and `--version`.
 pub fn exit_code(error: &clap::Error) -> u8 {
     if error.use_stderr() { EXIT_USAGE } else { 0 }
 }
 
 impl Cli {
-    /// Returns whether this is a follower, or a command about one.
+    /// Returns whether the command line is for Patroni mode: either `follow` itself, or a command
+    /// about such a daemon.
     pub(crate) const fn follows(&self) -> bool {
         self.flags.follow
     }
 
-    /// Adds configuration files. To a command, one in the folder of the followers' unit is a follower's.
+    /// Adds config files. A file in the directory `FOLLOWER_FILES` switches the command to Patroni
+    /// mode.
     pub(crate) fn add_files(&mut self, files: Vec<PathBuf>) {
         self.flags.follow |= files.iter().any(|file| file.starts_with(FOLLOWER_FILES));
         match self.follows() {
@@ -118,31 +124,33 @@ impl Cli {
         }
     }
 
-    /// Returns whether this starts a daemon.
+    /// Returns whether the command line starts a daemon, in election mode or Patroni mode.
     pub fn is_daemon(&self) -> bool {
         self.setup.is_none() && matches!(self.command, None | Some(Command::Follow))
     }
 
-    /// Returns the process that was named behind `reload`.
+    /// Returns the process ID given as the argument of `reload`.
     pub(crate) fn process(&self) -> Option<u32> {
         self.names.first()?.parse().ok().filter(|pid| *pid > 0)
     }
 
-    /// Returns the address of `retire --ip` or `resume --ip`.
+    /// Returns the VIP given to `retire --ip` or `resume --ip`.
     pub(crate) fn marked_address(&self) -> Option<IpAddr> {
         let marked = self.marked()?;
         let (address, prefix) = marked.split_once('/').unwrap_or((marked, "0"));
         prefix.parse::<u8>().ok().and(address.parse().ok())
     }
 
-    /// With `--interface`, the flag describes a group without a file, as in the flags of a daemon.
+    /// Returns the raw value of `--ip` if it names the VIP to retire or resume. Together with
+    /// `--interface`, `--ip` instead defines a group without a config file, as it does for the
+    /// daemon.
     fn marked(&self) -> Option<&str> {
         let marks = matches!(self.command, Some(Command::Retire | Command::Resume));
         let is_alone = self.flags.get(INTERFACE.name).is_none() && !self.follows();
         self.flags.get(IP.name).filter(|_| marks && is_alone)
     }
 
-    /// Returns the groups that were named behind the command.
+    /// Returns the group names given as positional arguments.
     pub(crate) fn groups(&self) -> &[String] {
         match self.command {
             Some(Command::Status | Command::History | Command::Failover) => &self.names,
@@ -151,7 +159,8 @@ impl Cli {
         }
     }
 
-    /// Reads what clap has found for `command`. A flag that the command lacks counts as not given.
+    /// Builds a `Cli` from clap's matches for `command`. Flags that the command does not define are
+    /// treated as unset.
     fn from_matches(command: Option<Command>, matches: &ArgMatches) -> Self {
         let texts = |id| flags::values::<String>(matches, id).cloned();
         let is_set = |id| flags::values::<bool>(matches, id).any(|is_set| *is_set);
@@ -187,7 +196,7 @@ impl Cli {
     }
 }
 
-/// Parses arguments in which the command, if there is one, comes first.
+/// Parses arguments in which the subcommand, if there is one, precedes all flags.
 fn parse_in_order(arguments: &[OsString]) -> Result<Cli, clap::Error> {
     let mut definition = command();
     let matches = definition.try_get_matches_from_mut(arguments)?;

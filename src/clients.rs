@@ -1,18 +1,17 @@
-//! Applier: makes the clients of an address follow it to its new host at once.
+//! Applier: resets clients' TCP connections when a VIP moves, so that they reconnect to the new
+//! leader at once.
 //!
-//! A client that waits for an answer sends nothing, and so does not notice that the address has
-//! moved. It would wait until its keepalive or its retransmissions time out. Therefore:
+//! A client that is waiting for a response sends nothing, and so does not notice that the VIP has
+//! moved. It would hang until its keepalive or retransmissions time out. Therefore:
 //!
-//! - The leader regularly tells the other hosts who is connected to its addresses. It sends a last
-//!   list when it has given an address up, and again when it learns that another host leads.
-//! - The host that takes an address makes these clients give up their connections, as soon as it
-//!   has announced the address.
-//! - The host that has lost an address to another one ends the connections that are left on it,
-//!   because nobody is at their other end.
+//! - The leader regularly sends the other hosts a list of the connections to its VIPs. It sends a
+//!   final list when it gives up a VIP, and again when it learns that another host leads.
+//! - The new leader resets the listed connections as soon as it has announced the VIP.
+//! - The old leader closes its remaining local sockets for the VIP, since their clients are gone.
 //!
-//! One thread does all of this. The elections and the VIP tasks inform it of what they do, and
-//! never wait for it. The guarantee that only one host has the address does not depend on it. A
-//! live connection is not harmed, whatever the list contains.
+//! A single worker thread does all of this. The elections and VIP tasks notify it, but never wait
+//! for it, and split-brain protection does not depend on it. A live connection is never harmed,
+//! whatever a list contains.
 
 mod address;
 mod worker;
@@ -35,29 +34,31 @@ use crate::peers::socket::Listeners;
 use crate::peers::wire::list::Part;
 use crate::status::snapshot::Snapshot;
 
-/// How many parts of lists may wait to be read. Only a sender that is malicious or too fast sends
-/// more.
+/// The maximum number of received connection-list datagrams that may be queued for the worker. Only
+/// a malicious or overly fast sender exceeds it.
 const PARTS: usize = 2048;
 
-/// A handle to the thread, which ends with the process.
+/// A handle to the worker thread that resets client connections. The thread runs until the process
+/// exits.
 #[derive(Clone)]
 pub(crate) struct Clients {
     commands: Sender<Command>,
     parts: Arc<AtomicUsize>,
 }
 
-/// A group whose addresses may be held here.
+/// What the worker thread needs to know about a group whose VIPs this host may hold.
 #[derive(Clone, Debug)]
 pub(crate) struct Group {
     /// The id by which other hosts know the group.
     pub id: GroupId,
-    /// The other hosts that receive this host's heartbeats, if heartbeats are sent at all.
+    /// The other hosts that receive this host's heartbeats and connection lists; `None` if
+    /// heartbeats are disabled.
     pub listeners: Option<Listeners>,
     /// The latest state of the group.
     pub snapshot: watch::Receiver<Snapshot>,
 }
 
-/// A message to the thread.
+/// A message to the worker thread.
 #[derive(Debug)]
 enum Command {
     Group(Group, Vec<IpAddr>),
@@ -96,23 +97,24 @@ impl Clients {
         })
     }
 
-    /// Sets which addresses a group has. What is already known of them is kept.
+    /// Registers a group's VIPs with the worker. The state of VIPs that are already registered is
+    /// kept.
     pub(crate) fn set_addresses(&self, group: Group, addresses: Vec<IpAddr>) {
         self.say(Command::Group(group, addresses));
     }
 
-    /// Reports that this host has an address, and has announced it to its neighbours.
+    /// Notifies the worker that this host has added a VIP and announced it on the network.
     pub(crate) fn announced(&self, address: IpAddr) {
         self.say(Command::Announced(address));
     }
 
-    /// Reports that this host no longer has an address.
+    /// Notifies the worker that a VIP was removed from this host.
     pub(crate) fn left(&self, address: IpAddr) {
         self.say(Command::Left(address));
     }
 
-    /// Passes on a part of a list that a group's last leader has sent. Drops it if too many parts
-    /// wait.
+    /// Passes one datagram of a connection list, received from a group's leader, to the worker. It
+    /// is dropped if the queue is full.
     pub(crate) fn heard(&self, part: Part) {
         if self.parts.fetch_add(1, Ordering::Relaxed) < PARTS {
             self.say(Command::Heard(part));
@@ -121,11 +123,12 @@ impl Clients {
         }
     }
 
-    /// Makes the thread do the work that is left, and waits for it, before the process ends.
+    /// Makes the worker finish its remaining work, and waits for that. Call it before the process
+    /// exits.
     pub(crate) async fn finish(&self) {
         let (done, finished) = oneshot::channel();
         self.say(Command::Finish(done));
-        // An error means that the thread is gone.
+        // An error only means that the worker thread has already exited.
         let _ = finished.await;
     }
 

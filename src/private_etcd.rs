@@ -1,6 +1,8 @@
-//! Applier: finds out what is wrong with this machine's part of the etcd that `join` has installed. It changes nothing.
+//! Applier: diagnoses problems with this machine's member of the private etcd, which `join`
+//! installs. It changes nothing.
 //!
-//! A member that does not run cannot be asked, so the facts come from systemd, the journal and the disk.
+//! A member that is down cannot be queried, so the facts come from systemd, the journal and the
+//! disk.
 
 mod diagnosis;
 mod gather;
@@ -27,17 +29,19 @@ pub(crate) const KEY: &str = "/etc/vip-elector/etcd/key.pem";
 pub(crate) const SETTINGS: &str = "/etc/vip-elector/etcd/etcd.env";
 pub(crate) const DATA: &str = "/var/lib/vip-elector-etcd";
 
-/// As long as `status --check` waits for the store.
+/// The timeout of the diagnosis, equal to the time that `status --check` waits for the store.
 const STORE_TIMEOUT: Duration = Duration::from_millis(3500);
 
-/// A look at this machine. It has its own thread, because the disk may hang, and the store is asked meanwhile.
+/// A running diagnosis of this machine. It has its own thread, because the disk may hang, and so
+/// that the store can be queried in parallel.
 pub(crate) struct Look {
     found: Receiver<Vec<Trouble>>,
     began: Instant,
 }
 
 impl Look {
-    /// Begins to look, also at the unit of a daemon if one is named, and at the way to these `members`.
+    /// Starts the diagnosis in the background. It also checks the systemd unit `daemon`, if given,
+    /// and the source address used to reach the etcd `members`.
     pub(crate) fn begin(daemon: Option<String>, members: Vec<SocketAddr>) -> Self {
         let (sender, found) = mpsc::channel();
         let look = move || {
@@ -46,7 +50,8 @@ impl Look {
                 &members,
             )))
         };
-        // Without this look, the verdict still says that the member is down.
+        // Ignore a failure to spawn the thread: the verdict still reports that the member is down,
+        // only without the cause.
         let _ = thread::Builder::new().spawn(look);
         Self {
             found,
@@ -54,26 +59,30 @@ impl Look {
         }
     }
 
-    /// Returns the troubles in the order in which they have to be mended.
+    /// Waits for the diagnosis, and returns the problems in the order in which they must be fixed.
+    /// Returns none after a timeout.
     pub(crate) fn finish(self) -> Vec<Trouble> {
         let left = STORE_TIMEOUT.saturating_sub(self.began.elapsed());
         self.found.recv_timeout(left).unwrap_or_default()
     }
 }
 
-/// Returns why this machine's member does not run or cannot be used, and what to do.
+/// Returns a message that explains why this machine's etcd member is down or unusable, and how to
+/// fix it; `None` if no cause is found.
 pub(crate) fn local_trouble() -> Option<String> {
     let troubles = Look::begin(None, Vec::new()).finish();
     let trouble = troubles.iter().find(|trouble| !trouble.effect.is_later())?;
     Some(format!("{}; {}", trouble.what, trouble.remedy))
 }
 
-/// Returns that this machine's member uses another program than its owner may think. That is no reason against a failover.
+/// Returns a problem if the unit's user cannot execute the first `etcd` on its path, so that the
+/// member runs a different binary than the operator may expect. This does not endanger failover.
 pub(crate) fn passed_over_program() -> Option<Trouble> {
     closed_program().filter(|_| Path::new(SETTINGS).exists() && etcd::program().is_some())
 }
 
-/// Returns the version with which this machine's member would start next, if it has one.
+/// Returns the version of the installed etcd binary, which the member would run after a restart;
+/// `None` if this machine has no member.
 pub(crate) fn next_version() -> Option<etcd::Version> {
     Path::new(SETTINGS)
         .exists()
@@ -81,12 +90,13 @@ pub(crate) fn next_version() -> Option<etcd::Version> {
         .ok()
 }
 
-/// Returns that the unit's user may not run the first program etcd on its path.
+/// Returns a problem if the etcd unit's user cannot execute the first `etcd` binary on its path.
 pub(crate) fn closed_program() -> Option<Trouble> {
     etcd::closed_program().map(|path| diagnosis::of_closed_program(&path, Effect::Later))
 }
 
-/// Returns whether the member's disk is nearly full. The daemon can see that from its sandbox, too. May block.
+/// Returns whether the disk with etcd's data is nearly full. This also works inside the daemon's
+/// sandbox. May block.
 pub(crate) fn lacks_room() -> bool {
     Path::new(DATA).exists()
         && Disk::of(DATA).is_some_and(|disk| disk.free_bytes < diagnosis::NEARLY_FULL)

@@ -1,8 +1,8 @@
-//! The runtime directory: what a process leaves for the next one on this host, and the lock that
-//! keeps a second process away.
+//! The runtime directory, which holds the state that a daemon process leaves for its successor, and
+//! the lock files that prevent a second process for the same group.
 //!
-//! It is `$RUNTIME_DIRECTORY`, which systemd sets, or else `/run/vip-elector`. The daemon can do
-//! without it: if it cannot be written, a restart takes longer, and that is all.
+//! It is `$RUNTIME_DIRECTORY`, which systemd sets, or else `/run/vip-elector`. The directory is
+//! optional: if it is not writable, the only effect is that a restart takes longer.
 
 pub mod address;
 pub(crate) mod control;
@@ -21,7 +21,8 @@ use std::sync::{Arc, OnceLock};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// How many bytes of a key go into a file name. Each becomes three characters at most.
+/// The maximum number of bytes of a trigger key that are used in a file name. Escaping expands each
+/// byte to at most three characters.
 const MAX_NAME: usize = 70;
 
 /// The longest path of a Unix socket, in bytes: the size of `sun_path` in unix(7), without the NUL
@@ -31,22 +32,26 @@ const MAX_SOCKET: usize = 107;
 /// Where systemd creates the runtime directories of services.
 const RUN: &str = "/run";
 
-/// The name of the runtime directory. Those of template instances begin with it.
+/// The default name of the runtime directory. The directories of systemd template instances start
+/// with this name.
 const NAME: &str = "vip-elector";
 
-/// How many instances of the template are looked at. No host has more.
+/// The maximum number of runtime directories of template instances (`vip-elector@NAME`) to search.
+/// No real host has more.
 const MAX_INSTANCES: usize = 256;
 
-/// The runtime directory.
+/// The path of a daemon's runtime directory.
 #[derive(Clone, Debug)]
 pub struct RuntimeDirectory {
-    // Shared, because each group has files there.
+    // An `Arc`, because every group keeps clones of this path for its files.
     path: Arc<Path>,
 }
 
 impl RuntimeDirectory {
-    /// Returns `$RUNTIME_DIRECTORY`. systemd sets that only from 240 on, so the template also names its directory in a
-    /// variable of ours. If it set systemd's, that would win over a `RuntimeDirectory=` in a drop-in.
+    /// Returns `$RUNTIME_DIRECTORY`, or else `$UNIT_RUNTIME_DIRECTORY`. systemd sets the former
+    /// only since version 240, so the template unit sets the latter as a fallback. The unit cannot
+    /// set `RUNTIME_DIRECTORY` itself, because that would override a `RuntimeDirectory=` in a
+    /// drop-in.
     pub(crate) fn variable() -> Option<String> {
         let names = ["RUNTIME_DIRECTORY", "UNIT_RUNTIME_DIRECTORY"];
         names.into_iter().find_map(|name| std::env::var(name).ok())
@@ -60,8 +65,9 @@ impl RuntimeDirectory {
             .into()
     }
 
-    /// Returns the directories that daemons on this host may use: the first of
-    /// `$RUNTIME_DIRECTORY`, or else the default and those of the template's instances.
+    /// Returns the runtime directories that daemons on this host may be using: the first one in
+    /// `$RUNTIME_DIRECTORY` if that is set, otherwise the default and those of all template
+    /// instances.
     pub(crate) fn all(variable: Option<&str>) -> Vec<Self> {
         match named(variable) {
             Some(path) => vec![path.into()],
@@ -91,16 +97,16 @@ impl RuntimeDirectory {
         &self.path
     }
 
-    /// Returns the path of the file that the process of a group locks.
+    /// Returns the path of the lock file that a group's daemon holds.
     pub fn lock_file(&self, group: &str) -> PathBuf {
         self.file(group, "lock")
     }
 
-    /// Returns the path of a group's file.
+    /// Returns the path of a group's file with the extension `kind`.
     fn file(&self, group: &str, kind: &str) -> PathBuf {
-        // A key may contain any character except NUL, and may be long. A file name may not, so
-        // other characters are escaped, and long keys are cut and get a checksum to tell them
-        // apart.
+        // A trigger key can be long and contain any character except NUL. To make it a valid file
+        // name, escape special characters, and truncate a long key and append a checksum to keep it
+        // unique.
         let tail = group.len().checked_sub(MAX_NAME).map(|_| checksum(group));
         let name: String = group
             .bytes()
@@ -116,7 +122,7 @@ impl RuntimeDirectory {
         self.path.join(format!("{name}{tail}.{kind}"))
     }
 
-    /// Returns the path of the Unix socket at which the process of a group reports its status.
+    /// Returns the path of the Unix socket on which a group's daemon serves its status.
     pub fn socket(&self, group: &str) -> PathBuf {
         let path = self.file(group, "sock");
         if path.as_os_str().len() <= MAX_SOCKET {
@@ -140,7 +146,8 @@ impl RuntimeDirectory {
         sockets
     }
 
-    /// Creates a file in the directory with this function, and the directory first if it is missing.
+    /// Calls `file` to create a file in the runtime directory. If the directory is missing, creates
+    /// it and retries.
     fn create<T>(&self, file: impl Fn() -> io::Result<T>) -> io::Result<T> {
         match file() {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -153,8 +160,8 @@ impl RuntimeDirectory {
 
     /// Creates the directory if it is missing.
     fn make(&self) -> io::Result<()> {
-        // After a service with `DynamicUser=` has stopped, systemd leaves a link to the place where
-        // its directory was.
+        // Follow a dangling symlink: systemd leaves one behind when a service with `DynamicUser=`
+        // stops.
         let place = match fs::read_link(&self.path) {
             Ok(target) => self.path.with_file_name(target),
             Err(_) => self.path.to_path_buf(),
@@ -179,31 +186,32 @@ fn named(variable: Option<&str>) -> Option<PathBuf> {
         .map(PathBuf::from)
 }
 
-/// Returns the FNV-1a checksum, which must be the same in every version of this program.
+/// Returns the 64-bit FNV-1a hash of `text`. It must never change, because different versions must
+/// derive the same names from it.
 pub(crate) fn checksum(text: &str) -> u64 {
     text.bytes().fold(0xcbf2_9ce4_8422_2325, |sum, byte| {
         (sum ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
     })
 }
 
-/// Reads a record. Returns `None` if it is missing, unreadable or invalid.
+/// Reads a JSON record from a file. Returns `None` if it is missing, unreadable or invalid.
 fn read<T: DeserializeOwned>(path: &Path) -> Option<T> {
     let file = fs::OpenOptions::new()
         .read(true)
-        // Somebody may have put a named pipe there, and opening it must not block.
+        // Use `O_NONBLOCK`, so that opening does not hang if the path is a named pipe.
         .custom_flags(nix::libc::O_NONBLOCK)
         .open(path)
         .ok()?;
     serde_json::from_slice(&vip_base::file::read_opened(&file).ok()?).ok()
 }
 
-/// Replaces a record, so that a reader sees either the old one or the new one, and never a part.
+/// Atomically replaces a file with `record` as JSON, so that readers never see a partial write.
 fn write<T: Serialize>(path: &Path, record: &T) -> io::Result<()> {
     let mut new = path.as_os_str().to_owned();
     new.push(".new");
     let new = PathBuf::from(new);
-    // A process may have died here and left the file, or somebody may have put a link there to make
-    // us write elsewhere.
+    // Remove any existing temporary file: it may be left over from a crash, or be a symlink planted
+    // to redirect the write.
     remove(&new)?;
     let mut file = fs::OpenOptions::new()
         .write(true)
@@ -227,7 +235,8 @@ fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Returns the ID of this boot. Nothing that a record describes survives a reboot.
+/// Returns the kernel's boot ID. Records include it, because the state that they describe does not
+/// survive a reboot.
 fn boot_id() -> io::Result<String> {
     static KNOWN: OnceLock<String> = OnceLock::new();
     if let Some(known) = KNOWN.get() {
@@ -237,8 +246,8 @@ fn boot_id() -> io::Result<String> {
     Ok(KNOWN.get_or_init(|| id.trim().to_owned()).clone())
 }
 
-/// Returns the ID of the network namespace. An address belongs to one, and containers of a host
-/// have the same boot ID.
+/// Returns the inode number of the network namespace. Records include it, because a VIP belongs to
+/// one namespace, and all containers on a host share the boot ID.
 fn network() -> io::Result<u64> {
     static KNOWN: OnceLock<u64> = OnceLock::new();
     if let Some(known) = KNOWN.get() {

@@ -1,8 +1,8 @@
-//! Applier: reports the state of the service to systemd, by the protocol of sd_notify(3).
+//! Applier: reports the service's state to systemd with the sd_notify(3) protocol.
 //!
-//! Without systemd it does nothing. Each message has a short timeout, because the election waits
-//! meanwhile, so a message may be lost. Only the loss of a watchdog message has a consequence, and
-//! those are sent twice as often as necessary.
+//! Without systemd, this does nothing. Sending blocks the election, so it has a short timeout, and
+//! a message may be lost. That matters only for watchdog messages, which are therefore sent twice
+//! as often as required.
 
 mod line;
 
@@ -28,16 +28,19 @@ use crate::status::board::{Board, GroupSnapshots};
 use crate::status::snapshot::Snapshot;
 use crate::status::{GroupReport, Role};
 
-/// Timeout of one message. Process 1 empties its queue within microseconds, or not at all.
+/// The timeout for sending one message. PID 1 drains its queue within microseconds, or else is
+/// stuck.
 const SEND_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// The shortest time between two changes of the status line.
 const STATUS_PAUSE: Duration = Duration::from_secs(1);
 
-/// How old it gets at most. A conflict is heard, and the time of a leader runs out, without a change of the election.
+/// The maximum time between two recomputations of the status line. Some changes, such as a VIP
+/// conflict or an expiring lease, publish no new election state.
 const STATUS_AGE: Duration = Duration::from_secs(15);
 
-/// How many characters of a failure are reported. systemd ignores messages above 4096 bytes.
+/// The maximum length of a reported error, in characters. systemd ignores messages longer than 4096
+/// bytes.
 const MAX_REASON: usize = 1000;
 
 /// A message to systemd.
@@ -49,9 +52,9 @@ pub enum Notification<'a> {
     Reloading(Duration),
     /// The service is stopping.
     Stopping,
-    /// The stop makes progress, and may take this long from now on.
+    /// The shutdown is making progress, and systemd should allow this much more time for it.
     ExtendTimeout(Duration),
-    /// The service is alive. This feeds the watchdog.
+    /// The watchdog keep-alive ping.
     Alive,
     /// A line for `systemctl status`.
     Status(&'a str),
@@ -67,7 +70,8 @@ impl fmt::Display for Notification<'_> {
             Self::Stopping => f.write_str("STOPPING=1"),
             Self::ExtendTimeout(time) => write!(f, "EXTEND_TIMEOUT_USEC={}", time.as_micros()),
             Self::Alive => f.write_str("WATCHDOG=1"),
-            // A second line would be read as another assignment.
+            // Replace newlines, because systemd would parse a second line as another variable
+            // assignment.
             Self::Status(line) => write!(f, "STATUS={}", line.replace('\n', " ")),
         }
     }
@@ -81,11 +85,11 @@ pub struct Systemd {
 }
 
 impl Systemd {
-    /// Finds the service manager by `$NOTIFY_SOCKET`, and its watchdog by `$WATCHDOG_USEC` and
-    /// `$WATCHDOG_PID`, which may be meant for another process.
+    /// Connects to the socket in `$NOTIFY_SOCKET`, and reads the watchdog interval from
+    /// `$WATCHDOG_USEC`, unless `$WATCHDOG_PID` names another process.
     ///
-    /// Warns if the socket cannot be used, because systemd will then believe that the service never
-    /// came up.
+    /// Warns if the socket is unusable, because systemd will then conclude that the service never
+    /// started.
     pub fn find(variable: impl Fn(&str) -> Option<OsString>) -> Self {
         let address = variable("NOTIFY_SOCKET").filter(|address| !address.is_empty());
         let socket = address.and_then(|address| {
@@ -124,7 +128,8 @@ impl Systemd {
         }
     }
 
-    /// Reports why the service ends by itself. `systemctl status` shows that until the next start.
+    /// Reports the error with which the service is exiting. `systemctl status` shows it until the
+    /// next start.
     pub(crate) fn tell_failure(&self, why: &str) {
         let line: String = why.chars().take(MAX_REASON).collect();
         self.tell(&Notification::Status(&line));
@@ -132,7 +137,8 @@ impl Systemd {
 
     /// Reports that a reload begins.
     pub fn reloading(&self) {
-        // Linux always has this clock. If it failed, systemd would miss the reload.
+        // `CLOCK_MONOTONIC` always exists on Linux. If reading it failed, systemd would only
+        // overlook this reload.
         let now = clock_gettime(ClockId::CLOCK_MONOTONIC).map_or(Duration::ZERO, Duration::from);
         self.tell(&Notification::Reloading(now));
     }
@@ -176,9 +182,8 @@ impl Systemd {
         }
     }
 
-    /// Feeds the watchdog twice in each of its intervals, as long as the driver loop of every group
-    /// still turns. Groups that have ended do not count. Cancel safe. Returns only if there is no
-    /// watchdog.
+    /// Pings systemd's watchdog twice per watchdog interval, as long as the event loop of every
+    /// running group makes progress. Cancel safe. Returns only if the watchdog is disabled.
     pub async fn feed(self, board: Board) {
         let Some(interval) = self.watchdog else {
             return;
@@ -202,10 +207,10 @@ impl Systemd {
     }
 }
 
-/// Waits until a group has a new snapshot; for ever if there is no group.
+/// Waits until any group publishes a new snapshot. Never completes if there are no groups.
 async fn news(groups: &mut [watch::Receiver<Snapshot>]) {
     let waiting = groups.iter_mut().map(|group| async {
-        // A group that has ended publishes nothing more.
+        // A stopped group's channel is closed; do not treat that as an update.
         if group.changed().await.is_err() {
             std::future::pending::<()>().await;
         }
@@ -216,7 +221,7 @@ async fn news(groups: &mut [watch::Receiver<Snapshot>]) {
     }
 }
 
-/// Waits until the list of groups changes; for ever if nothing can change it any more.
+/// Waits until the list of groups changes. Never completes if the channel is closed.
 async fn others(snapshots: &mut watch::Receiver<GroupSnapshots>) {
     if snapshots.changed().await.is_err() {
         std::future::pending().await
@@ -227,8 +232,8 @@ fn turned_at(group: &watch::Receiver<Snapshot>) -> Timestamp {
     group.borrow().loop_ran_at
 }
 
-/// Returns whether a group's driver loop has turned since `before`, or is not due yet. A stopped
-/// group is not watched.
+/// Returns whether a group's event loop is making progress: it has run since `before`, or is not
+/// overdue yet. Always `true` for a stopped group.
 fn turns(group: &watch::Receiver<Snapshot>, before: Timestamp, now: Timestamp) -> bool {
     if group.has_changed().is_err() {
         return true;

@@ -1,4 +1,4 @@
-//! Pure: formats points in time for people and other programs.
+//! Pure: formats and parses wall-clock times in RFC 3339.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -8,7 +8,8 @@ const LATEST: Duration = Duration::from_millis(253_402_300_799_999);
 /// Formats a time according to RFC 3339, in UTC with milliseconds. Times before 1970 are returned
 /// as the beginning of 1970, and times after 9999 as the end of 9999.
 pub fn rfc3339(at: SystemTime) -> String {
-    // Any other time would cause a panic, and a wrong clock must not end the daemon.
+    // Formatting a time outside this range would panic, and a wrong system clock must not crash the
+    // daemon.
     let at = at.clamp(UNIX_EPOCH, UNIX_EPOCH + LATEST);
     humantime::format_rfc3339_millis(at).to_string()
 }
@@ -26,11 +27,12 @@ pub fn whole_seconds(written: &str) -> String {
     }
 }
 
-/// Parses a time that [`rfc3339`] has written, with or without its fraction, which is left out.
-/// Returns `None` for any other text.
+/// Parses a time in the format of [`rfc3339`], ignoring any fraction of a second. Returns `None`
+/// for any other text.
 pub fn parse(written: &str) -> Option<SystemTime> {
     let whole = whole_seconds(written);
-    // humantime also accepts longer forms, which are never written here.
+    // Check the length, because humantime also accepts longer formats that `rfc3339` never
+    // produces.
     let is_written_so = whole.len() == "0000-00-00T00:00:00Z".len();
     is_written_so.then(|| humantime::parse_rfc3339(&whole).ok())?
 }

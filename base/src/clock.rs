@@ -1,4 +1,4 @@
-//! The only place that reads a clock.
+//! Access to the system's clocks. Other code reads the time through this module.
 
 mod timer;
 
@@ -12,12 +12,13 @@ use vip_core::election::time::Timestamp;
 
 use self::timer::Timer;
 
-/// Reads the time, and waits for an instant.
+/// A source of the current time, with a timer on the same clock.
 pub trait Clock: Send {
     /// Returns the time since boot, including time spent suspended.
     fn now(&self) -> Timestamp;
 
-    /// Returns the time of day, for display only. Nothing depends on it, because it may jump.
+    /// Returns the wall-clock time, for display only. No decision may depend on it, because it can
+    /// jump.
     fn time_of_day(&self) -> SystemTime {
         SystemTime::now()
     }
@@ -28,26 +29,28 @@ pub trait Clock: Send {
 
 /// Returns the time since boot, including time spent suspended.
 pub fn now() -> Timestamp {
-    // Every kernel since 2.6.39 has this clock. If reading it failed, an instant after the end of
-    // every lease would be the safe answer.
+    // `CLOCK_BOOTTIME` exists since Linux 2.6.39. Should reading it fail, the maximum time is the
+    // safe fallback, because every lease then appears expired.
     let since_boot = nix::time::clock_gettime(nix::time::ClockId::CLOCK_BOOTTIME)
         .map_or(Duration::MAX, Duration::from);
     Timestamp::from_boot(since_boot)
 }
 
-/// Returns the time of day, by which hosts take turns where a mistake does no harm.
+/// Returns the wall-clock time since the Unix epoch. Hosts use it to stagger their work, but only
+/// where clock skew is harmless.
 pub fn since_epoch() -> Duration {
     SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()
 }
 
-/// Returns how much processor time this thread has used.
+/// Returns the CPU time that the current thread has used.
 pub fn worked() -> Duration {
     let clock = nix::time::ClockId::CLOCK_THREAD_CPUTIME_ID;
     nix::time::clock_gettime(clock).map_or(Duration::ZERO, Duration::from)
 }
 
-/// Waits for `period` at most, until an instant that all callers with this period have in common. To wake the process
-/// costs more than most routine looks do, so they share that.
+/// Sleeps for at most `period`, until the next tick of a schedule shared by all callers with the
+/// same period. Waking the process costs more than most periodic checks do, so they share one
+/// wakeup.
 pub async fn tick(period: Duration) {
     static FIRST: LazyLock<Instant> = LazyLock::new(Instant::now);
     let (first, now) = (*FIRST, Instant::now());
@@ -56,22 +59,22 @@ pub async fn tick(period: Duration) {
     sleep_until(now + period - Duration::from_nanos(passed.unwrap_or_default())).await;
 }
 
-/// Reads `CLOCK_BOOTTIME`, and has a timer on the same clock. Clones share the timer.
+/// A clock and timer based on `CLOCK_BOOTTIME`. Clones share the timer.
 ///
-/// The timers of the tokio runtime stand still while the host is suspended. With them, a leader
-/// that wakes up would act for the rest of a lease that has long ended. This timer fires at once
-/// when the host wakes up.
+/// tokio's timers do not advance while the host is suspended. With them, a leader that resumes from
+/// suspend would keep acting on a lease that expired long ago. This timer fires immediately on
+/// resume.
 #[derive(Clone, Debug)]
 pub struct BootClock {
     timer: Timer,
 }
 
 impl BootClock {
-    /// Opens a timer on the current runtime.
+    /// Creates the clock and its timer on the current tokio runtime.
     ///
     /// # Errors
     ///
-    /// When the kernel has no timer left for this process.
+    /// Fails if the `timerfd` cannot be created.
     pub fn open() -> io::Result<Self> {
         let timer = Timer::open()?;
         Ok(Self { timer })

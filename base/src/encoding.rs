@@ -1,4 +1,4 @@
-//! Pure: the encodings in which people save their files.
+//! Pure: decodes text files saved as UTF-8 or UTF-16.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,4 @@
-//! Pure: formats errors for people.
+//! Pure: formats an error together with its chain of causes.
 
 /// Formats an error and its causes in one line.
 pub struct Chain<'a>(pub &'a (dyn std::error::Error + 'a));

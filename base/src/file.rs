@@ -1,11 +1,11 @@
-//! Reads files up to a size limit, so that a wrong path, such as that of a disk image or of
-//! `/dev/zero`, cannot exhaust the memory. Only files below `/proc` and `/sys` are read otherwise.
+//! Reads files with a size limit, so that a wrong path, such as a disk image or `/dev/zero`, cannot
+//! exhaust memory. All files outside `/proc` and `/sys` must be read through this module.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 
-/// The size limit of every file, in bytes. docs/configuration.md states it.
+/// The maximum size of any file that is read, in bytes. Keep in sync with docs/configuration.md.
 pub const MAX_SIZE: usize = 4 << 20;
 
 /// Returns the content of a file. Fails with [`ErrorKind::FileTooLarge`] above [`MAX_SIZE`].
@@ -30,13 +30,15 @@ pub fn read_opened(file: &File) -> io::Result<Vec<u8>> {
 
 /// Returns the first `length` bytes of a file, or all of a shorter one.
 pub fn read_start(file: &File, length: usize) -> io::Result<Vec<u8>> {
-    // A buffer that grows would leave copies of a secret in freed memory.
+    // Allocate the full size up front, because growing the buffer would leave copies of a secret in
+    // freed memory.
     let mut bytes = Vec::with_capacity(file.metadata()?.len().min(length as u64) as usize);
     file.take(length as u64).read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 
-/// Returns the advice that follows "cannot be read". It is empty if the error has its own.
+/// Returns the advice to append to a "cannot be read" message; empty if `error` already includes
+/// advice.
 pub fn advice(error: &io::Error) -> &'static str {
     match error.kind() == ErrorKind::FileTooLarge {
         true => "",

@@ -1,10 +1,11 @@
-//! Driver: a thread for what must not wait for the elections, or must not hold them up.
+//! Driver: a dedicated thread with its own tokio runtime, for work that must neither wait for the
+//! elections nor delay them.
 //!
-//! Hundreds of them may all be due at the same time, and whatever shares a thread with them waits until each has had
-//! its turn. A request takes several steps, so its answer would come too late: it would be asked for again,
-//! and the host would lose its addresses although the store has answered. Heartbeats would come too late as
-//! well, and other hosts would consider this one dead. And the kernel would remove addresses that were not
-//! prolonged in time, although their leases were.
+//! Hundreds of elections can be due at the same time, and any task on their thread waits until all
+//! of them have run. A store request takes several steps, so it would time out and be retried, and
+//! the host would lose its VIPs although the store responded. Heartbeats would be late, so other
+//! hosts would consider this one dead. And the kernel would remove VIPs whose lifetimes were not
+//! refreshed in time, although their leases had been extended.
 
 use std::thread::{self, ThreadId};
 use std::{future, io};
@@ -19,11 +20,11 @@ pub struct RuntimeThread {
 }
 
 impl RuntimeThread {
-    /// Starts the thread, which first calls `prepare`. It ends with the process.
+    /// Starts the thread, which calls `prepare` and then runs `runtime` until the process exits.
     ///
     /// # Errors
     ///
-    /// When the kernel refuses it.
+    /// Fails if the thread cannot be spawned.
     pub fn start(name: &str, runtime: Runtime, prepare: fn()) -> io::Result<Self> {
         let handle = runtime.handle().clone();
         let thread = thread::Builder::new().name(name.to_owned());
@@ -43,7 +44,7 @@ impl RuntimeThread {
         &self.runtime
     }
 
-    /// Returns whether this is the thread that runs now.
+    /// Returns whether the caller is running on this thread.
     pub fn is_current(&self) -> bool {
         thread::current().id() == self.id
     }

@@ -1,11 +1,13 @@
-//! Pure: the subcommands that work with a daemon's configuration, each with its flags and its help.
+//! Pure: defines the subcommands that use a daemon's configuration, such as `status` and `drain`,
+//! with their flags and help.
 
 use clap::{Arg, ArgAction, ValueEnum, value_parser};
 
 use super::flags::{add_hidden, argument, switch, with_value};
 use crate::config::options::{self, CONFIG, CONFIG_DIR, DCS_TYPE, INTERFACE, IP, TRIGGER_KEY};
 
-/// What to do instead of running the elector's daemon.
+/// A subcommand of `vip-elector`, other than the setup commands. Without a subcommand, the election
+/// daemon runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Command {
     Status,
@@ -48,7 +50,7 @@ impl Command {
         Self::Follow,
     ];
 
-    /// Returns the word that is typed.
+    /// Returns the subcommand's name on the command line.
     pub fn name(self) -> &'static str {
         self.row().0
     }
@@ -57,7 +59,8 @@ impl Command {
         Self::ALL.into_iter().find(|command| command.name() == name)
     }
 
-    /// Returns whether `--trigger-key` names the group without `--ip` and `--interface`.
+    /// Returns whether this command accepts `--trigger-key` by itself to select a group, without
+    /// `--ip` and `--interface`.
     pub(super) const fn works_with_key_alone(self) -> bool {
         !matches!(
             self,
@@ -65,10 +68,11 @@ impl Command {
         )
     }
 
-    /// Returns the clap subcommand.
+    /// Returns the clap definition of this subcommand.
     ///
-    /// Besides the flags of its help, it accepts every flag of a daemon: commands are run with the
-    /// flags of a unit or of a running process, and need the store's address and credentials.
+    /// In addition to the flags in its help, it accepts all daemon flags. Commands are run with the
+    /// flags of a systemd unit or a running daemon, from which they get the store's address and
+    /// credentials.
     pub(super) fn definition(self) -> clap::Command {
         let (name, define) = self.row();
         define(clap::Command::new(name))
@@ -102,7 +106,8 @@ impl Command {
     }
 }
 
-/// `before_help` has the details of a command, and `after_help` its examples.
+/// The help template of a subcommand. `before_help` holds its description, and `after_help` its
+/// examples.
 const TEMPLATE: &str = "\
 {about-with-newline}
 {usage-heading} {usage}
@@ -221,7 +226,7 @@ fn rebalance(command: clap::Command) -> clap::Command {
 }
 
 fn doctor(command: clap::Command) -> clap::Command {
-    // With this flag, `vip-elector-renew` asks whether a unit may get a new process.
+    // `vip-elector-renew` uses this hidden flag to check whether a unit may be restarted.
     let before = with_value(
         "before",
         "RESTART",
@@ -289,7 +294,7 @@ fn follow(command: clap::Command) -> clap::Command {
         .after_help(examples(&["vip-elector follow --config=/etc/default/vip-manager.yml"]))
 }
 
-/// Returns the flags that say which groups an operator's command is about.
+/// Returns the flags that select the groups on which a command operates.
 fn target() -> [Arg; 3] {
     [
         argument(&CONFIG).help("Use this file instead of the running daemon's settings"),
@@ -336,7 +341,7 @@ fn groups(help: &'static str) -> Arg {
         .help(help)
 }
 
-/// Returns the end of a command's help.
+/// Formats the "Examples" section at the end of a command's help.
 pub(super) fn examples(lines: &[&str]) -> String {
     format!("Examples:\n  {}", lines.join("\n  "))
 }

@@ -1,4 +1,4 @@
-//! Pure: finds combinations of flags and names that make no sense, and that clap cannot describe.
+//! Pure: detects invalid combinations of flags and arguments that clap cannot express.
 
 use super::{Cli, Command};
 use crate::config::options::{INTERFACE, IP, TRIGGER_KEY, follower_flags};
@@ -6,7 +6,8 @@ use crate::config::options::{INTERFACE, IP, TRIGGER_KEY, follower_flags};
 const RELOAD: &str =
     "reload is for a daemon that runs; to choose one, name either its process id or --daemon=GROUP";
 
-/// Returns the message for the first such combination.
+/// Returns the error message for the first invalid combination of arguments in `cli`, if there is
+/// one.
 pub(super) fn find(cli: &Cli) -> Option<String> {
     if cli.marked().is_some() && (cli.marked_address().is_none() || !cli.names.is_empty()) {
         return Some("--ip takes one address here, such as 192.0.2.10, and no host".to_owned());
@@ -67,7 +68,8 @@ fn of_elector(cli: &Cli) -> Option<String> {
         let why = "to hold an address without a configuration file, name --ip, --interface and --trigger-key";
         return Some(why.to_owned());
     }
-    // A daemon may have been started with --ip, and its flags stand before those of a command.
+    // Allow both flags if `--ip` is set too: `--trigger-key` may then come from the daemon's own
+    // flags, which are prepended to the command's.
     (cli.daemon.is_some() && has(TRIGGER_KEY.name) && !has(IP.name))
         .then(|| "--daemon and --trigger-key exclude each other".to_owned())
 }

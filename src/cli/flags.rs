@@ -1,4 +1,5 @@
-//! Pure: turns the rows of the option table into clap's arguments, and reads their values back.
+//! Pure: converts the rows of the option table into clap arguments, and reads their values from
+//! clap's matches.
 
 use std::path::PathBuf;
 
@@ -7,7 +8,7 @@ use clap::{Arg, ArgAction, ArgMatches, value_parser};
 use crate::config::Flags;
 use crate::config::options::{self, CONFIG, CONFIG_DIR, Flag, Section, VIP_MANAGER_CONFIG};
 
-/// Returns the flags of the elector's daemon, under their headings.
+/// Returns the election daemon's flags, grouped under their help headings.
 pub fn daemon_flags() -> Vec<Arg> {
     let mut flags =
         Vec::from_iter(options::flags().filter(|flag| flag.section != Section::Follower));
@@ -18,12 +19,12 @@ pub fn daemon_flags() -> Vec<Arg> {
         .collect()
 }
 
-/// Returns the argument for a flag of the configuration.
+/// Returns the clap argument for a configuration flag.
 pub(super) fn argument(flag: &Flag) -> Arg {
     let argument = with_value(flag.name, flag.value_name, flag.help());
     match flag.value_name {
         _ if flag.section == Section::Files => argument.value_parser(value_parser!(PathBuf)),
-        // As in Go, the value of a boolean flag is never a separate argument.
+        // As in Go's flag package, a boolean flag takes a value only as `--flag=value`.
         "BOOL" => argument
             .num_args(0..=1)
             .require_equals(true)
@@ -33,7 +34,8 @@ pub(super) fn argument(flag: &Flag) -> Arg {
     }
 }
 
-/// Returns a flag with a value. It may be repeated, as in Go, and clap keeps all values.
+/// Returns a clap argument that takes a value. It may be repeated, as in Go's flag package, and all
+/// values are kept.
 pub(super) fn with_value(
     name: &'static str,
     value_name: &'static str,
@@ -49,7 +51,7 @@ pub(super) fn switch(name: &'static str, help: &'static str) -> Arg {
     argument.action(ArgAction::SetTrue).overrides_with(name)
 }
 
-/// Adds each of the arguments that `command` lacks, hidden from its help.
+/// Adds those `arguments` that `command` does not define yet, hidden from its help.
 pub(super) fn add_hidden(
     mut command: clap::Command,
     arguments: impl Iterator<Item = Arg>,
@@ -78,7 +80,7 @@ pub(super) fn values<'a, T: Clone + Send + Sync + 'static>(
         .flatten()
 }
 
-/// Returns the values of all flags of the configuration.
+/// Collects the values of all configuration flags from clap's matches.
 pub(super) fn read(matches: &ArgMatches) -> Flags {
     let paths = |flag: Flag| values::<PathBuf>(matches, flag.name).cloned();
     let mut flags = Flags::default();

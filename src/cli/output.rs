@@ -1,15 +1,16 @@
-//! Applier: prints what a command has to say.
+//! Applier: writes a command's output to stdout, and handles a closed pipe.
 
 use std::io::{self, ErrorKind, Write};
 use std::os::fd::AsFd;
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
-/// Prints a text on standard output. Returns whether somebody still reads there: it is no failure if the
-/// reader has seen enough, as `head` has after a few lines.
+/// Writes `text` to stdout. Returns `false` if the pipe is closed, which is not an error: readers
+/// such as `head` exit early.
 ///
 /// # Errors
-/// When the text cannot be written for another reason.
+///
+/// Fails if writing fails for any other reason.
 pub(crate) fn print(text: &str) -> io::Result<bool> {
     let mut out = io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
@@ -19,10 +20,10 @@ pub(crate) fn print(text: &str) -> io::Result<bool> {
     }
 }
 
-/// Returns whether the reader of standard output has gone.
+/// Returns whether the reading end of stdout has been closed.
 pub(crate) fn is_closed() -> bool {
     let out = io::stdout();
-    // The kernel reports these events whether they are asked for or not (poll(2)).
+    // No events need to be requested, because poll(2) always reports `POLLERR` and `POLLHUP`.
     let mut polled = [PollFd::new(out.as_fd(), PollFlags::empty())];
     let gone = PollFlags::POLLERR | PollFlags::POLLHUP;
     poll(&mut polled, PollTimeout::ZERO).is_ok()

@@ -1,4 +1,5 @@
-//! Pure: the top-level clap command, which is also the elector's daemon, and its help.
+//! Pure: defines the top-level clap command and its help. Without a subcommand, it runs the
+//! election daemon.
 
 use clap::Subcommand;
 use clap::builder::Styles;
@@ -8,13 +9,13 @@ use super::flags::{add_hidden, argument, daemon_flags};
 use super::setup::Setup;
 use crate::config::options::{self, CONFIG, CONFIG_DIR, HEALTH_PORT, HEALTH_UNIT, MANAGE_VIP};
 
-/// clap's subcommand that prints the help of another one.
+/// The name of clap's built-in `help` subcommand.
 pub(super) const HELP: &str = "help";
 
 /// The topic that lists all flags of the daemon: `vip-elector help options`.
 pub(super) const OPTIONS: &str = "options";
 
-/// The commands as `--help` lists them.
+/// The headings of `--help`, each with the subcommands listed under it.
 const GROUPS: [(&str, &[&str]); 4] = [
     ("Inspect:", &["status", "history", "doctor", "check-config"]),
     (
@@ -36,7 +37,7 @@ const GROUPS: [(&str, &[&str]); 4] = [
     ("Run beside Patroni:", &["follow"]),
 ];
 
-/// The daemon's flags that `--help` lists.
+/// The most common daemon flags, which are the only ones that `--help` lists.
 const COMMON: [&str; 5] = [
     CONFIG.name,
     CONFIG_DIR.name,
@@ -67,8 +68,8 @@ Examples:
   vip-elector --vip-manager-config=/etc/vip-manager.yml --check-id=vip-http
   vip-elector --dcs-type=etcd --ip=192.0.2.10/24 --interface=eth0 --trigger-key=/vip/web";
 
-/// Returns the definition of the whole command line. Flags that a help page hides are added only
-/// when clap builds that command.
+/// Returns the clap definition of the whole command line. Hidden flags are added lazily, only when
+/// clap builds the command that has them.
 pub fn command() -> clap::Command {
     let root = clap::Command::new("vip-elector").subcommands(Command::ALL.map(Command::definition));
     let root = Setup::augment_subcommands(root).subcommand(options_topic());
@@ -83,7 +84,8 @@ pub fn command() -> clap::Command {
         .max_term_width(100)
         .args(common.map(argument))
         .defer(|root| {
-            // `conflicts.rs` says where a follower's flags belong.
+            // Accept the Patroni-mode flags here too, so that `conflicts.rs` can reject them with a
+            // helpful message.
             add_hidden(root, options::flags().map(argument).chain([follower(), verbose()]))
         })
 }
@@ -98,7 +100,8 @@ fn options_topic() -> clap::Command {
         .defer(|topic| topic.args(daemon_flags()))
 }
 
-/// Returns the layout of `--help`. clap cannot list subcommands under several headings.
+/// Returns the help template for `--help`. The list of subcommands is built manually, because clap
+/// cannot group them under several headings.
 fn template(root: &clap::Command) -> String {
     let (header, literal) = (
         *Styles::styled().get_header(),

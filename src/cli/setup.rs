@@ -124,7 +124,7 @@ pub(crate) struct Init {
 }
 
 impl Init {
-    /// Returns the health options that were typed, by their names in the configuration file.
+    /// Returns the `--health-*` flags that were given, as pairs of config option name and value.
     pub(crate) fn health(&self) -> impl Iterator<Item = (&'static str, String)> {
         let all = [
             ("health-unit", self.health_unit.as_slice()),

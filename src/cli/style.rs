@@ -1,4 +1,4 @@
-//! The colours of what is printed for people, and its width.
+//! Terminal colours and width for human-readable output.
 
 use std::io::{self, IsTerminal};
 
@@ -7,11 +7,11 @@ use std::io::{self, IsTerminal};
 pub enum Style {
     /// Without colours, for pipes and files.
     Plain,
-    /// With the colours of a terminal.
+    /// With ANSI colours, for terminals.
     Coloured,
 }
 
-/// SGR parameters (ECMA-48, section 8.3.117).
+/// A text colour or weight, emitted as an SGR escape sequence (ECMA-48, section 8.3.117).
 #[derive(Clone, Copy)]
 pub(crate) enum Colour {
     Bold,
@@ -23,7 +23,7 @@ pub(crate) enum Colour {
     BoldRed,
 }
 
-/// Returns how many characters a line of standard output may have; `None` if it is not a terminal.
+/// Returns the terminal's width in columns; `None` if stdout is not a terminal.
 pub(crate) fn width_of_output() -> Option<usize> {
     let (terminal_size::Width(width), _) = terminal_size::terminal_size_of(io::stdout())?;
     Some(width.into()).filter(|width| *width > 0)
@@ -40,7 +40,8 @@ impl Style {
         }
     }
 
-    /// Returns the text in a colour, where there are any.
+    /// Wraps `text` in the escape sequences for `colour`; with `Style::Plain`, returns it
+    /// unchanged.
     pub(crate) fn paint(self, colour: Colour, text: &str) -> String {
         let parameter = match colour {
             Colour::Bold => "1",

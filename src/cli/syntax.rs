@@ -1,5 +1,5 @@
-//! Pure: prepares the arguments for clap, which knows neither the syntax of Go's flag package nor
-//! flags that stand before their subcommand.
+//! Pure: preprocesses the arguments for clap, which supports neither the syntax of Go's flag
+//! package nor flags that precede their subcommand.
 
 use std::ffi::OsString;
 
@@ -7,11 +7,13 @@ use super::command::Command;
 use super::root;
 use crate::config::{options, parse_bool};
 
-/// The similarity above which clap suggests a command for a mistyped word.
+/// The Jaro similarity above which a word is treated as a mistyped subcommand. clap uses the same
+/// threshold for its suggestions.
 const SIMILAR: f64 = 0.7;
 
-/// Rewrites Go's syntax: a long name after one dash, and a value for a switch. No short flag of ours
-/// has more than one letter, so a second dash is never wrong. What follows `--` is left alone.
+/// Rewrites Go flag syntax for clap: `-name` becomes `--name`, and `--verbose=true` becomes
+/// `--verbose`. Adding a dash is always safe, because all short flags are single letters. Arguments
+/// after `--` are not changed.
 pub(super) fn with_two_dashes(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     let mut only_values = false;
     let mut taken = Vec::new();

@@ -1,4 +1,4 @@
-//! Pure: better tips than clap's for an unknown flag or command.
+//! Pure: improves clap's suggestions for an unknown flag or subcommand.
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
@@ -7,8 +7,8 @@ use super::root;
 use crate::config::keepalived::instead_of;
 use crate::config::options;
 
-/// Replaces clap's tips if the unknown flag belongs to other commands, or is a directive of
-/// keepalived. clap would suggest the most similar flag, which may mean the opposite.
+/// Replaces clap's suggestion if the unknown flag belongs to other subcommands, or is a keepalived
+/// directive. clap would suggest the most similar flag, which may mean the opposite.
 pub(super) fn improve(mut error: clap::Error) -> clap::Error {
     if error.kind() == ErrorKind::UnknownArgument
         && let Some(ContextValue::String(flag)) = error.get(ContextKind::InvalidArg)
@@ -29,7 +29,8 @@ pub(super) fn improve(mut error: clap::Error) -> clap::Error {
 }
 
 fn tip(name: &str) -> Option<String> {
-    // The daemon has these too, so a list of commands would mislead.
+    // Give no tip for a daemon flag, since a list of subcommands would wrongly imply that the
+    // daemon does not accept it.
     if options::flags().any(|flag| flag.name == name) {
         return None;
     }

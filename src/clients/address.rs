@@ -1,5 +1,5 @@
-//! Pure: the clients of one address. Decides which connections to reset and when, and when to list
-//! and to end them.
+//! Pure: tracks the client connections of one VIP. It decides when to reset which connections, when
+//! to send the final connection list, and when to close the local sockets.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -9,39 +9,38 @@ use vip_core::election::time::Timestamp;
 
 use crate::peers::wire::list::{self, Connection, Head, Part};
 
-/// The pause before a client is reset a second time. It doubles after each further reset. A client
-/// may not have been reached at first, because its network may learn only later where the address
-/// is.
+/// The delay before a connection is reset a second time; it doubles after each further reset.
+/// Resets are repeated because the client's network may be slow to learn the VIP's new location.
 ///
-/// The pause is longer than half a second, in which a client answers only one such packet: it may
-/// have ignored ours because it had just answered another.
+/// The delay exceeds 500 ms because a client responds to at most one such packet in that time, and
+/// may have ignored the first one for that reason.
 const AGAIN: Duration = Duration::from_millis(600);
 
-/// How often each client is reset in all, over 38 s. A client that has already given up its
-/// connection answers that there is none.
+/// The total number of resets sent for each connection, spread over 38 s. Repeats are harmless: a
+/// client that has already closed the connection just replies that it does not exist.
 const TIMES: u32 = 7;
 
-/// The delay before the first reset from an IPv6 address: this host can use the address as its own
-/// only a moment after the kernel has acknowledged it.
+/// The delay before the first reset from an IPv6 VIP. The kernel makes the VIP usable as a source
+/// address only shortly after it has acknowledged adding it.
 const SETTLING: Duration = Duration::from_millis(3);
 
-/// The delay before the last list. The lock is on its way to the next host, and the list must not
-/// compete with that for a processor.
+/// The delay between removing the VIP and sending the final connection list, so that building the
+/// list does not compete for CPU with the handover of the lock.
 const LAST_LIST: Duration = Duration::from_millis(5);
 
-/// The delay before the connections that are left here are ended: after it, the next host has
-/// certainly announced the address. Over IPv6, a client still receives the end of its connection,
-/// and would otherwise look for the address here.
+/// The delay between removing the VIP and closing its remaining local sockets, by which time the
+/// next leader has announced the VIP. Over IPv6, closing a socket still reaches the client, which
+/// would otherwise try to reconnect to this host.
 const END: Duration = Duration::from_millis(200);
 
-/// Of how many holders lists are kept. The one that was heard longest ago makes room for another.
+/// The maximum number of previous leaders whose connection lists are kept. The least recently
+/// received list is evicted first.
 const HOLDERS: usize = 3;
 
-/// How many clients are reset at a time, whatever the lists contain: as many as these holders may
-/// have.
+/// The maximum number of connections tracked for resets, however long the received lists are.
 const CLIENTS: usize = HOLDERS * list::MAX_CONNECTIONS;
 
-/// The clients of one address.
+/// The client connections of one VIP, and the schedule for resetting them.
 #[derive(Debug)]
 pub(super) struct Address {
     is_ipv6: bool,
@@ -49,7 +48,7 @@ pub(super) struct Address {
     heard: Heard,
     /// The connections to reset for the first time.
     first: VecDeque<Connection>,
-    /// The connections to reset again: when, which one, and how often it has been reset.
+    /// The connections to reset again, as `(due time, connection, resets so far)`.
     again: BTreeSet<(Timestamp, Connection, u32)>,
     /// All connections that were queued for a reset, so that none is queued twice.
     known: BTreeSet<Connection>,
@@ -58,15 +57,16 @@ pub(super) struct Address {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
-    /// The address is on another host or on none, and nothing is left to do.
+    /// The VIP is not on this host, and no cleanup is pending.
     Away,
-    /// The address is on this host, and announced.
+    /// The VIP is on this host and has been announced.
     Here,
-    /// The address was on this host until `at`. `listed` is set once the last list was made.
+    /// The VIP was removed from this host at `at`. `listed` is set once the final connection list
+    /// was built.
     Left { at: Timestamp, listed: bool },
 }
 
-/// The connections at the last holders, this host included.
+/// The connection lists of the VIP's most recent leaders, including this host's own final list.
 #[derive(Debug, Default)]
 struct Heard {
     lists: Vec<List>,
@@ -74,7 +74,7 @@ struct Heard {
     own_at: Timestamp,
 }
 
-/// The lists of one holder.
+/// The connection lists received from one leader, as datagrams by part number.
 #[derive(Debug)]
 struct List {
     newest: BTreeMap<u16, Part>,
@@ -84,8 +84,8 @@ struct List {
 }
 
 impl Address {
-    /// Starts as if the address had just left this host: an earlier process may have had it, and
-    /// left connections, which have to be looked for first.
+    /// Creates the state as if the VIP had just been removed, because a previous daemon process may
+    /// have held it and left connections behind.
     pub(super) fn new(now: Timestamp, is_ipv6: bool) -> Self {
         Self {
             is_ipv6,
@@ -105,14 +105,15 @@ impl Address {
         self.stage
     }
 
-    /// Records that the address is on this host and announced. Returns how many clients are to be
-    /// reset for it. Announcing the address again changes nothing.
+    /// Records that this host has added and announced the VIP, and queues the listed connections
+    /// for reset. Returns their number, which is 0 for a repeated announcement.
     pub(super) fn announced(&mut self, now: Timestamp) -> usize {
         if self.stage == Stage::Here {
             return 0;
         }
         if self.stage != Stage::Away {
-            // Nobody has ended these connections, so they continue.
+            // The VIP is back before this host closed its own sockets, so those connections are
+            // still alive and must not be reset.
             self.heard.own.clear();
         }
         self.stage = Stage::Here;
@@ -129,7 +130,8 @@ impl Address {
         self.first.len()
     }
 
-    /// Records that the address has gone, even if only an earlier process has announced it.
+    /// Records that the VIP was removed from this host, and cancels pending resets. This also
+    /// applies if a previous daemon process had added the VIP.
     pub(super) fn left(&mut self, now: Timestamp) {
         self.stage = Stage::Left {
             at: now,
@@ -140,16 +142,16 @@ impl Address {
         self.known.clear();
     }
 
-    /// Records a part of another holder's list. If this host has replaced that holder, the clients
-    /// are reset at once.
+    /// Records one datagram of another leader's connection list. If this host already has the VIP,
+    /// the connections are queued for reset immediately.
     pub(super) fn heard(&mut self, now: Timestamp, part: Part) {
         if self.stage != Stage::Here {
             return self.heard.take(now, part);
         }
         for connection in part.connections() {
             if self.is_new(connection) {
-                // These clients are the newest. Those that are already queued may be of an earlier
-                // holder.
+                // Reset these connections first, since those already queued may come from an
+                // earlier leader.
                 self.first.push_front(connection);
             }
         }
@@ -159,7 +161,7 @@ impl Address {
         self.known.len() < CLIENTS && self.known.insert(connection)
     }
 
-    /// Returns how many parts of lists are kept.
+    /// Returns the number of connection-list datagrams that are stored.
     pub(super) fn parts(&self) -> usize {
         let lists = self.heard.lists.iter();
         lists
@@ -167,7 +169,7 @@ impl Address {
             .sum()
     }
 
-    /// Returns when the next client is to be reset.
+    /// Returns when the next connection reset is due; `None` if none is pending.
     pub(super) fn reset_at(&self) -> Option<Timestamp> {
         match (self.first.front(), self.again.first()) {
             (Some(_), _) => Some(self.not_before),
@@ -176,7 +178,7 @@ impl Address {
         }
     }
 
-    /// Returns the connection to reset now, and whether that is the first time.
+    /// Returns the next connection that is due for a reset, and whether this is its first reset.
     pub(super) fn next_reset(&mut self, now: Timestamp) -> Option<(Connection, bool)> {
         if self.reset_at().is_none_or(|at| at > now) {
             return None;
@@ -196,7 +198,8 @@ impl Address {
         Some((connection, false))
     }
 
-    /// Returns when the last list of this host is due.
+    /// Returns when this host must send its final connection list after losing the VIP; `None` if
+    /// none is pending.
     pub(super) fn last_list_at(&self) -> Option<Timestamp> {
         match self.stage {
             Stage::Left { at, listed: false } => Some(at + LAST_LIST),
@@ -204,7 +207,8 @@ impl Address {
         }
     }
 
-    /// Records the connections on this host's last list, because the address may come back here.
+    /// Stores the connections in this host's final list, so that they can be reset if the VIP later
+    /// returns to this host.
     pub(super) fn has_listed_last(&mut self, now: Timestamp, own: Vec<Connection>) {
         if let Stage::Left { at, .. } = self.stage {
             self.stage = match own.is_empty() {
@@ -216,8 +220,8 @@ impl Address {
         }
     }
 
-    /// Returns from when on connections that are left on this host are to be ended, if another host leads (`replaced`).
-    /// Until that is known, they may continue here.
+    /// Returns when to close the VIP's remaining local sockets. This is `None` until another host
+    /// leads (`replaced`), since the VIP may come back and the connections continue.
     pub(super) fn end_at(&self, replaced: bool) -> Option<Timestamp> {
         match self.stage {
             Stage::Left { at, listed: true } if replaced => Some(at + END),
@@ -225,16 +229,16 @@ impl Address {
         }
     }
 
-    /// Records that the connections that were left here are ended.
+    /// Records that the VIP's remaining local sockets have been closed.
     pub(super) fn ended(&mut self) {
         self.stage = Stage::Away;
     }
 }
 
 impl Heard {
-    /// Records a part of a holder's list. By the time a holder sends its second list, it has reset
-    /// the clients of the holders before it, so their lists are dropped. Until then it is not known
-    /// who the last holder is, and all lists count.
+    /// Stores one datagram of a leader's connection list. By the time a leader sends its second
+    /// list, it has reset the clients of earlier leaders, so their lists are dropped. Until then,
+    /// it is unknown which leader is the latest, and all lists are kept.
     fn take(&mut self, now: Timestamp, part: Part) {
         let is_of_sender =
             |list: &List| list.head().is_some_and(|head| head.from == part.head.from);
@@ -257,7 +261,7 @@ impl Heard {
         }
     }
 
-    /// Returns all connections, those of the last holder first, as far as that is known.
+    /// Returns all stored connections, starting with the most recently received list.
     fn connections(&mut self) -> impl Iterator<Item = Connection> + '_ {
         self.lists.sort_by_key(|list| Reverse(list.at));
         let lists = self.lists.iter();
@@ -272,7 +276,8 @@ impl List {
         self.newest.values().next().map(|part| &part.head)
     }
 
-    /// Adds a part, unless it belongs to an old list. Returns whether it starts a new list.
+    /// Adds a datagram, unless it belongs to an outdated list. Returns whether it starts a newer
+    /// list.
     fn take(&mut self, now: Timestamp, part: Part) -> bool {
         let sequence = self.head().map_or(0, |head| head.sequence);
         if part.head.sequence < sequence {

@@ -1,5 +1,5 @@
-//! Applier: the thread that lists, resets and ends connections. It waits for nothing but the
-//! kernel, and no election waits for it.
+//! Applier: the worker thread that lists, resets and closes client connections. It blocks only on
+//! the kernel, and never delays an election.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -20,42 +20,47 @@ use super::address::{Address, Stage};
 use super::{Command, Group};
 use crate::peers::wire::list::{self, Connection, Head};
 
-/// The time between two lists, if making them is cheap. A client that has been connected for 2 s
-/// when a host dies is on the last list.
+/// The minimum interval between two connection lists. Any client that has been connected for 2 s
+/// when the leader dies is then on its latest list.
 const INTERVAL: Duration = Duration::from_millis(1500);
 
-/// The thread rests at least this many times as long as it has worked on a list. So it uses a
-/// sixtieth of a processor at most.
+/// The interval between connection lists is at least this multiple of the CPU time that building
+/// them took. This limits the work to a sixtieth of one CPU.
 const REST: u32 = 60;
 
-/// How often an unchanged list is sent at first, because one may be lost, or arrive before its
-/// receiver knows who leads. After that it is repeated only every `REPEATED`, because there may be
-/// a thousand groups.
+/// How many times an unchanged connection list is sent at the normal interval, since a copy may be
+/// lost, or arrive before the receiver knows the leader. After that it is sent only every
+/// `REPEATED`, because there may be a thousand groups.
 const TIMES: u32 = 3;
 const REPEATED: Duration = Duration::from_secs(5);
 
-/// How many packets are sent at once, and the pause after them. Clients that reconnect are a load
-/// for the server.
+/// The number of reset packets sent in one burst, followed by `PAUSE`. Bursts are limited because
+/// reconnecting clients put load on the server.
 const RESETS: usize = 128;
 const PAUSE: Duration = Duration::from_millis(1);
 
-/// How many datagrams of lists are sent before a pause, because heartbeats use the same path.
+/// The number of connection-list datagrams sent before a pause, so that they do not crowd out
+/// heartbeats on the same path.
 const PARTS: usize = 32;
 
-/// How often to try to find out on how many interfaces an address is.
+/// The maximum number of attempts to count the interfaces that have a VIP, while the netlink cache
+/// is being reloaded.
 const LOCATE_TRIES: u32 = 50;
 
-/// How often to check whether another host leads, after this one has given an address up.
+/// The interval at which to check whether another host leads, after this host has given up a VIP.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// The thread rests at least this many times as long as it has looked through all addresses. If
-/// thousands of groups start or move at once, it would otherwise do so after each of them.
+/// After scanning all VIPs, the thread waits at least this multiple of the scan's CPU time before a
+/// command can trigger another scan. Otherwise it would rescan for each of thousands of groups that
+/// start or move at once.
 const REST_AFTER_LOOK: u32 = 39;
 
-/// How many parts of lists are kept for all addresses together. They take about 24 MB.
+/// The maximum number of connection-list datagrams stored for all VIPs together, which is about 24
+/// MB.
 const MEMORY: usize = 20_000;
 
-/// The longest wait. After that time, there is no use in sending a reset that could not be sent.
+/// The longest time for which the worker sleeps when nothing is due. A reset that could not be sent
+/// is useless after that long.
 const IDLE: Duration = Duration::from_secs(3600);
 
 const SOCKETS: &str = "let this process ask the kernel for its sockets";
@@ -65,27 +70,30 @@ pub(super) struct Worker {
     netlink: Arc<Netlink>,
     connections: Connections,
     commands: Receiver<Command>,
-    /// How many parts of lists are among the commands that wait.
+    /// The number of connection-list datagrams that are queued in `commands`.
     waiting: Arc<AtomicUsize>,
     addresses: BTreeMap<IpAddr, ListedAddress>,
     /// The sockets for IPv4 and IPv6, open only while clients are being reset.
     resets: [Option<Resets>; 2],
     list_at: Timestamp,
-    /// How many parts of lists are kept, at least.
+    /// The number of connection-list datagrams stored for all VIPs. It is recounted on every scan,
+    /// and may be too high in between.
     remembered: usize,
-    /// The remedy for the last problem, which is logged only once.
+    /// The advice logged for the current problem, kept so that the warning is not repeated; `None`
+    /// if there is no problem.
     trouble: Option<&'static str>,
 }
 
-/// An address, with its group.
+/// The worker's state for one VIP.
 struct ListedAddress {
     group: Group,
     address: Address,
-    /// How many of its clients the other hosts know of.
+    /// The number of connections in the list last sent to the other hosts, for the metrics.
     listed: usize,
     /// The last list that was sent to the other hosts.
     last_sent: Option<SentList>,
-    /// Who was connected when the address left, until that has been sent a second time.
+    /// The connections that existed when the VIP was removed, kept until that final list has been
+    /// sent a second time.
     last_list: Vec<Connection>,
 }
 
@@ -181,7 +189,8 @@ impl Worker {
         }
     }
 
-    /// Does what is due. Returns when to call again after a command, and when without one.
+    /// Does all work that is due. Returns two times for the next call: the earliest one allowed if
+    /// a command arrives, and the regular one otherwise.
     fn work(&mut self) -> (Timestamp, Timestamp) {
         if self.reset() {
             return (Timestamp::ZERO, clock::now() + PAUSE);
@@ -189,15 +198,17 @@ impl Worker {
         let begun = clock::worked();
         let of_connections = self.look();
         let next = self.next();
-        // A crowd of clients must not delay the last list, nor the resets.
+        // Exclude the time spent on connections from the throttling, so that a large number of
+        // clients does not delay the final list or the resets.
         let of_addresses = clock::worked().saturating_sub(begun + of_connections);
         let now = clock::now();
         (now + of_addresses * REST_AFTER_LOOK, next.max(now + PAUSE))
     }
 
-    /// Does what is due for any address except resets. Returns for how long it has worked on their connections.
+    /// Scans all VIPs, and sends the connection lists and closes the sockets that are due. Returns
+    /// the CPU time spent on connections.
     fn look(&mut self) -> Duration {
-        // Removes the addresses of groups that are gone.
+        // Forget the VIPs of groups that have stopped, once their cleanup is done.
         self.addresses.retain(|_, place| {
             place.address.stage() != Stage::Away || place.group.snapshot.has_changed().is_ok()
         });
@@ -221,7 +232,7 @@ impl Worker {
         worked + self.work_on(&ended, Self::end)
     }
 
-    /// Returns the processor time that it has taken.
+    /// Runs `work` on `addresses`, and returns the CPU time that it took.
     fn work_on(&mut self, addresses: &[IpAddr], work: fn(&mut Self, &[IpAddr])) -> Duration {
         if addresses.is_empty() {
             return Duration::ZERO;
@@ -231,7 +242,8 @@ impl Worker {
         clock::worked().saturating_sub(begun)
     }
 
-    /// Does the remaining work early, but not so early that a client could reconnect to this host.
+    /// Completes the pending work before the process exits. Final lists are sent at once, but
+    /// sockets are closed only after the usual delay, so that no client reconnects to this host.
     fn finish(&mut self) {
         let last = self.due(
             |place| place.address.last_list_at().map(|_| Timestamp::ZERO),
@@ -258,7 +270,8 @@ impl Worker {
         let now = clock::now();
         let mut next = now + IDLE;
         for place in self.addresses.values() {
-            // A host that does not lead resets nobody: whether it leads is looked at now and then.
+            // Only a leader sends resets. While this host is not the leader, recheck every `LOOK`
+            // instead of busy-looping on overdue resets.
             let leads = || place.group.snapshot.borrow().leads(now);
             let reset_at = place.address.reset_at();
             let reset_at = reset_at.map(|at| if leads() { at } else { at.max(now + LOOK) });
@@ -273,7 +286,8 @@ impl Worker {
         next
     }
 
-    /// Resets some clients, and returns whether more are waiting.
+    /// Sends one burst of the connection resets that are due, and returns whether more may be
+    /// waiting.
     fn reset(&mut self) -> bool {
         let now = clock::now();
         let (mut sent, mut trouble) = (0, None);
@@ -282,8 +296,8 @@ impl Worker {
                 continue;
             }
             let snapshot = place.group.snapshot.borrow();
-            // A host that no longer leads must not reset clients. If the address is gone, the
-            // kernel refuses it as well.
+            // A host that no longer leads must not reset connections. Once the VIP is removed, the
+            // kernel would reject the packets too.
             if !snapshot.leads(now) {
                 drop(snapshot);
                 continue;
@@ -320,26 +334,27 @@ impl Worker {
         sent >= RESETS
     }
 
-    /// Returns whether this host has an address on more interfaces than we have put it on, as the
-    /// servers behind a load balancer do. Connections to it may then continue here when it moves.
+    /// Returns whether the VIP is on more interfaces than the `ours` that this daemon added it to,
+    /// as on a backend of a load balancer. Its connections may then survive here after the VIP
+    /// moves.
     fn is_on_other_interfaces(&self, ip: IpAddr, ours: usize) -> bool {
         for _ in 0..LOCATE_TRIES {
             if let Some(all) = self.netlink.glance(|tables: &Tables| tables.count(ip)) {
                 return all > ours;
             }
-            // The tables are incomplete while everything is listed anew.
+            // The netlink cache is unavailable while it is being reloaded, so wait and retry.
             thread::sleep(PAUSE);
         }
         true
     }
 
-    /// Tells the other hosts who is connected to these addresses.
+    /// Collects the connections to these VIPs, and sends the lists to the other hosts.
     fn list(&mut self, addresses: &[IpAddr]) {
         let now = clock::now();
         let mut found: BTreeMap<IpAddr, Vec<Connection>> =
             addresses.iter().map(|ip| (*ip, Vec::new())).collect();
         let mut add = |server: SocketAddr, client: SocketAddr| {
-            // A client that connects from the address itself is on this host.
+            // Skip connections whose source is the VIP itself, since those clients are local.
             if let Some(connections) = found.get_mut(&server.ip())
                 && client.ip() != server.ip()
             {
@@ -350,7 +365,8 @@ impl Worker {
         let listed = self
             .connections
             .list(addresses, |one| add(one.local, one.remote));
-        // Most hosts that track connections forward none, so this is no reason to warn.
+        // Log only at debug level, because most hosts with connection tracking forward no
+        // connections.
         if let Err(error) = list_forwarded(add) {
             debug!(%error, "cannot list the connections that are forwarded, as to containers");
         }
@@ -376,8 +392,7 @@ impl Worker {
         }
     }
 
-    /// Updates the counter of clients that the other hosts know of, for all addresses of each
-    /// group.
+    /// Updates each group's `clients_listed` metric with the total over its VIPs.
     fn count(&self) {
         let mut groups = BTreeMap::new();
         for place in self.addresses.values() {
@@ -392,7 +407,7 @@ impl Worker {
         }
     }
 
-    /// Ends the connections to addresses that another host has.
+    /// Closes the remaining local sockets of VIPs that have moved to another host.
     fn end(&mut self, addresses: &[IpAddr]) {
         let mut found = Vec::new();
         let listed = self.connections.list(addresses, |one| {
@@ -406,7 +421,8 @@ impl Worker {
             let Some(place) = self.addresses.get_mut(ip) else {
                 continue;
             };
-            // What has cost this host the address may also have kept its last list from the others.
+            // Send the final list again, because the outage that made this host lose the VIP may
+            // also have dropped the first copy.
             let last_list = std::mem::take(&mut place.last_list);
             sent = place.send_list(clock::now(), *ip, &last_list, sent);
             place.address.ended();
@@ -438,7 +454,8 @@ impl Worker {
         self.complain(trouble, SOCKETS);
     }
 
-    /// Logs a problem once, until the same thing works again.
+    /// Logs a warning for `error`, unless the same problem was already logged. An `error` of `None`
+    /// clears the problem.
     fn complain(&mut self, error: Option<Error>, remedy: &'static str) {
         let is_known = self.trouble == Some(remedy);
         match error {
@@ -460,8 +477,8 @@ impl ListedAddress {
         self.address.end_at(self.group.snapshot.borrow().replaced)
     }
 
-    /// Sends the other hosts the list of clients that are connected to the address. Takes and
-    /// returns how many datagrams were sent since the last pause.
+    /// Sends this VIP's connection list to the other hosts, and updates the metrics. `sent` is the
+    /// number of datagrams sent since the last pause; the updated number is returned.
     fn tell(
         &mut self,
         now: Timestamp,
@@ -489,7 +506,8 @@ impl ListedAddress {
         sent
     }
 
-    /// Sends a sorted list, unless the other hosts know it well enough. Counts datagrams like [`Self::tell`].
+    /// Sends a sorted connection list, unless it is unchanged and was sent often and recently
+    /// enough. `sent` and the result count datagrams, as in [`Self::tell`].
     fn send_list(
         &mut self,
         now: Timestamp,
@@ -552,7 +570,8 @@ fn as_u64(count: usize) -> u64 {
     u64::try_from(count).unwrap_or(u64::MAX)
 }
 
-/// Returns the interface that has an address, if it is in a VRF. Elsewhere, the routes choose the way to a client.
+/// Returns the index of the VIP's interface if that belongs to a VRF. Otherwise returns `None`, and
+/// the routing table selects the outgoing interface.
 fn vrf_port(tables: &Tables, ip: IpAddr) -> Option<u32> {
     let ports = tables.links().filter(|link| link.table.is_some());
     ports

@@ -1,4 +1,5 @@
-//! Pure: names each trouble of a machine for an owner who knows no etcd, with the command that mends it.
+//! Pure: turns the facts about this machine's etcd member into problem descriptions, each with the
+//! command that fixes it. They are written for operators who do not know etcd.
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -15,10 +16,12 @@ use crate::system::unit;
 
 const MEGABYTE: u128 = 1_000_000;
 
-/// etcd reserves its log in files of 64 MB, and ends when it needs one that it could not get.
+/// The free space below which the disk is reported as nearly full. etcd preallocates its WAL in 64
+/// MB files, and exits if it cannot get the next one.
 pub(super) const NEARLY_FULL: u128 = 100 * MEGABYTE;
 
-/// A process that crashes at every start counts as running for part of the time.
+/// How long a restarted process must run before it is no longer considered to be crashing. In a
+/// crash loop, systemd shows a unit as running for part of the time.
 const SURVIVED: Duration = Duration::from_secs(15);
 
 const REPAIR: &str = "while the other machines are on, run: sudo vip-elector join --repair";
@@ -37,33 +40,36 @@ pub(crate) struct Trouble {
     pub(crate) remedy: String,
 }
 
-/// What follows from a trouble, and so which symptoms it explains.
+/// The consequence of a problem, which determines the symptoms that it can explain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
-    /// The machine's certificate does not fit its clock or its address.
+    /// The machine cannot use etcd, because its certificate does not match its clock or its IP
+    /// address.
     LockedOut,
     MemberDown,
     DaemonDown,
-    /// The other members refuse this one's new connections. It may still have old ones.
+    /// The other members reject new connections from this member. Existing connections may still
+    /// work.
     Refused,
-    /// The member still has room.
+    /// The disk is nearly full, but the member has not crashed because of it.
     DiskFills,
-    /// Nothing fails yet.
+    /// Nothing has failed yet, but it may later, for example after a reboot.
     Later,
 }
 
 pub(super) struct Facts {
     pub(super) now: SystemTime,
     pub(super) certificates: Vec<Validity>,
-    /// The address at which the machine has joined, if no interface has it now.
+    /// The IP address in this machine's certificate, if no interface has it any more.
     pub(super) lost_address: Option<IpAddr>,
     pub(super) wrong_source: Option<WrongSource>,
-    /// `None` on a host that runs none.
+    /// The state of the local etcd member; `None` if this machine runs none.
     pub(super) member: Option<Member>,
     pub(super) daemon: Option<Unit>,
 }
 
-/// The machine has joined at `own`, and the kernel has since come to send from another address.
+/// A source address mismatch: the machine's certificate is for `own`, but the kernel now uses
+/// `used` to reach the member at `to`.
 #[derive(Clone, Copy)]
 pub(super) struct WrongSource {
     pub(super) own: IpAddr,
@@ -74,9 +80,10 @@ pub(super) struct WrongSource {
 pub(super) struct Member {
     pub(super) unit: Unit,
     pub(super) has_program: bool,
-    /// A program that the unit's user may not run.
+    /// The path of an `etcd` binary that the unit's user is not allowed to execute.
     pub(super) closed_program: Option<PathBuf>,
-    /// The program is only asked after a crash that its version explains.
+    /// The version of the etcd binary. It is determined only after a crash that an outdated version
+    /// would explain.
     pub(super) version: Option<Version>,
     pub(super) data: Data,
     pub(super) free_bytes: Option<u128>,
@@ -108,7 +115,7 @@ pub(super) enum Run {
 }
 
 impl Effect {
-    /// Returns whether nothing fails yet.
+    /// Returns whether the problem has not caused a failure yet.
     pub(crate) const fn is_later(self) -> bool {
         matches!(self, Self::DiskFills | Self::Later)
     }
@@ -123,7 +130,8 @@ impl Effect {
 }
 
 impl Unit {
-    /// Reads what systemd has shown at the monotonic time `now`.
+    /// Parses the output of `systemctl show` for the unit `name`. `now` is the current
+    /// `CLOCK_MONOTONIC` time.
     pub(super) fn read(name: &str, shown: &unit::Unit, now: Duration) -> Option<Self> {
         let started = shown.get("ExecMainStartTimestampMonotonic").parse().ok()?;
         let age = now.saturating_sub(Duration::from_micros(started));
@@ -131,7 +139,8 @@ impl Unit {
         (shown.get("LoadState") != "not-found").then_some(Self {
             name: name.to_owned(),
             run: match shown.get("ActiveState") {
-                // Our units are restarted for ever, so one that has failed waits for somebody to start it.
+                // These units restart indefinitely, so `failed` is not a crash loop: the unit stays
+                // down until an operator starts it.
                 "inactive" | "failed" => Run::Stopped,
                 _ if has_just_crashed || shown.get("SubState").starts_with("auto-restart") => {
                     Run::Crashing
@@ -167,9 +176,10 @@ impl Unit {
     }
 }
 
-/// Returns the troubles in the order in which they have to be mended.
+/// Returns this machine's problems in the order in which they must be fixed.
 pub(super) fn troubles(facts: &Facts) -> Vec<Trouble> {
-    // Its member cannot start then, and no repair would help.
+    // Report only the lost IP address: without it the member cannot start, and no other fix would
+    // help.
     if let Some(address) = facts.lost_address {
         return vec![of_lost_address(address, facts.member.is_some())];
     }
@@ -182,7 +192,8 @@ pub(super) fn troubles(facts: &Facts) -> Vec<Trouble> {
         .daemon
         .as_ref()
         .and_then(|unit| unit.trouble(Effect::DaemonDown));
-    // Only the port for peers compares the address with the certificate.
+    // A wrong source address matters only for an etcd member, because only the peer port checks it
+    // against the certificate.
     let source = facts.member.as_ref().and(facts.wrong_source).map(of_source);
     clock
         .into_iter()
@@ -214,7 +225,7 @@ fn of_lost_address(address: IpAddr, has_member: bool) -> Trouble {
 }
 
 fn of_clock(now: SystemTime, Validity { from, until }: Validity) -> Option<Trouble> {
-    // Reports would turn a time in RFC 3339 into an age.
+    // Avoid RFC 3339 here, because the status output would convert such a timestamp into an age.
     let date = |time| {
         whole_seconds(&rfc3339(time))
             .replace('T', " ")
@@ -280,7 +291,8 @@ fn of_member(member: &Member) -> Vec<Trouble> {
             format!("run: sudo chown -R {ETCD}: {DATA} && {RESTART}"),
         )),
     };
-    // Whatever mends the data also starts the unit, unless that is masked.
+    // Omit the unit's problem if the data needs fixing too, because that fix also starts the unit,
+    // unless it is masked.
     let unit = member
         .unit
         .trouble(Effect::MemberDown)
@@ -297,7 +309,8 @@ pub(super) fn of_closed_program(path: &Path, effect: Effect) -> Trouble {
     let (word, path) = (shell_word(&path.to_string_lossy()), path.display());
     effect.because(
         format!("the service {ETCD} does not use {path}, because its user may not run that program"),
-        // The site may have moved on to a series that refuses it.
+        // The advice is conditional, because the cluster may since have moved to an etcd version
+        // that is incompatible with this binary.
         format!("if it has the series that this machine is to run, open it with `sudo chmod 755 {word}`, and also the folders in `namei -l {word}`"),
     )
 }
@@ -313,7 +326,8 @@ fn of_crash(member: &Member) -> Trouble {
             "see `sudo dmesg` for errors of the disk; repair or replace it, and reboot",
         ),
         Some(LastWords::Damaged) => down.because("etcd's data on this machine is damaged", REPAIR),
-        // etcd takes some damage for a torn write, and cuts its log off there.
+        // Damage can look like a rollback, because etcd mistakes some corruption for a torn write
+        // and truncates its WAL there.
         Some(LastWords::RolledBack) => down.because("etcd's data on this machine is damaged, or was rolled back by a snapshot or a backup", REPAIR),
         Some(LastWords::Removed) => down.because(
             "this machine was removed from etcd, or has its data from before a repair",

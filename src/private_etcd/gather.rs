@@ -1,4 +1,5 @@
-//! Applier: collects the facts. What this user may not see counts as being in order.
+//! Applier: collects the facts for diagnosing the local etcd member. Anything that the current user
+//! may not read is assumed to be healthy.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -46,7 +47,8 @@ pub(super) fn facts(daemon: Option<&str>, members: &[SocketAddr]) -> Facts {
     }
 }
 
-/// An owner may have switched that off. The name of the setting differs between etcd's series.
+/// Returns whether etcd verifies a peer's source address against its certificate. The operator may
+/// have disabled that, with a setting whose prefix differs between etcd versions.
 fn checks_source() -> bool {
     let settings = file::read_text(SETTINGS).unwrap_or_default();
     !settings.lines().any(|line| {
@@ -58,15 +60,15 @@ fn own_address() -> Option<IpAddr> {
     address_in(&X509::from_pem(&file::read(CERTIFICATE).ok()?).ok()?)
 }
 
-/// Returns the address from which this machine would connect to another one, unless that is `own`. etcd refuses a peer that
-/// connects from an address that its certificate does not name. Nothing is sent.
+/// Returns the source address that this machine would use to reach `to`, if it is not `own`. etcd
+/// rejects a peer whose source address is not in its certificate. No packet is sent.
 pub(crate) fn wrong_source(own: IpAddr, to: SocketAddr) -> Option<IpAddr> {
     let socket = UdpSocket::bind(if own.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).ok()?;
     socket.connect(to).ok()?;
     Some(socket.local_addr().ok()?.ip()).filter(|source| *source != own && to.ip() != own)
 }
 
-/// Returns the address to which a machine's certificate was issued.
+/// Returns the first IP address among a certificate's subject alternative names.
 pub(crate) fn address_in(certificate: &X509) -> Option<IpAddr> {
     certificate.subject_alt_names()?.iter().find_map(|name| {
         let bytes = name.ipaddress()?;
@@ -91,7 +93,8 @@ fn member() -> Option<Member> {
         unit.run = Run::Running;
     }
     let disk = Disk::of(DATA);
-    // Go prints hundreds of lines after some crashes, and an old crash may have had another cause.
+    // Read many lines, because a Go panic can print hundreds, but only recent ones, because an old
+    // crash may have had a different cause.
     let journal = [
         "journalctl",
         "--boot",
@@ -117,12 +120,14 @@ fn member() -> Option<Member> {
         unit,
         data: data(),
         free_bytes: disk.map(|disk| disk.free_bytes),
-        // A monitoring agent's sandbox looks the same, so this only explains a crash.
+        // The disk also appears read-only inside a monitoring agent's sandbox, so this is used only
+        // to explain a crash.
         is_read_only: disk.is_some_and(|disk| disk.is_read_only),
     })
 }
 
-/// Returns whether a process is etcd for two seconds. One that has just been mended must not be blamed for the crashes before.
+/// Returns whether the process `pid` keeps running as `etcd` for two seconds. This avoids reporting
+/// a member that was just fixed as still crashing.
 fn keeps_running(pid: u32) -> bool {
     (0..20).all(|_| {
         sleep(Duration::from_millis(100));
@@ -130,7 +135,8 @@ fn keeps_running(pid: u32) -> bool {
     })
 }
 
-/// Returns whether the member has its log. etcd creates the folder with its first file in one step.
+/// Returns whether the etcd member has a WAL file. etcd creates the WAL directory and its first
+/// file atomically.
 pub(crate) fn has_log() -> io::Result<bool> {
     let is_segment = |file: fs::DirEntry| file.path().extension().is_some_and(|end| end == "wal");
     Ok(fs::read_dir(Path::new(DATA).join(LOG))?

@@ -1,15 +1,15 @@
-//! Pure: reads from etcd's log why it has ended.
+//! Pure: determines from etcd's log why it exited.
 
 use serde_json::Value;
 use vip_store::text::{cut, printable};
 
-/// The longest quotation, in characters.
+/// The maximum length of a quoted log message, in characters.
 const MAX_QUOTE: usize = 250;
 
-/// etcd only warns of this, and then ends.
+/// The message that a removed member logs, only at warning level, before it exits.
 const REMOVED: &str = "permanently removed from the cluster";
 
-/// What etcd's log, its snapshots and its database say of bad content.
+/// Fragments of etcd's error messages that indicate a corrupt WAL, snapshot or database.
 const DAMAGE: [&str; 11] = [
     "walpb:",
     "wal:",
@@ -33,19 +33,21 @@ pub(super) enum LastWords {
     TooOld {
         needed: String,
     },
-    /// A newer member has written an entry into the log that this one cannot apply.
+    /// A member with a newer etcd version has written a Raft log entry that this member cannot
+    /// apply.
     UnknownEntry,
     PortTaken(String),
     Other(String),
 }
 
-/// Returns the latest ending in a log that has its newest line first.
+/// Returns the cause of etcd's most recent exit. `log` is the unit's journal, newest line first.
 pub(super) fn find(log: &str) -> Option<LastWords> {
     let lines = Vec::from_iter(log.lines());
     let is_success = |line: &str| {
         line.ends_with(": Deactivated successfully.") || line.ends_with(": Succeeded.")
     };
-    // At the level error, a removed member ends without a word. Once, that may also have been a signal.
+    // At log level `error`, a removed member exits cleanly without any message. Require two such
+    // exits in a row, since a single one may have been caused by a signal.
     let mut endings = lines
         .split(|line| line.contains(": Scheduled restart job"))
         .skip(1)
@@ -57,7 +59,8 @@ pub(super) fn find(log: &str) -> Option<LastWords> {
     if endings.next() == Some(true) {
         return (endings.next() == Some(true)).then_some(LastWords::Removed);
     }
-    // An earlier process may have ended for another reason.
+    // Consider only the lines of the last failed process, since an earlier one may have exited for
+    // another reason.
     let ending = lines
         .iter()
         .position(|line| line.contains(": Failed with result"))
@@ -74,11 +77,13 @@ pub(super) fn find(log: &str) -> Option<LastWords> {
             .iter()
             .any(|start| line.starts_with(start))
         {
-            // The logger's own line before a panic has the error, too.
+            // Prefer the structured log entry that precedes a panic, because it includes the
+            // underlying error.
             let logged = lines.get(place + 1).and_then(|before| of_entry(before));
             return logged.or_else(|| Some(of_panic(line, &lines[..place])));
         }
-        // The shell, and etcd 3.4 before it has read its settings, write plain lines.
+        // Also accept plain-text errors, which come from the shell, and from etcd 3.4 before it has
+        // read its settings.
         let is_plain = line.starts_with("/bin/sh: ")
             || line.contains("error verifying flags")
             || line.contains(" C | ");
@@ -86,7 +91,9 @@ pub(super) fn find(log: &str) -> Option<LastWords> {
     })
 }
 
-/// The database has no checksums, and trips over bad pages in many ways. So the stack of the first goroutine decides.
+/// Classifies a Go panic. bbolt has no checksums, and corrupt pages make it panic with many
+/// different messages, so any panic with bbolt in the first goroutine's stack is treated as
+/// corruption.
 fn of_panic(line: &str, later: &[&str]) -> LastWords {
     let mut stacks = later.rsplit(|line| line.starts_with("goroutine "));
     let stack = stacks.nth(1).unwrap_or_default();
@@ -103,7 +110,8 @@ fn of_entry(line: &str) -> Option<LastWords> {
     if !matches!(field("level")?, "fatal" | "panic") && message != "failed to verify flags" {
         return None;
     }
-    // Since 3.6, the version of the data is checked before that of the cluster.
+    // Since 3.6, etcd checks its data's storage version before the cluster version, so an outdated
+    // binary fails with this error first.
     let of_data = || {
         field("error")?
             .strip_prefix("version \"")?
@@ -117,7 +125,8 @@ fn of_entry(line: &str) -> Option<LastWords> {
             (Some(needed), _) => LastWords::TooOld {
                 needed: quote(needed),
             },
-            // etcd calls every failed start that.
+            // Ignore the message `discovery failed`, which etcd logs for every failed start, and
+            // classify only the error.
             (None, Some(error)) if message == "discovery failed" => classify(error),
             (None, Some(error)) => classify(&format!("{message}: {error}")),
             (None, None) => classify(message),
@@ -135,7 +144,8 @@ fn classify(said: &str) -> LastWords {
         .trim_start_matches("panic: ")
         .starts_with("not implemented")
     {
-        // 3.4 says only that, and 3.5 adds "apply". The kernel's "function not implemented" is something else.
+        // etcd 3.4 panics with `not implemented`, and 3.5 with `not implemented apply`. Match only
+        // the start, to exclude the kernel's `function not implemented`.
         LastWords::UnknownEntry
     } else if has(&["address already in use"]) {
         LastWords::PortTaken(quote(said))

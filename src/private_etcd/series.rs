@@ -1,32 +1,38 @@
-//! Pure: which series of etcd fit a site, and how to get one.
+//! Pure: checks which etcd minor versions ("series") are compatible with a cluster, and advises how
+//! to install one.
 //!
-//! etcd itself only refuses a member that is older than its cluster. It admits one that is two series ahead, whose first entry in
-//! the log then makes the older members panic at every start.
+//! etcd itself rejects only a member that is older than the cluster. It admits one that is two
+//! minor versions ahead, whose first Raft log entry then makes the older members panic at every
+//! start.
 
 use crate::system::etcd::{Series, Version};
 
 const OLDEST: Series = Series(3, 4);
 
-/// The advice while no member answers. It works beside 3.4 and beside 3.6.
+/// The minor version to recommend if no member responds. It is compatible with both 3.4 and 3.6.
 const DEFAULT: Series = Series(3, 5);
 
-/// What a member has answered.
+/// The versions that a running etcd member has reported.
 pub(crate) struct Running {
     pub(crate) machine: String,
     pub(crate) version: Version,
-    /// The series of the cluster's oldest member, which may be off. A new cluster says 3.0, or nothing, until it has heard all.
+    /// The cluster version, which is that of the oldest member, even if that member is down. A new
+    /// cluster reports 3.0 or nothing until it has heard from all members.
     pub(crate) cluster: Option<Series>,
 }
 
 pub(crate) struct Site {
     pub(crate) running: Vec<Running>,
-    /// Whether this machine is added as a new member. The cluster may move up to the oldest of the others before that, and never back.
+    /// Whether this machine will be added as a new member. Before that happens, the cluster version
+    /// may rise to that of the oldest other member, and it never goes back down.
     pub(crate) is_added: bool,
-    /// Whether the cluster's series may be that of a member that is off, or of this machine's data.
+    /// Whether the cluster version may reflect an older member that did not respond, or this
+    /// machine's existing data.
     pub(crate) may_hide_older: bool,
 }
 
-/// Says why this machine's program does not fit, on the system of this os-release(5).
+/// Returns a message if this machine's etcd (`own`) is missing or incompatible with the cluster.
+/// `release` is the content of os-release(5), used for installation advice.
 pub(crate) fn misfit(own: Result<Version, String>, site: &Site, release: &str) -> Option<String> {
     let servers = || site.running.iter().map(|member| member.version.series);
     let clusters = || {
@@ -51,7 +57,8 @@ pub(crate) fn misfit(own: Result<Version, String>, site: &Site, release: &str) -
             format!("this machine has etcd {own}, and vip-elector needs at least {OLDEST}"),
             usual,
         ),
-        // Its data may not skip a series either, so the smallest step is the right one.
+        // Recommend the lowest acceptable version, because etcd's data cannot skip a minor version
+        // in an upgrade.
         Ok(own) if own.series < lowest => (
             format!("this machine has etcd {own}, a version that the others would not accept"),
             lowest,
@@ -86,7 +93,8 @@ pub(crate) fn misfit(own: Result<Version, String>, site: &Site, release: &str) -
     Some(format!("{what}; {running}; {how}"))
 }
 
-/// Says how to install the distribution's etcd, where that is new enough.
+/// Returns advice on installing the distribution's etcd package, if that is known to be recent
+/// enough.
 fn package_command(release: &str) -> Option<&'static str> {
     let field = |name| {
         release
@@ -110,7 +118,8 @@ fn package_command(release: &str) -> Option<&'static str> {
 mod tests {
     use super::*;
 
-    /// All members answer, and this machine has no data.
+    /// Returns a site in which all members respond with these versions, and this machine has no
+    /// etcd data.
     fn site(versions: &[&str], cluster: &str) -> Site {
         let running = versions.iter().map(|version| Running {
             machine: "lb".to_owned(),

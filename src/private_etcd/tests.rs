@@ -18,7 +18,8 @@ fn unit(changed: &str, age: u64) -> Unit {
     .unwrap()
 }
 
-/// Returns a sound machine whose certificates are valid from day 10 to day 20.
+/// Returns the facts of a healthy machine on day `today`, modified by `change`. Its certificates
+/// are valid from day 10 to day 20.
 fn machine(today: u64, change: impl FnOnce(&mut Member)) -> Facts {
     let day = |day: u64| UNIX_EPOCH + Duration::from_secs(day * 86_400);
     let mut member = Member {
@@ -175,7 +176,7 @@ fn a_trouble_neither_hides_an_outage_nor_says_that_the_address_is_served() {
     assert!(!ready.agrees_with(&stopped[0], true));
 }
 
-/// The line is a stand-in, made from the sources of 3.6.14.
+/// The log line is synthetic, derived from the source code of etcd 3.6.14.
 #[test]
 fn etcd_3_6_is_too_old_for_the_data_of_3_7() {
     let line = r#"{"level":"fatal","msg":"discovery failed","error":"version \"3.7.0\" is not supported"}"#;

@@ -1,7 +1,8 @@
-//! The record of an address that a process has added, so that the next process recognizes it as
-//! ours.
+//! A file that records a VIP added by the daemon, so that the next daemon process recognises the
+//! VIP as its own.
 //!
-//! Needed only if the kernel does not mark addresses (`IFA_PROTO`, Linux 5.18).
+//! It is needed only if the kernel cannot tag addresses with a protocol ID (`IFA_PROTO`, added in
+//! Linux 5.18).
 
 use std::io;
 use std::net::IpAddr;
@@ -12,31 +13,31 @@ use serde::{Deserialize, Serialize};
 
 use super::RuntimeDirectory;
 
-/// The file for one of a group's addresses in the runtime directory.
+/// The file in the runtime directory that records one of a group's VIPs.
 #[derive(Clone, Debug)]
 pub struct AddressFile {
     directory: RuntimeDirectory,
     path: PathBuf,
 }
 
-/// The content of the file.
+/// The record of a VIP that the daemon has added, or is about to add.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddressRecord {
     boot_id: String,
     interface: String,
     address: IpAddr,
-    /// The kernel's creation stamp of the address. `None` until the address is added, and in a file
-    /// that an early release has left behind.
+    /// The kernel's creation timestamp of the VIP. `None` until the VIP has been added, and in
+    /// files written by early releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) created: Option<u32>,
 }
 
 impl AddressRecord {
-    /// Creates the record of an address that this process is about to add.
+    /// Creates the record of a VIP that this process is about to add.
     ///
     /// # Errors
     ///
-    /// When the kernel does not say which boot this is.
+    /// Fails if the boot ID cannot be read.
     pub fn now(interface: &str, address: IpAddr) -> io::Result<Self> {
         Ok(Self {
             boot_id: super::boot_id()?,
@@ -48,7 +49,7 @@ impl AddressRecord {
 }
 
 impl AddressFile {
-    /// Returns the file for a group's address.
+    /// Returns the record file for one of a group's VIPs.
     pub fn of(directory: &RuntimeDirectory, group: &str, address: IpAddr) -> Self {
         Self {
             directory: directory.clone(),
@@ -71,7 +72,7 @@ impl AddressFile {
         self.path.metadata().ok()?.modified().ok()
     }
 
-    /// Removes the record, if that is possible.
+    /// Deletes the file, ignoring errors.
     pub(crate) fn remove(&self) {
         let _ = std::fs::remove_file(&self.path);
     }

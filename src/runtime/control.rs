@@ -1,8 +1,9 @@
-//! The control socket of a process, and what is said on it.
+//! The daemon's control socket and its protocol.
 //!
-//! Unlike the status socket, it exists also without a group, and is only for root and the daemon's user: these may
-//! send a signal and read the files anyway. A connection has one request, which is a line. The answer is its
-//! length in eight bytes, big-endian, and that many bytes.
+//! Unlike the status socket, it exists even if the daemon has no group. Only root and the daemon's
+//! user may connect, and both could send signals and read the config files anyway. Each connection
+//! carries one single-line request. The response is an 8-byte big-endian length, followed by that
+//! many bytes.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -12,25 +13,28 @@ use std::path::PathBuf;
 
 use super::RuntimeDirectory;
 
-/// Asks for a reload. The answer has a line for each reason why it was refused, and is empty if it
-/// is done. The `reload` command of 0.8 retries with this request if its first one gets no answer.
+/// Requests a reload. The response is empty on success, and otherwise has one line per reason for
+/// the rejection. The `reload` command of 0.8 falls back to this request if its first one gets no
+/// response.
 pub(crate) const RELOAD: &str = "reload\n";
 
-/// The same, but the answer to a reload that is done is [`DONE`] and a line for each warning.
+/// Like `RELOAD`, but the response to a successful reload is [`DONE`], followed by one line per
+/// warning.
 pub(crate) const RELOAD_AND_WARN: &str = "reload warn\n";
 
-/// The same, and a health check that fails is no reason to refuse.
+/// Like `RELOAD_AND_WARN`, but the reload is applied even if a new health check fails.
 pub(crate) const RELOAD_BY_FORCE: &str = "reload force\n";
 
-/// No reason begins like this.
+/// The prefix of a successful reload response. No error message starts with a NUL byte.
 pub(crate) const DONE: &str = "\0";
 
-/// Asks for the files in force. The answer is the daemon's working directory, NUL, and the files.
+/// Requests the config files that the daemon is running with. The response is its working
+/// directory, NUL, and the packed files.
 pub(crate) const FILES: &str = "files\n";
 
 const KIND: &str = "control";
 
-/// The path of this process's socket. It is removed when this is dropped.
+/// The path of this process's control socket. Dropping it deletes the socket file.
 pub(crate) struct ControlPath(PathBuf);
 
 /// Returns the paths of the control sockets in a directory.
@@ -38,11 +42,12 @@ pub(crate) fn sockets(directory: &RuntimeDirectory) -> Vec<PathBuf> {
     directory.sockets_of_kind(KIND)
 }
 
-/// Creates the socket of this process, and removes those that killed processes have left.
+/// Creates this process's control socket, after deleting stale ones left by killed processes.
 pub(crate) fn listen(directory: &RuntimeDirectory) -> io::Result<(UnixListener, ControlPath)> {
     for path in sockets(directory) {
-        // A socket that is in use rejects the other type with EPROTOTYPE, at once, even if its process is frozen
-        // or does not listen yet.
+        // Detect stale sockets by connecting with the wrong socket type. A bound socket fails with
+        // `EPROTOTYPE` at once, even if its process is frozen or not listening yet; a stale one
+        // gives `ECONNREFUSED`.
         let probe = UnixDatagram::unbound()?.connect(&path);
         if probe.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused) {
             let _ = fs::remove_file(path);

@@ -1,8 +1,8 @@
-//! Applier: the thread that reads and writes the runtime directory while elections run.
+//! Applier: a worker thread that does all I/O on the runtime directory while elections run.
 //!
-//! In a container the directory is on a disk, which may hang, and a lease cannot wait for it. All
-//! work is done in the order in which it was requested, even if nothing waits for it any more. So
-//! the last note of a group is the one that stays, and whatever reads it later finds that one.
+//! In a container, the directory is on a disk that may hang, which must not delay lease renewals.
+//! Jobs run in submission order, even if the caller no longer waits for them. The record that a
+//! group submitted last is therefore the one that remains on disk, and that later reads see.
 
 use std::fmt;
 use std::io;
@@ -15,16 +15,16 @@ use crate::process::privileges;
 
 type Work = Box<dyn FnOnce() + Send>;
 
-/// The thread. It ends when its last clone is dropped.
+/// A handle to the I/O thread, which exits when the last clone is dropped.
 #[derive(Clone)]
 pub(crate) struct Disk(Sender<Work>);
 
 impl Disk {
-    /// Starts the thread.
+    /// Starts the I/O thread.
     ///
     /// # Errors
     ///
-    /// When the kernel refuses a thread.
+    /// Fails if the thread cannot be spawned.
     pub(crate) fn start() -> io::Result<Self> {
         let (sender, todo) = channel::<Work>();
         let thread = thread::Builder::new().name("runtime-dir".to_owned());
@@ -37,8 +37,8 @@ impl Disk {
         Ok(Self(sender))
     }
 
-    /// Does some work after all that was requested before. The future returns `None` only if the
-    /// thread is gone.
+    /// Queues `work` to run after all earlier jobs. The future yields its result, or `None` if the
+    /// thread has exited.
     pub(crate) fn run<T: Send + 'static, W: FnOnce() -> T + Send + 'static>(
         &self,
         work: W,

@@ -1,4 +1,5 @@
-//! What a follower knows of Patroni's cluster. The next process may start while the store cannot tell it.
+//! A file that caches what the daemon in Patroni mode knows about the Patroni cluster, because the
+//! next process may start while the store is unreachable.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -22,7 +23,7 @@ pub(crate) struct Record {
     pub(crate) failover: Duration,
     pub(crate) is_paused: bool,
     pub(crate) was_holder: bool,
-    /// When it was written, since the boot.
+    /// The time at which the record was written, measured since boot.
     pub(crate) at: Duration,
 }
 
@@ -35,7 +36,8 @@ pub(crate) struct Member {
     pub(crate) database: Vec<IpAddr>,
 }
 
-/// A copy of this host has another boot, and must not speak for it.
+/// The file's content. The boot ID and network namespace keep a clone of this host from using the
+/// record as its own.
 #[derive(Deserialize, Serialize)]
 struct Content {
     boot_id: String,
@@ -60,7 +62,8 @@ impl FollowerFile {
         (boot_id == super::boot_id().ok()? && network == super::network().ok()?).then_some(record)
     }
 
-    /// Without the file, the next process needs the store before it can keep the address.
+    /// Writes the record, ignoring errors. Without the file, the next process can keep the VIP only
+    /// after it has reached the store.
     pub(crate) fn write(&self, record: Record) {
         if let (Ok(boot_id), Ok(network), Ok(())) =
             (super::boot_id(), super::network(), self.directory.make())
@@ -89,7 +92,8 @@ mod tests {
     #[test]
     fn the_record_of_a_released_version_is_read_and_written() {
         let sample = include_str!("../../tests/released/d600da71/service_2fpg_2fleader.cluster");
-        // As if it had been written on this machine since it was booted.
+        // Patch the sample so that it appears to have been written on this machine during the
+        // current boot.
         let mut sample: Value = sample.parse().unwrap();
         *sample.get_mut("boot_id").unwrap() = boot_id().unwrap().into();
         *sample.get_mut("network").unwrap() = network().unwrap().into();

@@ -1,7 +1,7 @@
-//! The lock that allows one process for each group on a host.
+//! A file lock that allows only one daemon process per group on a host.
 //!
-//! Two processes would remove each other's address for ever. The kernel releases the lock when its
-//! process ends, however that happens. A frozen process keeps it.
+//! Two processes would keep removing each other's VIP. The kernel releases the lock when its
+//! process exits for any reason, but a frozen process keeps it.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -14,7 +14,7 @@ use thiserror::Error;
 
 use super::RuntimeDirectory;
 
-/// The lock of a group. It is released when this is dropped.
+/// The host-local file lock of a group, which is released on drop.
 #[derive(Debug)]
 pub(crate) struct GroupLock {
     _file: Flock<File>,
@@ -31,7 +31,7 @@ pub(crate) enum Error {
     Taken {
         /// The group's trigger key.
         group: String,
-        /// The ID of the other process, if it has written one.
+        /// The other process's PID, if it has written one to the lock file.
         process: Option<u32>,
     },
     /// The lock file cannot be created or locked.
@@ -46,11 +46,12 @@ pub(crate) enum Error {
 }
 
 impl GroupLock {
-    /// Takes the lock of a group, without waiting.
+    /// Takes the file lock of a group, without blocking.
     ///
     /// # Errors
     ///
-    /// [`Error::Taken`] if another process has it; [`Error::Unusable`] if there is no lock file.
+    /// [`Error::Taken`] if another process holds the lock; [`Error::Unusable`] if the lock file
+    /// cannot be opened or locked.
     pub(crate) fn take(directory: &RuntimeDirectory, group: &str) -> Result<Self, Error> {
         let path = directory.lock_file(group);
         let opened = directory.create(|| {
@@ -70,8 +71,8 @@ impl GroupLock {
         let file = opened.map_err(unusable)?;
         match Flock::lock(file, FlockArg::LockExclusiveNonblock) {
             Ok(mut file) => {
-                // Only for the error message of a second process, so a full disk is no reason not
-                // to run.
+                // Ignore write errors, such as a full disk: the PID is only used in a second
+                // process's error message.
                 let _ = file.set_len(0);
                 let _ = file.write_all(std::process::id().to_string().as_bytes());
                 Ok(Self { _file: file })

@@ -1,7 +1,8 @@
-//! The secret by which the other hosts know this one.
+//! Persists the secret that authenticates this host's datagrams to the other hosts.
 //!
-//! They learn it from Consul. A process that is started while Consul is silent can vouch for the
-//! leader only if it has the secret of the process before it.
+//! The other hosts learn the secret from the store. A daemon that restarts while the store is
+//! unreachable can therefore vouch for the leader (extend its lease) only if it reuses the previous
+//! process's secret.
 
 use std::path::PathBuf;
 
@@ -11,14 +12,15 @@ use vip_core::election::candidate::Secret;
 use super::RuntimeDirectory;
 use crate::peers::own;
 
-/// A group's file with the secret.
+/// The file in the runtime directory that holds this host's secret for one group.
 #[derive(Clone, Debug)]
 pub struct SecretFile {
     directory: RuntimeDirectory,
     path: PathBuf,
 }
 
-/// The content of the file. A copy of this host has another boot, and must not speak for it.
+/// The file's content. The boot ID and network namespace keep a clone of this host from using the
+/// secret to impersonate it.
 #[derive(Deserialize, Serialize)]
 struct Record {
     boot_id: String,
@@ -27,7 +29,7 @@ struct Record {
 }
 
 impl SecretFile {
-    /// Returns the file of a group.
+    /// Returns the secret file of a group.
     pub fn of(directory: &RuntimeDirectory, group: &str) -> Self {
         Self {
             directory: directory.clone(),
@@ -35,8 +37,8 @@ impl SecretFile {
         }
     }
 
-    /// Returns the secret of the previous process, or else a new one, which is kept for the next
-    /// process if the file can be written. `None` if there is no randomness.
+    /// Returns the previous process's secret, or else generates a new one and tries to save it for
+    /// the next process. Returns `None` if no random bytes are available.
     pub fn get(&self) -> Option<Secret> {
         let here = super::boot_id().ok().zip(super::network().ok());
         let before = super::read(&self.path).filter(|record: &Record| {
@@ -55,7 +57,7 @@ impl SecretFile {
                 network,
                 secret: secret.0,
             };
-            // Without the file, the next process has another secret.
+            // Ignore write errors; the next process then just generates a new secret.
             let written = self.directory.make();
             let _ = written.and_then(|()| super::write(&self.path, &record));
         }

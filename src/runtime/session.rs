@@ -1,4 +1,5 @@
-//! The record of a process's session, so that the next process can go on with it.
+//! Records a group's store session on disk, so that the next daemon process can adopt it after a
+//! restart.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,10 +12,11 @@ use super::RuntimeDirectory;
 use super::disk::Disk;
 use crate::driver;
 
-/// The end of the file's name.
+/// The file name extension of session files.
 const KIND: &str = "session";
 
-/// A group's session file in the runtime directory, and the owner of its records.
+/// A group's session file in the runtime directory, with the identity of this process that is
+/// written to and compared with its records.
 #[derive(Clone, Debug)]
 pub struct SessionFile {
     directory: RuntimeDirectory,
@@ -22,7 +24,8 @@ pub struct SessionFile {
     owner: Owner,
 }
 
-/// What a session belongs to. A process adopts a session only if all of this is the same for it.
+/// The identity of a session's owner. A process adopts a recorded session only if all fields match
+/// its own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Owner {
     boot_id: String,
@@ -33,7 +36,7 @@ struct Owner {
     terms: String,
 }
 
-/// The content of the file.
+/// The JSON content of a session file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Record {
     #[serde(flatten)]
@@ -43,23 +46,25 @@ struct Record {
     spent: bool,
 }
 
-/// What a group's file said when it was read. A file that is missing, unreadable or invalid says nothing.
+/// The content of a group's session file at the time it was read; `None` if it was missing,
+/// unreadable or invalid.
 #[derive(Debug, Default)]
 pub(crate) struct LastRecord(Option<Record>);
 
 impl LastRecord {
-    /// Reads the file of a group.
+    /// Reads the session file of a group.
     pub(crate) fn read(directory: &RuntimeDirectory, group: &str) -> Self {
         Self(super::read(&directory.file(group, KIND)))
     }
 }
 
 impl SessionFile {
-    /// Returns the file of a group on this host whose session is created on these terms.
+    /// Returns the session file of a group. `value` is this host's trigger value, and `terms`
+    /// describes the settings with which its session is created.
     ///
     /// # Errors
     ///
-    /// When the kernel does not say which boot or which network namespace this is.
+    /// Fails if the boot ID or the network namespace cannot be determined.
     pub fn of(
         directory: &RuntimeDirectory,
         group: &str,
@@ -83,12 +88,13 @@ impl SessionFile {
         &self.path
     }
 
-    /// Returns what the previous process left.
+    /// Reads the file, and returns the session that the previous process left behind.
     pub fn before(&self) -> PreviousSession {
         self.judge(&LastRecord(super::read(&self.path)))
     }
 
-    /// Returns what the previous process left, if this is its record.
+    /// Classifies the session in `last` as adoptable or as a leftover to clean up. A record from
+    /// another host or container is ignored.
     pub(crate) fn judge(&self, last: &LastRecord) -> PreviousSession {
         let Some(record) = last.0.clone() else {
             return PreviousSession::Nothing;
@@ -102,8 +108,8 @@ impl SessionFile {
         let same_boot = owner.boot_id == self.owner.boot_id;
         let same_network = owner.network == self.owner.network;
         let same_value = owner.value == self.owner.value;
-        // The record is from another container, or from another host that had this directory
-        // before.
+        // Ignore a record from another container (same boot, different namespace), or from another
+        // host that used this directory before (different boot and trigger value).
         let foreign = if same_boot {
             !same_network
         } else {
@@ -121,10 +127,11 @@ impl SessionFile {
         }
     }
 
-    /// Replaces the note. Returns whether the next process will find this note, or at least no
-    /// older one; and the error, if there was one.
+    /// Replaces the session record. Returns whether the next process is sure not to find an older
+    /// record, and the write error, if any.
     ///
-    /// If there is no room for the new note, the old one is removed, which needs no room.
+    /// If the write fails, for example on a full disk, the old record is deleted instead, which
+    /// needs no space.
     pub fn remember(&self, note: &SessionRecord) -> (bool, Option<String>) {
         match self.write(note) {
             Ok(()) => (true, None),
@@ -155,14 +162,13 @@ impl SessionFile {
 /// The session file, and the thread that writes it while elections run.
 #[derive(Clone, Debug)]
 pub(crate) struct SessionWriter {
-    /// The session file.
     pub file: SessionFile,
-    /// The thread that writes.
+    /// The I/O thread that performs the writes.
     pub disk: Disk,
 }
 
-/// `None` remembers nothing. That is the case without the lock that keeps a second process away,
-/// because that process would read the notes.
+/// With `None`, nothing is recorded. That is used when the group's file lock is not held, because a
+/// second process could then read the record and adopt a live session.
 impl driver::SessionRecorder for Option<SessionWriter> {
     fn remember(
         &mut self,
@@ -270,7 +276,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let file = file(directory.path(), "web1", TERMS);
         assert_eq!(file.remember(&live()), (true, None));
-        // A directory in place of the new file, which cannot be removed like a file.
+        // Make the write fail, by putting a directory at the path of the temporary file.
         fs::create_dir(directory.path().join("key.session.new")).unwrap();
         let spent = SessionRecord::Spent {
             name: "ours-0".into(),

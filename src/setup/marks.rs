@@ -131,9 +131,11 @@ fn is_installed(name: &str, address: IpAddr, counts: fn(&str) -> bool) -> bool {
 }
 
 /// Returns a transaction that resets a group's lock to vacant, so that the next leader first waits
-/// for the VIP to be unused, as in a new group. It applies only if the lock was released, or
-/// abandoned by one of `hosts`; the voter list is deleted too. A vacant lock enforces the same wait
-/// as an abandoned one. Any other lock is left unchanged, because its leader may still be active.
+/// for the VIP to be unused, as in a new group.
+///
+/// It applies only if the lock was released, or was abandoned by one of `hosts` that had no voters
+/// (peers that extend its lease); a vacant lock enforces the same wait as that one. Any other lock
+/// is left unchanged, because its leader may still be active.
 fn forget_leader(name: &str, hosts: &[String]) -> Value {
     let key = trigger_key(name);
     let LockNames { holder, lock, .. } = LockNames::of(&key);

@@ -1,12 +1,13 @@
-//! Pure: the line that `systemctl status` shows.
+//! Pure: formats the status line that `systemctl status` shows.
 
 use crate::status::verdict::State;
 use crate::status::{GroupReport, Role};
 
-/// The length at which the line is cut, in characters: a line that wraps is hard to read.
+/// The length, in characters, at which the status line is truncated, because long wrapped lines are
+/// hard to read.
 const MAX_LETTERS: usize = 240;
 
-/// Up to this number, groups are named. More are only counted.
+/// The maximum number of groups that are listed by name. With more, only counts are shown.
 const MOST_NAMED: usize = 8;
 
 /// Describes the role of this host in its groups, and the worst verdict, in one line.
@@ -69,7 +70,7 @@ fn one(report: &GroupReport) -> String {
     }
 }
 
-/// Lists the groups by role, or counts them.
+/// Formats the status of several groups: for each role, the groups' names or their count.
 fn many(groups: &[GroupReport]) -> String {
     let order = [
         (Role::Leader, "leader of"),
@@ -90,7 +91,7 @@ fn many(groups: &[GroupReport]) -> String {
     parts.collect::<Vec<_>>().join("; ")
 }
 
-/// Shortens an RFC 3339 time in UTC to what an operator compares with a clock.
+/// Reformats an RFC 3339 UTC timestamp as `YYYY-MM-DD hh:mm:ss UTC`.
 fn time(since: &str) -> String {
     match since.get(..19) {
         Some(seconds) => format!("{} UTC", seconds.replace('T', " ")),

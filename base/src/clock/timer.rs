@@ -1,9 +1,9 @@
-//! Applier: one `timerfd` for all waits.
+//! Applier: multiplexes any number of sleeps onto one `timerfd`.
 //!
-//! Each wait has an entry in a map that is sorted by instant, and the timer is set to the first
-//! one. A single task, which [`Timer::open`] spawns, waits for the timer and wakes those whose
-//! instant has come. It ends when the last clone of the timer is dropped. A wait that is dropped is
-//! removed from the map, so the timer may fire without waking a task.
+//! Each sleep has an entry in a map sorted by deadline, and the `timerfd` is armed for the
+//! earliest. A single task, spawned by [`Timer::open`], waits for the `timerfd` and wakes the
+//! sleeps that are due. The task ends when the last clone of the timer is dropped. A cancelled
+//! sleep is only removed from the map, so the `timerfd` may fire without waking anything.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -22,7 +22,7 @@ use vip_core::election::time::Timestamp;
 use super::now;
 use crate::lock::lock;
 
-/// The timer. Clones share it.
+/// A timer on `CLOCK_BOOTTIME`. Clones share the same `timerfd`.
 #[derive(Clone, Debug)]
 pub(super) struct Timer {
     shared: Arc<Shared>,
@@ -35,14 +35,15 @@ struct Shared {
     waiting: Mutex<Waiting>,
 }
 
-/// All current waits.
+/// The pending sleeps of a timer.
 #[derive(Debug, Default)]
 struct Waiting {
-    /// The wakers by instant, and by a number that distinguishes waits for the same instant.
+    /// The wakers, keyed by deadline and by a unique ID that distinguishes sleeps with the same
+    /// deadline.
     wakers: BTreeMap<(Timestamp, u64), Waker>,
-    /// How many waits there have been, for numbering them.
+    /// The number of sleeps registered so far, used to assign their IDs.
     count: u64,
-    /// The instant that the timer is set to.
+    /// The deadline for which the `timerfd` is armed; `None` if it is not armed.
     set_to: Option<Timestamp>,
 }
 
@@ -97,8 +98,8 @@ impl Shared {
         due.into_values().for_each(Waker::wake);
     }
 
-    /// Sets the timer to the first wait, and returns whether the kernel has accepted that. The
-    /// timer does not have to be read, because setting it clears the old expiration.
+    /// Arms the `timerfd` for the earliest deadline, and returns `false` if that fails. The
+    /// `timerfd` never has to be read, because arming it clears the previous expiration.
     fn set(&self, waiting: &mut Waiting) -> bool {
         let first = waiting.wakers.first_key_value();
         let Some(first) = first.map(|((at, _), _)| *at) else {
@@ -119,11 +120,11 @@ impl Shared {
     }
 }
 
-/// One wait.
+/// The future of one sleep, which completes at the deadline `at`.
 struct Until<'a> {
     shared: &'a Shared,
     at: Timestamp,
-    /// Its number in the map, once it has an entry.
+    /// This sleep's ID in the map of wakers; `None` until it is first registered.
     number: Option<u64>,
 }
 
@@ -146,8 +147,8 @@ impl Future for Until<'_> {
         if shared.set(&mut waiting) {
             Poll::Pending
         } else {
-            // The timer could not be set. A caller that is woken too early looks at the clock, and
-            // waits again.
+            // The timer could not be armed, so complete early. Callers check the clock after
+            // waking, and sleep again.
             Poll::Ready(())
         }
     }

@@ -10,14 +10,14 @@ fn at(millis: u64) -> Timestamp {
     Timestamp::from_boot(Duration::from_millis(100_000 + millis))
 }
 
-/// Returns an address that was never on this host.
+/// Returns the state of a VIP that has never been on this host.
 fn away() -> Address {
     let mut address = Address::new(at(0), false);
     address.has_listed_last(at(5), Vec::new());
     address
 }
 
-/// Returns connections from these client ports.
+/// Returns one connection for each of the given client ports.
 fn connections(clients: impl Iterator<Item = u16>) -> Vec<Connection> {
     let connection = |port| Connection {
         port: 5432,
@@ -26,7 +26,7 @@ fn connections(clients: impl Iterator<Item = u16>) -> Vec<Connection> {
     clients.map(connection).collect()
 }
 
-/// Returns a list as it is received, in parts.
+/// Returns the datagrams of a connection list from `leader`, as another host would receive them.
 fn list(leader: u8, sequence: u64, clients: impl Iterator<Item = u16>) -> Vec<Part> {
     let head = Head {
         from: SessionId::new(format!("00000000-0000-0000-0000-0000000000{leader:02x}")),
@@ -48,7 +48,8 @@ fn hear_at(address: &mut Address, now: Timestamp, parts: impl IntoIterator<Item 
     parts.into_iter().for_each(|part| address.heard(now, part));
 }
 
-/// Returns the client ports that are reset now, for the first time and again.
+/// Returns the client ports that are due for a reset at `now`: those reset for the first time, and
+/// the repeats.
 fn resets(address: &mut Address, now: Timestamp) -> (Vec<u16>, Vec<u16>) {
     let (mut first, mut again) = (Vec::new(), Vec::new());
     while let Some((connection, is_first)) = address.next_reset(now) {
@@ -66,13 +67,13 @@ fn clients_of_the_last_holder_are_reset_at_once_and_again() {
     assert_eq!(address.announced(at(0)), 3);
     assert_eq!(resets(&mut address, at(0)), (vec![1, 2, 3], vec![]));
     assert_eq!(address.announced(at(100)), 0);
-    // The last holder has given the address up, and lists who has connected since.
+    // The previous leader's final list arrives late, and includes two new connections.
     hear(&mut address, list(1, 2, 2..6));
     assert_eq!(resets(&mut address, at(100)), (vec![5, 4], vec![]));
     assert_eq!(address.reset_at(), Some(at(600)));
     assert_eq!(resets(&mut address, at(600)), (vec![], vec![1, 2, 3]));
     assert_eq!(resets(&mut address, at(700)), (vec![], vec![4, 5]));
-    // The pauses become longer.
+    // The delay between resets doubles each time.
     let mut later = Vec::new();
     while let Some(next) = address.reset_at() {
         let (first, again) = resets(&mut address, next);
@@ -106,23 +107,23 @@ fn who_has_lost_the_address_resets_nobody() {
 
 #[test]
 fn the_newest_list_counts_and_the_one_before_until_it_is_whole() {
-    // With this many clients, a list has two parts.
+    // With 300 clients, a list is split into two datagrams.
     let parts = |sequence, clients: std::ops::Range<u16>| list(1, sequence, clients);
     assert_eq!(parts(1, 0..300).len(), 2);
     for (heard, expected) in [
         (vec![parts(1, 0..2), parts(2, 1..3)], vec![1, 2]),
-        // The old list was delayed on its way, or somebody has sent it again.
+        // The older list arrives last, because it was delayed or replayed.
         (vec![parts(2, 1..3), parts(1, 0..2)], vec![1, 2]),
-        // Another leader numbers its lists independently, and it is not known yet who the last
-        // holder is.
+        // Two leaders have independent sequence numbers. It is not yet known which is the latest,
+        // so both lists are used.
         (vec![parts(9, 0..2), list(2, 1, 5..6)], vec![0, 1, 5]),
         (vec![parts(1, 400..402), parts(2, 0..1)], vec![0]),
-        // A part is lost.
+        // One datagram of the newer list is lost, so the older list is used as well.
         (
             vec![parts(1, 400..402), parts(2, 0..300)[..1].to_vec()],
             (0..=180).chain([400, 401]).collect(),
         ),
-        // A part of the next list is lost as well. The last complete list counts.
+        // Two consecutive lists are incomplete, so the last complete list is still used.
         (
             vec![
                 parts(1, 400..402),
@@ -158,7 +159,8 @@ fn connections_that_are_left_end_where_another_host_leads() {
     assert_eq!(address.end_at(false), None, "nobody leads");
     assert_eq!(address.end_at(true), Some(at(1200)));
 
-    // The address comes back before that, and the connections continue.
+    // The VIP returns before the local sockets are closed, so the connections survive and are not
+    // reset.
     address.announced(at(2000));
     assert_eq!(address.end_at(true), None, "it is here again");
     assert_eq!(resets(&mut address, at(2000)), (vec![], vec![]));
@@ -167,7 +169,8 @@ fn connections_that_are_left_end_where_another_host_leads() {
     listed(&mut address, 1..3);
     address.ended();
     assert_eq!(address.end_at(true), None, "once is enough");
-    // The holder in between may not have reset these clients.
+    // This time the sockets were closed. Their clients are reset when the VIP returns, since the
+    // intervening leader may not have reset them.
     address.announced(at(4000));
     assert_eq!(resets(&mut address, at(4000)), (vec![1, 2], vec![]));
 }
@@ -185,13 +188,13 @@ fn whoever_says_twice_that_it_holds_the_address_has_reset_the_clients_of_the_las
     let mut address = away();
     hear_at(&mut address, at(0), list(1, 1, 1..2));
     hear_at(&mut address, at(1000), list(2, 1, 2..3));
-    // This list was delayed on its way.
+    // A delayed list from the first leader arrives after the second leader's.
     hear_at(&mut address, at(1001), list(1, 2, 1..2));
     hear_at(&mut address, at(2000), list(2, 2, 3..4));
     assert_eq!(address.parts(), 2);
     hear_at(&mut address, at(3000), list(2, 3, 3..4));
     assert_eq!(address.parts(), 1);
-    // The same is true of this host's own connections.
+    // This host's own final list is likewise dropped once another leader has sent two lists.
     address.announced(at(4000));
     address.left(at(5000));
     address.has_listed_last(at(5010), connections(7..8));
@@ -226,7 +229,7 @@ fn clients_of_the_last_holder_come_first() {
 #[test]
 fn an_address_that_a_process_before_has_left_up_goes_later() {
     let mut address = Address::new(at(0), false);
-    // Its clients are still connected, and nothing is done to them.
+    // The VIP is still on the interface, so the first list is empty and its clients stay connected.
     address.has_listed_last(at(5), Vec::new());
     assert_eq!(address.end_at(true), None);
     address.left(at(900));

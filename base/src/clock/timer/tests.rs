@@ -15,7 +15,7 @@ fn waiting(timer: &Timer) -> usize {
     timer.shared.waiting().wakers.len()
 }
 
-/// Returns how many timers this process has open.
+/// Returns the number of `timerfd` descriptors that this process has open.
 fn descriptors() -> usize {
     let entries = std::fs::read_dir("/proc/self/fd").unwrap().flatten();
     let targets = entries.filter_map(|entry| std::fs::read_link(entry.path()).ok());
@@ -29,7 +29,7 @@ async fn many_wait_on_one_timer_each_until_its_instant() {
     let timer = Timer::open().unwrap();
     let begin = now();
     let mut tasks = JoinSet::new();
-    // A wait that starts later may end first, and two may end at the same instant.
+    // Register the sleeps in reverse order of their deadlines, with two sleeps per deadline.
     for number in (0..1000).rev() {
         let timer = timer.clone();
         let at = begin + millis(20 + number / 2);
@@ -53,7 +53,7 @@ async fn a_thousand_clocks_have_one_descriptor() {
     let timer = Timer::open().unwrap();
     let one = descriptors();
     let clones = vec![timer; 1000];
-    // Other tests of this process open and close timers meanwhile, but hardly a thousand.
+    // Allow some slack, because other tests in this process open and close timers concurrently.
     assert!(descriptors() < one + 100);
     drop(clones);
 }
