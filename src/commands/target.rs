@@ -109,7 +109,9 @@ pub(super) fn resolve_vips(cli: &Cli, host_name: &str) -> Cli {
         if let Ok(vip) = name.parse()
             && !operate::names_a_group(cli)
         {
-            let running = Settings::of_running(&typed::arguments(), cli);
+            // Not the typed command, because `reload` refuses the flags of a daemon.
+            let status = ["vip-elector", "status"].map(Into::into);
+            let running = Settings::of_running(&status, cli);
             if let Some(key) = running.iter().find_map(|settings| key_of(settings, vip)) {
                 *name = key;
             }

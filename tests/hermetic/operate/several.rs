@@ -16,10 +16,10 @@ use super::{Daemon, folder, led, write};
 
 const GROUPS: [&str; 3] = ["vip/1", "vip/2", "vip/3"];
 
-/// Starts the daemon of `vip/NUMBER`, whose VIP is `192.0.2.NUMBER` and is left to vip-manager.
+/// Starts the daemon of `vip/NUMBER`, whose VIP is `203.0.113.NUMBER` and is left to vip-manager.
 fn start(folder: &Path, number: u8, store: &str, url: &str) -> Daemon {
     let text = format!(
-        "dcs-type: {store}\ndcs-endpoints: [{url}]\ntrigger-key: vip/{number}\nip: 192.0.2.{number}\n"
+        "dcs-type: {store}\ndcs-endpoints: [{url}]\ntrigger-key: vip/{number}\nip: 203.0.113.{number}\n"
     );
     write(folder, &number.to_string(), &text);
     let daemon = spawn(command(
@@ -67,10 +67,10 @@ fn status_and_history_cover_all_daemons() {
     for command in ["status", "history"] {
         assert_eq!(groups_in_json(folder, &[command]), GROUPS);
         assert_eq!(
-            groups_in_json(folder, &[command, "1", "192.0.2.3"]),
+            groups_in_json(folder, &[command, "1", "203.0.113.3"]),
             ["vip/1", "vip/3"]
         );
-        let (status, text) = run(folder, &[command, "1", "192.0.2.9"]);
+        let (status, text) = run(folder, &[command, "1", "203.0.113.9"]);
         assert!(
             status == Some(64) && text.contains("--daemon=vip/2"),
             "{text}"
@@ -78,7 +78,7 @@ fn status_and_history_cover_all_daemons() {
     }
     let (status, text) = run(folder, &["status", "--list"]);
     assert_eq!((status, text.lines().count()), (Some(0), 4), "{text}");
-    let (_, text) = run(folder, &["status", "--check", "1", "192.0.2.3"]);
+    let (_, text) = run(folder, &["status", "--check", "1", "203.0.113.3"]);
     assert!(text.contains("2 groups"), "{text}");
 }
 
@@ -90,17 +90,17 @@ fn vip_selects_its_daemon() {
     if !is_root(folder) {
         return;
     }
-    let (_, text) = run(folder, &["switchover", "web3", "192.0.2.2"]);
+    let (_, text) = run(folder, &["switchover", "web3", "203.0.113.2"]);
     let mut requests = consul.changes();
     requests.retain(|key| key.ends_with("/switchover"));
     assert_eq!(requests, ["vip/2/switchover"], "{text}");
-    let (_, text) = run(folder, &["failover", "192.0.2.1"]);
+    let (_, text) = run(folder, &["failover", "203.0.113.1"]);
     assert!(text.contains("vip/1: nothing was changed"), "{text}");
     assert_eq!(
-        groups_in_json(folder, &["status", "--daemon=192.0.2.2"]),
+        groups_in_json(folder, &["status", "--daemon=203.0.113.2"]),
         ["vip/2"]
     );
-    assert_eq!(run(folder, &["reload", "--daemon=192.0.2.2"]).0, Some(0));
+    assert_eq!(run(folder, &["reload", "--daemon=203.0.113.2"]).0, Some(0));
 }
 
 #[test]
