@@ -1,5 +1,5 @@
-//! Pure: the election of one group. No clock, no I/O, no async, and no randomness except from a
-//! seed.
+//! Pure: the leader election of one group of virtual IPs (VIPs). This code uses no clock, I/O or
+//! async, and no randomness except from a seed.
 //!
 //! The *store* is the service that keeps the group's lock: Consul or etcd.
 

@@ -1,8 +1,8 @@
-//! Pure: growing pauses between retries, with jitter.
+//! Pure: exponential backoff with jitter, for retries.
 
 use core::time::Duration;
 
-/// Pauses that double from 100 ms to 5 s. Jitter shortens each by up to half.
+/// Retry delays that double from 100 ms up to 5 s. Jitter shortens each delay by up to half.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Backoff {
     failures: u32,
@@ -12,7 +12,7 @@ impl Backoff {
     const FIRST: Duration = Duration::from_millis(100);
     const LONGEST: Duration = Duration::from_secs(5);
 
-    /// Counts one more failure and returns how long to wait before the next try.
+    /// Records a failure, and returns the delay before the next attempt.
     pub(crate) fn next(&mut self, rng: &mut fastrand::Rng) -> Duration {
         let pause = Self::FIRST
             .saturating_mul(1 << self.failures.min(8))
@@ -21,14 +21,14 @@ impl Backoff {
         jitter(pause, rng)
     }
 
-    /// Returns the timeout of the next request, where `first` is the timeout of the first one. It
-    /// doubles with each failure, up to eight times `first`, so that a request which always takes
-    /// longer is answered in the end.
+    /// Returns the timeout for the next attempt, given the timeout `first` of the first attempt.
+    /// The timeout doubles with each failure, up to eight times `first`, so that a consistently
+    /// slow request eventually succeeds.
     pub(crate) fn patience(&self, first: Duration) -> Duration {
         first * (1 << self.failures.min(3))
     }
 
-    /// Starts again with the shortest pause, after a success.
+    /// Resets the backoff to its shortest delay. Called after a success.
     pub(crate) fn reset(&mut self) {
         self.failures = 0;
     }

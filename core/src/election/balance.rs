@@ -1,4 +1,5 @@
-//! Pure: spreads groups evenly over the hosts that can lead them, with few moves.
+//! Pure: plans switchovers so that each host leads about the same number of groups, moving few
+//! groups.
 
 use alloc::borrow::ToOwned;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -6,34 +7,35 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
-/// A group, and where it could be.
+/// A group's current leader, and the hosts that could lead the group instead.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Placement {
     /// The name of the group.
     pub group: String,
-    /// The host that leads it.
+    /// The name of the group's current leader.
     pub leader: String,
-    /// The other hosts that may lead it instead: ready candidates that are not drained and whose
-    /// priority is not lower than the leader's. A group without any stays where it is.
+    /// The other hosts that could lead the group: ready candidates that are not drained and whose
+    /// priority is not lower than the leader's. If this is empty, the group is not moved.
     pub able: Vec<String>,
 }
 
-/// One group that should change its leader.
+/// A planned change of one group's leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Move {
     /// The name of the group.
     pub group: String,
-    /// The host that leads it.
+    /// The group's current leader.
     pub from: String,
-    /// The host that should lead it.
+    /// The host that should become the group's leader.
     pub to: String,
 }
 
-/// Returns the moves after which no host leads two groups fewer than another one from which it could
-/// take one. If every host can lead every group, fewer moves are not enough.
+/// Returns the moves that balance the groups. Afterwards, no group can move to a host that leads at
+/// least two groups fewer than the group's leader. If every host can lead every group, the number
+/// of moves is minimal.
 ///
-/// The same groups give the same moves, whatever the order of the hosts in `able`. Groups that are
-/// spread evenly give none.
+/// The result does not depend on the order of the hosts in `able`. It is empty if the groups are
+/// already balanced.
 pub fn plan(groups: &[Placement]) -> Vec<Move> {
     let mut spread = Spread::new(groups);
     while let Some((number, to)) = spread.best_step() {
@@ -50,24 +52,25 @@ pub fn plan(groups: &[Placement]) -> Vec<Move> {
         .collect()
 }
 
-/// Who leads which group while the plan is being made. A group may take several steps in it, which
-/// are one move in the end, or none.
+/// The working state of the planner: a tentative assignment of groups to leaders. The planner may
+/// reassign a group in several steps, which add up to at most one move.
 struct Spread<'a> {
     groups: &'a [Placement],
-    /// The leader of each group so far.
+    /// The tentative leader of each group, in the order of `groups`.
     leaders: Vec<&'a str>,
-    /// How many groups each host leads so far.
+    /// The number of groups that are tentatively assigned to each host.
     loads: BTreeMap<&'a str, usize>,
-    /// The groups that can go from one host to another.
+    /// For each pair of hosts `(from, to)`, the indexes of the groups that can move between them,
+    /// cheapest first.
     ways: BTreeMap<(&'a str, &'a str), BTreeSet<(Cost, usize)>>,
 }
 
-/// What a step adds to the number of moves.
+/// How reassigning a group changes the total number of moves in the plan.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Cost {
-    /// The group returns to its present leader, and is not moved at all.
+    /// One move fewer: the group is assigned back to its current leader.
     Saved,
-    /// The group is moved anyway.
+    /// No change: the group is already planned to move, and only gets another destination.
     Nothing,
     Move,
 }
@@ -89,8 +92,9 @@ impl<'a> Spread<'a> {
         spread
     }
 
-    /// Returns the group that should go next, and where to: from the host with the most groups to the
-    /// one with the fewest, among those that differ by two or more.
+    /// Returns the index of the next group to reassign, and its new host. Picks the pair of hosts
+    /// whose loads differ most, and returns `None` if no possible step has a difference of two or
+    /// more.
     fn best_step(&self) -> Option<(usize, &'a str)> {
         let load = |host| self.loads.get(host).copied().unwrap_or_default();
         let steps = self.ways.iter().filter_map(|((from, to), groups)| {
@@ -120,7 +124,7 @@ impl<'a> Spread<'a> {
     }
 }
 
-/// Returns the ways that a group can take from the host `from`.
+/// Returns each `(from, to)` pair of hosts along which `group` can be reassigned, with its cost.
 fn ways<'a>(
     group: &'a Placement,
     from: &'a str,

@@ -1,4 +1,4 @@
-//! Pure: the requests that the election sends to the store, and their answers.
+//! Pure: the requests that the election sends to the store, and the store's responses.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -12,66 +12,68 @@ use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 use crate::election::voters::{ListNumber, Voters};
 
-/// The id of a request. With it, an answer that is no longer waited for can be told from one that
-/// counts.
+/// The id of a request to the store. It matches a response to its request, so that responses to
+/// abandoned requests can be dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OpId(pub u64);
 
 /// A request to the store about one group's session and lock.
 ///
-/// The TTL, the lock-delay, the checks, the trigger key and the trigger value never change while a
-/// group runs. The code that carries out the call knows them.
+/// A request does not carry the TTL, lock-delay, health checks, trigger key or trigger value. These
+/// never change while a group runs, so the code that executes the request supplies them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Call {
     /// Creates a session with this name, bound to the health checks.
     CreateSession {
-        /// Unique to the process, so that the session can be found if its creation was never
-        /// answered.
+        /// The session's name. It is unique to this process, so that the session can be looked up
+        /// if the response to its creation is lost.
         name: String,
-        /// Whether the session also ends when our liveness check fails. The check is registered by
-        /// then.
+        /// Whether the session also ends when this daemon's liveness check fails. If true, the
+        /// check has already been registered.
         liveness: bool,
     },
-    /// Looks for a live session with this name.
+    /// Looks up a live session by its name.
     FindSession {
         /// The name that was given to [`Call::CreateSession`].
         name: String,
-        /// If the id is known, only that session is looked at.
+        /// The session's id, if known. The lookup then considers only that session.
         id: Option<SessionId>,
     },
-    /// Resets the session's TTL. Proves nothing about the lock.
+    /// Resets the session's TTL. Success does not confirm that the session holds the lock.
     RenewSession(SessionId),
     /// Destroys the session.
     DestroySession(SessionId),
-    /// Ends the session of another host: a leader that is silent.
+    /// Destroys the session of another host: a leader whose heartbeats have stopped.
     Depose(SessionId),
-    /// Asks how long the store refuses the lock to everybody when this session dies.
+    /// Queries a session's lock-delay: how long the store refuses the lock to all hosts after that
+    /// session has ended.
     SessionLockDelay(SessionId),
-    /// Reads the lock consistently: through a leader of the store that a majority has confirmed.
+    /// Reads the lock consistently (linearizably), which requires the store's quorum.
     Read,
-    /// Waits until the lock has an index above `index`. The answer may be old: it is only a hint.
+    /// Blocks until the lock's index exceeds `index`. The response may be stale, so it is only a
+    /// hint and never a confirmation.
     Watch {
         /// The last index seen, at least 1.
         index: u64,
     },
-    /// Does the same through the store's own leader, which knows of a change first. This is only a
-    /// hint, too.
+    /// Like `Watch`, but served by the store's raft leader, which learns of a change first. The
+    /// response is also only a hint.
     WatchThroughLeader {
         /// The last index seen, at least 1.
         index: u64,
     },
-    /// Waits until anything below the trigger key has an index above `index`.
+    /// Blocks until a key below the trigger key has an index greater than `index`.
     WatchGroup {
-        /// The last index seen. If it is 0, the store's leader answers at once.
+        /// The last index seen. If it is 0, the store's raft leader responds immediately.
         index: u64,
     },
-    /// Registers the liveness check, and passes it. The check passes only as long as this daemon is
-    /// alive. Sent again, this call updates whether this host leads.
+    /// Registers the liveness check in the passing state. The check keeps passing only while this
+    /// daemon refreshes it. The request is repeated to update `leads`.
     RegisterLivenessCheck {
         /// Whether this host leads.
         leads: bool,
     },
-    /// Passes the liveness check.
+    /// Refreshes the liveness check, so that it keeps passing.
     PassLivenessCheck,
     /// Removes the liveness check.
     DeregisterLivenessCheck,
@@ -79,94 +81,102 @@ pub enum Call {
     Change(Change),
 }
 
-/// A change of the trigger key, or of keys below it. The store carries out either all of it or
-/// nothing.
+/// An atomic transaction on the trigger key, or on keys below it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Turns a missing lock into an abandoned one, so that there is an index to check against. Also
-    /// guards an abandoned lock that has lost its guard.
+    /// Creates a missing lock in the abandoned state, so that a later acquire has an index to
+    /// check. Also restores the guard (the voter list's number) on an abandoned lock that has lost
+    /// it.
     MarkAbandoned {
-        /// The index of the lock. `None` if it is missing.
+        /// The index that the lock must still have, or `None` if the key must not exist.
         index: Option<u64>,
-        /// What happens to the list of voters.
+        /// What the transaction does with the voter list.
         voters: VotersChange,
     },
-    /// Takes the lock if the key has not changed since `index`.
+    /// Acquires the lock, provided that the key has not changed since `index`.
     Acquire {
         /// The session that takes the lock.
         session: SessionId,
-        /// The index of the lock when it was seen free. No lock has index 0.
+        /// The lock's index in the read that showed it as free. Never 0.
         index: u64,
-        /// What happens to the list of voters.
+        /// What the transaction does with the voter list.
         voters: VotersChange,
     },
-    /// Takes the lock from a leader that still holds it, if the key has not changed since `index`. Deletes the list of
-    /// voters.
+    /// Fast takeover: takes the lock from a leader whose session still holds it, provided that the
+    /// key has not changed since `index`. Also deletes the voter list.
     TakeOver {
         /// The session that holds the lock.
         holder: SessionId,
-        /// The trigger value of the candidate entry that this session holds. The entry is deleted: the session lives
-        /// on, and nobody must hand the lock back to a host that is dead.
+        /// The trigger value of the candidate entry that `holder` holds, if any. The transaction
+        /// deletes that entry, because the old leader's session lives on and the lock must not be
+        /// handed back to a dead host.
         entry: Option<String>,
-        /// The index of the lock.
+        /// The index that the lock must still have.
         index: u64,
-        /// The session that gets the lock. It must hold our candidate entry, so that a group which has left its
-        /// session gets nothing. Without one, the lock is released for others.
+        /// The session that gets the lock, or `None` to release the lock for other hosts. The
+        /// session must hold this host's candidate entry, so that a group that has detached from a
+        /// shared session cannot get the lock.
         session: Option<SessionId>,
     },
-    /// Writes another list of voters, and guards the lock with its number. Without a list, removes
-    /// the guard. The store carries this out only if the session holds the lock, and the lock has
-    /// not changed since `index`.
+    /// Replaces the voter list, and writes the list's number into the lock as its guard. If
+    /// `voters` is `None`, removes the guard. Succeeds only if `session` holds the lock and the
+    /// lock has not changed since `index`.
     SetVoters {
         /// The session that holds the lock.
         session: SessionId,
-        /// The index of the lock.
+        /// The index that the lock must still have.
         index: u64,
-        /// The new list.
+        /// The new voter list, or `None` to remove the lock's guard.
         voters: Option<Voters>,
     },
-    /// Turns an abandoned lock into a released one: the last leader's address is off. A voter that
-    /// cannot lead itself does this for the others.
+    /// Turns an abandoned lock into a released one, which declares that the last leader's VIP is
+    /// gone. A voter that cannot lead sends this after its own wait, so that other hosts need not
+    /// wait.
     Free {
-        /// The index of the lock.
+        /// The index that the lock must still have.
         index: u64,
     },
-    /// Writes our trigger value again if the session still holds the lock.
+    /// Rewrites this host's trigger value into the key, provided that the session still holds the
+    /// lock.
     Restore(SessionId),
-    /// Writes a value that is no host's name, if the session still holds the lock. It keeps the lock.
+    /// Replaces the key's value with one that names no host, so that vip-manager removes the VIP.
+    /// Succeeds only if the session still holds the lock, and does not release the lock.
     Vacate(SessionId),
     /// Releases the lock.
     Release {
         /// The session that releases the lock.
         session: SessionId,
-        /// Whether to delete our candidate entry in the same transaction.
+        /// Whether to delete this host's candidate entry in the same transaction.
         registered: bool,
     },
-    /// Gives the lock to the successor's session, with the successor's trigger value, in one
-    /// transaction. The store refuses it unless that session holds the successor's candidate entry.
+    /// Atomically passes the lock to the successor's session, and writes the successor's trigger
+    /// value. The store refuses the transaction unless that session holds the successor's candidate
+    /// entry.
     HandOver {
         /// The session that gives the lock up.
         session: SessionId,
-        /// Whether to delete our candidate entry in the same transaction.
+        /// Whether to delete this host's candidate entry in the same transaction.
         registered: bool,
         /// The session that gets the lock, and its trigger value.
         successor: Successor,
-        /// Whether this handover follows a switchover request, which is deleted in the same transaction.
-        /// The request may have been withdrawn or replaced meanwhile. That refuses nothing: the address is
-        /// off already, and a release would give it to any host.
+        /// Whether the handover was caused by a switchover request, which the transaction then
+        /// deletes. The handover succeeds even if the request has been withdrawn or replaced
+        /// meanwhile: the VIP is already removed, and a plain release would let an arbitrary host
+        /// take it.
         requested: bool,
     },
-    /// Writes our candidate entry, locked by this session.
+    /// Writes this host's candidate entry, locked by the given session.
     RegisterCandidate(SessionId),
-    /// Does the same with the priority of a host whose check fails.
+    /// Like `RegisterCandidate`, but with the lowered priority of a host whose health check fails.
     RegisterDemoted(SessionId),
-    /// Deletes our candidate entry if this session holds it.
+    /// Deletes this host's candidate entry, provided that the given session holds it.
     UnregisterCandidate(SessionId),
-    /// Writes our member entry, which needs no session.
+    /// Writes this host's member entry, which advertises a running non-candidate and needs no
+    /// session.
     RegisterMember,
     /// Deletes a member entry if it has not changed since `index`.
     UnregisterMember {
-        /// The trigger value of its host.
+        /// The trigger value of the host whose entry is deleted.
         value: String,
         /// The index at which the entry was written.
         index: u64,
@@ -176,52 +186,52 @@ pub enum Change {
         /// The index at which the request was written.
         index: u64,
     },
-    /// Makes sure that this session, which other groups go on using, does not hold the lock and can
-    /// no longer get it. The store carries this out only if the lock is still as it was seen. It
-    /// does not say that our address is off.
+    /// Ensures that a session, which other groups keep using, does not hold this group's lock and
+    /// can no longer get it. Succeeds only if the lock is still in the state `seen`. Unlike a
+    /// release, this does not declare that this host's VIP is gone.
     DetachSession {
         /// The session that this group detaches from.
         session: SessionId,
         /// The state of the lock that a consistent read has shown.
         seen: LockState,
-        /// Whether a free lock gets another index, because an acquire may still be under way. Other hosts
-        /// wait for a lock-delay then.
+        /// Whether to change the index of a free lock, so that an acquire that may still be in
+        /// flight fails. Other hosts then wait for one lock-delay.
         bumps_index: bool,
-        /// Whether to delete our candidate entry in the same transaction.
+        /// Whether to delete this host's candidate entry in the same transaction.
         registered: bool,
     },
 }
 
-/// What a change of the lock does with the list of voters beside it.
+/// What a transaction on the lock does with the group's voter list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VotersChange {
-    /// Nothing, because this host may not use the keys below the trigger key.
+    /// The voter list is neither checked nor changed, because this host may not access the keys
+    /// below the trigger key.
     Ignored,
-    /// The change is carried out only if there is no list.
+    /// The transaction succeeds only if no voter list exists.
     Missing,
-    /// The list is deleted.
+    /// The transaction deletes the voter list.
     Deleted,
-    /// The list stays, and the lock is guarded by it.
+    /// The voter list is kept, and its number is written into the lock as the guard.
     Kept {
-        /// The number of the list.
+        /// The number of the voter list.
         number: ListNumber,
-        /// The index of the list. If there is one, the change is carried out only if the list is
-        /// still at this index.
+        /// If set, the transaction succeeds only if the voter list still has this index.
         index: Option<u64>,
     },
 }
 
-/// The host that gets the lock from a leader that gives it up.
+/// The host that receives the lock in a handover.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Successor {
-    /// Its session.
+    /// The successor's session.
     pub session: SessionId,
-    /// Its trigger value.
+    /// The successor's trigger value.
     pub value: String,
 }
 
 impl Call {
-    /// Returns whether this call only waits for a change, and proves nothing.
+    /// Returns whether this request is a watch, whose response may be stale and confirms nothing.
     pub const fn is_watch(&self) -> bool {
         matches!(
             self,
@@ -273,35 +283,35 @@ impl fmt::Display for Change {
     }
 }
 
-/// The store's answer to a [`Call`] that it carried out.
+/// The store's response to a successful [`Call`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(
     clippy::large_enum_variant,
     reason = "a response is handled at once, and never stored"
 )]
 pub enum Answer {
-    /// The answer to [`Call::CreateSession`].
+    /// The response to [`Call::CreateSession`].
     Created(SessionId),
-    /// The answer to [`Call::FindSession`].
+    /// The response to [`Call::FindSession`]. `None` if there is no such session.
     Found(Option<SessionId>),
-    /// The answer to [`Call::SessionLockDelay`]. `None` if the session is gone.
+    /// The response to [`Call::SessionLockDelay`]. `None` if the session has ended.
     LockDelay(Option<Duration>),
-    /// The answer to [`Call::Read`], [`Call::Watch`] and [`Call::WatchThroughLeader`].
+    /// The response to [`Call::Read`], [`Call::Watch`] and [`Call::WatchThroughLeader`].
     Lock(LockRead),
-    /// The answer to [`Call::WatchGroup`].
+    /// The response to [`Call::WatchGroup`].
     Group(GroupRead),
-    /// The answer to every other call: it was carried out.
+    /// The response to every other request: the request succeeded.
     Done,
 }
 
-/// Why a [`Call`] has no [`Answer`].
+/// The error of a [`Call`] that produced no [`Answer`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// The kind of failure, from which the machine decides what to do.
+    /// The kind of failure, which determines how the election reacts.
     pub kind: FailureKind,
-    /// A message for the operator: what we were doing, and what the store answered, if it did.
+    /// A message for the operator, with the failed operation and the store's response, if any.
     pub message: String,
-    /// The details that code may act on. It must never search the message for them.
+    /// Machine-readable details of the failure. Code must use these, and never search `message`.
     pub causes: Vec<Cause>,
 }
 
@@ -320,45 +330,47 @@ impl Failure {
         self.causes.contains(cause)
     }
 
-    /// Returns whether it is of no use to ask again.
+    /// Returns whether the failure is permanent, so that a retry would fail too.
     pub fn is_final(&self) -> bool {
         matches!(self.kind, FailureKind::Denied | FailureKind::Refused)
     }
 }
 
-/// The kind of a failure, from which the machine decides what to do.
+/// The kind of a failed store request, which determines how the election reacts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailureKind {
     /// The session does not exist, or no longer does.
     SessionGone,
-    /// A check or node is not registered. It may be the daemon's own liveness check, or one that a
-    /// restarted agent has not registered again yet.
+    /// A health check or node is not registered in Consul. The check may be the daemon's own
+    /// liveness check, or one that a restarted agent has not registered again yet.
     CheckMissing,
-    /// No session can be created, because the check of `check-id` is not registered, and no restart
-    /// of the agent explains that.
+    /// No session can be created, because the check named by `check-id` is not registered, and the
+    /// cause is not a restart of the Consul agent.
     CheckRemoved,
     /// No session can be created, because the health check fails.
     CheckCritical,
-    /// No session can be created, because the health check has not run yet since the agent started,
-    /// or because the node is not back yet.
+    /// No session can be created, because the health check has not run since the Consul agent
+    /// started, or because the agent's node has not rejoined yet.
     CheckPending,
     /// Another session holds the lock.
     Held,
-    /// Nobody holds the lock, but the store refuses it until the last holder's lock-delay is over.
+    /// No session holds the lock, but the store refuses it until the last holder's lock-delay is
+    /// over.
     LockDelayed,
-    /// The key has changed since it was seen.
+    /// A compare-and-set failed, because the key has changed since it was read.
     Changed,
-    /// The ACL does not allow it.
+    /// The store's ACL denied the request.
     Denied,
-    /// There was no usable answer: a timeout, a failed connection, 5xx, 429 or garbage. The call
-    /// may have been carried out.
+    /// There was no usable response: a timeout, a failed connection, HTTP 5xx or 429, or a
+    /// malformed body. The store may still have applied the request.
     Unavailable,
-    /// The store understood the call and refused it. It will refuse it again.
+    /// The store rejected the request as invalid, and would reject a retry too.
     Refused,
 }
 
 impl FailureKind {
-    /// Returns whether the store has accepted the request, but the session or key did not fit.
+    /// Returns whether the request was valid, but failed because of the state of the session or
+    /// key.
     pub(crate) const fn is_conflict(self) -> bool {
         matches!(
             self,
@@ -375,11 +387,12 @@ impl FailureKind {
     }
 }
 
-/// A request that is under way.
+/// A request to the store that is in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Pending {
     /// The id of the request.
     pub op: OpId,
-    /// When the machine issued the request. That is never after it was sent.
+    /// When the state machine issued the request. This is never later than when it was actually
+    /// sent.
     pub issued_at: Timestamp,
 }

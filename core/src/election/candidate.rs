@@ -1,4 +1,4 @@
-//! Pure: the hosts that may lead next, as each has entered itself below the trigger key.
+//! Pure: the entries below the trigger key, in which a group's hosts advertise themselves.
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -10,57 +10,66 @@ use core::time::Duration;
 use crate::election::session::SessionId;
 use crate::election::voters::{MachineId, VotersRead};
 
-/// A host that is healthy and ready to lead. Its entry is deleted when its session ends.
+/// The candidate entry of a host that is fit to lead. The entry is deleted when the host's session
+/// ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Candidate {
-    /// Its trigger value.
+    /// The host's trigger value, which is its name in the group.
     pub value: String,
-    /// Its session, which holds the entry.
+    /// The host's session, which holds the entry.
     pub session: SessionId,
-    /// Its priority. Higher is better.
+    /// The host's priority. A host with a higher priority is preferred as leader.
     pub priority: i32,
-    /// How long Consul refuses the lock to others if this host's session dies while it leads.
+    /// The host's lock-delay: how long other hosts must wait for the lock if this host fails while
+    /// it leads.
     pub lock_delay: Duration,
-    /// Where it receives heartbeats, if it does.
+    /// Where the host receives heartbeats, or `None` if it receives none.
     pub contact: Option<Contact>,
-    /// Its machine, if it vouches for a leader that the store does not answer.
+    /// The host's machine id. Set only if the host can be a voter, which extends the leader's lease
+    /// while the store is down.
     pub machine: Option<MachineId>,
-    /// Which virtual IPs it would hold, if it says so.
+    /// A fingerprint of the host's configured VIPs, if the entry states one.
     pub addresses: Option<AddressesId>,
 }
 
-/// How much lower the priority in its entry is while a host is [failing](super::health::Health::Failing). Configured ones
-/// are within 1000 of zero, so such a host ranks last.
+/// The amount by which a host lowers the priority in its candidate entry while it is
+/// [failing](super::health::Health::Failing). Configured priorities are within 1000 of zero, so a
+/// failing host ranks below all others.
 pub const DEMOTION: i32 = 10_000;
 
-/// Returns whether the priority in an entry is that of such a host.
+/// Returns whether the priority in a candidate entry has been lowered because that host's health
+/// check fails.
 pub const fn is_demoted(priority: i32) -> bool {
     priority < -DEMOTION / 2
 }
 
-/// A host whose daemon runs, but that is no candidate. Its entry needs no session, so it may outlive the daemon.
+/// The entry of a host whose daemon runs but is not a candidate. The entry is not bound to a
+/// session, so it may outlive the daemon.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Its trigger value.
+    /// The host's trigger value, which is its name in the group.
     pub value: String,
     /// The index of the entry's last change.
     pub index: u64,
-    /// Where it receives heartbeats.
+    /// Where the host receives heartbeats.
     pub contact: Contact,
-    /// Its machine, if it vouches for a leader that the store does not answer.
+    /// The host's machine id. Set only if the host can be a voter, which extends the leader's lease
+    /// while the store is down.
     pub machine: Option<MachineId>,
 }
 
-/// A host that belongs to the group until an operator retires it, also while it is off.
+/// A host that is recorded as part of the group, even while it is off, until an operator retires
+/// it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KnownHost {
-    /// Its trigger value.
+    /// The host's trigger value, which is its name in the group.
     pub value: String,
     /// The index of the entry's last change.
     pub index: u64,
 }
 
-/// Stands for the virtual IPs of a group, whatever their order. Hosts with another number hold other addresses.
+/// An order-independent fingerprint of a host's VIPs for one group. Hosts with different
+/// fingerprints have different VIPs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AddressesId(pub u64);
 
@@ -69,7 +78,8 @@ pub struct AddressesId(pub u64);
 pub struct Contact {
     /// A UDP address that the other hosts can reach.
     pub address: SocketAddr,
-    /// The secret. Only those who may read the entry know it.
+    /// The secret that signs heartbeats to this host. Only clients that may read the host's entry
+    /// in the store know it.
     pub secret: Secret,
 }
 
@@ -83,72 +93,77 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// The keys below the trigger key, as one read shows them.
+/// The result of one read of all keys below the trigger key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupRead {
     /// The index that the next blocking read continues from (`X-Consul-Index`). Never 0.
     pub index: u64,
     /// The candidates whose session holds their entry.
     pub candidates: Vec<Candidate>,
-    /// The hosts that vouch for the leader and never lead, from the keys
+    /// The witnesses, which vouch for the leader but never lead. Read from the keys
     /// `<trigger key>/witnesses/<trigger value>`.
     pub witnesses: Vec<Candidate>,
-    /// The other hosts of the group, from the keys `<trigger key>/members/<trigger value>`.
+    /// The running hosts that are not candidates. Read from the keys
+    /// `<trigger key>/members/<trigger value>`.
     pub members: Vec<Member>,
     /// All hosts that a leader has seen, from the keys `<trigger key>/hosts/<trigger value>`. No lease depends on them.
     pub known: Vec<KnownHost>,
-    /// The request for another leader, if there is one.
+    /// The pending switchover request, if any.
     pub request: Option<Request>,
     /// The trigger values of the hosts that must not lead, from the keys
     /// `<trigger key>/drain/<trigger value>`.
     pub drained: Vec<String>,
-    /// The hosts that vouch for the leader, from the key `<trigger key>/voters`.
+    /// The voter list, which names the hosts that vouch for the leader. Read from the key
+    /// `<trigger key>/voters`.
     pub voters: Option<VotersRead>,
-    /// The virtual IPs that these keys name.
+    /// The VIPs that the candidate entries and the voter list name.
     pub vips: NamedVips,
     /// The version of vip-elector in each candidate's and witness's entry that has one, by session.
     /// The text is not validated, and the election does not use it.
     pub versions: Vec<(SessionId, String)>,
-    /// The content of the keys `<trigger key>/reports/<trigger value>`, by trigger value. The election never looks at it.
-    /// A name with a slash is no host's, but marks a removed address.
+    /// The content of the keys `<trigger key>/reports/<trigger value>`, by trigger value. The
+    /// election does not parse the content. A name that contains a slash is not a host, but the
+    /// tombstone of a removed VIP.
     pub reports: Vec<(String, Arc<[u8]>)>,
 }
 
 impl GroupRead {
-    /// How many candidates of a group are read at most, and how many witnesses.
+    /// The maximum number of candidates that are read per group. The same limit applies to
+    /// witnesses.
     pub const MAX_CANDIDATES: usize = 256;
 }
 
-/// The virtual IPs of the hosts of a group.
+/// The VIPs with which the hosts of a group are configured, according to the store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NamedVips {
-    /// Those of each candidate, by its session.
+    /// The VIPs of each candidate, keyed by the candidate's session.
     pub of_candidates: Vec<(SessionId, Arc<[IpAddr]>)>,
-    /// Those of the leader that has written the list of voters.
+    /// The VIPs of the leader that wrote the voter list.
     pub of_list: Arc<[IpAddr]>,
 }
 
 impl NamedVips {
-    /// Returns those of the candidate with this session.
+    /// Returns the VIPs of the candidate with this session, or an empty list if they are unknown.
     pub fn of(&self, session: &SessionId) -> Arc<[IpAddr]> {
         let named = self.of_candidates.iter().find(|(of, _)| of == session);
         named.map(|(_, vips)| Arc::clone(vips)).unwrap_or_default()
     }
 }
 
-/// Returns whether two hosts both name their virtual IPs, and have none in common.
+/// Returns whether two hosts' lists of VIPs are both non-empty, and have no VIP in common.
 pub fn differ(one: &[IpAddr], other: &[IpAddr]) -> bool {
     !one.is_empty() && !other.is_empty() && !one.iter().any(|address| other.contains(address))
 }
 
-/// What a [`Request`] names instead of a host, to warn the leader that the store is about to lose its quorum. No trigger value
-/// has a slash.
+/// A special target of a switchover [`Request`], which warns the leader that the store is about to
+/// lose its quorum. It cannot be mistaken for a host, because trigger values contain no slash.
 pub const QUORUM_ENDS: &str = "store/quorum-ends";
 
-/// A request that another host should lead: the key `<trigger key>/switchover`.
+/// A switchover request, which asks the leader to hand over. Stored in the key
+/// `<trigger key>/switchover`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
-    /// The raft index at which it was written.
+    /// The store's index at which the request was written.
     pub index: u64,
     /// The trigger value of the host that should lead, or `None` for the best candidate.
     pub to: Option<String>,

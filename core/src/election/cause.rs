@@ -1,4 +1,4 @@
-//! Pure: the causes of a failure that its kind does not distinguish.
+//! Pure: machine-readable causes of a failure, which are more specific than its `FailureKind`.
 //!
 //! The code that receives an error from a server or a library classifies it once. Later decisions
 //! use these causes, so the message of a failure can be reworded freely.
@@ -24,11 +24,12 @@ pub enum Cause {
     CriticalCheck(String),
     /// Consul refused a session because the check with this ID is not registered.
     MissingCheck(String),
-    /// Consul refused a session because of a check. Accompanies one of the two causes above.
+    /// Consul refused a session because of a check. Always accompanies `CriticalCheck` or
+    /// `MissingCheck`.
     RefusedCheck {
-        /// A short form of the failure's message, which is only about that check.
+        /// A short form of the failure's message that mentions only the refused check.
         summary: String,
-        /// What the check printed; empty if that is not known.
+        /// The check's output, or an empty string if it is unknown.
         output: String,
     },
     /// Consul refused a session's TTL. Contains the lowest and highest TTL in Go's notation.
@@ -54,7 +55,8 @@ impl Cause {
         matches!(self, Self::Tls { .. })
     }
 
-    /// Returns whether TLS is at least suspected, which shows that a server is listening.
+    /// Returns whether a TLS error is certain or suspected. Either shows that a server is
+    /// listening.
     pub const fn may_be_tls(&self) -> bool {
         matches!(self, Self::Tls { .. } | Self::TlsSuspected)
     }

@@ -1,66 +1,71 @@
-//! Pure: judges the check of `--check-id` by what this host's agent says about it.
+//! Pure: evaluates the Consul health check named by `--check-id`, from the local agent's reports.
 //!
-//! A check that fails without output looks like one that a restarted agent has not run yet, and one
-//! that was deregistered looks like one that is not registered again yet. Only a restart of the
-//! agent tells them apart, and a restart breaks the connections to it.
+//! Two reports are ambiguous. A check that fails without output looks like one that a restarted
+//! agent has not run yet. A deregistered check looks like one that a restarted agent has not
+//! registered again yet. The cases differ only in whether the agent has restarted, which shows as a
+//! broken connection to the agent.
 
 use alloc::string::String;
 use core::time::Duration;
 
 use super::time::Timestamp;
 
-/// How often the agent is asked.
+/// How often the Consul agent is polled for the state of the check.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long the state of a check may be unknown: 15 s for a restart of the agent, and a poll before
-/// and after it.
+/// How long the state of a check may be unknown: 15 s for a restart of the Consul agent, plus one
+/// poll interval before and after the restart.
 pub const GRACE: Duration = Duration::from_secs(16);
 
-/// What one answer of the agent says about the check.
+/// The state of the health check in one response of the Consul agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Seen {
-    /// It passes, or only warns.
+    /// The check is passing or warning.
     Passing,
-    /// It fails, or has not run yet.
+    /// The check fails, or has not run yet.
     Critical {
-        /// What it printed last.
+        /// The check's latest output.
         output: String,
     },
-    /// The agent has no such check, or hides it from the token.
+    /// The agent has no such check, or the ACL token may not see it.
     Missing,
 }
 
-/// What is known about the check.
+/// The evaluated state of the health check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// The agent has never listed the check, or the check is left to the session.
+    /// The Consul agent has never listed the check. Also used if the agent does not list a check
+    /// that is bound to the session, since Consul then enforces the check itself.
     NeverSeen,
-    /// It passes.
+    /// The check passes.
     Passing,
-    /// The agent may have restarted, and has no result yet.
+    /// The Consul agent may have restarted, and has no result for the check yet.
     NotRunYet,
-    /// It was not seen passing for [`GRACE`], and is not known to fail.
+    /// The check has not been seen passing for [`GRACE`], but is not known to fail.
     Stale,
-    /// It fails.
+    /// The check fails.
     Critical {
-        /// What it printed last; may be empty.
+        /// The check's latest output, which may be empty.
         output: String,
     },
-    /// The agent had it, and has it no more.
+    /// The check was registered earlier, and has been removed from the agent.
     Dropped,
 }
 
-/// Judges one check. While the agent does not answer, the last verdict stays until it is stale.
+/// Tracks the state of one Consul health check. While the agent does not respond, the last verdict
+/// applies until it becomes stale.
 #[derive(Clone, Debug)]
 pub struct CheckJudge {
-    /// The verdict at the last answer.
+    /// The verdict after the agent's latest response.
     last: Verdict,
-    /// When the check last passed. As long as it was never seen: when the agent last answered.
+    /// When the check last passed. If the agent has never listed the check, when the agent last
+    /// responded.
     fresh_at: Timestamp,
     agent: Agent,
 }
 
-/// What has happened to the agent since the check last passed.
+/// Whether the connection to the Consul agent has broken since the check last passed, which
+/// suggests a restart of the agent.
 #[derive(Clone, Copy, Debug)]
 enum Agent {
     Running,
@@ -69,7 +74,7 @@ enum Agent {
 }
 
 impl CheckJudge {
-    /// Returns a judge that has seen nothing yet.
+    /// Returns a tracker that has received no response from the agent yet.
     pub fn new(now: Timestamp) -> Self {
         Self {
             last: Verdict::NeverSeen,
@@ -78,7 +83,7 @@ impl CheckJudge {
         }
     }
 
-    /// Takes an answer of the agent.
+    /// Records the state of the check from a response of the agent.
     pub fn saw(&mut self, now: Timestamp, seen: Seen) {
         if matches!(self.agent, Agent::Interrupted) {
             self.agent = Agent::BackSince(now);
@@ -101,22 +106,22 @@ impl CheckJudge {
         };
     }
 
-    /// Takes an answer that does not list a check to which the session is bound.
+    /// Records that the agent's response does not list a check to which the session is bound.
     ///
-    /// The check may be gone or only hidden from the token, so it is left to the session: Consul
-    /// ends the session of a check that is gone, and refuses a new one.
+    /// The check may be gone, or only hidden from the ACL token, so it is not treated as failed. If
+    /// it is really gone, Consul ends the session and refuses a new one.
     pub fn leave_to_session(&mut self, now: Timestamp) {
         self.last = Verdict::NeverSeen;
         self.saw(now, Seen::Missing);
     }
 
-    /// Notes that a connection to the agent was refused or broke. The time that the agent gets to
-    /// run the check counts from its next answer.
+    /// Records that a connection to the agent was refused or broke. The agent may have restarted,
+    /// so it gets a grace period to run the check, starting at its next response.
     pub fn interrupted(&mut self, _now: Timestamp) {
         self.agent = Agent::Interrupted;
     }
 
-    /// Returns what is known now.
+    /// Returns the state of the check at `now`. A failed or removed check never becomes stale.
     pub fn verdict(&self, now: Timestamp) -> Verdict {
         let is_ill = matches!(self.last, Verdict::Critical { .. } | Verdict::Dropped);
         if is_ill || now - self.fresh_at < GRACE {
@@ -126,7 +131,7 @@ impl CheckJudge {
         }
     }
 
-    /// Returns whether the agent has ever shown the check.
+    /// Returns whether the agent has ever listed the check.
     pub fn was_seen(&self) -> bool {
         self.last != Verdict::NeverSeen
     }
@@ -136,9 +141,10 @@ impl CheckJudge {
 mod tests {
     use super::*;
 
-    /// Plays one event every four seconds, and returns the first letter of each verdict; `?` is
-    /// "not run yet". Events: `p`assing, `c`ritical, `s`ilently critical, `m`issing, `i`nterrupted,
-    /// `l`eft to the session, and `.` for no answer.
+    /// Feeds one event every four seconds, and returns the first letter of each resulting verdict,
+    /// with `?` for "not run yet". The events are `p` passing, `c` critical, `s` critical without
+    /// output, `m` missing, `i` connection interrupted, `l` `leave_to_session`, and `.` no
+    /// response.
     fn verdicts(events: &str) -> String {
         let mut now = Timestamp::ZERO;
         let mut judge = CheckJudge::new(now);

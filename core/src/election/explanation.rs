@@ -1,4 +1,4 @@
-//! Pure: an error text for the operator, together with the facts that code may act on.
+//! Pure: an error message for the operator, together with its machine-readable causes.
 
 use alloc::borrow::ToOwned;
 use alloc::format;
@@ -15,14 +15,14 @@ use super::cause::Cause;
 pub struct Explanation {
     /// The text for the operator.
     pub text: String,
-    /// The details that code may act on.
+    /// Machine-readable details of the error.
     pub causes: Vec<Cause>,
     /// The text without the output of a health check; `None` if it quotes no output.
     redacted: Option<String>,
 }
 
 impl Explanation {
-    /// Returns an explanation that quotes no output.
+    /// Returns an explanation whose text contains no output of a health check.
     pub const fn new(text: String, causes: Vec<Cause>) -> Self {
         Self {
             text,
@@ -67,7 +67,7 @@ impl Explanation {
         self
     }
 
-    /// Rewrites the text, with and without the output, and keeps the causes.
+    /// Applies `rewrite` to both the full and the redacted text, and keeps the causes.
     #[must_use]
     pub fn map(&self, rewrite: impl Fn(&str) -> String) -> Self {
         Self {

@@ -1,25 +1,27 @@
-//! Pure: whether this host is fit to lead, as far as it can tell by itself.
+//! Pure: whether this host is fit to lead, according to its local health checks.
 
 use core::time::Duration;
 
 use super::explanation::Explanation;
 
-/// The combined result of everything that the daemon looks at.
+/// The combined result of all of this host's health checks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Health {
-    /// Not known yet. A leader goes on leading, but a standby does not start to lead.
+    /// There is no result yet. A leader keeps leading, but a standby does not take over.
     #[default]
     Unknown,
     /// Fit to lead.
     Good,
     /// Not fit to lead, with the reason for the operator.
     Bad(Explanation),
-    /// The host's check has not been seen passing for too long, as when its agent is gone. A standby does not
-    /// start to lead, and a leader gives way to a host that is well.
+    /// The host's check has not been seen passing for too long, for example because the Consul
+    /// agent is down. A standby does not take over, and a leader steps down if a healthy host can
+    /// lead.
     Stale,
     /// An operator has drained this host for all of its groups.
     Drained,
-    /// A `prefer` check fails. The host leads only while no candidate passes.
+    /// A check fails under `health-mode: prefer`. The host leads only while no candidate passes its
+    /// check.
     Failing {
         /// The reason for the operator.
         reason: Explanation,

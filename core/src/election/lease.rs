@@ -1,34 +1,39 @@
-//! Pure: how long a leader may act without an answer from the store.
+//! Pure: the lease, which is the time for which a leader may hold the VIP without a new response
+//! from the store.
 //!
 //! # The argument
 //!
-//! Let D be the lock-delay. Let c be the instant at which the leader *sent* the newest request
-//! whose answer proved that our session holds the key. However the lock is lost after that, nobody
-//! else can get it before `c + D`. A standby of ours waits for D, counted from the *answer* of a
-//! consistent read that shows the key as lost. The store carried out that read after our proof. The
-//! standby then acquires the lock only if nothing has happened to the key since that read.
+//! Let D be the lock-delay. A *confirmation* is a response which shows that this host's session
+//! holds the lock. Let c be the instant at which the leader *sent* the request of its last
+//! confirmation. However the lock is lost after that, no other host can get it before `c + D`. A
+//! standby waits for D, counted from the *response* to a consistent read that shows the lock as
+//! free, and the store served that read after the confirmation. The standby then acquires the lock
+//! only if the key has not changed since that read.
 //!
-//! Nothing here relies on Consul's own lock-delay, which may be shorter
+//! The argument does not rely on Consul's own lock-delay, which may be shorter
 //! ([`LeaseTerms::session_lock_delay`]).
 //!
-//! Our address is gone by then, for two reasons:
+//! The old leader's VIP is gone by `c + D`, for two independent reasons:
 //!
-//! - The daemon removes it at [`Lease::end`]. That is before `c + D`, by a margin for differing
-//!   clock rates (1 %) and for the time between the daemon's look at the clock and what the kernel
-//!   then does.
-//! - The kernel removes it by itself, because the daemon only ever gives it the address for a
-//!   lifetime of whole seconds ([`Lease::kernel_lifetime`]). That lifetime, plus the time by which
-//!   the kernel may be late, is over before [`Lease::end`]. This needs a kernel lease, and a
-//!   lock-delay of at least [`STRICT_LOCK_DELAY`].
+//! - The daemon removes the VIP at [`Lease::end`]. That is before `c + D`, by a margin that covers
+//!   differing clock rates (1 %) and the time between the daemon's reading of the clock and the
+//!   kernel's action.
+//! - The kernel removes the VIP by itself, because the daemon always sets a lifetime (`valid_lft`)
+//!   in whole seconds ([`Lease::kernel_lifetime`]). That lifetime, plus the kernel's lateness, ends
+//!   before [`Lease::end`]. This requires `kernel-lease`, and a lock-delay of at least
+//!   [`STRICT_LOCK_DELAY`].
 //!
-//! With a shorter lock-delay, with a lifetime that an operator has chosen, or while something holds rtnl, the kernel removes
-//! the address too late. It *mutes* the address in time instead, if it can: a fence drops the packets of an address whose
-//! lease is over. Two hosts may then have the address, but only one answers. The fence also keeps the address up for the end
-//! of a long lease, if no confirm comes in time: otherwise that would ride out less than a short one. In the same way, it lets a
-//! lease be used whose grant has taken long.
+//! The kernel removes the VIP too late if the lock-delay is shorter, if an operator has set
+//! `address-lifetime`, or while rtnl (the kernel's lock for network configuration) is held. In
+//! these cases the *fence*, if available, mutes the VIP on time: its nftables rules drop the
+//! packets of a VIP whose lease has ended. Two hosts may then have the VIP, but only one answers.
 //!
-//! Only after a release does nobody have to wait: a leader releases the lock when its address is
-//! off.
+//! The fence also lets the VIP stay up to the very end of a long lease if no confirmation arrives.
+//! Otherwise a long lease would tolerate a shorter store outage than a short lease does. For the
+//! same reason, the fence makes a lease usable even if its confirmation arrived late.
+//!
+//! The next leader skips the wait only after a release, because a leader releases the lock only
+//! after its VIP is gone.
 
 use core::time::Duration;
 
@@ -36,29 +41,32 @@ use crate::election::rules::Rule;
 use crate::election::time::Timestamp;
 use crate::election::voters::UNLISTED_WAIT;
 
-/// How late the kernel may be in removing an address after its lifetime is over. This bound was
-/// measured. It holds for lifetimes of at most [`MAX_KERNEL_LIFETIME`] seconds.
+/// The longest time by which the kernel may be late in removing a VIP whose lifetime has ended.
+/// This bound was measured, and holds for lifetimes of at most [`MAX_KERNEL_LIFETIME`] seconds.
 pub const KERNEL_LATENESS: Duration = Duration::from_millis(1300);
 
 /// The longest lifetime, in seconds, for which [`KERNEL_LATENESS`] holds.
 pub const MAX_KERNEL_LIFETIME: u64 = 15;
 
-/// The last prolongation is planned this long before the last possible instant, because timers fire
-/// late.
+/// The last refresh of the VIP's lifetime is scheduled this long before the last possible instant,
+/// because timers fire late.
 const TIMER_LATENESS: Duration = Duration::from_millis(50);
 
-/// The smallest lock-delay at which the kernel's own expiry of the address is enough to keep two
-/// hosts from having it, even if the daemon does nothing any more.
+/// The shortest lock-delay at which the VIP's lifetime alone prevents a split brain, even if the
+/// daemon is dead or frozen.
 pub const STRICT_LOCK_DELAY: Duration = Duration::from_millis(2500);
 
-/// The lock-delay of a direct list where none was chosen. With it, a crash costs less than a second.
+/// The default lock-delay for the fast takeover. With this value, a failover after a crash takes
+/// less than a second.
 pub const DIRECT_LOCK_DELAY: Duration = Duration::from_millis(850);
 
-/// The longest lock-delay of a direct list. With a longer one, the liveness check of a dead leader would end its session
-/// before the takeover, and the wait would begin anew.
+/// The longest lock-delay that permits the fast takeover. With a longer one, a dead leader's
+/// liveness check would end its session before the takeover, which would restart the standby's
+/// wait.
 pub const LONGEST_DIRECT_LOCK_DELAY: Duration = Duration::from_secs(2);
 
-/// How many heartbeats must fit into the lock-delay of a direct list.
+/// The minimum number of heartbeat intervals that must fit into the lock-delay of the fast
+/// takeover.
 pub const LEAST_BEATS: u32 = 5;
 
 /// Consul allows no longer lock-delay: <https://developer.hashicorp.com/consul/api-docs/session>.
@@ -67,17 +75,19 @@ pub const MAX_LOCK_DELAY: Duration = Duration::from_secs(60);
 /// How many heartbeats in a row must be missed before a leader may be considered dead.
 pub const MISSED_HEARTBEATS: u32 = 6;
 
-/// How long a leader must at least be silent before that. A killed daemon that a supervisor restarts
-/// within 0.2 s sends heartbeats again before that, and a process may be paused for a moment.
+/// The minimum heartbeat timeout, after which a leader may be considered dead. It tolerates a brief
+/// pause of the process, and a killed daemon that its supervisor restarts within 0.2 s.
 const LEAST_PATIENCE: Duration = Duration::from_millis(600);
 
-/// The same where a failover takes so little that a longer silence would cost more than it saves.
+/// The minimum heartbeat timeout for lock-delays below `STRICT_LOCK_DELAY`. A failover is then so
+/// fast that a longer timeout would cost more downtime than it avoids.
 const LEAST_PATIENCE_IF_SHORT: Duration = Duration::from_millis(400);
 
-/// How often the liveness check is passed where the kernel's own expiry of the address alone would
-/// be too late. The check may be passed again after three quarters of this interval, and is passed
-/// when the next confirm is answered, at most a third of a second later. Together with
-/// [`KERNEL_LATENESS`], that is less than the two seconds in [`LeaseTerms::least_liveness_ttl`].
+/// How often the liveness check is refreshed if the kernel alone would end the VIP too late.
+///
+/// A refresh becomes due after three quarters of this interval, and is sent when the next
+/// confirmation arrives, at most a third of a second later. That time plus [`KERNEL_LATENESS`] is
+/// less than the two seconds that [`LeaseTerms::least_liveness_ttl`] allows.
 const STRICT_FEED_INTERVAL: Duration = Duration::from_millis(400);
 
 /// The settings of a group from which its leases are computed.
@@ -88,31 +98,33 @@ pub struct LeaseTerms {
     manage_vip: bool,
     kernel_lease: bool,
     has_fence: bool,
-    /// The lock-delay of a direct list, if a leader may write one.
+    /// The short lock-delay for the fast takeover, or `None` if the fast takeover is disabled.
     direct: Option<Duration>,
     unlisted_wait: Duration,
     broken: Option<Rule>,
 }
 
-/// The lifetime with which the kernel is given the address.
+/// How the kernel is told to end the VIP when the daemon adds or refreshes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KernelLifetime {
-    /// The kernel removes the address by itself after this many seconds.
+    /// The kernel removes the VIP by itself after this many seconds.
     Seconds(u64),
-    /// The kernel mutes the address at this instant, and removes it within the next seconds.
+    /// The fence mutes the VIP at this instant, and the kernel removes the VIP a few seconds later.
     MutedAt(Timestamp),
-    /// The kernel never removes the address by itself: there is no kernel lease.
+    /// The kernel never removes the VIP by itself, because `kernel-lease` is off.
     Unlimited,
 }
 
-/// Returns the lifetime, in seconds, of an address that the kernel mutes when `left` has passed. It outlasts the lease, so that a
-/// pause within the lease loses nothing. With [`KERNEL_LATENESS`], the address is gone 2.5 s after the lease.
+/// Returns the lifetime, in seconds, for a VIP that the fence will mute after `left`.
+///
+/// The lifetime outlasts the lease, so that the VIP survives any pause of the daemon that ends
+/// within the lease. Including [`KERNEL_LATENESS`], the VIP is gone at most 2.5 s after the lease.
 pub fn muted_lifetime(left: Duration) -> u64 {
     (left + Duration::from_millis(1200)).as_secs()
 }
 
 impl LeaseTerms {
-    /// Returns the terms of a group whose address this daemon manages.
+    /// Returns the lease parameters for a group whose VIP this daemon manages.
     pub const fn managed(lock_delay: Duration, ttl: Duration) -> Self {
         Self {
             lock_delay,
@@ -126,10 +138,11 @@ impl LeaseTerms {
         }
     }
 
-    /// Returns the terms of a group whose address is moved by another program that watches the store.
+    /// Returns the lease parameters for a group whose VIP is moved by another program that watches
+    /// the store, such as vip-manager.
     ///
-    /// This daemon has no address to protect then. So it leads for as long as the store says so, until
-    /// its session may have died without its knowledge.
+    /// No VIP depends on the lease then. The lease therefore lasts until the session could have
+    /// expired without this daemon noticing.
     pub const fn companion(lock_delay: Duration, ttl: Duration) -> Self {
         Self {
             manage_vip: false,
@@ -138,8 +151,8 @@ impl LeaseTerms {
         }
     }
 
-    /// Leaves the removal of the address to the daemon alone. The address then stays up if the
-    /// daemon is killed or frozen, so two hosts may have it.
+    /// Disables the VIP's lifetime in the kernel, so that only the daemon removes the VIP. If the
+    /// daemon is killed or frozen, the VIP stays, which can cause a split brain.
     pub const fn without_kernel_lease(self) -> Self {
         Self {
             kernel_lease: false,
@@ -147,8 +160,8 @@ impl LeaseTerms {
         }
     }
 
-    /// Has the kernel mute the address exactly when the lease ends. This makes a difference only
-    /// where the kernel would remove the address too late, or too early.
+    /// Enables the fence, which mutes the VIP exactly when the lease ends. This matters only if the
+    /// VIP's lifetime alone would end too late or too early.
     pub const fn with_fence(self) -> Self {
         Self {
             has_fence: true,
@@ -156,8 +169,8 @@ impl LeaseTerms {
         }
     }
 
-    /// Allows a leader to write a direct list with this lock-delay, or with the usual one if that is shorter. Needs
-    /// a fence.
+    /// Enables the fast takeover with this lock-delay, or with the ordinary lock-delay if that is
+    /// shorter. Takes effect only together with the fence.
     pub const fn with_direct_lock_delay(self, lock_delay: Duration) -> Self {
         Self {
             direct: Some(lock_delay),
@@ -165,8 +178,9 @@ impl LeaseTerms {
         }
     }
 
-    /// Shortens the time for which a host waits that is no voter, so that a simulation gets there. The
-    /// daemon never calls this: all hosts must agree on that time.
+    /// Shortens the vouching limit, for which a host that is not a voter must wait, so that a
+    /// simulation can reach it. The daemon never calls this, because all hosts must agree on the
+    /// limit.
     pub const fn with_unlisted_wait(self, unlisted_wait: Duration) -> Self {
         Self {
             unlisted_wait,
@@ -174,7 +188,8 @@ impl LeaseTerms {
         }
     }
 
-    /// Breaks a rule, to show that the tests notice it. The daemon never calls this.
+    /// Disables one safety rule, to show that the tests detect its absence. The daemon never calls
+    /// this.
     pub const fn breaking(self, rule: Rule) -> Self {
         Self {
             broken: Some(rule),
@@ -186,30 +201,32 @@ impl LeaseTerms {
         self.broken != Some(rule)
     }
 
-    /// Returns whether nobody is answered at the address after the lease, even if the daemon is dead
-    /// or frozen.
+    /// Returns whether the kernel removes or mutes the VIP by the end of the lease, even if the
+    /// daemon is dead or frozen.
     pub fn kernel_suffices(&self) -> bool {
         self.is_removed_in_time() || self.is_fenced()
     }
 
-    /// Returns whether the kernel removes the address in time by itself.
+    /// Returns whether the VIP's lifetime alone makes the kernel remove the VIP within the lease.
     fn is_removed_in_time(&self) -> bool {
         self.kernel_lease && self.lock_delay >= STRICT_LOCK_DELAY
     }
 
-    /// Returns the lock-delay that the store is given for this host's sessions. It must not hold up
-    /// those who have waited, so it is the shortest one that this host may announce.
+    /// Returns the lock-delay with which this host creates its sessions. This is the shortest
+    /// lock-delay that the host may announce, so that Consul's own delay does not hold up a standby
+    /// that has completed its wait.
     pub fn session_lock_delay(&self) -> Duration {
         self.direct().lock_delay
     }
 
-    /// Returns whether a leader may write a direct list.
+    /// Returns whether a leader may write a direct voter list, which permits the fast takeover.
     pub fn may_be_direct(&self) -> bool {
         let is_short = |direct: Duration| direct.min(self.lock_delay) <= LONGEST_DIRECT_LOCK_DELAY;
         self.direct.is_some_and(is_short) && self.has_fence && self.kernel_lease
     }
 
-    /// Returns the terms of a leader whose list may be direct.
+    /// Returns the lease parameters that apply while a fast takeover is permitted, which have the
+    /// short lock-delay. Returns `self` unchanged if the fast takeover is unavailable.
     pub fn direct(&self) -> Self {
         let direct = self.direct.filter(|_| self.may_be_direct());
         Self {
@@ -218,17 +235,18 @@ impl LeaseTerms {
         }
     }
 
-    /// Returns whether an address that the kernel does not remove is mute after its lease.
+    /// Returns whether the fence keeps the VIP muted from the end of its lease until it is removed.
     pub(super) const fn is_muted_until_gone(&self) -> bool {
         self.has_fence && self.kernel_lease
     }
 
-    /// Returns whether the address needs a fence, and has one.
+    /// Returns whether the lease relies on the fence: the host has one, and the VIP's lifetime
+    /// alone would end too late.
     pub fn is_fenced(&self) -> bool {
         self.has_fence && self.kernel_lease && !self.is_removed_in_time()
     }
 
-    /// Returns whether this daemon manages the address.
+    /// Returns whether this daemon adds and removes the VIP itself.
     pub const fn is_managed(&self) -> bool {
         self.manage_vip
     }
@@ -243,12 +261,14 @@ impl LeaseTerms {
         self.lock_delay
     }
 
-    /// Returns how long a host that is no voter waits after a leader was lost.
+    /// Returns the vouching limit: how long a host that is not a voter must wait after the leader
+    /// has failed.
     pub(crate) const fn unlisted_wait(&self) -> Duration {
         self.unlisted_wait
     }
 
-    /// Returns the time after sending a confirm during which certainly nobody else holds the lock.
+    /// Returns the length of a lease before the safety margin is subtracted. For this long after a
+    /// successful confirmation request was sent, no other host can hold the lock.
     pub fn span(&self) -> Duration {
         if self.manage_vip && self.keeps(Rule::LeaseWithinLockDelay) {
             self.lock_delay.min(self.ttl)
@@ -257,26 +277,26 @@ impl LeaseTerms {
         }
     }
 
-    /// Returns the part of the span that a lease leaves unused: 1 % for differing clock rates, and
-    /// 50 ms for the time between the daemon's look at the clock and what the kernel then does.
+    /// Returns the safety margin by which a lease is shortened: 1 % for differing clock rates, plus
+    /// 50 ms for the time between the daemon's reading of the clock and the kernel's action.
     pub fn margin(&self) -> Duration {
         Duration::from_millis(50) + self.span() / 100
     }
 
-    /// Returns the part of the span in which the address may be up. It bounds both the daemon and
-    /// the kernel.
+    /// Returns the length of a lease after the safety margin is subtracted. Both the daemon and the
+    /// kernel must end the VIP within this time.
     fn usable_span(&self) -> Duration {
         self.span().saturating_sub(self.margin())
     }
 
-    /// Returns the shortest TTL that the liveness check may have. With it, the session outlives a
-    /// dead or frozen daemon's last sign of life for so long that the kernel has removed the
-    /// address when the lock-delay after the end of the session is over.
+    /// Returns the shortest safe TTL for the liveness check. With this TTL, the session of a dead
+    /// or frozen daemon lasts long enough that the kernel has removed the VIP by the time a standby
+    /// has waited out the lock-delay.
     ///
-    /// This matters only below [`STRICT_LOCK_DELAY`]: from there on, the kernel is in time whatever
-    /// ends the session. Of the two seconds that are added to the kernel's lifetime,
-    /// [`KERNEL_LATENESS`] is for the kernel being late. The rest is for the time between the last
-    /// sign of life and the last prolongation.
+    /// This matters only below [`STRICT_LOCK_DELAY`]; from there on, the kernel removes the VIP in
+    /// time however the session ends. Of the two seconds that are added to the VIP's lifetime,
+    /// [`KERNEL_LATENESS`] covers the kernel being late. The rest covers the time from the last
+    /// refresh of the liveness check to the last refresh of the VIP.
     pub fn least_liveness_ttl(&self) -> Duration {
         if !self.keeps(Rule::LivenessOutlastsKernel) || self.is_fenced() {
             return Duration::from_millis(200);
@@ -284,13 +304,13 @@ impl LeaseTerms {
         (self.longest_kernel_lifetime() + Duration::from_secs(2)).saturating_sub(self.lock_delay)
     }
 
-    /// Returns the interval between two signs of life that pass the liveness check, if its TTL is
-    /// `ttl`.
+    /// Returns the interval at which to refresh a liveness check whose TTL is `ttl`.
     pub(super) fn feed_interval(&self, ttl: Duration) -> Duration {
         let third = ttl / 3;
         let spare = ttl.saturating_sub(self.direct().lock_delay) / 2;
         if self.may_be_direct() && spare >= STRICT_FEED_INTERVAL {
-            // The session of a dead leader has to last until the takeover.
+            // A dead leader's session must last until the fast takeover, or the standby's wait
+            // restarts.
             third.min(spare)
         } else if self.kernel_suffices() || !self.manage_vip {
             third
@@ -299,10 +319,12 @@ impl LeaseTerms {
         }
     }
 
-    /// Returns how long a leader that sends heartbeats at this interval must be silent before any
-    /// other host may consider it dead. After that, the kernel has removed the leader's address
-    /// when the lock-delay after the end of its session is over. This relies on the leader sending
-    /// a heartbeat before each prolongation.
+    /// Returns the heartbeat timeout for a leader that sends heartbeats every `interval`: how long
+    /// other hosts must miss them before they may end the leader's session.
+    ///
+    /// The timeout is long enough that the kernel has removed or muted the leader's VIP by the end
+    /// of the following lock-delay. This relies on the leader sending a heartbeat before each
+    /// refresh of the VIP.
     pub(super) fn patience(&self, interval: Duration) -> Duration {
         let least = match self.lock_delay < STRICT_LOCK_DELAY {
             true => LEAST_PATIENCE_IF_SHORT,
@@ -310,7 +332,8 @@ impl LeaseTerms {
         };
         let few = (interval * MISSED_HEARTBEATS).max(least);
         if !self.keeps(Rule::PatienceOutlastsKernel) || self.is_fenced() {
-            // A group that sleeps is woken by this, and has to take over in time.
+            // This timeout also wakes an idle standby, which must be on time for a fast takeover.
+            // So the timeout must not exceed the short lock-delay.
             return match self.may_be_direct() && self.direct() == *self {
                 true => few.min(self.lock_delay),
                 false => few,
@@ -320,8 +343,8 @@ impl LeaseTerms {
         few.max(kernel.saturating_sub(self.lock_delay))
     }
 
-    /// Returns the longest lifetime with which the kernel is ever given the address. It is zero
-    /// where the kernel never removes the address by itself, because then no wait would help.
+    /// Returns the longest lifetime that the VIP is ever given. Returns zero if the kernel never
+    /// removes the VIP by itself, because no wait would help then.
     fn longest_kernel_lifetime(&self) -> Duration {
         match self.kernel_lifetime(self.usable_span()) {
             Some(KernelLifetime::Seconds(seconds)) => Duration::from_secs(seconds),
@@ -329,7 +352,7 @@ impl LeaseTerms {
         }
     }
 
-    /// Returns the interval between two confirms.
+    /// Returns the interval at which a leader requests confirmations that it still holds the lock.
     pub fn confirm_interval(&self) -> Duration {
         if !self.manage_vip {
             return self.ttl / 4;
@@ -347,16 +370,17 @@ impl LeaseTerms {
         }
     }
 
-    /// Returns the interval between two confirms of a leader whose voters all answer.
+    /// Returns the longer interval between confirmations that applies while all of the leader's
+    /// voters reply to its heartbeats.
     pub(crate) fn relaxed_interval(&self) -> Duration {
         let often = self.confirm_interval();
         let rarely = (self.lock_delay / 2).max(Duration::from_secs(1));
         rarely.min(self.ttl / 4).max(often)
     }
 
-    /// Returns how long the answer to a confirm may take to be of use, counted from when the
-    /// confirm was sent. With a later answer, the kernel cannot be given the address for a whole
-    /// second, or the leader has no time left until the next confirm.
+    /// Returns the longest response time at which a confirmation is still useful. After a later
+    /// response, too little of the lease is left for a VIP lifetime of one second, or for reaching
+    /// the next confirmation.
     pub fn longest_answer(&self) -> Duration {
         match self.is_removed_in_time() {
             true => self.longest_lending_answer(),
@@ -377,8 +401,8 @@ impl LeaseTerms {
         self.usable_span().saturating_sub(self.confirm_interval())
     }
 
-    /// Returns whether a fence can keep the address up for the end of a long lease, which leaves no whole second for
-    /// the kernel's lifetime.
+    /// Returns whether the fence can keep the VIP up during the last part of a long lease, when too
+    /// little time is left for a lifetime of one second.
     pub(crate) fn may_end_fenced(&self) -> bool {
         self.has_fence && self.is_removed_in_time()
     }
@@ -388,8 +412,8 @@ impl LeaseTerms {
             .saturating_sub(KERNEL_LATENESS + Duration::from_secs(1))
     }
 
-    /// Returns the lifetime with which the kernel may be given the address when `left` of the lease
-    /// is left. Returns `None` if the kernel must not be given the address any more.
+    /// Returns the lifetime that the VIP may be given when `left` of the lease remains, or `None`
+    /// if the VIP must no longer be added or refreshed.
     fn kernel_lifetime(&self, left: Duration) -> Option<KernelLifetime> {
         if !self.kernel_lease {
             return Some(KernelLifetime::Unlimited);
@@ -400,9 +424,9 @@ impl LeaseTerms {
             left.as_secs() + 1
         };
         match seconds.min(MAX_KERNEL_LIFETIME) {
-            // The lifetime is in whole seconds, so it cannot be shorter. The daemon itself removes
-            // the address in time. The kernel may be late, which is why such a lock-delay causes a
-            // warning.
+            // Lifetimes are whole seconds, so 1 s is the minimum. The daemon still removes the VIP
+            // on time, but the kernel alone may be late. That is why such a short lock-delay causes
+            // a warning.
             0 if self.lock_delay < STRICT_LOCK_DELAY => Some(KernelLifetime::Seconds(1)),
             0 => None,
             seconds => Some(KernelLifetime::Seconds(seconds)),
@@ -410,7 +434,7 @@ impl LeaseTerms {
     }
 }
 
-/// The time for which a leader may act without another answer from the store.
+/// The time for which a leader may hold the VIP without another response from the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lease {
     terms: LeaseTerms,
@@ -418,19 +442,20 @@ pub struct Lease {
 }
 
 impl Lease {
-    /// Starts a lease from a confirm whose request was sent at `sent_at` or later, and which was
-    /// answered at `answered_at`.
+    /// Starts a lease from a confirmation that was requested no earlier than `sent_at`, and
+    /// received at `answered_at`.
     pub(super) fn from_confirm(
         terms: LeaseTerms,
         sent_at: Timestamp,
         answered_at: Timestamp,
     ) -> Self {
-        // The lease counts from the request, because the answer may have taken long to arrive.
+        // The lease counts from the request, because the response may have been delayed for any
+        // length of time.
         let from_request = terms.keeps(Rule::LeaseCountsFromRequest);
         Self::new(terms, if from_request { sent_at } else { answered_at })
     }
 
-    /// Starts a lease from a confirm whose request was sent at `confirmed_at` or later.
+    /// Starts a lease from a confirmation that was requested no earlier than `confirmed_at`.
     pub const fn new(terms: LeaseTerms, confirmed_at: Timestamp) -> Self {
         Self {
             terms,
@@ -438,9 +463,12 @@ impl Lease {
         }
     }
 
-    /// Starts a lease from the answers of all voters to questions that were sent at `asked_at` or
-    /// later. The leader has last proven at `proven_at` that it holds the lock: its lease must end
-    /// before a host that is no voter may take the lock.
+    /// Starts a lease from the promises of all voters, whose vouch requests were sent no earlier
+    /// than `asked_at`.
+    ///
+    /// `proven_at` is the time of the leader's last confirmation from the store. The lease is
+    /// capped at the vouching limit after that time, so that it ends before a host that is not a
+    /// voter may take the lock.
     pub(super) fn vouched(terms: LeaseTerms, asked_at: Timestamp, proven_at: Timestamp) -> Self {
         if !terms.keeps(Rule::LeaseWithinUnlistedWait) {
             return Self::new(terms, asked_at);
@@ -451,22 +479,22 @@ impl Lease {
         Self::new(terms, asked_at.min(latest))
     }
 
-    /// Returns the terms that this lease was made from.
+    /// Returns the parameters from which this lease was computed.
     pub const fn terms(&self) -> &LeaseTerms {
         &self.terms
     }
 
-    /// Returns when the confirming request was sent.
+    /// Returns the instant from which the lease counts: when the request that granted it was sent.
     pub const fn confirmed_at(&self) -> Timestamp {
         self.confirmed_at
     }
 
-    /// Returns the instant at which the address must be off.
+    /// Returns the end of the lease, by which the VIP must be removed or muted.
     pub fn end(&self) -> Timestamp {
         self.confirmed_at + self.terms.usable_span()
     }
 
-    /// Returns whether the address may be up at `now`.
+    /// Returns whether the lease is still valid at `now`.
     pub fn is_live(&self, now: Timestamp) -> bool {
         now < self.end()
     }
@@ -476,8 +504,8 @@ impl Lease {
         self.end().since(now)
     }
 
-    /// Returns the lifetime with which the kernel may be given the address at `now`. Returns `None`
-    /// if the kernel must not be given the address any more.
+    /// Returns the lifetime that the VIP may be given at `now`, or `None` if the VIP must no longer
+    /// be added or refreshed.
     pub(crate) fn kernel_lifetime(&self, now: Timestamp) -> Option<KernelLifetime> {
         if !self.is_live(now) {
             return None;
@@ -490,8 +518,9 @@ impl Lease {
         self.terms.kernel_lifetime(self.left(now))
     }
 
-    /// Returns the lifetime with which the address may be added at `now`. If the lease leaves no whole second, that
-    /// needs a fence that works.
+    /// Returns the lifetime with which the VIP may be added at `now`, or `None` if it must not be
+    /// added. If too little of the lease is left for a lifetime of one second, adding requires a
+    /// working fence.
     pub(crate) fn lifetime_to_add(
         &self,
         now: Timestamp,
@@ -502,8 +531,8 @@ impl Lease {
         self.kernel_lifetime(now).or(muted)
     }
 
-    /// Returns when to prolong the address for the last time: just before the lifetime would be
-    /// less than one whole second.
+    /// Returns the latest time at which to refresh the VIP: just before too little of the lease is
+    /// left for a lifetime of one second. With a short lock-delay, this is the end of the lease.
     pub(crate) fn last_refresh(&self) -> Timestamp {
         let reserve = KERNEL_LATENESS + Duration::from_secs(1) + TIMER_LATENESS;
         if self.terms.lock_delay < STRICT_LOCK_DELAY {

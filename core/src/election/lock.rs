@@ -7,101 +7,109 @@ use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 use crate::election::voters::ListNumber;
 
-/// The answer to one read of the lock.
+/// The result of one read of the lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LockRead {
     /// The index that the next watch continues from. Never 0.
     pub index: u64,
-    /// The index at which the key was created; 0 if there is none. [`COUNTS_AGAIN`] in a store like etcd.
+    /// The index at which the key was created, or 0 if there is no key. A store that reuses indexes
+    /// after a restore, such as etcd, always reports [`COUNTS_AGAIN`].
     pub created: u64,
     /// The state of the lock.
     pub state: LockState,
 }
 
-/// What a store says in place of the index of a key's creation if, after it was restored from a snapshot, it uses the
-/// indexes again that came after that snapshot.
+/// The creation index that a store reports for every key if the store reuses indexes after being
+/// restored from a snapshot, as etcd does.
 pub const COUNTS_AGAIN: u64 = 0;
 
-/// A proof of the lock's state that was made before the machine of the group ran.
+/// A consistent read of the lock that was made during startup, before the group's state machine
+/// ran.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LockProof {
-    /// What the store has shown.
+    /// The result of the read.
     pub read: LockRead,
-    /// When its answer came.
+    /// When the response arrived.
     pub answered: Timestamp,
 }
 
 /// The state of the lock, as one read shows it.
 ///
-/// `index` is the index of the key's last change, in the store's own count of changes. An acquire
-/// checks that the key still has the index at which the lock was seen free.
+/// In each variant, `index` is the store's index of the key's last change. An acquire checks that
+/// the key still has the index at which the lock was seen free.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LockState {
-    /// There is no key. It was deleted because its session died, or by an operator.
+    /// The key does not exist. It was never created, or was deleted by an operator or at the end of
+    /// its session.
     Missing,
     /// A session holds the lock.
     Held {
-        /// The holder.
+        /// The session that holds the lock.
         by: SessionId,
         /// The holder's trigger value.
         value: String,
         /// The index of the key's last change.
         index: u64,
-        /// Whether the key is still marked as a lock. A plain write removes the mark, but the
-        /// session keeps holding the lock.
+        /// Whether the key still has the flag that identifies it as a lock. A plain write clears
+        /// the flag, although the session keeps holding the lock.
         is_marked: bool,
-        /// Whether the key's value ends with [`LEAVING`], which `value` leaves out.
+        /// Whether the key's value ends with [`LEAVING`]. That suffix is stripped from `value`.
         is_leaving: bool,
-        /// The number of the list of voters that is in force, if the lock is guarded by one.
+        /// The lock's guard, which is the number of the active voter list. `None` if the lock is
+        /// unguarded.
         list: Option<ListNumber>,
     },
-    /// The last leader released the lock after its address was off. It can be acquired at once.
+    /// The last leader released the lock after removing its VIP, so the lock can be acquired
+    /// without a wait.
     Released {
         /// The index that the acquire must check.
         index: u64,
     },
-    /// The key has a trigger value but no session. Nobody has said that the last leader's address
-    /// is off.
+    /// The key has a value, but no session holds it. The last leader may still have the VIP, so a
+    /// standby must wait before it acquires the lock.
     Abandoned {
         /// The index that the acquire must check.
         index: u64,
         /// The value of the key.
         value: String,
-        /// The number of the list of voters that is in force, if the lock is guarded by one.
+        /// The lock's guard, which is the number of the active voter list. `None` if the lock is
+        /// unguarded.
         list: Option<ListNumber>,
     },
-    /// The trigger key holds something that is not a lock. We leave it alone.
+    /// The trigger key exists but is not a lock. The daemon does not acquire such a key.
     NotALock {
         /// The index of the key's last change.
         index: u64,
-        /// What the key holds.
+        /// A description of the key for the operator.
         found: Arc<NotALock>,
     },
 }
 
-/// What a lock says that was missing and is there again. It does not say who had it before.
+/// The value with which a missing lock is recreated. It shows that the previous leader is unknown.
 pub const VACANT: &str = "(vacant)";
 
-/// What a lock says after an operator has declared that the last leader is off.
+/// The lock's value after a forced failover, in which an operator declares that the last leader is
+/// powered off.
 pub const FORCED: &str = "(forced)";
 
-/// What follows the name of a leader that waits for vip-manager to take the address off.
+/// The suffix that a leader appends to its name in the trigger key while it waits for vip-manager
+/// to remove the VIP.
 pub const LEAVING: &str = " (leaving)";
 
-/// A key that is not a lock, described in the terms of its store.
+/// Store-specific texts that describe a trigger key which is not a lock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NotALock {
-    /// What distinguishes it from a lock, in a word or two.
+    /// A word or two on how the key differs from a lock.
     pub mark: String,
-    /// The command that deletes it.
+    /// The shell command that deletes the key.
     pub delete: String,
-    /// The error message when a daemon starts: what is wrong, and what to do.
+    /// The error message to print at startup, with the problem and its remedy.
     pub message: String,
 }
 
 impl LockState {
-    /// Returns whether the holder has taken its name out of the key, so that vip-manager removes
-    /// the VIP.
+    /// Returns whether the holder has appended `(leaving)` to its name in the key, so that
+    /// vip-manager removes the VIP.
     pub const fn is_leaving(&self) -> bool {
         matches!(
             self,
@@ -123,7 +131,7 @@ impl LockState {
         }
     }
 
-    /// Returns the number of the list of voters that guards the lock, if there is one.
+    /// Returns the lock's guard, which is the number of the active voter list, if any.
     pub const fn list(&self) -> Option<ListNumber> {
         match self {
             Self::Held { list, .. } | Self::Abandoned { list, .. } => *list,

@@ -1,6 +1,8 @@
-//! Pure: when a daemon asks for a switchover by itself: to take the lead back, or to spread its groups.
+//! Pure: decides when a daemon requests a switchover on its own, either to reclaim leadership
+//! (`reclaim-after`) or to balance groups across hosts (`spread`).
 //!
-//! It asks as an operator would. So leaders of all versions follow, by an ordinary handover, and a plan may be wrong without harm.
+//! The daemon writes the same switchover request as an operator would. Leaders of all versions
+//! therefore respond with an ordinary handover, and a wrong decision cannot affect safety.
 
 mod reclaim;
 mod spread;
@@ -17,42 +19,44 @@ pub use self::spread::Balancer;
 use super::call::FailureKind;
 use super::status::{Ending, Phase, Status};
 
-/// The time from one request for a group to the next, and between two plans to spread the groups.
+/// The interval between two switchover requests for one group, and between two balancing plans.
 const PACE: Duration = Duration::from_secs(10);
 
-/// One group, as this host sees it.
+/// This host's view of one group, from which automatic switchovers are decided.
 #[derive(Clone, Debug, Default)]
 pub struct Standing {
     /// The trigger key.
     pub group: String,
     /// This host's trigger value.
     pub own: String,
-    /// Its configured priority.
+    /// This host's configured priority.
     pub priority: i32,
     /// The trigger value of the leader.
     pub leader: Option<String>,
-    /// Whether this process is that leader.
+    /// Whether this process leads the group.
     pub leads: bool,
-    /// For how long this process has led, or not led.
+    /// The time since this process last became, or stopped being, the leader.
     pub in_role_for: Duration,
-    /// The candidates that are not drained, each with the priority in its entry.
+    /// The trigger value and advertised priority of each candidate that is not drained.
     pub ready: Arc<[(String, i32)]>,
-    /// How often a lease of this host has run out.
+    /// How many of this host's leases have expired.
     pub expired_leases: u32,
-    /// Whether the leader's address answers this host, if that is known.
+    /// Whether the leader's VIP answers this host's probes, or `None` if that is unknown.
     pub address_answers: Option<bool>,
-    /// Whether this host leads because the address did not answer on another one.
+    /// Whether this host leads because the VIP was unreachable on the previous leader.
     pub came_unanswered: bool,
-    /// Whether this host has another configuration than the others, may not know the present leader, or was not reached
-    /// when it last led.
+    /// Whether this host must not reclaim leadership. That is the case if its VIPs differ from
+    /// those of other hosts, if it cannot reach the store, or if its last tenure ended because its
+    /// VIP was unreachable.
     pub is_in_doubt: bool,
-    /// Whether the leader leaves the VIP to vip-manager, and so may refuse a move. Each refused
-    /// request takes its name out of the trigger key for a while, so repeated requests back off.
+    /// Whether the leader relies on vip-manager to move the VIP, and so may refuse a switchover.
+    /// Each refused request briefly removes the leader's name from the trigger key, so repeated
+    /// requests back off.
     pub leader_may_refuse: bool,
 }
 
 impl Standing {
-    /// Returns what the status of the election says. The caller adds the rest.
+    /// Fills in the fields that follow from the election's `status`. The caller sets the others.
     pub fn of(group: &str, own: &str, status: &Status) -> Self {
         let leads = matches!(status.phase, Phase::Leading(_));
         let holder = status.holder.as_ref().map(|holder| &holder.value);
@@ -68,7 +72,8 @@ impl Standing {
             address_answers: status.address_answers,
             came_unanswered: status.came_unanswered,
             is_in_doubt: status.mismatch.is_some()
-                // A request that outlasts its leader would prepare a first leader.
+                // Without the store, the leader may be gone. A switchover request that outlived it
+                // would make this host a prepared first leader, which skips a safety wait.
                 || trouble.is_some_and(|trouble| trouble.kind == FailureKind::Unavailable)
                 || matches!(status.ending, Some(Ending::Unanswered(_))),
             ..Self::default()

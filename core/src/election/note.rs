@@ -1,27 +1,30 @@
-//! Pure: the note that a process leaves for the next one on its host.
+//! Pure: the session record, which a process saves in the runtime directory for the next process on
+//! the same host.
 
 use alloc::string::String;
 
 use crate::election::session::SessionId;
 
-/// What the runtime directory says about the group's session. A new note replaces the previous one.
+/// The state of a group's session, as saved in the runtime directory. Each record replaces the
+/// previous one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SessionRecord {
-    /// A session with this name is being created. This is written before the request is sent, so
-    /// that the session can be found if its creation is never answered.
+    /// A session with this name is being created. The record is written before the request is sent,
+    /// so that the session can be looked up if the response is lost.
     Creating {
         /// The session's name.
         name: String,
     },
-    /// The session is alive, and the next process may go on using it.
+    /// The session is alive, and the next process may adopt it.
     Live {
         /// The session's name.
         name: String,
         /// The session.
         session: SessionId,
     },
-    /// The session is about to send a release, which may take effect at any later time. So the
-    /// session never leads again, in any process. This is written before the release is sent.
+    /// The session is about to release the lock. A release in flight may take effect at any later
+    /// time, so no process may lead with this session again. The record is written before the
+    /// release is sent.
     Spent {
         /// The session's name.
         name: String,
@@ -32,12 +35,13 @@ pub enum SessionRecord {
     Nothing,
 }
 
-/// What the previous process left, as far as it concerns this one.
+/// The session that the previous process on this host has left behind.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PreviousSession {
-    /// Nothing, or nothing that belongs to this daemon.
+    /// There is no session record, or none that belongs to this daemon.
     Nothing,
-    /// A session with the same terms, from the same boot and host, that has sent no release.
+    /// A session that this process may keep using. It has the same settings, comes from the same
+    /// host and boot, and has sent no release.
     Adoptable {
         /// The session's name.
         name: String,
@@ -48,7 +52,7 @@ pub enum PreviousSession {
     Leftover {
         /// The session's name.
         name: String,
-        /// The session, or `None` if its creation was never answered.
+        /// The session's id, or `None` if the response to its creation never arrived.
         session: Option<SessionId>,
     },
 }

@@ -1,85 +1,105 @@
 //! Pure: the intervals, timeouts and limits that depend on how many groups a process has.
 //!
-//! The groups of a process share its requests, its socket and its threads. The more there are, the longer each
-//! waits and the less it sends. Safety depends on none of the fields.
+//! The groups of a process share its store requests, heartbeat socket and threads. With more
+//! groups, each group uses longer timeouts and sends less. Safety does not depend on any of these
+//! fields.
 
 use core::time::Duration;
 
-/// How one group paces itself. It keeps the pacing that it has started with.
+/// The intervals, timeouts and limits of one group. They are fixed when the group starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pacing {
-    /// For how many confirm intervals a confirm may be under way before another one is sent. It may have to
-    /// wait for the requests of other groups.
+    /// For how many confirmation intervals a confirmation request may be in flight before another
+    /// is sent. A request may be queued behind those of other groups.
     pub confirm_patience: u32,
-    /// Whether confirms are sent at instants that all groups have in common, so that they share a request.
+    /// Whether all groups request their confirmations at the same instants, so that the requests
+    /// can be batched.
     pub aligns_confirms: bool,
-    /// The same for the renewals of sessions.
+    /// Whether all groups renew their sessions at the same instants, so that the renewals can be
+    /// batched.
     pub aligns_renewals: bool,
-    /// How many such instants each interval has; at least 1. With more, the groups do not all ask at once.
+    /// The number of aligned instants per confirmation interval; at least 1. More slots spread the
+    /// groups' requests over the interval.
     pub confirm_slots: u32,
-    /// Whether a leader confirms less often while its voters answer. They have to answer often for that.
+    /// Whether a leader requests fewer confirmations while its voters reply to heartbeats. This
+    /// requires frequent replies.
     pub relaxes_confirms: bool,
-    /// If set, the timeout of a request that may wait behind those of all other groups grows with the
-    /// lock-delay, up to this.
+    /// If set, a request that may be queued behind those of all other groups gets a timeout that
+    /// grows with the lock-delay, up to this value.
     pub longest_queue: Option<Duration>,
-    /// The timeout of a write of the candidate's entry.
+    /// The timeout for writing this host's candidate entry.
     pub entry_timeout: Duration,
-    /// The timeout of a handover or release. Nobody has the address meanwhile, but if the group gave up
-    /// earlier, everybody would have to wait for the lock-delay.
+    /// The timeout of a handover or release. No host has the VIP during that time, but giving up
+    /// earlier would make all hosts wait for the lock-delay.
     pub handover_timeout: Duration,
-    /// How long a candidate that stops waits for each of the two answers that show whether it has just been
-    /// given the lock. If it gave up earlier, that lock would end with its session.
+    /// The timeout for each of the two requests with which a stopping candidate checks whether it
+    /// was just handed the lock. If the candidate gave up earlier, such a lock would be freed only
+    /// by the end of its session.
     pub withdraw_timeout: Duration,
-    /// For how many lock-delays a watch may stay open, if that is longer than usual. A watch that ends without
-    /// news is as much work as a confirm.
+    /// For how many lock-delays a watch may stay open, if that is longer than the default. A watch
+    /// that times out without a change costs as much as a confirmation.
     pub watch_lock_delays: u32,
-    /// Whether a second watch of the lock goes through the store's leader.
+    /// Whether the lock is also watched through the store's raft leader, which learns of changes
+    /// first.
     pub watches_through_leader: bool,
-    /// If set, equally good candidates ask for a free lock one after the other, this far apart. If all hosts
-    /// asked for all locks at once, most of the requests would be in vain.
+    /// If set, candidates of equal priority try to acquire a free lock in turn, this far apart. If
+    /// all hosts tried for all locks at once, most requests would be wasted.
     pub equal_candidate_pause: Option<Duration>,
 
-    /// Whether a leader needs a permit to give up its lock.
+    /// Whether a leader needs a permit to give up its lock. Permits limit how many groups do so
+    /// concurrently.
     pub handover_needs_permit: bool,
-    /// Whether a standby that stops needs one too.
+    /// Whether a stopping standby also needs one of the permits that limit concurrent handovers.
     pub leaving_needs_permit: bool,
-    /// Whether a leader that has handed over waits until its successor says that it has the address.
+    /// Whether a leader that has handed over waits for the successor to acknowledge that it has the
+    /// VIP.
     pub waits_for_receipt: bool,
-    /// Whether a host that stops deletes its member's entry. Otherwise the leader does, and the host stops sooner.
+    /// Whether a stopping host deletes its own member entry. If not, the leader deletes the entry,
+    /// which lets the host stop sooner.
     pub deletes_member_entry: bool,
-    /// For how long at most a voter goes on vouching after a request to stop. A host that stops with all its groups
-    /// makes the store slow, so a leader with a short lease is first given time to lengthen it.
+    /// If set, the longest time for which a voter keeps vouching after it was asked to stop.
+    /// Stopping all groups of a host slows the store down, so a leader with a short lease first
+    /// gets time to switch to a long one.
     pub stop_notice: Option<Duration>,
 
     /// Whether the process's socket sends one heartbeat for all groups.
     pub shares_heartbeats: bool,
-    /// If set, a group sends its own heartbeats about this far apart, and hears only some of the others'. The
-    /// socket repeats them in between.
+    /// If set, the group itself sends heartbeats only at about this interval, and receives only
+    /// some of the other hosts' heartbeats. In between, the shared socket repeats the group's
+    /// heartbeat.
     pub own_beat_interval: Option<Duration>,
-    /// Whether the group vouches for leaders and relies on that, where the host can.
+    /// Whether the group uses voters, if the host supports that: it vouches for other leaders, and
+    /// extends its own lease by their promises.
     pub vouches: bool,
-    /// By what factor a voter may be silent for longer than usual, and the list of voters changes less often.
+    /// The factor that scales both how long a voter may fail to reply and the minimum time between
+    /// changes of the voter list.
     pub voter_time_factor: u32,
-    /// For how long a voter must at least have been silent before a handover avoids it.
+    /// The minimum time for which a voter must have failed to reply before it is passed over as the
+    /// successor in a handover.
     pub least_voter_silence: Duration,
 
-    /// Whether a leader takes note of each answer of its voters, and so may write a direct list.
+    /// Whether a leader processes every reply of its voters, which the short lease of the fast
+    /// takeover requires.
     pub allows_short_lease: bool,
 
-    /// The longest time for which the driver's loop waits.
+    /// The longest time for which the driver's event loop sleeps.
     pub loop_interval: Duration,
-    /// How late the status may be if only datagrams of other hosts have come since. They rarely change it.
+    /// How long publishing the status may be deferred if the only new events are datagrams from
+    /// other hosts, which rarely change the status.
     pub heard_status_delay: Duration,
-    /// The same for the answers of voters. They prolong the lease, so a short one needs none.
+    /// How long publishing the status may be deferred if the only new events are replies from
+    /// voters. These extend the lease, so the delay is zero where leases may be short.
     pub vouched_status_delay: Duration,
-    /// Whether the network and the addresses have threads of their own. That is decided when the process starts.
+    /// Whether network I/O and the VIP tasks run on their own threads. This is decided when the
+    /// process starts.
     pub has_worker_threads: bool,
-    /// Whether locks are looked at while groups are prepared, and one group gets a session before the others start.
+    /// Whether startup is staggered: the locks are read while the groups are being set up, and one
+    /// group gets a session before the others start.
     pub staggers_start: bool,
 }
 
 impl Pacing {
-    /// For the only group of a process.
+    /// The pacing for a process with a single group.
     pub const SINGLE: Self = Self {
         confirm_patience: 1,
         aligns_confirms: false,
@@ -111,7 +131,7 @@ impl Pacing {
         staggers_start: false,
     };
 
-    /// For one of several groups, which share requests and heartbeats.
+    /// The pacing for a process with several groups, which share store requests and heartbeats.
     pub const SEVERAL: Self = Self {
         confirm_patience: 2,
         aligns_confirms: true,
@@ -123,7 +143,7 @@ impl Pacing {
         ..Self::SINGLE
     };
 
-    /// For one of so many groups that they cannot all hear and answer every heartbeat.
+    /// The pacing for a process with so many groups that they cannot each process every heartbeat.
     pub const LARGE: Self = Self {
         aligns_renewals: true,
         relaxes_confirms: false,

@@ -1,9 +1,8 @@
-//! Pure: the datagrams that hosts send each other, so that they notice a dead leader sooner than
-//! the store does.
+//! Pure: the datagrams with which hosts detect a dead leader sooner than the store does.
 //!
-//! A host that considers a leader dead may end its session: a wrong guess costs a failover, but
-//! never leads to a second holder. Only a leader that the store does not answer relies on other
-//! hosts ([`voters`](super::voters)).
+//! A host that considers the leader dead may end the leader's session. A wrong guess causes an
+//! unnecessary failover, but never a split brain. Safety depends on datagrams only when a leader
+//! extends its lease by the promises of other hosts ([`voters`](super::voters)).
 
 use core::time::Duration;
 
@@ -12,30 +11,31 @@ use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 use crate::election::voters::VoterKind;
 
-/// Identifies a group to other hosts. It is the same on every member of the group and, as far as
-/// chance allows, different for every other group.
+/// Identifies a group in datagrams. All hosts of a group compute the same id, and different groups
+/// are very unlikely to collide.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct GroupId(pub u64);
 
-/// Which machines answer on the network of the address, apart from this host.
+/// The result of probing the other machines on the VIP's network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Neighbours {
-    /// Another machine answered at this instant, and none on the leader's host did.
+    /// Another machine replied at this instant, but the leader's host did not.
     Others(Timestamp),
-    /// The leader's host answered. So it is alive, whatever has happened to its daemon.
+    /// The leader's host replied, so the host is up, even if its daemon is not.
     LeaderHost,
-    /// Of the machines that answered recently, none answers now.
+    /// None of the machines that replied recently replies now.
     Nobody,
-    /// No machine but the leader's host is known there, and that does not answer.
+    /// The leader's host is the only known machine on the network, and it does not reply.
     Alone,
 }
 
-/// Whether the address of another leader answers this host.
+/// Whether the leader's VIP answers this standby's probes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reachability {
-    /// It does.
+    /// The VIP answers.
     Answers,
-    /// It has answered no question since this instant. Other machines of that network do answer.
+    /// The VIP has answered no probe since this instant, although other machines on its network do
+    /// answer.
     SilentSince(Timestamp),
 }
 
@@ -44,11 +44,11 @@ pub enum Reachability {
 pub struct Datagram {
     /// The sender's session.
     pub from: SessionId,
-    /// The session of the leader that this datagram is about. If the sender has given the lock
-    /// away, it is the session of the next leader.
+    /// The session of the leader that this datagram is about. After a handover by the sender, this
+    /// is the successor's session.
     pub leader: SessionId,
-    /// Increases with each datagram of a sender, even across its restarts. A datagram whose number
-    /// does not increase is an old one that was sent again.
+    /// A number that increases with each datagram of a sender, even across restarts. A datagram
+    /// whose number has not increased is a duplicate or a replay.
     pub sequence: u64,
     /// The content.
     pub message: Message,
@@ -74,52 +74,53 @@ impl Datagram {
 /// The content of a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// The sender leads.
+    /// A periodic heartbeat from the leader.
     Heartbeat {
-        /// How long the sender must at least be silent before its session may be ended.
+        /// The heartbeat timeout: how long the receiver must miss the sender's heartbeats before it
+        /// may end the sender's session.
         patience: Duration,
-        /// What the receiver repeats when it vouches for the sender. 0 if the sender does not ask
-        /// for that.
+        /// The id of the vouch request, which a voter echoes in its reply. 0 if the sender requests
+        /// no reply.
         question: u64,
     },
-    /// The sender no longer hears the leader, and asks whether the receiver does.
+    /// The sender no longer receives the leader's heartbeats, and asks whether the receiver does.
     Question,
-    /// The answer to a question: the sender has heard the leader.
+    /// The reply to `Question`: the sender has received a heartbeat from the leader.
     Heard {
-        /// The sequence number of the question that this answers.
+        /// The sequence number of the `Question` datagram that this replies to.
         question: u64,
-        /// How long ago the sender last heard the leader.
+        /// The time since the sender last received a heartbeat from the leader.
         ago: Duration,
     },
-    /// This group's lock was given to the session that the datagram is about. The last leader sends
-    /// this as a notice, and that session itself as a receipt.
+    /// The group's lock was handed over to the session in `Datagram::leader`. The old leader sends
+    /// this to notify its successor, and the successor sends it back as an acknowledgement.
     Given {
-        /// The group whose lock was given.
+        /// The group whose lock was handed over.
         group: GroupId,
     },
-    /// A host that is well should lead instead of the leader, which cannot hand the lock over. The leader says so
-    /// itself, or a standby that finds the leader's port dead.
+    /// The leader cannot hand the lock over, but should be replaced by a healthy host. Sent by the
+    /// leader itself, or by a standby that finds the leader's network port dead.
     GivingWay {
-        /// The group that it leads.
+        /// The group whose leader should be replaced.
         group: GroupId,
     },
-    /// The sender has asked whether the leader's address answers. From the leader itself, it means
-    /// that the store does not answer the leader; the election ignores that.
+    /// A standby's report on whether the leader's VIP answers its probes. If the leader itself
+    /// sends this, it means that the leader cannot reach the store, which the election ignores.
     Asked {
-        /// The group whose address that is.
+        /// The group whose VIP was probed.
         group: GroupId,
-        /// For how long the address has answered no question. Zero if it answers.
+        /// For how long the VIP has answered no probe. Zero if the VIP answers.
         silence: Duration,
     },
 }
 
-/// A host's answer to a heartbeat, with which it vouches for the leader.
+/// A voter's reply to a heartbeat, in which it promises not to take the lock for one lock-delay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VoterAnswer {
-    /// The secret of that host.
+    /// The secret of the replying host, which identifies that host.
     pub by: Secret,
-    /// The question in that heartbeat.
+    /// The id of the vouch request, echoed from the heartbeat.
     pub question: u64,
-    /// What to expect of that host.
+    /// How reliably the leader can expect this voter to reply.
     pub voter: VoterKind,
 }

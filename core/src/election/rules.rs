@@ -1,187 +1,208 @@
-//! Pure: the rules that the safety argument is made of, each with a name.
+//! Pure: names for the rules on which the safety argument rests.
 //!
-//! The daemon keeps all of them: no flag, variable or file can break one. They have names so that
-//! the simulation can break one at a time
-//! ([`LeaseTerms::breaking`](super::lease::LeaseTerms::breaking)) and show that it notices. A test
-//! that cannot fail proves nothing.
+//! The daemon always follows all rules; no flag, variable or file can disable one. The names let
+//! the simulation break one rule at a time
+//! ([`LeaseTerms::breaking`](super::lease::LeaseTerms::breaking)), to show that its checks detect
+//! the resulting fault.
 
-/// A rule of the election. Breaking one may let two hosts hold the address, cost a healthy leader
-/// its lead, or leave a group without a leader.
+/// A rule of the election. Breaking one may cause a split brain, depose a healthy leader, or leave
+/// a group without a leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Rule {
-    /// A lease is never longer than the lock-delay. If broken, it is as long as the TTL.
+    /// A lease is never longer than the lock-delay. If broken, the lease lasts for the session's
+    /// TTL.
     LeaseWithinLockDelay,
-    /// Only a consistent read or an acquire proves that our session holds the lock. If broken, a
-    /// renewal counts as a proof, although a deposed Consul leader may still accept it.
+    /// Only a consistent read or an acquire confirms that this host's session holds the lock. If
+    /// broken, a session renewal is a confirmation too, although a deposed raft leader of Consul
+    /// may still accept renewals.
     ConfirmByConsistentRead,
-    /// A lease counts from when the request was sent. If broken, it counts from when the answer
-    /// arrived.
+    /// A lease counts from when its request was sent. If broken, the lease counts from when the
+    /// response arrived.
     LeaseCountsFromRequest,
-    /// The lock is released only after the kernel has reported that the address is off. If broken,
-    /// it is released before.
+    /// A leader releases the lock only after the kernel has reported that the VIP is gone. If
+    /// broken, the leader releases without that report.
     ReleaseAfterAddressOff,
-    /// If a leader's tenure ended without anybody saying that its address is off, a standby waits
-    /// until that leader's lease is certainly over. If broken, it does not wait.
+    /// If the lock becomes free without a release, a standby waits until the last leader's lease
+    /// has certainly expired. If broken, the standby does not wait.
     UncleanEndingWaitedOut,
-    /// The wait for each abandoned lock counts from the first proof of that very state. If broken,
-    /// it counts from the proof of the first abandoned lock that was seen.
+    /// The wait for an abandoned lock counts from the first consistent read that shows that exact
+    /// state. If broken, the wait is not restarted when the lock is abandoned again.
     EachEndingWaitedOut,
-    /// An acquire fails if anything has happened to the key since it was seen free. If broken, it
-    /// asks for the lock whatever has happened.
+    /// An acquire fails if the key has changed since the read that showed the lock as free. If
+    /// broken, the acquire does not check the key's index.
     AcquireChecksIndex,
-    /// A wait is as long as the longest lock-delay of any holder seen. If broken, it is as long as
-    /// this host's own lock-delay.
+    /// A standby waits for the longest lock-delay of any leader that it has seen. If broken, the
+    /// standby waits only for its own lock-delay.
     LongestLockDelayWaited,
-    /// An answer to a request that is no longer waited for is dropped. If broken, it counts as the
-    /// answer to the next request of its kind.
+    /// A response to an abandoned request is dropped. If broken, it is taken as the response to the
+    /// next request of the same kind.
     StaleAnswersDropped,
-    /// The address's lifetime in the kernel, plus the time by which the kernel may be late, ends
-    /// within the lease. If broken, the lifetime is rounded up, and the kernel's lateness is
-    /// ignored.
+    /// The VIP's lifetime, plus the time by which the kernel may be late, ends within the lease. If
+    /// broken, the lifetime is rounded up without allowing for lateness, and the fence mutes the
+    /// VIP 1 s late.
     KernelLifetimeWithinLease,
-    /// A lease is as short as the shortest lock-delay that a list of voters may say. If broken, it
-    /// stays as long as it was.
+    /// A leader uses the short lease whenever a voter list that states the short lock-delay may be
+    /// active. If broken, the leader keeps its long lease.
     LeaseFollowsList,
-    /// A session that has sent a release never leads again, in any process. If broken, it leads
-    /// again if the release was not answered, and the next process does not learn that it was sent.
+    /// No process leads with a session that has sent a release. If broken, the session leads again
+    /// if the release got no response, and the next process does not learn of the release.
     SpentSessionNeverLeads,
-    /// A host that was handed the lock proves that it holds it, like any other, before it leads. If
-    /// broken, it trusts the watch, however old the watch's answer is.
+    /// The successor in a handover needs a confirmation of its own before it leads. If broken, the
+    /// successor trusts a watch response, however stale.
     HandedOverLockIsConfirmed,
-    /// A session that dies because its daemon died outlives the daemon for long enough that the
-    /// kernel has removed the address when the lock-delay is over. If broken, the liveness check
-    /// has a shorter TTL.
+    /// A dead daemon's session lasts long enough that the kernel has removed the VIP by the end of
+    /// the following lock-delay. If broken, the liveness check has too short a TTL for that.
     LivenessOutlastsKernel,
-    /// A leader must be silent for so long before its session is ended that the kernel has removed
-    /// its address when the lock-delay is over. If broken, a few missed heartbeats are enough.
+    /// The heartbeat timeout, after which a standby ends the leader's session, is long enough that
+    /// the kernel has removed the VIP by the end of the following lock-delay. If broken, a few
+    /// missed heartbeats suffice.
     PatienceOutlastsKernel,
-    /// A host that hears neither the leader nor anybody else ends no session. If broken, it
-    /// considers the leader dead. That costs a healthy leader its address, but does not give the
-    /// address to another host too early.
+    /// A standby that hears neither the leader nor any other machine does not end the leader's
+    /// session. If broken, the standby considers the leader dead, which deposes a healthy leader
+    /// but causes no split brain.
     CutOffDeposesNobody,
-    /// What the store shows after it was restored from a snapshot is not acted on before a lock-delay
-    /// has passed, and a wait that was over before the restore does not count. If broken, it is
-    /// trusted like anything else.
+    /// After detecting that the store was restored from a snapshot, a host waits for a lock-delay,
+    /// even if it had completed a wait before the restore. If broken, the host acts on the restored
+    /// state at once.
     RestoredStateIsWaitedOut,
-    /// A host asks for the lock no earlier than a lock-delay after it last vouched. If broken, only
-    /// the proof that nobody holds the lock counts.
+    /// A voter requests the lock no earlier than one lock-delay after it last vouched for the
+    /// leader. If broken, the wait counts only from the read that showed the lock as free.
     VouchingIsWaitedOut,
-    /// A leader relies on the store or on all of its voters. If broken, one of them is enough.
+    /// Without a confirmation from the store, a lease is extended only if all voters vouch. If
+    /// broken, one voter suffices.
     EveryVoterVouches,
-    /// A leader counts with every list of voters that may be in force. If broken, it counts with the
-    /// last one that a proof has shown.
+    /// A leader needs the promises of the voters on every voter list that may be active. If broken,
+    /// it considers only the last list that the store has confirmed.
     EveryListCounts,
-    /// A host that is no voter waits for much longer. If broken, it waits as if it was one.
+    /// A host that is not on the voter list waits for the whole vouching limit before it takes the
+    /// lock. If broken, the host waits only as long as a voter.
     UnlistedWaitsLonger,
-    /// A leader without a proof gives up before a host that is no voter may take the lock. If
-    /// broken, it goes on for as long as its voters answer.
+    /// Without a confirmation from the store, a lease ends before the vouching limit, after which a
+    /// host that is not a voter may take the lock. If broken, the lease lasts as long as the voters
+    /// reply.
     LeaseWithinUnlistedWait,
-    /// A lock that lost its guard while there are voters gets it back before anybody takes it. If
-    /// broken, it is taken like a lock without voters.
+    /// If a voter list exists but the lock has lost its guard (the list's number), the guard is
+    /// restored before any host takes the lock. If broken, the lock is taken as if there were no
+    /// voters.
     GuardIsRestored,
-    /// A proof that shows an older lock than one that has overtaken it counts for nothing. If broken, the
-    /// leader forgets the lists that it has sent since.
+    /// A confirmation that arrives out of order, and shows an older state of the lock, is ignored.
+    /// If broken, the leader forgets the voter lists that it has sent since that state.
     OvertakenProofIsIgnored,
-    /// A list with a short lock-delay is written only over another list, so that a process which finds no
-    /// list may take a long lease. If broken, the first list may be short.
+    /// A voter list with the short lock-delay only ever replaces another list, so that a restarted
+    /// process which finds no list may safely take a long lease. If broken, the first list may have
+    /// the short lock-delay.
     ShortListFollowsList,
-    /// A read that shows a direct list, or one of another process, neither starts nor prolongs a lease. If broken, it
-    /// does like any other.
+    /// A read neither starts nor extends a lease if it shows a voter list that permits a fast
+    /// takeover, or a list that another process wrote. If broken, such a read grants a lease too.
     DirectLeaseNeedsWrite,
-    /// The answers of the voters prolong only a lease that is live. If broken, they bring one back.
+    /// The voters' promises extend only a lease that has not expired. If broken, they revive an
+    /// expired lease.
     VouchNeedsLiveLease,
-    /// A voter takes a lock that is held only if its list is direct. If broken, it does beside any list.
+    /// A voter takes a lock that is still held only if the voter list permits a fast takeover. If
+    /// broken, the voter does so under any list.
     TakeoverNeedsDirectList,
-    /// It does so no earlier than a lock-delay after it first saw the lock's index. If broken, only its vouch counts.
+    /// A fast takeover happens no earlier than one lock-delay after the voter first saw the lock's
+    /// current index. If broken, the voter waits only from its last promise.
     TakeoverWaitsForIndex,
-    /// It does so no earlier than a lock-delay after it last vouched. If broken, only the index counts.
+    /// A fast takeover happens no earlier than one lock-delay after the voter last vouched. If
+    /// broken, the voter waits only from when it first saw the lock's index.
     TakeoverWaitsForVouch,
-    /// A takeover fails if the leader has written since. If broken, it only checks who holds the lock.
+    /// A fast takeover fails if the lock's index has changed, as it does when the leader writes. If
+    /// broken, the takeover checks only which session holds the lock.
     TakeoverChecksIndex,
-    /// A host is on a list only if its address is, too. If broken, a clone counts as listed.
+    /// A host considers itself a voter only if the voter list also has its IP address. If broken, a
+    /// clone of a voter considers itself listed.
     VoterIsOneMachine,
-    /// A leader forgets a host whose secret has come back under another name or address. If broken, the
-    /// answers count for the old one, which stays on the list.
+    /// A leader forgets a host whose secret reappears under another name or address. If broken,
+    /// replies signed with that secret are credited to the old host, which stays on the voter list.
     SecretHasOneHost,
-    /// Every running daemon is known to the leader, and watches the lock. If broken, only candidates are
-    /// known, and only hosts with a session watch.
+    /// Every running daemon is known to the leader and watches the lock, even without a session. If
+    /// broken, only candidates are known, and only hosts with a session watch.
     MemberNeedsNoSession,
-    /// A leader that knows that it is ill gives the address up. If broken, it does so only while the store
-    /// confirms its lock.
+    /// A leader that knows that it is unhealthy gives up the VIP. If broken, it does so only while
+    /// the store confirms its lock.
     IllLeaderLetsGo,
-    /// A leader whose health has long been unknown gives way to a host that is well. If broken, it counts
-    /// as well itself.
+    /// A leader whose health has long been unknown steps down for a healthy host. If broken, the
+    /// leader is treated as healthy.
     StaleLeaderGivesWay,
-    /// A host asks the network before it leads, unless the address was handed to it. If broken, it believes the store.
+    /// A host probes the VIP before it leads, except after a handover. If broken, the host relies
+    /// on the store alone.
     NetworkIsAsked,
-    /// Once another host has answered, the address must be silent for a lock-delay. If broken, one question is enough.
+    /// Once another host has answered for the VIP, probes must go unanswered for a lock-delay
+    /// before this host leads. If broken, one unanswered probe suffices.
     SilenceFollowsAnswer,
-    /// A leader that reaches nobody on the network of the address says so, and is replaced. If broken, it does not look.
+    /// A leader that reaches no machine on the VIP's network reports that, and is replaced. If
+    /// broken, the leader does not check its connectivity.
     CutOffLeaderGivesWay,
-    /// A leader whose `prefer` check fails hands over to a host that passes. If broken, it stays.
+    /// A leader whose check fails under `health-mode: prefer` hands over to a host whose check
+    /// passes. If broken, it keeps leading.
     FailingLeaderHandsOver,
     /// The successor of a failing leader waits for a check interval before it hands over for its
     /// own failure. If broken, it waits no longer than its predecessor did.
     SuccessorWaitsForInterval,
-    /// The lock is not handed to a host that would hand it straight back. If broken, every candidate
-    /// counts as passing.
+    /// The lock is not handed to a host whose check fails too, and which would hand it straight
+    /// back. If broken, every candidate is treated as passing.
     SuccessorPasses,
-    /// A first leader waits until the VIP has been silent for as long as a failover takes. If
-    /// broken, two probes are enough.
+    /// The first leader of a new key waits until probes of the VIP have gone unanswered for as long
+    /// as a failover takes. If broken, two probes are enough.
     FirstLeaderWaits,
     /// A reply to a probe lengthens the first leader's wait. If broken, it does not.
     AnswerLengthensWait,
-    /// A switchover target runs its wait while another program still holds the VIP on that host. If
-    /// broken, the wait starts afterwards.
+    /// A switchover target performs the first leader's wait in advance, while another program still
+    /// holds the VIP on that host. If broken, the wait starts only after that program has removed
+    /// the VIP.
     NamedHostPrepares,
-    /// Only the switchover target runs its wait in advance. If broken, every host does.
+    /// Only the switchover target performs the first leader's wait in advance. If broken, every
+    /// host does.
     OnlyNamedHostPrepares,
-    /// A leader that skipped the wait steps down if another machine claims the VIP. If broken, it
-    /// stays.
+    /// A first leader that skipped its wait steps down if another machine claims the VIP. If
+    /// broken, it keeps leading.
     PreparedLeaderGivesWay,
     /// A first leader that steps down for a conflict marks the lock vacant. If broken, it releases
     /// the lock.
     TenureIsRetracted,
-    /// A process destroys its predecessor's session even if no session record names it. If broken,
-    /// that session runs until its TTL.
+    /// A process destroys the previous process's session even if no session record names it. If
+    /// broken, that session lasts until its TTL expires.
     PredecessorIsEnded,
     /// A leader acts on the warning that the store is about to lose its quorum. If broken, it
-    /// deletes the warning like a request for an unknown host.
+    /// deletes the warning like a switchover request for an unknown host.
     WarningIsHeeded,
-    /// A warned leader without voters writes a leader-only voter list. If broken, it removes the
-    /// guard.
+    /// A leader without voters that is warned of an imminent loss of quorum writes a leader-only
+    /// voter list. If broken, it leaves the lock unguarded.
     WarnedLeaderListsItself,
-    /// Only a warned leader writes a leader-only voter list. If broken, any leader without voters
-    /// does.
+    /// A leader writes a leader-only voter list only after being warned of an imminent loss of
+    /// quorum. If broken, any leader without voters does.
     LoneListNeedsWarning,
-    /// A leader-only voter list is never direct. If broken, it is.
+    /// A leader-only voter list never permits a fast takeover. If broken, it does.
     LoneListIsNotDirect,
     /// A leader-only voter list applies once the store has confirmed it. If broken, it applies from
     /// when it is sent.
     LoneListIsConfirmed,
-    /// The leader deletes the quorum warning only after its list is confirmed. If broken, it does so
-    /// at once.
+    /// The leader deletes the warning of an imminent loss of quorum only after the store has
+    /// confirmed its voter list. If broken, it deletes the warning at once.
     WarningWaitsForList,
-    /// A quorum warning applies for 30 s. If broken, it applies for the whole tenure.
+    /// A warning of an imminent loss of quorum expires after 30 s. If broken, it applies for the
+    /// whole tenure.
     WarningExpires,
-    /// A quorum warning ends once another host has vouched. If broken, it still applies.
+    /// A warning of an imminent loss of quorum ends once another host has vouched for the leader.
+    /// If broken, the warning still applies.
     VoterEndsWarning,
-    /// A read that several groups share answers only the groups that asked before it was sent. If
-    /// broken, a call joins a read that is under way.
+    /// A read that several groups share serves only the groups that requested it before it was
+    /// sent. If broken, a group may join a read that is already in flight.
     ReadAnswersEarlierCalls,
-    /// A group never gets a session back that it has detached from. If broken, it does if other
-    /// groups still use the session.
+    /// A group never gets back a shared session from which it has detached. If broken, it does if
+    /// other groups still use the session.
     LeftSessionIsNotReturned,
-    /// A group that gives up a session which other groups use does not end that session. If broken,
-    /// it does.
+    /// A group that gives up a session does not destroy the session while other groups use it. If
+    /// broken, it does.
     OneGroupEndsNoOther,
-    /// A group has detached from a shared session only when it is proven that the session does not
-    /// lock the group's key. If broken, it has detached as soon as it wants to.
+    /// A group has detached from a shared session only once the store has shown that the session
+    /// does not hold the group's lock. If broken, detaching completes without that check.
     LeavingIsProven,
-    /// Alongside vip-manager, a leader refuses a planned move while it still has the VIP. If broken,
-    /// it releases the lock when vip-manager has had its time.
+    /// Alongside vip-manager, a leader refuses a planned move if vip-manager has not removed the
+    /// VIP in time. If broken, the leader releases the lock anyway.
     RemainingVipRefusesMove,
-    /// A leader that is not moving writes its name back whenever the trigger key says that it is
-    /// leaving. If broken, it only does so when it refuses a move.
+    /// A leader with no planned move pending writes its name back whenever the trigger key shows it
+    /// as `(leaving)`. If broken, it does so only when it refuses a move.
     VacatedKeyIsRestored,
 }

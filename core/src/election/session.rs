@@ -1,4 +1,4 @@
-//! Pure: how a store names a session.
+//! Pure: the id of a session in the store.
 
 use alloc::sync::Arc;
 use core::fmt;
@@ -8,12 +8,12 @@ use core::fmt;
 pub struct SessionId(Arc<str>);
 
 impl SessionId {
-    /// Wraps an id as the store wrote it.
+    /// Wraps a session id in the store's own format.
     pub fn new(id: impl Into<Arc<str>>) -> Self {
         Self(id.into())
     }
 
-    /// Returns the id as the store wrote it.
+    /// Returns the session id in the store's own format.
     pub fn as_str(&self) -> &str {
         &self.0
     }

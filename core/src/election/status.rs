@@ -1,4 +1,4 @@
-//! Pure: the state of the machine, as other parts of the daemon see it.
+//! Pure: the status that the election's state machine reports to the rest of the daemon.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -20,82 +20,92 @@ use crate::election::target::Blocker;
 use crate::election::time::Timestamp;
 use crate::election::words::{Sentence, StoreWords};
 
-/// The state of one group. The driver compares it before and after each step, and logs the
-/// difference. The default is the state of a machine that has not started.
+/// The election status of one group. The driver compares the status before and after each step, and
+/// logs the difference. The default value describes a state machine that has not started.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Status {
-    /// The phase that the machine is in.
+    /// The state machine's current phase.
     pub phase: Phase,
-    /// Our session.
+    /// This host's session, if it has one.
     pub session: Option<SessionId>,
-    /// The session that holds the lock, as last seen. Never our own session.
+    /// The other host's session that held the lock when it was last seen. Never this host's own
+    /// session.
     pub holder: Option<Holder>,
-    /// The trigger value of a leader that goes on although its session has ended, because this host
-    /// and others vouch for it.
+    /// The trigger value of a leader whose session has ended, but which keeps the VIP because this
+    /// host and others vouch for it.
     pub vouches_for: Option<String>,
-    /// Why this host last lost or gave up the lead.
+    /// Why this host last stopped leading.
     pub ending: Option<Ending>,
-    /// Why this host does not try to lead, if the reason is its own address.
+    /// The problem with the VIP or its interface that keeps this host from trying to lead, if any.
     pub blocker: Option<Blocker>,
-    /// Whether that was the reason a while ago, and this host is not a candidate yet because of it.
+    /// Whether `blocker` has already cleared, and this host is only waiting out the resulting
+    /// hold-down before it becomes a candidate again.
     pub was_blocked: bool,
-    /// Whether this host takes the lock as soon as another program has taken the address off it.
+    /// Whether this host is a prepared first leader, which takes the lock as soon as another
+    /// program has removed the VIP from this host.
     pub is_prepared: bool,
-    /// Why the lock of a leader that was lost cannot be acquired yet.
+    /// Why the lock of a failed leader cannot be acquired yet.
     pub lock_delay: Option<LockDelay>,
-    /// What currently goes wrong between this daemon and the store.
+    /// The most severe current problem with requests to the store, if any.
     pub trouble: Option<StoreProblem>,
-    /// What the trigger key holds, if it is not a lock.
+    /// A description of the trigger key, if the key exists but is not a lock.
     pub not_a_lock: Option<Arc<NotALock>>,
-    /// How often somebody overwrote the key while we held the lock.
+    /// How many times another client overwrote the trigger key while this host held the lock.
     pub overwritten: u64,
     /// Whether this host is fit to lead.
     pub health: Health,
-    /// Whether somebody has drained this host, so that it is not fit to lead.
+    /// Whether an operator has drained this host, which bars it from leading.
     pub drained: bool,
     /// Whether this host is registered as a candidate.
     pub candidate: bool,
-    /// The features that this host does without at present, each with the reason.
+    /// The optional features that are currently unavailable on this host, each with the reason.
     pub lost: BTreeMap<Feature, String>,
-    /// The trigger value of the host to which we handed the lock over in the last step.
+    /// The trigger value of the successor, if this host handed the lock over in the last step.
     pub handed_to: Option<String>,
-    /// Whether vip-manager's time has run out in the last step, and the address was not seen to go.
+    /// Whether the wait for vip-manager to remove the VIP timed out in the last step.
     pub is_address_left: bool,
-    /// The session of an earlier process that was found by its candidate entry, to be ended.
+    /// An earlier process's session that was found through its candidate entry, and is to be
+    /// destroyed.
     pub predecessor: Option<SessionId>,
-    /// The address of another host that has lately used our trigger value.
+    /// The address of another host that has recently used this host's trigger value, such as a
+    /// clone.
     pub twin: Option<SocketAddr>,
-    /// Why a switchover request cannot be followed, if that was found out in the last step.
+    /// Why a switchover request was refused, if that happened in the last step.
     pub refused_request: Option<String>,
     /// The planned move that was refused in the last step, because vip-manager left the VIP here.
     pub refused_move: Option<Ending>,
-    /// The silent leader whose session we ended or whose lock we took in the last step, and for how
-    /// long it had been silent.
+    /// The unresponsive leader whose session this host ended, or whose lock it took, in the last
+    /// step, and for how long its heartbeats had been missing.
     pub deposed: Option<(Holder, Duration)>,
-    /// Whether nobody on the network of the address answers this host. It is not a candidate then.
+    /// Whether no machine on the VIP's network answers this host. A host that is cut off is not a
+    /// candidate.
     pub cut_off: bool,
-    /// Who keeps this host leading if the store is silent, if it leads.
+    /// Which voters would extend this host's lease if the store became unreachable. `None` unless
+    /// this host leads.
     pub backing: Option<VoterSupport>,
-    /// The candidates that have not answered this leader's heartbeats for seconds, or the leader that this standby does not hear.
+    /// On a leader, the candidates that have not replied to heartbeats for seconds. On a standby,
+    /// the leader if its heartbeats do not arrive.
     pub silent_hosts: Vec<String>,
-    /// Why this leader has no direct list although it has voters, if that is so.
+    /// Why the fast takeover is unavailable although this leader has voters, if that is the case.
     pub caution: Option<LongLeaseReason>,
-    /// Whether the address of the leader answers this standby, if it knows that.
+    /// Whether the leader's VIP answers this standby's probes, or `None` if that is unknown.
     pub address_answers: Option<bool>,
-    /// How many standbys get no answer from the address of this leader, if any does not.
+    /// How many standbys get no answer from this leader's VIP. `None` if no standby reports that.
     pub unanswered: Option<Unanswered>,
-    /// Whether this host leads, and the address did not answer before it did. Only an operator should
-    /// move it back.
+    /// Whether this host leads, and the VIP was unreachable before it took over. Only an operator
+    /// should then move the VIP back.
     pub came_unanswered: bool,
-    /// The machine because of which this host does not become the first leader of its key.
+    /// The machine that answers for the VIP, and so keeps this host from becoming the first leader
+    /// of a new key.
     pub occupant: Option<Occupant>,
-    /// The machine because of which this host does not take over, although the store would let it.
+    /// The machine that still answers for the VIP, and so keeps this host from taking over although
+    /// the store would allow it.
     pub old_holder: Option<Occupant>,
-    /// The virtual IPs of this host and of others, if they have none in common.
+    /// The VIPs of this host and of another host of the group, if they have none in common.
     pub mismatch: Option<Mismatch>,
 }
 
-/// A machine that answers for an address of the group, and should not.
+/// A machine that answers for one of the group's VIPs although it should not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Occupant {
     pub address: IpAddr,
@@ -122,37 +132,39 @@ pub struct Mismatch {
     pub is_with_leader: bool,
 }
 
-/// How many standbys get no answer from the address of their leader.
+/// How many standbys get no answer when they probe the leader's VIP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unanswered {
-    /// How many get none. At least one.
+    /// The number of standbys whose probes go unanswered. At least 1.
     pub silent: usize,
-    /// How many ask, and say what they find.
+    /// The number of standbys that probe the VIP and report the result.
     pub asking: usize,
 }
 
-/// Who keeps a leader leading if the store is silent.
+/// Whether voters would extend a leader's lease if the store became unreachable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum VoterSupport {
-    /// These hosts vouch for it, by their trigger values.
+    /// The leader has voters that vouch for it.
     Voters {
-        /// The hosts.
+        /// The voters' trigger values.
         hosts: Arc<[String]>,
-        /// Whether the leader stands on their word now: the store's last proof is too old.
+        /// Whether the lease currently depends on the voters, because the last confirmation from
+        /// the store is too old.
         needed: bool,
     },
-    /// Nobody, for this reason. The leader gives up after a lock-delay.
+    /// The leader has no voters, for the given reason. Without the store, it loses the VIP within
+    /// one lock-delay.
     Nobody(NoVotersReason),
 }
 
-/// Why a leader has no direct list although it has voters.
+/// Why a leader that has voters uses the long lease, and so does not permit a fast takeover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LongLeaseReason {
     /// Unused: the fence covers every interface.
     Bypassed,
-    /// It has missed an answer of a voter within the last second.
+    /// A voter has failed to reply to a heartbeat within the last second.
     MissedVoter,
-    /// It has not written a direct list yet.
+    /// The leader has not yet written a voter list that permits the fast takeover.
     NotYet,
     /// A voter answers only some of the heartbeats.
     SeldomVoter,
@@ -161,16 +173,16 @@ pub enum LongLeaseReason {
 /// Why no host vouches for a leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NoVotersReason {
-    /// It is switched off here.
+    /// Vouching is disabled on this host.
     Off,
-    /// The store's ACL does not allow to write the list.
+    /// The store's ACL does not allow this host to write the voter list.
     NotAllowed,
     /// The candidate with this trigger value cannot vouch: it has `vouch` off, or it receives no
     /// heartbeats.
     CannotVouch(String),
-    /// No other host answers.
+    /// No other host replies to the leader's heartbeats.
     NobodyAnswers,
-    /// The list is being written.
+    /// The voter list is still being written.
     NotYet,
 }
 
@@ -203,92 +215,95 @@ impl Sentence for NoVotersReason {
     }
 }
 
-/// The phase that a machine is in.
+/// The phase of the election's state machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Phase {
-    /// Looking for the session of the previous process, to go on using it.
+    /// Looking up the previous process's session, in order to keep using it.
     Adopting,
-    /// Waiting until an address that an earlier process left is off.
+    /// Waiting until a VIP that an earlier process left behind has been removed.
     #[default]
     Clearing,
     /// Checking whether the trigger key is a lock.
     Preflight,
-    /// Getting a session.
+    /// Creating a session.
     Joining,
     /// Watching the lock, and trying to acquire it when it is free.
     Standby,
-    /// Holding the lock, and the address for as long as the lease lasts.
+    /// Holding the lock, and holding the VIP for as long as the lease lasts.
     Leading(Lease),
-    /// Giving everything up: first the address, then the lock, then the session.
+    /// Stepping down: giving up first the VIP, then the lock, then the session.
     Resigning,
-    /// Finished.
+    /// The state machine has finished.
     Stopped(Outcome),
 }
 
-/// How a machine ended.
+/// How the election's state machine finished.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It was asked to stop, and gave everything up.
+    /// The daemon was asked to stop, and gave up the VIP, the lock and the session.
     Stopped,
-    /// It was asked to stop, but could not reach the store to end its session.
+    /// The daemon was asked to stop, but could not reach the store to end its session.
     SessionLeft,
     /// The trigger key is not a lock. Nothing was changed.
     NotALock(Arc<NotALock>),
 }
 
-/// The session that holds the lock.
+/// The host that holds the lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Holder {
-    /// Its session.
+    /// The holder's session.
     pub session: SessionId,
-    /// Its trigger value.
+    /// The holder's trigger value.
     pub value: String,
 }
 
-/// Why the lock of a leader that was lost cannot be acquired yet.
+/// Why the lock of a failed leader cannot be acquired yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LockDelay {
-    /// Until this instant, that leader may act without our knowledge, so we do not ask for the
-    /// lock.
+    /// The old leader's lease may last until this instant, so this host does not request the lock
+    /// before then.
     Until(Timestamp),
-    /// The same for a host that is not one of that leader's voters. It takes minutes, unless a voter or an
-    /// operator frees the lock.
+    /// This host is not one of the old leader's voters, so it must wait until this instant, the end
+    /// of the vouching limit. That takes minutes, unless a voter or an operator frees the lock.
     Unlisted(Timestamp),
-    /// We have asked for the lock, and the store refuses it.
+    /// This host has requested the lock, but the store still enforces its own lock-delay.
     Refused,
 }
 
 /// Why a leader no longer leads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ending {
-    /// The lease ran out without a confirm.
+    /// The lease expired before a new confirmation arrived.
     LeaseExpired,
     /// The store ended the session.
     SessionGone,
-    /// The key was deleted while we held it.
+    /// The trigger key was deleted while this host held the lock.
     KeyDeleted,
-    /// The key was unlocked while we held it.
+    /// The trigger key was unlocked while this host held the lock.
     Unlocked,
     /// Another session holds the lock.
     TakenBy(Holder),
-    /// The address cannot be held here.
+    /// This host cannot hold the VIP, for the given reason.
     Blocked(Blocker),
     /// This host is not fit to lead, for this reason.
     Unhealthy(Explanation),
-    /// Somebody has drained this host.
+    /// An operator has drained this host.
     Drained,
-    /// Somebody asked for another leader: the host with this trigger value.
+    /// A switchover was requested, to the host with this trigger value.
     Switchover(String),
-    /// A better candidate has been there for long enough: the host with this trigger value.
+    /// The host with this trigger value has a higher priority, and has been a candidate for long
+    /// enough to preempt the leader.
     Preempted(String),
-    /// The address answered no standby. The host with this trigger value gets the lock.
+    /// No standby got an answer from the VIP on this host, so the lock goes to the host with this
+    /// trigger value.
     Unanswered(String),
-    /// We were asked to stop.
+    /// The daemon was asked to stop.
     Stopping,
 }
 
 impl Ending {
-    /// Returns whether this is what an operator has asked for, or has set up.
+    /// Returns whether the leader stepped down on purpose, because an operator requested or
+    /// configured it.
     pub const fn is_intended(&self) -> bool {
         match self {
             Self::Drained | Self::Switchover(_) | Self::Preempted(_) | Self::Stopping => true,
@@ -345,7 +360,7 @@ impl Sentence for Ending {
 /// A problem between this daemon and the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreProblem {
-    /// What we were doing.
+    /// The operation that failed.
     pub doing: StoreOperation,
     /// The kind of failure.
     pub kind: FailureKind,
@@ -356,7 +371,7 @@ pub struct StoreProblem {
 }
 
 impl StoreProblem {
-    /// Returns the problem of an operation that has failed.
+    /// Converts the failure of an operation into a problem for the status.
     pub fn new(doing: StoreOperation, failure: Failure) -> Self {
         Self {
             doing,
@@ -366,13 +381,14 @@ impl StoreProblem {
         }
     }
 
-    /// Returns the message, or its short form if Consul refused a session for a check.
+    /// Returns the message, or its short form if Consul refused a session because of a health
+    /// check.
     pub fn summary(&self) -> Explanation {
         Explanation::summary_of(&self.message, &self.causes)
     }
 
-    /// Returns the rank of this trouble. If there are several, the one with the highest rank is
-    /// shown.
+    /// Returns the severity of this problem. If there are several problems, the status shows the
+    /// most severe one.
     pub(crate) fn severity(&self) -> u8 {
         match self.kind {
             FailureKind::Denied => 5,
@@ -388,10 +404,11 @@ impl StoreProblem {
     }
 }
 
-/// What the machine was doing when a request failed. There is at most one trouble for each.
+/// The operation that a failed store request belonged to. At most one problem is kept per
+/// operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum StoreOperation {
-    /// Reading the key to prove its state.
+    /// Reading the lock consistently.
     Reading,
     /// Watching the key for changes.
     Watching,
@@ -403,29 +420,29 @@ pub enum StoreOperation {
     Locking,
     /// Destroying the session.
     Leaving,
-    /// Registering and passing the liveness check.
+    /// Registering and refreshing the liveness check.
     Living,
     /// Registering as a candidate, and watching the other candidates.
     Standing,
-    /// Ending a silent leader's session.
+    /// Ending the session of a leader whose heartbeats have stopped.
     Deposing,
 }
 
-/// A feature that makes a takeover faster, but is not necessary.
+/// An optional feature that improves availability. The election works without it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Feature {
-    /// Candidates, and with them handovers.
+    /// Candidate entries, which handovers require.
     Candidates,
     /// The liveness check.
     Liveness,
-    /// Ending a silent leader's session.
+    /// Ending the session of a leader whose heartbeats have stopped.
     PeerWatch,
-    /// Going on while the store is silent, on the word of other hosts.
+    /// Keeping the VIP while the store is unreachable, because other hosts vouch for the leader.
     Voters,
 }
 
 impl Feature {
-    /// Returns what the machine is doing when it sends requests for this feature.
+    /// Returns the operation under which failed requests of this feature are reported.
     pub(crate) const fn doing(self) -> StoreOperation {
         match self {
             Self::Candidates => StoreOperation::Standing,

@@ -1,7 +1,8 @@
-//! Pure: what the election wants of the virtual IP, and what the VIP task reports about it.
+//! Pure: the desired state of the VIP, which the election publishes, and the VIP task's reports of
+//! the actual state.
 //!
-//! This is level-triggered: only the newest order counts, and the VIP task makes the address match
-//! it.
+//! The interface is level-triggered: only the newest desired state matters, and the VIP task makes
+//! the kernel match it.
 
 use alloc::string::String;
 use core::fmt;
@@ -9,65 +10,67 @@ use core::fmt;
 use crate::election::lease::Lease;
 use crate::election::words::{Sentence, StoreWords};
 
-/// What should be true of the address.
+/// The desired state of the VIP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VipTarget {
-    /// The address is off.
+    /// The VIP must not be on the interface.
     Absent,
-    /// The address stays as it is: up until its lifetime in the kernel ends, or off. This is used
-    /// only while the daemon finds out whether the previous process's session is still ours, and
-    /// only where the kernel removes the address in time by itself.
+    /// The VIP is neither added, refreshed nor removed; if present, it stays until its lifetime
+    /// ends. Used only while the daemon checks whether it can adopt the previous process's session,
+    /// and only if the kernel ends the VIP in time by itself.
     Kept,
-    /// The address is up, and off again when the lease ends.
+    /// The VIP must be on the interface until this lease ends.
     HeldUntil(Lease),
 }
 
-/// A target with a version number.
+/// The desired state of the VIP, with a version number that reports refer to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VipOrder {
-    /// Increases whenever the target changes to another kind, or leases are counted by other terms,
-    /// but not when a lease is prolonged.
+    /// Increases whenever `target` changes to another variant or the lease parameters change, but
+    /// not when a lease is merely extended.
     pub version: u64,
-    /// What should be true.
+    /// The desired state.
     pub target: VipTarget,
 }
 
 impl VipOrder {
-    /// Returns the first order for the address, with version 0.
+    /// Returns the initial desired state, with version 0.
     pub const fn first(target: VipTarget) -> Self {
         Self { version: 0, target }
     }
 }
 
-/// The state of the address, as the kernel reports it.
+/// The actual state of the VIP, as the kernel reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VipReport {
-    /// The version of the order that this report answers.
+    /// The version of the desired state (`VipOrder`) that this report responds to.
     pub version: u64,
-    /// Whether our address is up. `false` means that the kernel has said so, and is never assumed.
+    /// Whether this daemon's VIP is on the interface. `false` is never assumed: it means that the
+    /// kernel has reported the VIP as absent.
     pub held: bool,
-    /// Whether the kernel mutes the address when the lease of that order ends.
+    /// Whether the fence will mute the VIP when the lease in that desired state ends.
     pub is_fenced: bool,
-    /// Whether somebody else has put the address on this host, where it answers whatever our lease says.
+    /// Whether another program or an operator has added a copy of the VIP on this host. Such a copy
+    /// answers regardless of the lease.
     pub is_bypassed: bool,
-    /// Why the address cannot be held here, if something prevents it.
+    /// The problem that keeps this host from holding the VIP, if any.
     pub blocker: Option<Blocker>,
 }
 
-/// Why this host cannot hold the address.
+/// Why this host cannot hold the VIP.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Blocker {
     /// The interface does not exist.
     InterfaceMissing,
     /// The interface is down or has no carrier.
     InterfaceDown,
-    /// The address is already on this host, and this daemon did not put it there.
+    /// The VIP is already on this host, and this daemon did not add it.
     Foreign,
-    /// The kernel refused the address, with this message.
+    /// The kernel refused to add the VIP, with this error message.
     Refused(String),
-    /// The address is an IPv6 address, and IPv6 is disabled on the interface.
+    /// The VIP is an IPv6 address, and IPv6 is disabled on the interface.
     Ipv6Disabled,
-    /// The store's answers come too late to hold the address on them.
+    /// The store responds so slowly that too little of each lease is left to hold the VIP.
     SlowConsul,
 }
 

@@ -4,10 +4,10 @@ use core::fmt;
 use core::ops::{Add, Sub};
 use core::time::Duration;
 
-/// An instant, as the time since boot. Time spent suspended counts (`CLOCK_BOOTTIME`).
+/// An instant, as the time since boot, including time spent suspended (`CLOCK_BOOTTIME`).
 ///
-/// Unlike `std::time::Instant`, it can be written in a test, printed in a trace and skewed in a
-/// simulation. Only the difference between two instants of the same host means anything.
+/// Unlike `std::time::Instant`, it can be constructed in a test, printed in a trace and skewed in a
+/// simulation. Only the difference between two instants of the same host is meaningful.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Timestamp(Duration);
 
@@ -20,8 +20,8 @@ impl Timestamp {
         Self(since_boot)
     }
 
-    /// Returns the sequence number of a datagram that is sent now. It also rises when a process is
-    /// restarted, because it counts from the boot of the host.
+    /// Returns the sequence number for a datagram that is sent at this instant. The number is the
+    /// microseconds since boot, so it keeps increasing across restarts of the process.
     pub fn sequence(self) -> u64 {
         self.since_boot().as_micros().try_into().unwrap_or(u64::MAX)
     }

@@ -1,41 +1,50 @@
-//! Pure: the hosts that vouch for a leader while the store is silent.
+//! Pure: the voter list, which names the hosts that extend a leader's lease while the store is
+//! unreachable.
 //!
 //! # The argument
 //!
-//! Beside the lock, the store has a list of *voters*: hosts that the leader relies on. To vouch is
-//! to promise: *I do not ask for this lock before the lock-delay D has passed from now.* A leader
-//! whose voters all vouch may act, although the store does not answer. Whoever wants the lock finds
-//! one of these cases:
+//! Next to the lock, the store has a list of *voters*, which are unrelated to Raft's. A voter
+//! *vouches* by replying to the leader's heartbeat, and so promises not to request the lock until
+//! the lock-delay D has passed. While all voters vouch, the leader may keep the VIP without the
+//! store. Whoever wants the lock falls into one of three classes:
 //!
-//! - It is a voter. It asks for the lock D after it last vouched. The leader's lease counts from
-//!   when the leader *sent* the question that was answered, and is shorter than D.
-//! - It is no voter. It waits for [`UNLISTED_WAIT`] from its first proof that nobody holds the lock.
-//!   A leader never acts for that long without a proof that it holds the lock.
-//! - It does not know about voters: another program, such as the Go vip-elector. The lock is *guarded*
-//!   then: it carries a mark that those do not take for a lock.
+//! - A voter requests the lock no earlier than D after it last vouched. The leader's lease counts
+//!   from when the leader *sent* that heartbeat, and is shorter than D.
+//! - An unlisted host waits for [`UNLISTED_WAIT`], counted from its first consistent read that
+//!   shows the lock as free. A lease never lasts that long after the store last confirmed the
+//!   leader's lock.
+//! - A program that knows nothing of voters, such as the Go vip-elector, leaves the key alone.
+//!   While a list is active, the lock is *guarded*: its flags contain the list's number, so such a
+//!   program does not recognise it as a lock.
 //!
-//! If the list is *direct*, a voter does not wait for the leader's session to end: it takes the lock from the leader.
-//! `machine/roles/standby/takeover.rs` has the argument.
+//! If the list is *direct*, a voter takes the lock without waiting for the leader's session to end.
+//! `machine/roles/standby/takeover.rs` has the argument for this fast takeover.
 //!
-//! A host that acquires the lock does so only if the lock, and with it the list, is still as it was
-//! when the host judged its case. So a leader has to count with every list that may be in force:
-//! the last one that a proof has shown, and those that it has sent since.
+//! An acquire succeeds only if the lock, and with it the list, is unchanged since the host chose
+//! its wait. The leader must therefore satisfy every list that may be active: the last one that the
+//! store has confirmed, and all that it has sent since.
 //!
-//! A voter must be the very machine that has vouched. A clone has its name and its machine id, so the list
-//! also has the address that the leader sends its questions to.
+//! A host may act as a voter only if it is the very machine that has vouched. A clone has the same
+//! name and machine id, so the list also has the address to which the leader sends its heartbeats.
 //!
 //! # Deliberate choices
 //!
-//! - An acquire deletes the list instead of writing one, except within a tenure. The leader relies on none until a proof
-//!   shows its own.
-//! - A leader without voters removes the guard, so that a returning host waits only for D. Only if it is warned that the
-//!   store is about to lose its quorum, it lists itself alone (`machine/voters/support/alone.rs`).
-//! - The last leader waits for D like a voter, which is safe without knowing which process led.
-//! - Proofs and lists are not saved, so a restart while the store is unavailable costs the address.
-//! - A list counts even beside an unguarded lock, because the guard may have been overwritten.
-//! - The raft leader's host need not be listed beside a witness, which frees the lock for it.
-//! - Twins do not turn vouching off, because their addresses tell them apart.
-//! - Candidate entries without a session are not deleted. Nobody reads them, and each name has at most one.
+//! - An acquire deletes the list instead of writing one, except when a leader reacquires the lock
+//!   during its tenure. The leader relies on no voters until the store has confirmed its own list.
+//! - A leader without voters removes the guard, so that a returning host waits only for D. The
+//!   exception is a leader that is warned that the store is about to lose its quorum: it writes a
+//!   list that names only itself (`machine/voters/support/alone.rs`).
+//! - The last leader's host waits for D like a voter. That is safe whichever process on that host
+//!   led.
+//! - Confirmations and lists are not saved to disk, so a leader that restarts while the store is
+//!   unavailable loses the VIP.
+//! - A list applies even if the lock is unguarded, because the guard may have been overwritten.
+//! - If the group has a witness, the host that runs the store's raft leader need not be listed,
+//!   because the witness frees the lock for that host.
+//! - Two hosts with the same trigger value do not disable vouching, because their addresses
+//!   distinguish them.
+//! - Candidate entries without a session are not deleted. They are ignored, and there is at most
+//!   one per name.
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -45,20 +54,21 @@ use core::net::SocketAddr;
 use core::num::NonZero;
 use core::time::Duration;
 
-/// How long a host that is not on the list waits after a leader was lost. This is also how long a
-/// leader rides out a silent store.
+/// The vouching limit: how long a host that is not on the voter list waits after the leader has
+/// failed. This is also the longest time for which a leader keeps the VIP without the store.
 pub const UNLISTED_WAIT: Duration = Duration::from_secs(600);
 
-/// How long a host goes on vouching for a leader that has lost the lock and takes itself for well, although
-/// another host could lead. A Consul agent that was restarted may take two minutes to tell its servers that
-/// the leader's check passes, and there is no session until then.
+/// How long a voter keeps vouching for a leader that has lost the lock but considers itself
+/// healthy, although another host could lead. A restarted Consul agent may take two minutes to
+/// report the leader's check as passing, and the leader gets no session until then.
 pub(crate) const LOYALTY: Duration = Duration::from_secs(150);
 
-/// Tells a host from its replacement, which has the same trigger value. A clone may have the same one.
+/// Distinguishes a host from a replacement machine with the same trigger value. A clone may have
+/// the same machine id.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MachineId(pub u64);
 
-/// The form in which hosts write the id to the store: 16 hexadecimal digits.
+/// Formats the id as hosts write it to the store: 16 hexadecimal digits.
 impl fmt::Display for MachineId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:016x}", self.0)
@@ -71,69 +81,76 @@ impl fmt::Debug for MachineId {
     }
 }
 
-/// A host of a group: its trigger value, its machine and its address.
+/// The identity of a host on a voter list: its trigger value, machine id and heartbeat address.
 #[derive(Clone, Debug, Eq, PartialOrd, Ord)]
 pub struct Host {
     /// The trigger value.
     pub value: String,
-    /// The machine.
+    /// The machine id.
     pub machine: MachineId,
-    /// Where the host receives heartbeats, which is all that distinguishes it from a clone. `None`
-    /// in a list that version 0.2 left in the store; no host counts as a voter by such an entry.
+    /// The address at which the host receives heartbeats, which alone distinguishes it from a
+    /// clone. `None` in a list that version 0.2 left in the store; such an entry makes no host a
+    /// voter.
     pub address: Option<SocketAddr>,
 }
 
 impl PartialEq for Host {
-    /// A leader looks for each voter among all hosts, with each heartbeat of each group. The number tells most of
-    /// them apart, and sooner than the name.
+    /// Compares the machine id first, because that is cheaper than the name and usually differs. A
+    /// leader searches all hosts for each voter on every heartbeat of every group.
     fn eq(&self, other: &Self) -> bool {
         self.machine == other.machine && self.address == other.address && self.value == other.value
     }
 }
 
-/// What a leader may expect of a host that vouches for it.
+/// How reliably a leader can expect a voter to reply to heartbeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VoterKind {
-    /// The store's own leader runs on that host, too. If the host is lost, the store is silent.
+    /// The voter's host also runs the store's raft leader, so the voter and the store would fail
+    /// together.
     BesideStoreLeader,
-    /// It answers only some of the heartbeats, because its process has many groups or is about to stop.
+    /// The voter replies to only some heartbeats, because its process has many groups or is about
+    /// to stop.
     Seldom,
-    /// It answers each heartbeat.
+    /// The voter replies to every heartbeat.
     Prompt,
 }
 
-/// The number of a list of voters. A guarded lock carries the number of the list that is in force.
+/// The number that identifies a voter list. A guarded lock contains the number of the active list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ListNumber(pub NonZero<u32>);
 
-/// A list of voters, as it stands beside the lock.
+/// A voter list, which names the hosts that vouch for the leader, as it is kept in the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Voters {
-    /// Its number.
+    /// The list's number, which the lock contains as its guard.
     pub number: ListNumber,
-    /// The lock-delay of the leader that wrote it.
+    /// The lock-delay of the leader that wrote the list.
     pub lock_delay: Duration,
-    /// Whether a voter may take the lock from a leader that still holds it.
+    /// Whether the list permits a fast takeover, in which a voter takes the lock from a leader that
+    /// still holds it.
     pub is_direct: bool,
-    /// For how long that leader may act without a proof, so that a host which is not on the list has to wait.
+    /// The vouching limit: how long the leader may keep the VIP without a confirmation from the
+    /// store. A host that is not on the list must wait this long.
     pub unlisted_wait: Duration,
-    /// The leader, and the hosts that it relies on.
+    /// The leader and its voters.
     pub hosts: Vec<Host>,
 }
 
-/// A list of voters as a read has shown it.
+/// A voter list as read from the store, with its metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VotersRead {
-    /// The index of its last change.
+    /// The store's index of the list's last change.
     pub index: u64,
     /// The list.
     pub voters: Voters,
-    /// Since when the leader leads that has written it, in RFC 3339. Only for people.
+    /// When the tenure of the leader that wrote the list began, in RFC 3339 format. Used only for
+    /// display.
     pub since: Option<Arc<String>>,
 }
 
 impl Voters {
-    /// Returns whether the host that receives heartbeats at `address` is on the list. Its port may have changed.
+    /// Returns whether the list has a host with this trigger value, machine id and IP address. The
+    /// port is ignored, since it may have changed.
     pub fn lists(
         &self,
         value: &str,
@@ -148,7 +165,8 @@ impl Voters {
         })
     }
 
-    /// Returns whether a host is on the list, or a clone of it.
+    /// Returns whether the list has a host with this trigger value and machine id. The address is
+    /// ignored, so a clone matches too.
     pub fn names(&self, value: &str, machine: Option<MachineId>) -> bool {
         let is_host = |host: &Host| host.value == value && Some(host.machine) == machine;
         self.hosts.iter().any(is_host)

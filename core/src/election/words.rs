@@ -1,20 +1,20 @@
-//! Pure: how the sentences of the election speak of the store.
+//! Pure: the store-specific nouns that the election's messages use.
 
 use core::fmt;
 
-/// The parts of these sentences that differ between the stores.
+/// The parts of operator messages that differ between Consul and etcd.
 #[derive(Debug)]
 pub struct StoreWords {
     /// The store's name.
     pub store: &'static str,
-    /// What a daemon's rights belong to.
+    /// The noun for the credential that carries the daemon's permissions, such as "token".
     pub account: &'static str,
     /// The reasons for which the store ends a session.
     pub session_ends: &'static str,
 }
 
 impl StoreWords {
-    /// The words where none are given, as in `Display`.
+    /// Consul's wording, which is the default and is used by `Display`.
     pub const CONSUL: Self = Self {
         store: "consul",
         account: "token",
@@ -22,8 +22,8 @@ impl StoreWords {
     };
 }
 
-/// A message that may speak of the store.
+/// An operator message whose wording depends on the kind of store.
 pub trait Sentence {
-    /// Writes the message in these words.
+    /// Writes the message with the given store-specific wording.
     fn write(&self, f: &mut dyn fmt::Write, words: &StoreWords) -> fmt::Result;
 }

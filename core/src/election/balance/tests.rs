@@ -8,7 +8,7 @@ fn placement(group: usize, leader: usize, able: impl IntoIterator<Item = usize>)
     }
 }
 
-/// Groups that each of the hosts can lead. `loads` is how many each of them leads.
+/// Returns groups that every host can lead. Host `i` currently leads `loads[i]` of them.
 fn equal(loads: &[usize]) -> Vec<Placement> {
     let leaders = loads.iter().enumerate();
     let leaders = leaders.flat_map(|(host, load)| std::iter::repeat_n(host, *load));
@@ -19,7 +19,7 @@ fn equal(loads: &[usize]) -> Vec<Placement> {
         .collect()
 }
 
-/// Groups of which each can be led by some hosts only.
+/// Returns groups that each have a random leader and a random subset of eligible hosts.
 fn random(rng: &mut fastrand::Rng, groups: usize, hosts: usize) -> Vec<Placement> {
     let one = |group| {
         let leader = rng.usize(..hosts);
@@ -42,7 +42,7 @@ fn loads(groups: &[Placement]) -> BTreeMap<&str, usize> {
     loads
 }
 
-/// Carries the moves out. Each must be one that its group can make.
+/// Applies `moves` to a copy of `groups`. Panics if a group moves twice, or to an ineligible host.
 fn moved(groups: &[Placement], moves: &[Move]) -> Vec<Placement> {
     let mut groups = groups.to_vec();
     let mut seen = BTreeSet::new();
@@ -56,7 +56,8 @@ fn moved(groups: &[Placement], moves: &[Move]) -> Vec<Placement> {
     groups
 }
 
-/// Returns whether a host leads two groups fewer than another one from which it could take one.
+/// Returns whether any group could move to a host that leads at least two groups fewer than the
+/// group's leader.
 fn is_uneven(groups: &[Placement]) -> bool {
     let loads = loads(groups);
     let mut pairs = groups
@@ -81,7 +82,7 @@ fn equal_hosts_lead_equally_many_groups_after_the_fewest_moves() {
         let after = loads(&after);
         let (low, high) = (after.values().min(), after.values().max());
         assert!(low.zip(high).is_none_or(|(low, high)| high - low < 2));
-        // Each host that leads too many gives away only those.
+        // The plan is minimal: each overloaded host gives away only its excess groups.
         let (share, rest) = (groups.len() / hosts, groups.len() % hosts);
         let above = before.iter().map(|load| load.saturating_sub(share));
         let kept = before

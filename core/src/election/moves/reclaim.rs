@@ -1,4 +1,5 @@
-//! Pure: with `reclaim-after`, when a standby asks a leader of lower priority to hand over.
+//! Pure: implements `reclaim-after`, with which a standby asks a leader of lower priority to hand
+//! over.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -10,17 +11,19 @@ use crate::election::candidate::{DEMOTION, is_demoted};
 use crate::election::machine::host::flap_damping::{FIRST_REST, LONGEST_REST};
 use crate::election::time::Timestamp;
 
-/// When to ask for each group in which this host outranks the leader.
+/// Schedules switchover requests for the groups in which this host has a higher priority than the
+/// leader.
 #[derive(Debug, Default)]
 pub struct Reclaim {
     after: Option<Duration>,
-    /// When to ask next, and how long to pause after that request.
+    /// For each group, when to send the next switchover request, and the backoff after that
+    /// request.
     due_at: BTreeMap<String, (Timestamp, Duration)>,
     rests: BTreeMap<String, Rest>,
 }
 
-/// The time in which a host does not ask, because its lease has run out. Whatever has paused it may do so again, and each
-/// move ends the connections of all clients.
+/// A hold-down period after this host's lease has expired, during which the host does not reclaim
+/// leadership. Whatever stalled the host may recur, and each move breaks all clients' connections.
 #[derive(Debug)]
 struct Rest {
     expired_leases: u32,
@@ -29,7 +32,8 @@ struct Rest {
 }
 
 impl Rest {
-    /// Returns the rest after the lease has run out once more. It doubles, unless the last one is long over.
+    /// Returns the hold-down after another lease has expired. It is twice as long as the `last`
+    /// one, unless that one ended long ago.
     fn after(last: Option<&Self>, now: Timestamp, expired_leases: u32) -> Self {
         let last = last.filter(|last| now < last.until + LONGEST_REST);
         let length = last.map_or(FIRST_REST, |last| (last.length * 2).min(LONGEST_REST));
@@ -42,8 +46,10 @@ impl Rest {
 }
 
 impl Reclaim {
-    /// Returns the groups to ask for now. Call it about once a second. One look is never enough, so that whoever has moved
-    /// a group sees it arrive.
+    /// Returns the groups for which to request a switchover now. Call this about once a second.
+    ///
+    /// A group is never returned by the first call that finds it eligible, so that an operator who
+    /// has moved the group can see the move complete.
     pub fn due<'a>(
         &mut self,
         now: Timestamp,
@@ -62,7 +68,8 @@ impl Reclaim {
             let next = match known.get(&group.group).copied() {
                 None => (now + after, PACE),
                 Some(next @ (at, _)) if now < at => next,
-                // Without an answer from the address, this host may be about to find its own port dead.
+                // No probe of the leader's VIP has a result yet. Wait a little longer, since this
+                // host's own network port may turn out to be dead.
                 Some(next @ (at, _)) if group.address_answers.is_none() && now < at + PACE => next,
                 Some((_, pause)) => {
                     due.push(group);
@@ -93,7 +100,8 @@ fn outranks_leader(group: &Standing) -> bool {
     let Some((own, leader)) = group.priority_of(&group.own).zip(leader) else {
         return false;
     };
-    // A leader whose check fails decides by itself when to hand over for that.
+    // Compare configured priorities. A leader that is demoted for a failing check decides by itself
+    // when to hand over.
     let configured = leader + if is_demoted(leader) { DEMOTION } else { 0 };
     own > leader
         && group.priority > configured

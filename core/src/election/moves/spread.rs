@@ -1,6 +1,8 @@
-//! Pure: with `spread`, which of the groups that this host leads it hands to hosts that lead fewer.
+//! Pure: implements `spread`, with which a leader hands some of its groups to hosts that lead
+//! fewer.
 //!
-//! Every host plans from what it knows of the groups that it has in common with others, and carries out its own part.
+//! Each host computes its own plan from the groups that it runs, and executes only the moves of the
+//! groups that it leads.
 
 use alloc::borrow::ToOwned;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -13,23 +15,24 @@ use crate::election::balance::{self, Move, Placement};
 use crate::election::candidate::is_demoted;
 use crate::election::time::Timestamp;
 
-/// How long a host must have been ready before it gets a group. A rolling restart moves none.
+/// How long a host must have been a ready candidate before it is given a group. This keeps a
+/// rolling restart from moving groups.
 pub(super) const SETTLED: Duration = Duration::from_secs(60);
 
-/// How long a group stays where it is after it has come to a host, by whatever way, and after the host has
-/// tried to hand it over.
+/// How long a group is exempt from balancing after this host became its leader, for whatever
+/// reason, or tried to hand it over.
 const REST: Duration = Duration::from_secs(10 * 60);
 
-/// Which part of the groups that should move goes at each look: one of so many.
+/// Each round executes only `1 / SHARE` of this host's planned moves, rounded up.
 const SHARE: usize = 16;
 
-/// What is known from earlier looks.
+/// The state that balancing keeps between rounds.
 #[derive(Debug, Default)]
 pub struct Balancer {
     next_plan: Timestamp,
     /// Since when each host has been ready.
     ready_since: BTreeMap<String, Timestamp>,
-    /// The groups that were handed over lately, and when.
+    /// When this host last tried to hand over each recently moved group.
     rest: BTreeMap<String, Timestamp>,
 }
 
@@ -74,12 +77,13 @@ impl Balancer {
         moves
     }
 
-    /// Returns who leads a group, and which settled hosts could do it as well.
+    /// Returns a group's leader, and the hosts of equal priority that have been ready for long
+    /// enough to take the group. Returns `None` if the group has no leader.
     fn placement(&self, now: Timestamp, group: &Standing) -> Option<Placement> {
         let leader = group.leader.as_deref()?;
         let name = &group.group;
         let of_leader = group.priority_of(leader);
-        // Somebody may have wanted the group here.
+        // A group that has just moved here stays, because an operator may have moved it on purpose.
         let has_just_come = group.leads && group.in_role_for < REST;
         let is_settled = |host: &String| {
             let since = self.ready_since.get(host);
@@ -90,7 +94,8 @@ impl Balancer {
             .iter()
             .filter(|(host, of)| Some(*of) == of_leader && host != leader && is_settled(host))
             .filter(|_| !self.rest.contains_key(name) && !has_just_come)
-            // Another host may lead fewer groups because nobody reached them there.
+            // Do not move a group back if its VIP was unreachable on the last leader. That may be
+            // why the other host leads fewer groups.
             .filter(|_| !group.came_unanswered);
         Some(Placement {
             group: name.clone(),

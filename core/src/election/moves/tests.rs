@@ -6,7 +6,7 @@ use crate::election::time::Timestamp;
 
 const OWN: &str = "web1";
 
-/// Returns a group that `leader` has led for long, as `OWN` sees it.
+/// Returns this host's view of a group that `leader` has led for a long time.
 fn group(number: usize, leader: &str, ready: &[(&str, i32)]) -> Standing {
     Standing {
         leader: Some(leader.to_owned()),
@@ -21,7 +21,8 @@ fn group(number: usize, leader: &str, ready: &[(&str, i32)]) -> Standing {
     }
 }
 
-/// Returns a group that web2 leads, with the priorities of the entries. This host's configured one is 0.
+/// Returns a group that web2 leads. `own` and `leader` are the advertised priorities; this host's
+/// configured priority is 0.
 fn led_by_other(own: i32, leader: i32) -> Standing {
     group(0, "web2", &[(OWN, own), ("web2", leader)])
 }
@@ -41,7 +42,7 @@ fn ever_reclaims(group: &Standing) -> bool {
     (0..60).any(|second| reclaims(reclaim, second, 0, group))
 }
 
-/// Returns what this host hands over at each of these times.
+/// Returns the moves that a new balancer requests at each of the given times.
 fn spread<const N: usize>(groups: &[Standing], times: [Duration; N]) -> [Vec<Move>; N] {
     let mut balancer = Balancer::default();
     times.map(|time| balancer.due(Timestamp::from_boot(time), groups))
@@ -130,7 +131,7 @@ fn a_settled_host_gets_some_groups_at_a_time_and_none_twice() {
     assert_eq!((at_once, meanwhile), (vec![], vec![]));
     assert_eq!(first.len(), 2, "20 should move");
     assert!(first.iter().all(|one| one.from == OWN && one.to == "web2"));
-    // The handovers were refused. Other groups get their turn.
+    // The first handovers did not take effect, so the second round picks other groups.
     assert_eq!(second.len(), 2);
     assert!(second.iter().all(|one| !first.contains(one)));
 }
