@@ -1,25 +1,30 @@
-//! Pure: decides when this host has the address of a leader that Patroni has chosen.
+//! Pure: decides when this host holds the VIP in Patroni mode, where Patroni chooses the leader.
 //!
 //! # The argument
 //!
-//! Let D be the lock-delay. A *proof* is a read that shows this host as the leader. The right to have the address is a
-//! [`Lease`](crate::election::lease::Lease), which counts from when a request was sent and ends less than D later. By then the
-//! kernel has removed or muted the address. At most one host has a lease:
+//! A *follower* is this daemon on one member of a Patroni cluster. Let D be the lock-delay. A
+//! *confirmation* is a consistent read that shows this host as the leader. A host may hold the VIP
+//! only during a [`Lease`](crate::election::lease::Lease), which counts from when a request was
+//! sent and ends less than D later. By then the kernel has removed or muted the VIP. At most one
+//! host has a lease, because there are only these ways to get or keep one:
 //!
-//! - A lease is **prolonged** only while it lasts: by a proof, by a read that shows no leader, or by the *word* of every other
-//!   member's Patroni that it does not lead. None of these happens during another host's wait. While this host's Patroni leads,
-//!   the lease is also prolonged within the time that every other member's follower has *promised* to wait.
-//! - A lease is **made** only by a wait, in which there was an instant without any other lease. `machine/peer.rs` says how this
-//!   host knows that about each other host. Usually the key has named this host for all of D by then, and this host's promises
-//!   are over.
-//! - A lease that has run out is **resumed** if the key has not changed since the lease was live: no other host can have ended
-//!   a wait.
-//! - A lease is **handed over** only while it lasts, after the address is off, and in answer to one question. It then counts
-//!   from a proof that the asker had before it asked, so that no third host's wait fits in between.
-//! - A lease is **inherited** from this host's last process if the kernel still answers for its address after something that would
-//!   have prolonged it.
+//! - A lease is **extended** only before it expires: by a confirmation, by a consistent read that
+//!   shows no leader key, or by a 503 ("not the leader") from every other member's Patroni. None of
+//!   these can happen during another host's wait. While this host's Patroni leads, the lease is
+//!   also extended within the time for which every other member's follower has *promised* to wait.
+//! - A lease is **started** only by a wait that includes an instant at which no other host had a
+//!   lease. `machine/peer.rs` explains how this host establishes that for each other host. Usually
+//!   the leader key has named this host for all of D by then, and this host's promises have ended.
+//! - An expired lease is **resumed** if the leader key has not changed since the lease was valid.
+//!   No other host can have completed a wait then.
+//! - A lease is **handed over** only before it expires, after the VIP is gone, and in response to a
+//!   single request. The new lease counts from a confirmation that the requester had before it
+//!   asked, so no third host's wait fits in between.
+//! - A lease is **inherited** from this host's previous process if the VIP is still present and
+//!   unmuted after a response that would have extended the lease.
 //!
-//! Every lease counts from a proof or from the members' word. A standby's other reads are *looks*, which may show an old state.
+//! Every lease counts from a confirmation, or from the other members' 503s or promises. A standby's
+//! other reads are *stale reads* (`look` in identifiers), which may show an old state.
 //!
 //! docs/design/safety.md lists the assumptions and the limits of this argument.
 

@@ -1,11 +1,11 @@
-//! Pure: who the other followers are, and what they tell one another.
+//! Pure: the list of the other followers, and the heartbeats that followers exchange.
 
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::terms::LOCK_DELAY;
 
-/// Identifies a member, in place of its name.
+/// A numeric id that stands for the name of a Patroni member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PeerId(pub u64);
 
@@ -13,24 +13,28 @@ pub struct PeerId(pub u64);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Roster {
     pub listed: Vec<PeerId>,
-    /// The members that used to be listed. Their followers may still run, although their Patroni has stopped.
+    /// The members that Patroni used to list. Their followers may still run, although their Patroni
+    /// has stopped.
     pub former: Vec<PeerId>,
-    /// Whether this host is listed too. If not, the list may belong to another cluster, and cannot prolong a lease.
+    /// Whether Patroni also lists this host. If not, the list may belong to another cluster, so its
+    /// members' responses must not extend a lease.
     pub has_us: bool,
     pub times: Times,
 }
 
-/// For how long a heartbeat binds its sender.
+/// For how long the statements in a heartbeat bind their sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Times {
-    /// L, the length of a promise. It ends before Patroni can replace a leader that renewed its key until it died.
+    /// The length of a promise not to start a lease, called L in the safety argument. A promise
+    /// ends before Patroni can replace a leader that kept renewing its key until it died.
     pub promise: Duration,
-    /// Long enough for Patroni to replace a dead leader, and for the next leader to finish its wait.
+    /// The time that Patroni needs to replace a dead leader, plus the time that the next leader
+    /// needs to finish its wait. An announcement of short leases lasts this long.
     pub failover: Duration,
 }
 
 impl Times {
-    /// Returns the times for these settings of Patroni.
+    /// Derives the durations from Patroni's settings `ttl` and `loop_wait`.
     pub fn of(ttl: Duration, loop_wait: Duration) -> Self {
         Self {
             promise: ttl.saturating_sub(loop_wait),
@@ -45,31 +49,37 @@ impl Default for Times {
     }
 }
 
-/// A datagram from one follower to another. No clocks are compared: `promise` and `short_for` count from when the sender
-/// received the stamp in `echo`, and the receiver counts them from when it sent that stamp.
+/// A datagram from one follower to another.
+///
+/// The hosts' clocks are never compared. The sender counts `promise` and `short_for` from when it
+/// received the stamp in `echo`. The receiver counts them from when it sent that stamp, which is
+/// earlier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Heartbeat {
-    /// The sender's clock, plus a random number of its process.
+    /// The sender's clock in nanoseconds, plus a random offset that is chosen once per process.
     pub stamp: u128,
     /// The last stamp that the sender has received from the receiver.
     pub echo: u128,
-    /// Whether this heartbeat is a reply. A heartbeat that is not gets a reply at once.
+    /// Whether this heartbeat is a reply. The receiver replies at once to any heartbeat that is
+    /// not.
     pub is_reply: bool,
-    /// Whether Patroni has chosen the sender.
+    /// Whether Patroni has chosen the sender as the leader.
     pub leads: bool,
     pub claim: Claim,
-    /// For this long, the sender makes no lease while the receiver may have one.
+    /// For this long, the sender promises not to start a lease while the receiver may have one.
     pub promise: Duration,
-    /// For this long, each lease of the sender is short, or ends within a promise of the receiver.
+    /// For this long, each of the sender's leases is either short (1 s) or ends within the
+    /// receiver's promise to the sender.
     pub short_for: Duration,
 }
 
-/// What a follower says about its own lease.
+/// What a follower reports about its own lease in a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Claim {
-    /// For this long, the follower has had no address, no lease and no wait.
+    /// The follower has been idle for this long: it has had no VIP, no lease and no wait for a
+    /// lease.
     Idle(Duration),
-    /// The follower is waiting for a lease, or its address may still be there.
+    /// The follower is waiting for a lease, or may still have the VIP.
     Pending,
     Lease,
 }

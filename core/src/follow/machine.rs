@@ -1,4 +1,5 @@
-//! Pure: the machine of a follower. The argument for its rules is in the parent module.
+//! Pure: the state machine of a follower (Patroni mode). The parent module has the safety argument
+//! for its rules.
 
 mod interface;
 mod peer;
@@ -22,12 +23,16 @@ use crate::election::lease::Lease;
 use crate::election::target::{VipOrder, VipTarget};
 use crate::election::time::Timestamp;
 
-/// How long a process keeps running if it is stopped during a change of leader, so that it can hand over to the next leader.
+/// How long a process keeps running if it is stopped during a change of leader, so that it can hand
+/// its lease to the next leader.
 const LINGER: Duration = Duration::from_secs(2);
 
-/// How many pings in a row must go unanswered after a reply. A machine that keeps the address is pinged again and again, so some reply
-/// is bound to be lost. They take about 2 s, which has to be less than a wait: a holder that has dropped the address for a moment
-/// would otherwise end its new wait just when this host does.
+/// How many pings of the VIP in a row must go unanswered before a wait may end, once a ping has
+/// been answered. A machine that keeps the VIP is pinged repeatedly, so some reply is bound to be
+/// lost.
+///
+/// These pings take about 2 s, which must be shorter than a wait. Otherwise a holder that has
+/// dropped the VIP for a moment would end its new wait at the same time as this host.
 const SILENT_PINGS: u8 = 8;
 
 #[derive(Debug)]
@@ -35,20 +40,23 @@ enum State {
     Standby,
     Waiting(Wait),
     Holding(Tenure),
-    /// The lease is not prolonged any more, and is only there to be handed over.
+    /// This host has given up the VIP. The lease is no longer extended, and is kept only to be
+    /// handed over.
     Leaving(Lease),
 }
 
 #[derive(Debug)]
 struct Tenure {
     lease: Lease,
-    /// Whether the address is up: this host leads, or nobody does and it is still the primary.
+    /// Whether the VIP should be up: this host leads, or there is no leader and this host is still
+    /// the primary.
     is_up: bool,
-    /// The follower that has asked for the lease since this host was last seen to lead.
+    /// The follower that has requested the lease since a read last showed this host as the leader,
+    /// if any.
     asker: Option<Asker>,
 }
 
-/// One follower.
+/// The state machine that decides when this follower holds the VIP.
 #[derive(Debug)]
 pub struct Machine {
     terms: Terms,
@@ -56,26 +64,33 @@ pub struct Machine {
     abilities: Abilities,
     requests: Requests,
     peers: Peers,
-    /// When this host's Patroni was last asked, and its answer.
+    /// The send time of the last completed request to this host's Patroni, and its response (`None`
+    /// if there was none).
     own_patroni: (Timestamp, Option<Answer>),
     /// The send time of the last request that this host's Patroni answered with its failsafe mode active.
     failsafe_at: Option<Timestamp>,
-    /// The newest answered read, and when it was sent.
+    /// The send time and result of the newest read of who leads.
     seen: Option<(Timestamp, Seen)>,
-    /// Whether a lease has run out since that read, rather than being given up.
+    /// Whether this host's lease has expired, as opposed to being given up, since the read in
+    /// `seen`.
     has_run_out: bool,
     order: VipOrder,
-    /// Whether the kernel has said, in answer to this order, that the address is off.
+    /// Whether the kernel has reported the VIP as absent, in response to the current version of
+    /// `order`.
     is_off: bool,
-    /// Whether somebody else has put the address on this host.
+    /// Whether another program or an operator has added a copy of the VIP on this host.
     is_bypassed: bool,
-    /// How many pings have gone unanswered since the last reply, in this wait or in earlier ones.
+    /// How many pings of the VIP have gone unanswered since the last reply, in this wait or in
+    /// earlier ones.
     silent_pings: u8,
-    /// Whether the last process may have left its address, and with it a lease.
+    /// Whether the previous process may have left its VIP in place, so that this process may
+    /// inherit its lease.
     inherits: bool,
-    /// When the inherited lease would start. Set while this process waits for the kernel's answer.
+    /// The instant from which an inherited lease would count. Set while this process waits for the
+    /// kernel to report whether the VIP is still there.
     inherits_from: Option<Timestamp>,
-    /// The follower that waits for the lease that this host is giving up. `given_to` received the previous one.
+    /// The follower that is waiting for the lease which this host is giving up. `given_to` is the
+    /// follower that received this host's previous lease.
     asker: Option<Asker>,
     given_to: Option<Asker>,
     last_question: u128,
@@ -84,13 +99,14 @@ pub struct Machine {
     alert_until: Timestamp,
     is_paused: bool,
     is_fit: bool,
-    /// When the process ends, once it was asked to.
+    /// The deadline by which the process exits. `None` until it is asked to stop.
     stops_at: Option<Timestamp>,
     actions: Vec<Action>,
 }
 
 impl Machine {
-    /// Returns a follower that knows nothing. `random` must be impossible to guess.
+    /// Returns a follower in its initial state. `random` seeds its heartbeat stamps and request
+    /// ids, and must be impossible to guess.
     pub fn new(terms: Terms, abilities: Abilities, random: u128) -> Self {
         Self {
             terms,
@@ -121,12 +137,13 @@ impl Machine {
         }
     }
 
-    /// Returns what the next process is to be told as [`Abilities::was_holder`].
+    /// Returns the value to save for the next process as [`Abilities::was_holder`].
     pub const fn was_holder(&self) -> bool {
         self.abilities.was_holder
     }
 
-    /// Returns whether this member may still have a lease, so that the next process has to know of it.
+    /// Returns whether the given member may still have a lease, and so must be remembered for the
+    /// next process.
     pub fn counts(&self, id: PeerId) -> bool {
         self.peers
             .all
@@ -134,13 +151,14 @@ impl Machine {
             .is_some_and(|peer| self.peers.counts(peer))
     }
 
-    /// Returns whether the [`Action::Read`] of the step at `sent` may be a stale read, which
-    /// confirms nothing and costs etcd no write.
+    /// Returns whether the [`Action::Read`] issued at `sent` may be a stale read, which confirms
+    /// nothing but costs etcd no write.
     pub fn is_look(&self, sent: Timestamp) -> bool {
         self.requests.looks.contains(&sent)
     }
 
-    /// Handles an event. The lease is compared with the clock first, because the process may have been frozen.
+    /// Handles an event, and returns the actions to perform. The lease is checked for expiry first,
+    /// because the process may have been frozen.
     pub fn step(&mut self, now: Timestamp, event: Event) -> Vec<Action> {
         if !core::mem::replace(&mut self.has_started, true) {
             self.peers.start(now);
@@ -158,7 +176,8 @@ impl Machine {
         if let State::Holding(tenure) = &self.state {
             self.abilities.was_holder = tenure.is_up;
         }
-        // Before the order is made, so that only the kernel's answer to the removal allows the handover.
+        // This must precede `update_order`, so that a handover waits for the kernel's report on
+        // this very removal of the VIP.
         self.give_way(now);
         if was_up && !self.is_up() {
             self.actions.push(Action::Notify);
@@ -170,13 +189,14 @@ impl Machine {
         core::mem::take(&mut self.actions)
     }
 
-    /// Returns what should be true of the address.
+    /// Returns the desired state of the VIP.
     pub const fn vip_order(&self) -> VipOrder {
         self.order
     }
 
     pub fn position(&self, now: Timestamp) -> Position {
-        // A stopping process stays until it is idle, because its last heartbeat frees the others from their promises.
+        // A stopping process stays until it is idle, because its last heartbeat then releases the
+        // other followers from their promises to it.
         let lingers = |at| now < at && !self.own(now).is_idle;
         match &self.state {
             _ if self.stops_at.is_some_and(|at| !lingers(at)) => Position::Stopped,
@@ -193,12 +213,12 @@ impl Machine {
         &self.terms
     }
 
-    /// Returns what the newest read has shown.
+    /// Returns the result of the newest read of who leads.
     pub fn seen(&self) -> Option<&Seen> {
         self.seen.as_ref().map(|(_, seen)| seen)
     }
 
-    /// Returns this host's lease, even if its address is off.
+    /// Returns this host's lease, if it has one, even while the VIP is removed.
     pub const fn lease(&self) -> Option<&Lease> {
         match &self.state {
             State::Holding(Tenure { lease, .. }) | State::Leaving(lease) => Some(lease),
@@ -210,7 +230,9 @@ impl Machine {
         match event {
             Event::DeadlineReached => {}
             Event::Read { sent, seen } => {
-                // A holder goes on asking a silent store at its usual pace, to be in time when that has elected a leader.
+                // Slow reads lower the read rate, but a lease holder measures only successful
+                // consistent reads. It thus keeps polling an unavailable store at the usual rate,
+                // and gets a confirmation soon after the store has elected a raft leader.
                 let is_measure = self.lease().is_none() || seen.is_some() && !self.is_look(sent);
                 let took = is_measure.then(|| now.since(sent));
                 let read = self.requests.read_ended(sent, took);
@@ -236,7 +258,9 @@ impl Machine {
                 if let Some(peer) = self.peers.all.get_mut(&id) {
                     peer.hear_patroni(&self.terms, now, sent, answer);
                 }
-                // That member's follower may not know this host, and then waits for no more than D after its own Patroni's 200.
+                // Another member's Patroni reports that it leads, so end a lease that rests only on
+                // 503s or promises. That member's follower may not know this host, and then waits
+                // only one lock-delay after its own Patroni's 200.
                 if answer.is_some_and(|answer| answer.says_yes())
                     && self.is_on_word()
                     && self.terms.keeps(Rule::RivalEndsWord)
@@ -263,7 +287,8 @@ impl Machine {
             }
             Event::Fence(works) => self.has_fence = works,
             Event::GiveUp => {
-                // A holder gives up only because another host has replied to its ping.
+                // A lease holder gives up only because another host has answered a ping of the VIP,
+                // so record that reply.
                 if self.lease().is_some() {
                     self.silent_pings = 0;
                 }
@@ -297,7 +322,8 @@ impl Machine {
                 });
                 self.abilities.was_holder = false;
                 self.leave();
-                // Nobody is going to ask for the lease of a host that leads.
+                // No follower will request the lease while this host is still Patroni's leader, so
+                // do not linger for a handover.
                 if matches!(self.seen(), Some(Seen::Own { .. }) | None) {
                     self.state = State::Standby;
                 }
@@ -310,7 +336,8 @@ impl Machine {
             if self.seen() != Some(&seen) {
                 self.requests.hurry();
             }
-            // No lease is made, prolonged or inherited by a look. It may only end one, or be part of a wait.
+            // A stale read never starts, extends or inherits a lease. It may only end a lease, or
+            // be part of a wait.
             let may_wait = self.terms.is_managed && self.lease().is_none() && !self.inherits;
             match seen {
                 Seen::Other(_) => {}
@@ -318,7 +345,8 @@ impl Machine {
                 Seen::Own { .. } | Seen::Vacant | Seen::Unlocked { .. } => return,
             }
         }
-        // Meanwhile the store may have been restored, or have had a leader that this host has never heard of.
+        // After such a long gap between reads, the store may have been restored, or may have had a
+        // leader that this host has never heard of.
         if self
             .seen
             .as_ref()
@@ -342,7 +370,8 @@ impl Machine {
                 self.prolong(now, sent);
             }
             (Seen::Own { index }, _) => self.wait_with(now, read, Some(*index)),
-            // While there is no key, no other host can end a wait unless this host says that it is idle.
+            // While there is no leader key, no other host can complete a wait unless this host
+            // reports that it is idle. So the lease can be extended.
             (Seen::Vacant, State::Holding(_)) => self.prolong(now, sent),
             (Seen::Vacant, _)
                 if self.terms.is_managed && (self.inherits || self.abilities.was_holder) =>
@@ -362,7 +391,8 @@ impl Machine {
         }
     }
 
-    /// Begins or continues a wait with a read that shows this host, or no key.
+    /// Begins or continues the wait for a lease, after a read that shows this host as the leader,
+    /// or shows no leader key (`index` is `None`).
     fn wait_with(&mut self, now: Timestamp, read: Read, index: Option<u64>) {
         let sent = read.sent;
         if !self.terms.is_managed
@@ -389,17 +419,20 @@ impl Machine {
         self.state = State::Waiting(wait);
     }
 
-    /// Returns the instant that this host's lease counts from, if the wait is over.
+    /// Returns the instant from which the new lease counts if the wait is over, and `None`
+    /// otherwise.
     fn wait_is_over(&self) -> Option<Timestamp> {
         let State::Waiting(wait) = &self.state else {
             return None;
         };
         if wait.resumes {
-            // This host may have said that it was idle while the first proof was under way, so a second proof is needed.
+            // Resuming needs a second confirmation, sent after the first one arrived. This host may
+            // have reported itself idle while the first was in flight.
             return (wait.key.from <= wait.key.to).then_some(wait.key.to);
         }
         let free_at = self.peers.free_at(wait.span()?, wait.has_key())?;
-        // Two reads without a key do not show that there was no key in between.
+        // Without a leader key, the lease counts from when the other followers were idle. Two reads
+        // that show no key do not prove that there was none in between.
         Some(if wait.has_key() { wait.key.to } else { free_at })
     }
 
@@ -409,7 +442,8 @@ impl Machine {
         }
     }
 
-    /// Returns when a wait will be over, if the followers that answer stay idle.
+    /// Returns when the wait is expected to end, assuming that the followers that have reported
+    /// being idle stay idle. Returns `None` if no end can be predicted.
     fn end_of(&self, wait: &Wait) -> Option<Timestamp> {
         if wait.resumes {
             return Some(wait.key.from);
@@ -422,7 +456,8 @@ impl Machine {
 
     fn hear_own_patroni(&mut self, now: Timestamp, sent: Timestamp, answer: Option<Answer>) {
         let is_vacant = self.seen() == Some(&Seen::Vacant);
-        // A paused Patroni may be stopped while its PostgreSQL keeps running.
+        // If a paused Patroni does not respond, keep the previous role: Patroni may have been
+        // stopped while its PostgreSQL keeps running.
         let is_primary = |was| answer.map_or(self.is_paused && was, |answer| answer.is_primary);
         match &mut self.state {
             State::Waiting(wait) if wait.has_key() || is_primary(true) => {
@@ -442,8 +477,10 @@ impl Machine {
         }
     }
 
-    /// The kernel removes or mutes an address before its lease ends. So if it has done neither by now, that lease has lasted
-    /// until it could be prolonged.
+    /// Inherits the previous process's lease if the kernel reports that the VIP is still `held`.
+    ///
+    /// The kernel removes or mutes a VIP by the end of its lease. If it has done neither yet, the
+    /// old lease was still valid when the response arrived that extends it.
     fn inherit(&mut self, now: Timestamp, held: bool) {
         self.inherits &= held;
         if let Some(from) = self.inherits_from.take().filter(|_| self.inherits) {
@@ -453,7 +490,7 @@ impl Machine {
 
     fn be_asked(&mut self, asker: Asker) {
         match &mut self.state {
-            // The answer may have been lost.
+            // This follower already got the lease, but the reply may have been lost, so repeat it.
             _ if self.given_to == Some(asker) => self.actions.push(Action::Give(asker)),
             State::Holding(tenure) => {
                 tenure.asker = Some(asker);
@@ -474,7 +511,7 @@ impl Machine {
         }
     }
 
-    /// Starts a lease from a proof that was sent at `sent`, unless it would have ended already.
+    /// Starts a lease that counts from `sent`, unless that lease would already have expired.
     fn hold(&mut self, now: Timestamp, sent: Timestamp) {
         let lease = self.lease_from(now, sent);
         if lease.is_live(now) {
@@ -491,13 +528,15 @@ impl Machine {
     fn prolong(&mut self, now: Timestamp, sent: Timestamp) {
         let lease = self.lease_from(now, sent);
         if let State::Holding(tenure) = &mut self.state {
-            // A short lease replaces a long one that would end later: the kernel cannot use the long one's last seconds.
+            // A newer lease always replaces the current one, even if it is short and the current
+            // long one would end later. The VIP's lifetime cannot use the last seconds of a long
+            // lease.
             if lease.confirmed_at() > tenure.lease.confirmed_at() && lease.is_live(now) {
                 tenure.lease = lease;
             }
         } else if self.inherits && self.inherits_from.is_none() {
             self.inherits_from = Some(sent);
-            // A new version of the order makes the VIP task look at the kernel again.
+            // A new version of the desired state makes the VIP task read the kernel's state again.
             self.order.version += 1;
         }
     }
@@ -527,8 +566,10 @@ impl Machine {
     }
 
     fn give_way(&mut self, now: Timestamp) {
-        // The asker learns that it leads before this host's Patroni does, and a stopped Patroni never reports it. A silent store is
-        // no reason to give way: an old question would then cost the address until the store is back.
+        // Give up the lease on request if this host's Patroni, the only source of reads, does not
+        // respond. The requester learns that it leads before this Patroni does, and a stopped
+        // Patroni never reports it. An unreachable store is no such reason: an outdated request
+        // would then take the VIP down until the store is back.
         let is_patroni_silent = self.terms.source == Source::Patroni && self.late_at() <= now;
         if let State::Holding(tenure) = &self.state
             && tenure.asker.is_some()
@@ -548,7 +589,9 @@ impl Machine {
                 self.state = State::Standby;
             }
             self.abilities.was_holder = false;
-            // The asker pings the address before it ends its wait, but not after a handover.
+            // Hand nothing over if this host has a foreign copy of the VIP. The requester would
+            // miss the copy, because it pings the VIP only at the end of a wait, and not after a
+            // handover.
             self.given_to = Some(asker).filter(|_| !self.is_bypassed);
             self.actions.extend(self.given_to.map(Action::Give));
         }
@@ -592,7 +635,8 @@ impl Machine {
         }
     }
 
-    /// Returns whether the lease counts from something later than the newest read.
+    /// Returns whether the lease counts from an instant after the newest read, which means that it
+    /// rests on the other members' 503s or promises.
     fn is_on_word(&self) -> bool {
         let read_at = self.seen.as_ref().map(|(sent, _)| *sent);
         read_at < self.lease().map(Lease::confirmed_at)

@@ -1,6 +1,6 @@
 //! Pure: the names of a follower's rules, so that the simulation can break them one by one.
 
-/// A rule without which two hosts can have a lease.
+/// A safety rule of the follower. Breaking one can give two hosts a lease at the same time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rule {
     LeaseCountsFromRequest,

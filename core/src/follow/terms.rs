@@ -1,41 +1,45 @@
-//! Pure: the settings of a follower, and the times that follow from them.
+//! Pure: the settings of a follower, and the intervals and timeouts derived from them.
 
 use core::time::Duration;
 
 use super::rules::Rule;
 use crate::election::lease::LeaseTerms;
 
-/// The default lock-delay. The address then outlasts 2.3 s without a proof, and etcd needs up to 1.9 s for a
-/// new leader.
+/// The default lock-delay. With it, the VIP survives 2.3 s without a confirmation, which covers the
+/// up to 1.9 s that etcd needs to elect a raft leader.
 pub const LOCK_DELAY: Duration = Duration::from_secs(4);
 
-/// The shortest lock-delay. With it, the kernel removes the address in time by itself, so a follower needs no fence.
+/// The shortest configurable lock-delay. With it, the VIP's lifetime still ends within the lease,
+/// so a follower needs no fence.
 pub const LEAST_LOCK_DELAY: Duration = Duration::from_secs(3);
 
-/// The lock-delay of a follower with a fence. Only the followers to which it has announced this may rely on it.
+/// The lock-delay of a short lease, which needs the fence. Another follower may shorten its wait to
+/// this value only if the holder has announced short leases to it.
 pub(crate) const SHORT_LOCK_DELAY: Duration = Duration::from_secs(1);
 
-/// What a process can do besides reading, and what it inherits from the previous process.
+/// The optional capabilities of this process, and the state that it inherits from the previous
+/// process.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Abilities {
-    /// Whether it has a fence, talks to other followers, and nobody has chosen its lock-delay.
+    /// Whether the process may use short leases: it has the fence, exchanges heartbeats with other
+    /// followers, and has no explicitly configured lock-delay.
     pub may_be_short: bool,
-    /// Whether the process can ping the address, to see if another machine has it.
+    /// Whether the process can ping the VIP, to check whether another machine has it.
     pub asks_network: bool,
-    /// Whether this host was the last one to have the address. No safety rule depends on this.
+    /// Whether this host was the last one to have the VIP. No safety rule depends on this.
     pub was_holder: bool,
 }
 
 /// Where a follower learns who leads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// Patroni's leader key in Consul or etcd. A watch says when it changes.
+    /// Patroni's leader key in Consul or etcd. A watch reports changes of the key.
     Key,
     /// The REST API of this host's Patroni.
     Patroni,
 }
 
-/// The least time between two requests to Patroni, in milliseconds.
+/// The shortest interval between two requests to Patroni, in milliseconds.
 const ALERT_PACE: u64 = 50;
 
 /// The settings of a follower.
@@ -43,16 +47,18 @@ const ALERT_PACE: u64 = 50;
 pub struct Terms {
     pub source: Source,
     pub lock_delay: Duration,
-    /// vip-manager's `interval`. It can only make reads more frequent.
+    /// The `interval` option, as in vip-manager. It can make reads more frequent than the default,
+    /// but never less.
     pub interval: Duration,
-    /// Whether the address is put on an interface. If not, a provider routes it to one host, and a new leader does not wait.
+    /// Whether the VIP is added to a local interface. If not, a hosting provider routes the VIP to
+    /// one host, so a new leader need not wait.
     pub is_managed: bool,
     /// The rule that the simulation breaks on purpose. The daemon never breaks one.
     pub broken: Option<Rule>,
 }
 
 impl Terms {
-    /// Returns the terms that leases are made from.
+    /// Returns the parameters of a long lease without the fence.
     pub const fn of_lease(&self) -> LeaseTerms {
         LeaseTerms::managed(self.lock_delay, self.lock_delay)
     }
@@ -61,7 +67,8 @@ impl Terms {
         LeaseTerms::managed(SHORT_LOCK_DELAY, SHORT_LOCK_DELAY).with_fence()
     }
 
-    /// With a fence, the address can be added and kept up to the very end of a long lease.
+    /// Returns the parameters of a long lease. With the fence, the VIP can be added and kept until
+    /// the very end of the lease.
     pub(super) const fn of_long_lease(&self, has_fence: bool) -> LeaseTerms {
         match has_fence {
             true => self.of_lease().with_fence(),
@@ -69,7 +76,8 @@ impl Terms {
         }
     }
 
-    /// Returns how long to wait for an answer. A later answer would leave less than a whole second for the address's lifetime.
+    /// Returns the timeout of a request. A later response would leave too little of the lease for a
+    /// VIP lifetime of one second.
     pub fn timeout(&self) -> Duration {
         self.longest_gap()
     }
@@ -86,17 +94,19 @@ impl Terms {
         }
     }
 
-    /// Returns how far apart two requests may have been sent, if their answers are to show that nothing happened in between.
+    /// Returns the longest time between the sending of two requests at which matching responses
+    /// still prove that nothing changed in between.
     pub(super) fn longest_gap(&self) -> Duration {
         self.of_lease().longest_answer().min(Duration::from_secs(2))
     }
 
-    /// Returns the time between two reads of a host that has a lease or waits for one.
+    /// Returns the read interval of a host that has a lease or is waiting for one.
     pub(super) fn often(&self) -> Duration {
         self.at_most(250)
     }
 
-    /// Returns the time between two reads of a standby. `is_alert` says whether a holder has just given the address up.
+    /// Returns the read interval of a standby. `is_alert` is true if a change of leader is
+    /// expected, as when the holder has just given up the VIP.
     pub(super) fn seldom(&self, is_alert: bool) -> Duration {
         self.at_most(match (self.source, is_alert) {
             (Source::Key, _) => 2000,
@@ -105,12 +115,13 @@ impl Terms {
         })
     }
 
-    /// Returns the time between two questions to a Patroni that is about to say that it leads.
+    /// Returns the interval for polling a Patroni that is expected to report soon that it leads.
     pub(super) fn alert(&self) -> Duration {
         self.at_most(ALERT_PACE)
     }
 
-    /// Returns how many reads may be under way. Patroni answers with five threads, and its members need them, too.
+    /// Returns the maximum number of reads in flight. The limit for Patroni is low, because its API
+    /// has five threads, which the other members need too.
     pub(super) const fn open_reads(&self) -> u32 {
         match self.source {
             Source::Key => 16,

@@ -1,4 +1,5 @@
-//! Tests of a follower, one situation each. The simulation in `tests/sim` mixes them.
+//! Tests of the follower's state machine, with one scenario each. The simulation in `tests/sim`
+//! combines the scenarios.
 
 mod heartbeats;
 mod pings;
@@ -13,9 +14,10 @@ use crate::election::time::Timestamp;
 
 const OWN: Seen = Seen::Own { index: 7 };
 
-/// A follower whose kernel does at once what it is told.
+/// A test harness for one follower, whose simulated kernel applies each desired state of the VIP
+/// immediately.
 struct Bench {
-    /// Whether the reports of the VIP task show a foreign copy.
+    /// Whether the simulated kernel reports a copy of the VIP that another program has added.
     is_bypassed: bool,
     machine: Machine,
     now: Timestamp,
@@ -72,7 +74,8 @@ impl Bench {
         ));
     }
 
-    /// Lets this many milliseconds pass, with these answers of the source and of this host's Patroni every 250 ms.
+    /// Advances the clock by `milliseconds`. Every 250 ms, it delivers `seen` as the result of a
+    /// read, and `answer` as the response of this host's Patroni.
     fn run(&mut self, milliseconds: u64, seen: Option<Seen>, answer: Option<Answer>) {
         for _ in 0..milliseconds / 250 {
             self.now = self.now + Duration::from_millis(250);
@@ -139,7 +142,8 @@ fn handed_over_lease_counts_from_earlier_confirmation() {
     }
 }
 
-/// Another host may have heard a 503 after this one has last asked.
+/// Another host may have extended its lease with a 503 from this host's Patroni after this host
+/// last queried that Patroni.
 #[test]
 fn a_wait_ends_only_when_its_own_patroni_has_agreed_after_it() {
     let mut bench = Bench::new(Source::Key);
@@ -148,7 +152,7 @@ fn a_wait_ends_only_when_its_own_patroni_has_agreed_after_it() {
     assert!(!bench.holds());
 }
 
-/// A Patroni that starts says 503 for a moment, which may fall between two questions.
+/// A starting Patroni briefly responds 503, and that may fall between two of this host's queries.
 #[test]
 fn a_wait_begins_anew_when_its_own_patroni_is_back() {
     let mut bench = Bench::new(Source::Key);
@@ -159,7 +163,8 @@ fn a_wait_begins_anew_when_its_own_patroni_is_back() {
     assert!(bench.holds());
 }
 
-/// Another member may have had an address for replicas meanwhile, and no index shows that.
+/// During the gap, another member may have held a VIP for replicas, and Patroni's responses have no
+/// index that would show it.
 #[test]
 fn a_time_without_patronis_answers_is_no_part_of_a_wait() {
     let mut bench = Bench::new(Source::Patroni);
@@ -233,7 +238,7 @@ fn a_holder_gives_way_when_its_patroni_is_silent_and_not_when_its_store_is() {
         bench.step(Event::Asked(asker(1)));
         bench.run(500, None, None);
         assert!(bench.holds());
-        // A proof shows that the question was an old one.
+        // A later confirmation shows that the handover request was outdated.
         bench.run(250, Some(OWN), None);
         bench.run(1000, None, None);
         assert!(bench.holds());
@@ -243,7 +248,7 @@ fn a_holder_gives_way_when_its_patroni_is_silent_and_not_when_its_store_is() {
     }
 }
 
-/// Another replica may have begun its wait meanwhile.
+/// Another replica may have begun its own wait while this host was not chosen.
 #[test]
 fn a_lease_that_has_seen_another_leader_does_not_come_back() {
     let mut bench = Bench::holder(Source::Patroni);
@@ -313,7 +318,8 @@ fn at_most_two_reads_wait_for_a_patroni_that_hangs() {
     assert_eq!(bench.actions, [Action::Read, Action::Read]);
 }
 
-/// The answer shows a moment just before it has arrived, and until then another host may have prolonged its lease.
+/// A response may describe the moment just before it arrived, and another host may have extended
+/// its lease until that moment.
 #[test]
 fn a_wait_begins_when_a_late_answer_has_arrived() {
     let mut bench = Bench::new(Source::Patroni);

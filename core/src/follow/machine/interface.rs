@@ -1,4 +1,4 @@
-//! Pure: what the machine of a follower is told, and what it asks for.
+//! Pure: the input events and output actions of a follower's state machine.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -8,59 +8,61 @@ use crate::election::time::Timestamp;
 use crate::follow::heartbeat::{Heartbeat, PeerId, Roster};
 use crate::follow::patroni::{Answer, Seen};
 
-/// A follower that asks for the lease.
+/// A follower that requests a handover of this host's lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Asker {
     pub address: SocketAddr,
-    /// The random number that the answer repeats.
+    /// The random id of the request, which the reply echoes.
     pub question: u128,
 }
 
-/// What has happened. `sent` is the `now` of the step that has asked for a request, and `None` in place of an answer
-/// means that there was none in time.
+/// An input to the follower's state machine.
+///
+/// `sent` is the `now` of the step that issued the request. A response of `None` means that the
+/// request failed or timed out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     DeadlineReached,
-    /// The end of [`Action::Read`].
+    /// The result of [`Action::Read`].
     Read {
         sent: Timestamp,
         seen: Option<Seen>,
     },
-    /// The end of [`Action::AskPatroni`].
+    /// The result of [`Action::AskPatroni`].
     Patroni {
         sent: Timestamp,
         answer: Option<Answer>,
-        /// Whether the answer has `failsafe_mode_is_active`.
+        /// Whether Patroni's response reports `failsafe_mode_is_active`.
         is_failsafe: bool,
     },
-    /// The end of [`Action::AskMember`].
+    /// The result of [`Action::AskMember`].
     Member {
         id: PeerId,
         sent: Timestamp,
         answer: Option<Answer>,
     },
-    /// The end of [`Action::AskNetwork`].
+    /// The result of [`Action::AskNetwork`].
     Network {
         sent: Timestamp,
         is_taken: bool,
     },
-    /// The members have changed.
+    /// Patroni's list of members has changed.
     Roster(Roster),
     Heard(PeerId, Heartbeat),
-    /// Whether the fence works at present.
+    /// Reports whether the fence, which mutes the VIP when the lease ends, currently works.
     Fence(bool),
-    /// This host must give the address up: the fence has muted the previous process's address, or another replica
-    /// has the address too.
+    /// This host must give up the VIP, because the fence has muted the previous process's VIP, or
+    /// because another replica has the VIP too.
     GiveUp,
-    /// The key may have changed.
+    /// Patroni's leader key may have changed, so it should be read soon.
     Hint,
-    /// Another follower has given the address up.
+    /// Another follower has announced that it has given up the VIP.
     Notice,
-    /// Another follower asks for the lease.
+    /// Another follower requests a handover of the lease.
     Asked(Asker),
-    /// Another follower has handed its lease over, in answer to this question.
+    /// Another follower has handed over its lease, in response to the request with this id.
     Given(u128),
-    /// What the kernel has said in answer to the order with this version.
+    /// The kernel's state of the VIP, reported in response to the desired state with this version.
     Vip {
         version: u64,
         held: bool,
@@ -71,41 +73,45 @@ pub enum Event {
     Paused(bool),
     /// The longest lock-delay of the other followers.
     LockDelay(Duration),
-    /// Whether this host's probe lets it have the address.
+    /// Whether this host's health probe allows it to hold the VIP.
     Fit(bool),
     Stop,
 }
 
-/// What the driver has to do. Each request ends with exactly one event.
+/// An action that the driver must perform. Each request must result in exactly one event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Read who leads.
+    /// Read which member leads, from the store or from this host's Patroni.
     Read,
-    /// Ask this host's Patroni for `/leader`.
+    /// Query the `/leader` endpoint of this host's Patroni.
     AskPatroni,
-    /// Ask this member's Patroni for `/leader`.
+    /// Query the `/leader` endpoint of this member's Patroni.
     AskMember(PeerId),
-    /// Ask whether another machine answers for the address. Once this process has seen a holder, it can tell strangers from
-    /// members, and a stranger must not prevent a failover.
+    /// Ping the VIP to check whether another machine has it. `members_only` is set once this
+    /// process has seen a lease holder. Replies from machines outside the cluster are then ignored,
+    /// so that they cannot block a failover.
     AskNetwork {
         members_only: bool,
     },
     Send(PeerId, Heartbeat),
-    /// Ask the other followers for the lease, with this question.
+    /// Ask the other followers to hand over the lease, in a request with this id.
     Ask(u128),
-    /// Tell this follower that it now has the lease.
+    /// Notify this follower that the lease has been handed over to it.
     Give(Asker),
-    /// Tell the other followers that the address is given up.
+    /// Notify the other followers that this host has given up the VIP.
     Notify,
 }
 
-/// Where a follower stands, as operators see it.
+/// The state of a follower, as it is shown to operators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Position {
     Standby,
-    /// This host leads, and waits until this instant. `None` while its own Patroni does not agree or, without a key, a follower is silent.
+    /// Patroni has chosen this host, which must wait until this instant before it adds the VIP.
+    /// `None` while this host's Patroni does not agree, or while there is no leader key and another
+    /// follower has not reported being idle.
     Waiting(Option<Timestamp>),
-    /// This host is to have the address. `on_word` says whether only the members' word prolongs its lease.
+    /// This host should have the VIP. `on_word` is true if the lease is currently extended only by
+    /// the other members' 503s or promises, and not by reads.
     Holding {
         lease: Lease,
         on_word: bool,

@@ -1,14 +1,16 @@
-//! Pure: what this follower owes one other follower, the peer, and what it knows about the peer's lease.
+//! Pure: this follower's promises to one other follower (the peer), and its knowledge of the peer's
+//! lease.
 //!
-//! The peer has no lease at an instant of this host's wait if it has said that it was idle then. Otherwise two things must be
-//! over:
+//! Let D be the lock-delay. The peer has no lease at an instant of this host's wait if it has
+//! reported being idle at that instant. Otherwise, both of the following must have ended:
 //!
-//! - Any lease that the peer got from reads. Such reads ended when the wait began, so that lease is over after D, or after the
-//!   short lock-delay if the peer has announced short leases.
-//! - This host's promise to the peer. The peer uses a promise only while its own Patroni says 200, so the promise ends early if
-//!   that Patroni says 503 for all of D.
+//! - Any lease that the peer got from reads. Such reads ended when the wait began, so that lease
+//!   ends within D, or within the short lock-delay if the peer has announced short leases.
+//! - This host's promise to the peer. The peer uses a promise only while its own Patroni responds
+//!   200, so the promise ends early if that Patroni responds 503 for all of D.
 //!
-//! A new process assumes that the last one has promised and announced all that it could. So nothing has to be remembered.
+//! A new process assumes that the previous one has promised and announced all that it could. So no
+//! state has to survive a restart.
 
 use core::time::Duration;
 
@@ -23,25 +25,28 @@ use crate::follow::terms::{SHORT_LOCK_DELAY, Terms};
 #[derive(Debug, Default)]
 pub(super) struct Peer {
     pub(super) is_listed: bool,
-    /// When the peer was last listed or heard.
+    /// When Patroni last listed the peer, or the peer last sent a heartbeat.
     pub(super) present_at: Timestamp,
     pub(super) owed: Owed,
     pub(super) said: Said,
     pub(super) request: Single,
-    /// The span in which the peer's Patroni has kept saying 503.
+    /// The period in which the peer's Patroni has continuously responded 503 ("not the leader").
     pub(super) denial: Option<Span>,
-    /// When the peer's Patroni was last asked, if the answer was 200.
+    /// The send time of the last request to the peer's Patroni, if the response was 200 ("the
+    /// leader").
     led_at: Option<Timestamp>,
 }
 
-/// What this host has told the peer, or may have told it.
+/// The promises and announcements that this host has, or may have, sent to the peer.
 #[derive(Debug, Default)]
 pub(super) struct Owed {
-    /// The peer's last stamp. `promise` and `short_for` are this host's answer to that stamp.
+    /// The last stamp received from the peer. `promise` and `short_for` are this host's reply to
+    /// that stamp.
     pub(super) echo: u128,
     pub(super) promise: Duration,
     pub(super) short_for: Duration,
-    /// When the last promise was made, and in answer to which stamp.
+    /// When this host made its last promise to the peer. `promised_to` is the stamp that the
+    /// promise replied to.
     promised_at: Timestamp,
     promised_to: u128,
     /// When this host last made a promise that may have gone to a different process than the one that sent `promised_to`.
@@ -50,7 +55,7 @@ pub(super) struct Owed {
     pub(super) short_until: Timestamp,
 }
 
-/// What the peer has told this host, by this host's clock.
+/// What the peer has reported in its heartbeats, with all times converted to this host's clock.
 #[derive(Debug, Default)]
 pub(super) struct Said {
     /// When this host sent the stamp that the peer's newest heartbeat echoes.
@@ -65,7 +70,8 @@ pub(super) struct Said {
 }
 
 impl Peer {
-    /// Assumes that this host's previous process ran until `at`, and promised and announced all that it could.
+    /// Returns the initial state for a peer. It assumes that this host's previous process ran until
+    /// `at`, and made the longest possible promise and announcement of short leases.
     pub(super) fn after_start(terms: &Terms, at: Timestamp, times: Times) -> Self {
         let until = |rule, time| if terms.keeps(rule) { at + time } else { at };
         Self {
@@ -81,7 +87,8 @@ impl Peer {
         }
     }
 
-    /// Records a heartbeat that was sent after `after`. This host has not been idle from `busy_since` on.
+    /// Records a heartbeat that the peer sent later than `after`. `busy_since` is when this host
+    /// stopped being idle, or `None` if it is idle now.
     pub(super) fn hear(
         &mut self,
         terms: &Terms,
@@ -102,7 +109,8 @@ impl Peer {
             true => Timestamp::ZERO,
             false => after + surely(beat.short_for),
         };
-        // An earlier promise ended when this host said that it was idle.
+        // Accept the promise only if it replies to a stamp from after this host stopped being idle.
+        // This host's idle report ended all earlier promises.
         if busy_since.is_some_and(|since| since <= after) {
             if said.promised_until < now {
                 said.promised_since = now;
@@ -120,7 +128,9 @@ impl Peer {
             }),
             Claim::Pending | Claim::Lease => None,
         };
-        // Once a process has been idle, it uses no promise that answers an earlier stamp, not even one that is still under way.
+        // An idle report ends this host's promises to that process of the peer. Once idle, a
+        // process uses no promise that replies to an earlier stamp, even if the promise is still in
+        // flight.
         let promised_at = match is_later(beat.stamp, self.owed.promised_to) {
             true => self.owed.promised_another_at,
             false => self.owed.promised_at,
@@ -130,12 +140,13 @@ impl Peer {
         }
     }
 
-    /// Returns whether another heartbeat has overtaken this one.
+    /// Returns whether `beat` arrived out of order, after a newer heartbeat from the same process.
     pub(super) fn has_answered_later(&self, beat: &Heartbeat) -> bool {
         is_later(self.owed.echo, beat.stamp)
     }
 
-    /// Binds this host to its answer to a stamp that has just arrived.
+    /// Records the promise and the announcement of short leases with which this host replies to a
+    /// `stamp` that has just arrived. Both bind this host from `now`.
     pub(super) fn answer(
         &mut self,
         now: Timestamp,
@@ -193,7 +204,7 @@ impl Peer {
     ) -> Timestamp {
         let is_short =
             from <= self.said.short_until || !terms.keeps(Rule::ShortWaitNeedsAnnouncement);
-        // The peer's announcement says nothing about the time before it arrived.
+        // The peer's announcement of short leases does not cover the time before it arrived.
         match is_short {
             true => (from + SHORT_LOCK_DELAY)
                 .max(self.said.short_since)
@@ -202,7 +213,9 @@ impl Peer {
         }
     }
 
-    /// Returns when this host's promise stops holding up a wait that began at `from`.
+    /// Returns when this host's promise to the peer stops delaying a wait that began at `from`. The
+    /// promise ends early once the peer's Patroni has responded 503 for a whole lock-delay of the
+    /// wait.
     pub(super) fn promise_ends(
         &self,
         terms: &Terms,
@@ -221,12 +234,14 @@ impl Peer {
     }
 }
 
-/// Returns the least time that passes on this host's clock while `time` passes on another's. Each clock may be off by 1 %.
+/// Returns the shortest time that passes on this host's clock while `time` passes on another host's
+/// clock. Each clock may be off by 1 %.
 fn surely(time: Duration) -> Duration {
     time - time / 50
 }
 
-/// Returns whether the same process sent both stamps, and `stamp` after `than`. Stamps of different processes are far apart.
+/// Returns whether the same process sent both stamps, and sent `stamp` after `than`. Each process
+/// adds a random offset, so stamps of different processes are far apart.
 fn is_later(stamp: u128, than: u128) -> bool {
     (1..Duration::from_secs(60).as_nanos()).contains(&stamp.wrapping_sub(than))
 }

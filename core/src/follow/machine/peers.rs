@@ -1,4 +1,5 @@
-//! Pure: the heartbeats of a follower, and what follows from all other members together.
+//! Pure: sends a follower's heartbeats, and combines the state of all other members to decide when
+//! a lease may start or be extended.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -13,33 +14,35 @@ use crate::follow::patroni::Answer;
 use crate::follow::rules::Rule;
 use crate::follow::terms::{SHORT_LOCK_DELAY, Terms};
 
-/// The time between two heartbeats of a follower that is idle. A follower that is not idle sends one with each read.
+/// The heartbeat interval of an idle follower, which has no VIP, lease or wait. Any other follower
+/// sends heartbeats as often as it reads.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Peers {
     terms: Terms,
     pub(super) all: BTreeMap<PeerId, Peer>,
-    /// `None` until the members are known.
+    /// The durations of promises and announcements. `None` until Patroni's members are known.
     pub(super) times: Option<Times>,
     has_us: bool,
     /// The longest lock-delay of all followers.
     pub(super) lock_delay: Duration,
     pub(super) started_at: Timestamp,
-    /// Since when reads have been answered without a long gap.
+    /// The start of the current series of successful reads that has no long gap.
     pub(super) reads_since: Timestamp,
     stamp_offset: u128,
     own: Own,
     /// When this host last became idle, or stopped being idle.
     since: Timestamp,
-    /// Until when the kernel may have the address by a lease that is not short.
+    /// Until when the kernel may keep the VIP because of a long lease, of this process or the
+    /// previous one.
     pub(super) long_until: Timestamp,
-    /// When this host last knew who had the lease.
+    /// The last time at which a known host, possibly this one, was seen to have the lease.
     pub(super) holder_seen_at: Option<Timestamp>,
     beat_at: Timestamp,
 }
 
-/// What this host says about itself.
+/// The state that this host reports about itself in heartbeats.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Own {
     pub(super) leads: bool,
@@ -88,7 +91,7 @@ impl Peers {
         });
     }
 
-    /// Records this host's current state. The others learn of a change at once.
+    /// Records this host's current state. A change triggers an immediate heartbeat.
     pub(super) fn update(&mut self, now: Timestamp, own: Own) {
         let before = core::mem::replace(&mut self.own, own);
         if before != own {
@@ -108,7 +111,7 @@ impl Peers {
         }
     }
 
-    /// Records a heartbeat, and returns the reply.
+    /// Records a heartbeat, and returns the reply to send, if one is due.
     pub(super) fn hear(
         &mut self,
         now: Timestamp,
@@ -116,7 +119,8 @@ impl Peers {
         beat: &Heartbeat,
     ) -> Option<Heartbeat> {
         let (own, times, after) = (self.own, self.times?, self.sent_at(now, beat.echo));
-        // Another member may be listed with an address of this host.
+        // Ignore this host's own heartbeats, which arrive if another member is listed with an
+        // address of this host.
         let is_own = self.sent_at(now, beat.stamp).is_some();
         let peer = self
             .all
@@ -136,7 +140,8 @@ impl Peers {
                 .max((beat.claim == Claim::Lease).then_some(after));
         }
         let promises = !own.leads && !matches!(beat.claim, Claim::Idle(_));
-        // An announcement of short leases must hold for the current lease too.
+        // Announce short leases only if that is also true of the current lease: any long lease must
+        // have ended, or must end within the peer's promise.
         let is_short = own.has_fence && self.long_until <= now.max(peer.said.promised_until);
         peer.answer(
             now,
@@ -190,14 +195,15 @@ impl Peers {
         }
     }
 
-    /// Returns when this process sent `stamp`, or `None` if the stamp is not its own.
+    /// Returns when this process sent `stamp`, or `None` if the stamp is not from this process.
     fn sent_at(&self, now: Timestamp, stamp: u128) -> Option<Timestamp> {
         let nanoseconds = stamp.wrapping_sub(self.stamp_offset).try_into().ok()?;
         let at = Timestamp::from_boot(Duration::from_nanos(nanoseconds));
         (self.started_at <= at && at <= now).then_some(at)
     }
 
-    /// Returns whether a member may have a lease. A member has none if it was long gone when another host was seen with the lease.
+    /// Returns whether a member may have a lease. An unlisted member has none if another host was
+    /// seen with the lease more than one failover time after the member disappeared.
     pub(super) fn counts(&self, peer: &Peer) -> bool {
         peer.is_listed || self.holder_seen_at <= Some(peer.present_at + self.failover())
     }
@@ -206,7 +212,8 @@ impl Peers {
         self.times.unwrap_or_default().failover
     }
 
-    /// Returns whether a lease that counts from `sent` has to be short.
+    /// Returns whether a lease that counts from `sent` must be short. It must if this host has
+    /// announced short leases to a peer whose promise does not cover a long lease.
     pub(super) fn need_short_lease(&self, sent: Timestamp) -> bool {
         let expects = |peer: &Peer| sent <= peer.owed.short_until && !self.covers(peer, sent);
         match self.times {
@@ -220,18 +227,24 @@ impl Peers {
         }
     }
 
-    /// Returns whether a whole lease from `sent` ends within this member's promise.
+    /// Returns whether a long lease that counts from `sent` would end within this peer's promise.
     fn covers(&self, peer: &Peer, sent: Timestamp) -> bool {
         let length =
             self.terms.lock_delay * u32::from(self.terms.keeps(Rule::LeaseEndsWithinPromise));
-        // Before the peer promised, it may have waited out a short lease of this host, and made a lease of its own.
+        // The promise must have arrived before a short lease from `sent` would have ended.
+        // Otherwise the peer may already have waited out that short lease, and started a lease of
+        // its own.
         let is_in_time =
             Lease::new(Terms::of_short_lease(), sent).is_live(peer.said.promised_since);
         is_in_time && sent + length <= peer.said.promised_until
     }
 
-    /// Returns the instant that a lease may count from without the store, if this host's Patroni answered `own` when asked at `sent`.
-    /// `is_failsafe` says whether its failsafe mode was active then.
+    /// Returns the instant from which the lease may be extended without the store, based on the
+    /// other members' promises or on their Patronis' 503s. Returns `None` if it may not be
+    /// extended.
+    ///
+    /// `own` is the response of this host's Patroni to the request sent at `sent`, and
+    /// `is_failsafe` is whether Patroni's failsafe mode was active then.
     pub(super) fn word(
         &self,
         sent: Timestamp,
@@ -244,7 +257,8 @@ impl Peers {
         }
         let listed = || self.all.values().filter(|peer| peer.is_listed);
         let covers = |peer| self.covers(peer, sent);
-        // The others treat any 503 from this host's Patroni as the end of their promises.
+        // Promises require a 200 from this host's Patroni, because the other followers end their
+        // promises early when it responds 503.
         let says_yes = own.is_some_and(|answer| answer.says_yes());
         if self.all.values().any(covers)
             && (listed().all(covers) || !terms.keeps(Rule::EveryMemberPromises))
@@ -252,22 +266,27 @@ impl Peers {
         {
             return Some(sent);
         }
-        // Failsafe mode ends when the 200 would have ended, had Patroni not seen that its key is gone.
+        // A primary that is retaking its lost key in failsafe mode is treated like a leader. That
+        // adds no risk: failsafe mode ends when the 200 would have ended, had Patroni not noticed
+        // the loss.
         let own =
             own.filter(|answer| says_yes || is_failsafe && answer.is_primary_without_key())?;
-        // While Patroni is paused, a primary never steps down, and anybody may be promoted beside it.
+        // A paused Patroni never demotes its primary, and another node may be promoted alongside
+        // it. So its 200 is not enough if no other member is listed.
         if own.is_paused && listed().next().is_none() && terms.keeps(Rule::PausedAloneProvesNothing)
         {
             return None;
         }
-        // A member that says 503 has not begun its wait, so that wait will end later than a lease that counts from this request.
+        // A member whose Patroni responds 503 has not begun its wait. That wait will therefore end
+        // after a lease that counts from the request which got the 503.
         let lax = (!terms.keeps(Rule::EveryMemberDenies)).then_some(sent);
         listed().try_fold(sent, |at, peer| {
             Some(at.min(peer.denial.map(|denial| denial.to).or(lax)?))
         })
     }
 
-    /// Returns the last instant of a wait at which no other host had a lease, if there is one.
+    /// Returns the last instant during `wait` at which no other host had a lease, or `None` if no
+    /// such instant is known.
     pub(super) fn free_at(&self, wait: Span, has_key: bool) -> Option<Timestamp> {
         let idle_until = self
             .all
@@ -280,7 +299,8 @@ impl Peers {
         idle_until.chain([wait.to]).filter(is_free).max()
     }
 
-    /// Returns when a wait from this instant is over, if these members are idle then.
+    /// Returns when a wait that began at `from` ends, given which members are idle at that time.
+    /// Without a leader key, returns `None` unless all members are known and idle.
     pub(super) fn end(
         &self,
         from: Timestamp,
@@ -288,7 +308,8 @@ impl Peers {
         is_idle: impl Fn(&Peer) -> bool,
     ) -> Option<Timestamp> {
         let (terms, lock_delay) = (&self.terms, self.lock_delay);
-        // Unless a known host had the lease recently, the lease may be on a host that this host has never heard of.
+        // Wait for a full lock-delay unless there is a leader key and a known host had the lease
+        // recently. Otherwise a host that this one has never heard of may have the lease.
         let knows_all = self.times.is_some()
             && self
                 .holder_seen_at
@@ -298,7 +319,8 @@ impl Peers {
         } else {
             from + lock_delay
         };
-        // A member may have joined unnoticed while reads went unanswered.
+        // An unknown member may have joined during a gap in the reads, so wait for a lock-delay
+        // after the last gap.
         if terms.keeps(Rule::SilenceMayHideAMember) {
             end = end.max(self.reads_since.min(from) + lock_delay);
         }
@@ -307,7 +329,8 @@ impl Peers {
             .values()
             .filter(|peer| self.counts(peer) && !is_idle(peer))
         {
-            // Reads that show no key go on prolonging the peer's lease.
+            // Without a leader key, reads keep extending the peer's lease, so the peer cannot be
+            // waited out.
             if !has_key && terms.keeps(Rule::NoKeyNeedsEveryFollower) {
                 return None;
             }
@@ -318,7 +341,8 @@ impl Peers {
         (has_key || self.times.is_some()).then_some(end)
     }
 
-    /// Returns whether the holder has been silent for so long that Patroni is about to choose another.
+    /// Returns whether the lease holder has sent no heartbeat for so long that Patroni is about to
+    /// choose another leader.
     pub(super) fn expect_failover(&self, now: Timestamp) -> bool {
         let is_due = |peer: &Peer| {
             peer.owed.promised_until <= now + SHORT_LOCK_DELAY && now <= peer.said.short_until

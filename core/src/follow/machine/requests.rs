@@ -1,4 +1,5 @@
-//! Pure: when a follower sends its requests. No safety rule depends on this timing, only on which reads were looks.
+//! Pure: the timing of a follower's requests. Safety does not depend on this timing, only on the
+//! record of which reads were stale reads.
 
 use alloc::collections::BTreeSet;
 use core::time::Duration;
@@ -7,11 +8,13 @@ use super::wait::Read;
 use crate::election::time::Timestamp;
 use crate::follow::terms::{Source, Terms};
 
-/// The time between two questions for the lease, and the shortest time between two reads.
+/// The interval at which a request for a handover is repeated. Also the shortest interval between
+/// two reads.
 pub(super) const REPEAT: Duration = Duration::from_millis(20);
 
-/// While a lease rests on the members' word, only the first read is a proof, the fourth, and every sixteenth. The looks in between
-/// would show another leader.
+/// Returns whether the `number`th read is consistent while the lease rests on the other members'
+/// responses. Only the first, the fourth and every sixteenth read are. The stale reads in between
+/// suffice to reveal another leader.
 const fn is_spare_proof(number: u32) -> bool {
     matches!(number, 1 | 4) || number.is_multiple_of(16)
 }
@@ -20,34 +23,37 @@ const fn is_spare_proof(number: u32) -> bool {
 pub(super) struct Requests {
     last_read: Option<Timestamp>,
     open_reads: u32,
-    /// When those of them were sent that are looks.
+    /// The send times of the stale (non-linearizable) reads that are in flight.
     pub(super) looks: BTreeSet<Timestamp>,
     was_look: bool,
-    /// How long the last read has taken.
+    /// The duration of the last measured read.
     pub(super) took: Duration,
-    /// How many reads in a row no lease has rested on.
+    /// How many reads in a row were sent while the lease rested on the other members' responses,
+    /// and so did not need them.
     spare_reads: u32,
     is_hurried: bool,
     pub(super) patroni: Single,
     pub(super) network: Single,
 }
 
-/// When a kind of request is wanted.
+/// The schedule for one kind of request.
 #[derive(Clone, Copy)]
 pub(super) struct Pace {
     pub(super) from: Timestamp,
     pub(super) every: Duration,
-    /// The end of a wait, which needs a request that is sent after it.
+    /// The time of one extra request: the end of a wait, which completes only with a request that
+    /// is sent after it.
     pub(super) also_at: Option<Timestamp>,
 }
 
-/// How few reads a lease or a wait can do with.
+/// The minimum rate and consistency of reads that the current lease or wait requires.
 #[derive(Clone, Copy)]
 pub(super) struct Need {
     pub(super) every: Duration,
-    /// Whether a lease may count from the next read.
+    /// Whether the next read must be consistent, because a lease may count from it.
     pub(super) proof: bool,
-    /// Until when the lease rests on the members' word, and needs no proof.
+    /// Until when the lease rests on the other members' 503s or promises, and so needs no
+    /// consistent read.
     pub(super) spared_until: Option<Timestamp>,
 }
 
@@ -61,7 +67,7 @@ impl Pace {
     }
 }
 
-/// A kind of request that is sent only when the previous one has ended.
+/// Tracks a kind of request of which at most one may be in flight.
 #[derive(Debug, Default)]
 pub(super) struct Single {
     last: Option<Timestamp>,
@@ -79,7 +85,7 @@ impl Single {
 }
 
 impl Requests {
-    /// Asks for a read as soon as possible.
+    /// Schedules a consistent read as soon as possible.
     pub(super) const fn hurry(&mut self) {
         self.is_hurried = true;
     }
@@ -104,7 +110,8 @@ impl Requests {
         Read { sent, is_proof }
     }
 
-    /// Returns when to read. On etcd each proof is a write to every member's disk, so the slower a store is, the less it is asked.
+    /// Returns when the next read is due, or `None` if too many reads are in flight. A slow store
+    /// is read less often, because on etcd each consistent read is a write to every member's disk.
     pub(super) fn read_at(&self, terms: &Terms, pace: Pace, need: Need) -> Option<Timestamp> {
         let slow = match terms.source {
             Source::Key => (self.took * 2).min(need.every),
@@ -120,7 +127,8 @@ impl Requests {
         let pace = Pace {
             from: from.max(pace.from),
             every,
-            // A look that was sent after the end of a wait does not end it.
+            // A stale read cannot complete a wait. If the last read was stale, the read for the end
+            // of the wait is still due.
             also_at: match self.last_read.filter(|_| self.was_look) {
                 Some(look) => pace
                     .also_at

@@ -1,4 +1,4 @@
-//! Pure: which requests a follower wants in its present state.
+//! Pure: decides which requests a follower sends in its current state, and when.
 
 use alloc::vec::Vec;
 
@@ -9,7 +9,8 @@ use crate::election::time::Timestamp;
 use crate::follow::patroni::Seen;
 use crate::follow::terms::{LOCK_DELAY, SHORT_LOCK_DELAY, Source};
 
-/// The members are asked once a read is late by the length of a lease divided by this number.
+/// A read is considered late once it is overdue by the length of a lease divided by this number.
+/// The follower then queries the members' Patronis.
 const LATE: u32 = 8;
 
 impl Machine {
@@ -25,7 +26,8 @@ impl Machine {
         let need = self.need(now);
         for (_, action) in Vec::from_iter(self.planned(now).filter(|(at, _)| *at <= now)) {
             match (action, &mut self.state) {
-                // To end a wait, this host needs fresh heartbeats from the idle followers as well as a proof.
+                // Completing a wait needs fresh idle reports from the other followers as well as a
+                // confirmation, so send heartbeats along with the read.
                 (Action::Read, State::Waiting(_)) => {
                     self.requests.send_read(now, need);
                     self.peers.hurry(now);
@@ -46,7 +48,7 @@ impl Machine {
             .extend(beats.map(|(to, beat)| Action::Send(to, beat)));
     }
 
-    /// Returns the next request of each kind that is wanted, with its time.
+    /// Returns the next request of each kind that the current state needs, with its due time.
     fn planned(&self, now: Timestamp) -> impl Iterator<Item = (Timestamp, Action)> {
         let often = Pace {
             from: now,
@@ -74,7 +76,8 @@ impl Machine {
                     .wait_is_over()
                     .filter(|_| self.asks_network())
                     .map(|_| often);
-                // Later, a lease that is handed over would be of no use.
+                // Request a handover only while a lease that counts from the wait's first
+                // confirmation would still be valid.
                 let is_of_use = |proven| self.lease_from(proven, proven).is_live(now);
                 let may_ask = wait.has_key() && wait.proven.is_some_and(is_of_use);
                 ask = may_ask.then_some((wait.ask_at, Action::Ask(wait.question)));
@@ -88,12 +91,14 @@ impl Machine {
                 read.every = self
                     .terms
                     .seldom(now < self.alert_until || self.peers.expect_failover(now));
-                // This host's Patroni may still reach the store, and lead.
+                // If reads of the store are late, query this host's Patroni, which may still reach
+                // the store and become the leader.
                 own = (self.terms.source == Source::Key).then_some(Pace {
                     from: late.from + read.every,
                     ..read
                 });
-                // A slow answer may begin a wait, and the next read has to be under way by then.
+                // Read more often, because a slow response may begin a wait, and the wait's next
+                // read must be in flight by then.
                 if now < self.alert_until || matches!(self.seen(), Some(Seen::Own { .. })) {
                     read.every = read.every.min(self.need(now).every);
                 }
@@ -125,11 +130,13 @@ impl Machine {
     }
 
     fn need(&self, now: Timestamp) -> Need {
-        // A wait outlasts one lost or overtaken read, and a lease two.
+        // Read often enough that a wait survives one lost or reordered read, and a lease survives
+        // two.
         let of_wait = self.terms.longest_gap() * 2 / 5;
         let length = |lease: &Lease| lease.terms().lock_delay();
         let length = match self.state {
-            // The lease after a wait lives on the reads that are under way by then, unless no answer comes in time for it.
+            // The lease that follows a wait is extended by the reads already in flight, so read at
+            // that lease's rate. Skip this if responses take longer than the lease anyway.
             State::Waiting(_) => {
                 Some(length(&self.lease_from(now, now))).filter(|it| self.requests.took < *it)
             }
@@ -157,7 +164,8 @@ impl Machine {
         }
     }
 
-    /// Returns when the source counts as silent.
+    /// Returns the time from which the next read is considered late, so that the store or Patroni
+    /// is treated as unresponsive.
     pub(super) fn late_at(&self) -> Timestamp {
         let due_at = self
             .seen

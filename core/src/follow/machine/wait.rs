@@ -1,10 +1,12 @@
-//! Pure: the wait of a new leader, after which no other host has a lease.
+//! Pure: the wait of a newly chosen leader, after which no other host has a lease.
 //!
-//! Two things prolong another host's lease: a read of the key, and a 503 of this host's Patroni. The wait is a time in which
-//! neither can have happened, so this host must see the key and its Patroni's answer both before and after the wait.
+//! Two things extend another host's lease: a read of the leader key, and a 503 from this host's
+//! Patroni. The wait is a period in which neither can have happened. So this host must observe both
+//! the key and its Patroni's response before and after that period.
 //!
-//! Only the last read has to be a proof. The others may be *looks*, which can show an old state: a key that has had an index
-//! by then, and has it at the proof, has not changed in between.
+//! Only the last read has to be consistent. The others may be stale reads, which can show an old
+//! state. If a stale read shows an index, and a later consistent read shows the same index, the key
+//! has not changed in between.
 
 use crate::election::time::Timestamp;
 use crate::follow::patroni::Answer;
@@ -13,50 +15,56 @@ use crate::follow::terms::{LOCK_DELAY, Source, Terms};
 
 #[derive(Debug)]
 pub(super) struct Wait {
-    /// `None` if there is no key, and this host was the last to have the address.
+    /// The index of the leader key. `None` if there is no key, and this host was the last to have
+    /// the VIP.
     index: Option<u64>,
-    /// When the first read was sent, and when the last.
+    /// When the wait's first read was sent. `read_at` is when its latest read was sent.
     pub(super) began: Timestamp,
     read_at: Timestamp,
-    /// When the first proof was sent. A lease that is handed over counts from then.
+    /// When the wait's first consistent read was sent. A lease that is handed over counts from this
+    /// instant.
     pub(super) proven: Option<Timestamp>,
-    /// It ends with the last proof.
+    /// The period in which the leader key is known to have been unchanged. It ends when the last
+    /// consistent read was sent.
     pub(super) key: Span,
-    /// Whether the key is still as it was during this host's last lease.
+    /// Whether the leader key is unchanged since this host's expired lease, so that the lease can
+    /// be resumed without a full wait.
     pub(super) resumes: bool,
     patroni: Patroni,
     pub(super) question: u128,
     pub(super) ask_at: Timestamp,
 }
 
-/// A period in which a condition held: from the arrival of the first answer that showed it, to the sending of the last
-/// request that showed it.
+/// A period in which a condition held: from the arrival of the first response that showed it, to
+/// the sending of the last request that showed it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Span {
     pub(super) from: Timestamp,
     pub(super) to: Timestamp,
 }
 
-/// A read that has been answered.
+/// The send time of a completed read, and whether the read was consistent.
 #[derive(Clone, Copy)]
 pub(super) struct Read {
     pub(super) sent: Timestamp,
     pub(super) is_proof: bool,
 }
 
-/// What this host's Patroni says.
+/// What this host's Patroni has responded during the wait.
 #[derive(Clone, Copy, Debug)]
 enum Patroni {
-    /// Patroni is itself the source of the proofs, so it is not asked separately.
+    /// Patroni is not queried separately, because the reads already go to Patroni instead of the
+    /// store.
     NotAsked,
-    /// It says 503, or has not been asked yet.
+    /// Patroni responds 503 ("not the leader"), or has not been queried during this wait yet.
     Denies,
-    /// It answers with this status, or not at all. When that changes, it may have said 503 in between.
+    /// Patroni has responded with this status throughout the span, or not at all (`None`). A change
+    /// of status restarts the span, because Patroni may have responded 503 in between.
     Agrees(Option<u16>, Span),
 }
 
 impl Wait {
-    /// Begins with a read that was answered at `now`.
+    /// Begins a wait with a read whose response arrived at `now`.
     pub(super) fn new(
         terms: &Terms,
         now: Timestamp,
@@ -89,7 +97,8 @@ impl Wait {
         }
     }
 
-    /// Records another read. Returns `false` if the wait has to begin anew.
+    /// Records another read. Returns `false` if the wait must restart, because the index has
+    /// changed or the gap since the last read is too long.
     pub(super) fn goes_on_with(
         &mut self,
         terms: &Terms,
@@ -97,8 +106,9 @@ impl Wait {
         Read { sent, is_proof }: Read,
         index: Option<u64>,
     ) -> bool {
-        // Patroni's answers have no index that shows what happened between two of them, and a restored store repeats old indexes.
-        // A whole restore must not fit between two reads either, each of which may have been carried out at any time until its answer.
+        // An unchanged index proves nothing across a long gap: Patroni's responses have no real
+        // index, and a restored store repeats old ones. So a whole restore must not fit between two
+        // reads, each of which may have been served at any time until its response arrived.
         let has_gap = terms.keeps(Rule::WaitHasNoGap)
             && (self.read_at + terms.longest_gap() < sent || self.read_at + LOCK_DELAY < now);
         self.read_at = sent;
@@ -146,7 +156,8 @@ impl Wait {
         };
     }
 
-    /// Returns the wait so far; `None` while it does not run.
+    /// Returns the period that has been waited so far, in which both the key and this host's
+    /// Patroni agreed. Returns `None` while Patroni responds 503, or has not been queried.
     pub(super) fn span(&self) -> Option<Span> {
         match self.patroni {
             Patroni::NotAsked => Some(self.key),

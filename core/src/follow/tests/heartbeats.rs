@@ -1,4 +1,4 @@
-//! Tests of a follower beside one peer that sends heartbeats.
+//! Tests of a follower that exchanges heartbeats with one peer.
 
 use core::time::Duration;
 
@@ -12,7 +12,8 @@ const OTHER: PeerId = PeerId(2);
 const IDLE: Claim = Claim::Idle(Duration::from_secs(60));
 
 impl Bench {
-    /// Returns a standby with a fence, which has run for longer than a promise lasts.
+    /// Returns a standby with the fence and one peer. It has run for long enough that the promise
+    /// assumed at startup has ended.
     fn of_pair() -> Self {
         let mut bench = Self::new(Source::Key);
         bench.machine = Machine::new(
@@ -29,7 +30,7 @@ impl Bench {
         bench
     }
 
-    /// Returns a holder to which nothing has been promised.
+    /// Returns a follower that holds a short lease, and has received no promise from its peer.
     fn with_short_lease() -> Self {
         let mut bench = Self::of_pair();
         assert_eq!(bench.wait(), 4000);
@@ -50,7 +51,8 @@ impl Bench {
         self.run(milliseconds, Some(Seen::Other(None)), says(503, false));
     }
 
-    /// The peer answers a heartbeat that was sent just now, with a promise and an announcement of this many seconds.
+    /// Delivers the peer's reply to a heartbeat that was sent just now. `promise` and `short_for`
+    /// are in seconds.
     fn hear(&mut self, claim: Claim, promise: u64, short_for: u64) {
         let beat = Heartbeat {
             stamp: u128::MAX / 2,
@@ -64,7 +66,8 @@ impl Bench {
         self.step(Event::Heard(OTHER, beat));
     }
 
-    /// Returns the milliseconds from the next proof to the address.
+    /// Makes this host the leader, and returns the milliseconds from the first confirmation until
+    /// it holds the VIP.
     fn wait(&mut self) -> u64 {
         let holds = |_: &u64| {
             self.run(250, Some(OWN), says(200, true));
@@ -139,7 +142,8 @@ fn a_lease_that_has_run_out_goes_on_with_the_second_proof_of_the_same_key() {
     }
 }
 
-/// The peer may have waited for a second, and made a lease, before it promised.
+/// Before it promised, the peer may have waited out the short lease of 1 s and started a lease of
+/// its own.
 #[test]
 fn a_late_promise_does_not_make_a_short_lease_long() {
     for (delay, holds) in [(500, true), (1500, false)] {
@@ -215,7 +219,7 @@ fn the_last_heartbeat_of_a_process_ends_the_promises_to_that_process() {
 
 #[test]
 fn a_primary_that_takes_its_key_again_stays_while_failsafe_mode_lasts_and_the_other_denies() {
-    // Each case takes one condition away.
+    // The first case meets all conditions for keeping the VIP. Each other case violates one.
     for case in [
         "all is so",
         "failsafe ends",

@@ -1,11 +1,13 @@
-//! Tests of the ping at the end of a follower's wait.
+//! Tests of the ping with which a follower checks, at the end of its wait, that no other machine
+//! has the VIP.
 
 use super::{Bench, OWN, says};
 use crate::follow::Machine;
 use crate::follow::{Abilities, Event, Seen, Source};
 
 impl Bench {
-    /// Returns a follower whose wait is over, except for the ping.
+    /// Returns a follower that has completed its wait, and now only needs an unanswered ping of the
+    /// VIP.
     fn about_to_ping() -> Self {
         let mut bench = Self::new(Source::Patroni);
         bench.machine = Machine::new(
@@ -27,7 +29,7 @@ impl Bench {
         self.step(Event::Network { sent, is_taken });
     }
 
-    /// Returns how many unanswered pings it takes until this host has the address.
+    /// Returns how many unanswered pings it takes until this host holds the VIP.
     fn silent_pings(&mut self) -> Option<u32> {
         (1..100).find(|_| {
             self.ping(false);
@@ -51,7 +53,8 @@ fn after_a_reply_eight_pings_in_a_row_must_go_unanswered() {
     assert_eq!(bench.silent_pings(), Some(8));
 }
 
-/// A replica's wait begins anew whenever it lags, and the holder is still there then.
+/// A replica's wait restarts whenever the replica lags, while the host that answered the ping still
+/// has the VIP.
 #[test]
 fn a_reply_outlasts_its_wait() {
     let mut bench = Bench::about_to_ping();

@@ -1,4 +1,4 @@
-//! Tests of how often a follower reads, and of which reads are proofs.
+//! Tests of how often a follower reads, and of which reads are consistent.
 
 use alloc::collections::VecDeque;
 use core::cell::Cell;
@@ -9,7 +9,7 @@ use crate::follow::Abilities;
 use crate::follow::heartbeat::{Roster, Times};
 use crate::follow::{Action, Event, LOCK_DELAY, Machine, Rule, Seen, Source, Terms};
 
-/// How many reads of each kind were sent.
+/// How many stale reads (`looks`) and consistent reads (`proofs`) were sent.
 #[derive(Debug, Default, PartialEq)]
 struct Sent {
     looks: u32,
@@ -17,7 +17,8 @@ struct Sent {
 }
 
 impl Bench {
-    /// Lets so many seconds pass beside a store that takes so many milliseconds. `seen` is told whether a read is a look.
+    /// Runs the follower for `seconds` against a store that responds after `took` milliseconds.
+    /// `seen` returns each read's result, given whether it is a stale read.
     fn serve(&mut self, seconds: u32, took: u64, seen: impl Fn(bool) -> Option<Seen>) -> Sent {
         let (mut all, mut open) = (Sent::default(), VecDeque::new());
         for _ in 0..seconds * 100 {
@@ -111,7 +112,8 @@ fn the_slower_a_store_is_the_fewer_proofs_it_is_asked_for() {
         [10, 200].map(|took| proofs(took, true)),
         [(240, 0), (150, 0)]
     );
-    // Only a host that is listed has the word of the members.
+    // Only a host that Patroni lists as a member can extend its lease without the store, and so
+    // save consistent reads.
     let ((spared, looks), (needed, _)) = (proofs(2000, true), proofs(2000, false));
     assert!(spared < 14 && needed < 100, "{spared} and {needed}");
     assert!(
@@ -131,7 +133,8 @@ fn a_wait_beside_a_slow_store_outlasts_a_lost_read() {
     assert!(bench.holds());
 }
 
-/// The first read may have been carried out at once, and the second just before its answer.
+/// The store may have served the first read immediately, and the second one just before its
+/// response arrived.
 #[test]
 fn a_wait_begins_anew_if_a_restore_fits_between_two_reads() {
     for (took, holds) in [(2400, true), (2600, false)] {
