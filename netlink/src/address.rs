@@ -4,15 +4,14 @@ use std::fmt;
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// The protocol number (`IFA_PROTO`, Linux 5.18 and later) that every address added by this crate
-/// carries.
+/// The protocol ID (`IFA_PROTO`, Linux 5.18 and later) that tags every address added by this crate.
 ///
-/// It outlives this process, so that the next process knows which addresses it may remove. Older
+/// The tag outlives this process, so the next process knows which addresses it may remove. Older
 /// kernels do not store it; there [`Address::is_ours`] is true only for addresses that this process
 /// added itself.
 pub const PROTOCOL_MARK: u8 = 0x76;
 
-/// An address to hold, with the prefix length it is added and removed with.
+/// A virtual IP (VIP), with the prefix length and options used to add it to an interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Vip {
     address: IpAddr,
@@ -21,7 +20,8 @@ pub struct Vip {
     manner: Ipv6Options,
 }
 
-/// The label of an IPv4 address (`IFA_LABEL`), where it is not the interface's name.
+/// The label of an IPv4 address (`IFA_LABEL`), such as `eth0:vip`. The kernel's default label is
+/// the interface name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Label([u8; libc::IFNAMSIZ - 1]);
 
@@ -37,7 +37,7 @@ impl Label {
         Some(Self(bytes))
     }
 
-    /// Returns the text.
+    /// Returns the label as a string.
     pub(crate) fn text(&self) -> String {
         let length = self.0.iter().position(|byte| *byte == 0);
         let bytes = &self.0[..length.unwrap_or(self.0.len())];
@@ -48,9 +48,8 @@ impl Label {
 /// How an IPv6 address is added. These settings do not affect IPv4 addresses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Ipv6Options {
-    /// Whether the kernel first looks for another holder (duplicate address detection, RFC 4862
-    /// section 5.4). The address cannot be used until that has finished. If false, the address can
-    /// be used at once.
+    /// Whether the kernel runs duplicate address detection (RFC 4862 section 5.4), during which the
+    /// address is unusable. If false, the address is usable at once.
     pub detects: bool,
     /// Whether this host may use the address as the source of its own connections. If false, the
     /// address is deprecated, and any other address is preferred to it (RFC 6724 section 5, rule
@@ -81,8 +80,7 @@ impl Vip {
         }
     }
 
-    /// Returns the same address with a label, which the kernel stores when it adds the address.
-    /// IPv6 addresses have no label.
+    /// Returns this VIP with the given label. Labels are ignored for IPv6.
     pub const fn labelled(self, label: Option<Label>) -> Self {
         Self { label, ..self }
     }
@@ -95,18 +93,18 @@ impl Vip {
         }
     }
 
-    /// Returns the same address, to be added with these settings.
+    /// Returns this VIP with the given IPv6 options.
     #[must_use]
     pub const fn with_ipv6_options(self, manner: Ipv6Options) -> Self {
         Self { manner, ..self }
     }
 
-    /// Returns the settings that the address is added with.
+    /// Returns the options that apply if the VIP is an IPv6 address.
     pub(crate) const fn ipv6_options(&self) -> Ipv6Options {
         self.manner
     }
 
-    /// Returns the address.
+    /// Returns the IP address, without the prefix length.
     pub const fn address(&self) -> IpAddr {
         self.address
     }
@@ -147,20 +145,20 @@ pub(crate) const fn address_bits(address: IpAddr) -> u8 {
 pub struct Lifetime(Option<u32>);
 
 impl Lifetime {
-    /// The longest finite lifetime, 15 s. For longer ones, the kernel removes the address later
-    /// still.
+    /// The longest finite lifetime, 15 s. With longer lifetimes, the kernel may remove an expired
+    /// address more than 1.3 s late.
     pub const MAX: Self = Self(Some(MAX_SECONDS));
 
     /// Creates a lifetime of `seconds`, capped at [`Lifetime::MAX`]; returns `None` for 0.
     ///
-    /// Capping is always safe: the address only needs its refresh earlier. The value is never
-    /// rounded up to 1, because a lifetime that the lease does not cover must not be requested.
+    /// Capping is safe, because it only makes the next refresh due earlier. Zero is not rounded up
+    /// to 1, because the lifetime must not exceed the leader's lease.
     pub fn seconds(seconds: u64) -> Option<Self> {
         let capped = u32::try_from(seconds).unwrap_or(u32::MAX).min(MAX_SECONDS);
         (capped > 0).then_some(Self(Some(capped)))
     }
 
-    /// Creates a lifetime without end: the address outlives this process, however the process ends.
+    /// Creates an infinite lifetime, with which the address stays even after this process exits.
     pub const fn unlimited() -> Self {
         Self(None)
     }
@@ -180,19 +178,18 @@ pub struct Address {
     pub address: IpAddr,
     /// The prefix length in bits.
     pub prefix: u8,
-    /// The remaining lifetime in whole seconds, as the kernel last reported it; `None` if it has no
-    /// end. Zero means that the kernel is about to remove the address.
+    /// The remaining lifetime in whole seconds, as the kernel last reported it; `None` if infinite.
+    /// Zero means that the kernel is about to remove the address.
     pub valid: Option<Duration>,
     /// When the address was added, in hundredths of a second since boot, if the kernel reported it.
     pub created: Option<u32>,
-    /// Who added the address (`IFA_PROTO`), if known.
+    /// The protocol ID (`IFA_PROTO`) that identifies which program added the address, if known.
     pub protocol: Option<u8>,
-    /// Whether IPv6 duplicate address detection is under way: the address cannot be used yet.
+    /// Whether IPv6 duplicate address detection is still running, so the address is not usable yet.
     pub tentative: bool,
-    /// Whether IPv6 duplicate address detection found another holder.
+    /// Whether IPv6 duplicate address detection found that another machine has the address.
     pub dad_failed: bool,
-    /// Whether this is an IPv6 address that another one will replace, or has replaced (RFC 8981,
-    /// RFC 4862 section 5.5.4).
+    /// Whether this is a temporary (RFC 8981) or deprecated (RFC 4862 section 5.5.4) IPv6 address.
     pub is_transient: bool,
 }
 
@@ -207,15 +204,15 @@ impl Address {
         self.address == vip.address && self.prefix == vip.prefix
     }
 
-    /// Returns whether the remaining lifetime is longer than that of any lease: more than
-    /// [`Lifetime::MAX`], or without end.
+    /// Returns whether the remaining lifetime is infinite or exceeds [`Lifetime::MAX`], the longest
+    /// finite lifetime that this crate sets.
     pub fn outlasts_leases(&self) -> bool {
         let longest = Duration::from_secs(MAX_SECONDS.into());
         self.valid.is_none_or(|left| left > longest)
     }
 
-    /// Returns whether `other` is the same, apart from its time of creation and the remaining time
-    /// of a lease.
+    /// Returns whether `other` is equal, ignoring the creation time and differences between
+    /// remaining lifetimes of at most 15 s.
     pub(crate) fn is_like(&self, other: &Self) -> bool {
         let without_time = |one: &Self| Self {
             valid: Some(Duration::ZERO).filter(|_| !one.outlasts_leases()),

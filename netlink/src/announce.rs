@@ -1,4 +1,4 @@
-//! Announces addresses to the neighbours, through a packet socket that is opened in advance.
+//! Sends gratuitous ARP, Neighbor Advertisements and probes through a packet socket.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -14,9 +14,9 @@ use crate::link::{Link, Mac};
 use crate::ping;
 use crate::wire::{self, Audience, NodeKind};
 
-/// Sends announcements, on any interface.
+/// Sends gratuitous ARP, Neighbor Advertisements and probes on any interface.
 ///
-/// The caller decides when and how often to announce.
+/// The caller decides when and how often to send.
 #[derive(Debug)]
 pub struct Announcer(OwnedFd);
 
@@ -55,8 +55,8 @@ impl Announcer {
         })
     }
 
-    /// Asks on an interface whether any machine has an address. [`crate::Listener`] receives the
-    /// answer.
+    /// Sends an ARP probe or Neighbor Solicitation, without a source IP, to find out whether any
+    /// machine has `address`. [`crate::Listener`] receives the reply.
     ///
     /// # Errors
     ///
@@ -68,11 +68,13 @@ impl Announcer {
         }
     }
 
-    /// Asks on an interface where an address is, in the name of this host's own address `source` of the same
-    /// family. Unlike after [`Announcer::probe`], a machine whose kernel is still checking the address keeps
-    /// it, and one answers that ignores strangers (`arp_ignore`). [`crate::Listener`] receives the answer.
+    /// Sends an ARP request or Neighbor Solicitation for `address` from this host's IP `source`.
+    /// [`crate::Listener`] receives the reply.
     ///
-    /// With the unspecified address as `source`, this is the same as [`Announcer::probe`].
+    /// Unlike [`Announcer::probe`], this does not make a machine that is running duplicate address
+    /// detection drop the address, and it gets a reply from machines that ignore senders outside
+    /// their subnet (`arp_ignore`). If `source` is the unspecified address, this is the same as
+    /// [`Announcer::probe`].
     ///
     /// # Errors
     ///
@@ -89,8 +91,8 @@ impl Announcer {
         })
     }
 
-    /// Pings an address on an interface, in a broadcast frame and in the name of this host's own address `source`. Only
-    /// the kernel of a machine that has the address answers that. [`crate::Listener`] receives the answer.
+    /// Pings `address` from this host's IP `source`, in a broadcast frame. Only a machine that
+    /// really has the address replies. [`crate::Listener`] receives the reply.
     ///
     /// # Errors
     ///
@@ -101,8 +103,8 @@ impl Announcer {
         })
     }
 
-    /// Sends the frames that `encode` makes from the link's MAC address, each even if an earlier one
-    /// was refused. `encode` returns `None` if its arguments cannot be encoded.
+    /// Sends the frames that `encode` builds from the link's MAC address, and continues after a
+    /// failed send. `encode` returns `None` if its arguments cannot be encoded.
     fn send(
         &self,
         link: &Link,

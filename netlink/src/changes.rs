@@ -1,4 +1,4 @@
-//! Wakes the readers that a change concerns, and no others.
+//! Notifies subscribers of the link and address changes that affect them.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -12,19 +12,19 @@ use crate::error::{Error, Operation};
 use crate::prefix::covers;
 use crate::tables::Touched;
 
-/// Wakes a reconciler whenever something about its interface or its address may have changed.
+/// A subscription that wakes its owner when a given interface or IP address may have changed.
 ///
-/// It does not say what has changed, and several changes may cause a single wake-up, so the reader
-/// has to look again. Refreshing an address does not count as a change.
+/// A wake-up carries no details and may stand for several changes, so the subscriber must read the
+/// state again. Refreshing an address's lifetime causes no wake-up.
 #[derive(Debug)]
 pub struct Changes(Arc<WakeUp>);
 
-/// The wake-up of one reader. There is one for each address, and a channel would be ten times as
-/// large.
+/// The notification state of one subscriber. There is one per VIP, and a channel would take ten
+/// times the memory.
 #[derive(Debug, Default)]
 struct WakeUp {
     notify: Notify,
-    /// Whether no further wake-up can come.
+    /// Set when the sending side has been dropped, so no more notifications will arrive.
     closed: AtomicBool,
 }
 
@@ -47,10 +47,10 @@ impl Changes {
     }
 }
 
-/// All readers that want to be woken.
+/// All subscribers to link and address changes.
 #[derive(Debug, Default)]
 pub(crate) struct Readers {
-    /// By their addresses, and by the order in which they were added.
+    /// The subscribers, keyed by the IP address that they watch and a sequence number.
     all: BTreeMap<(IpAddr, u64), Reader>,
     added: u64,
 }
@@ -63,10 +63,9 @@ struct Reader {
 }
 
 impl Readers {
-    /// Adds a reader for an interface, given by name, and for an address, on whichever interface it
-    /// is.
+    /// Subscribes to changes of the named interface, and of `address` on any interface.
     pub(crate) fn add(&mut self, interface: &str, address: IpAddr) -> Changes {
-        // Looking through all readers each time would take long if there are thousands.
+        // Prune dropped subscribers only occasionally, since there may be thousands to scan.
         if self.all.len().is_power_of_two() {
             self.all
                 .retain(|_, reader| Arc::strong_count(&reader.wake_up) > 1);
@@ -84,7 +83,7 @@ impl Readers {
         Changes(bell)
     }
 
-    /// Wakes the readers that the change concerns.
+    /// Wakes the subscribers that the change affects.
     pub(crate) fn wake(&self, touched: &Touched) {
         let readers = match touched {
             Touched::Address(place) if place.prefix == address_bits(place.address) => self
@@ -99,7 +98,7 @@ impl Readers {
         }
     }
 
-    /// Wakes all readers, because it is not known what has changed.
+    /// Wakes all subscribers, for when it is unknown what has changed.
     pub(crate) fn wake_all(&self) {
         for reader in self.all.values() {
             reader.wake_up.notify.notify_one();
@@ -115,8 +114,8 @@ impl Drop for Reader {
 }
 
 impl Reader {
-    /// Returns whether a change concerns this reader. Another address concerns it if that address
-    /// provides the network that the reader's address is in.
+    /// Returns whether a change affects this subscriber's interface, its address, or another
+    /// address whose subnet contains its address.
     fn cares_for(&self, touched: &Touched) -> bool {
         match touched {
             Touched::Interface(names) => names.contains(&self.interface),

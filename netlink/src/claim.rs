@@ -1,18 +1,18 @@
-//! Pure: reads which machine claims an address, from the frames that other machines send.
+//! Pure: parses ARP and NDP frames to find out which MAC address claims an IP address.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use crate::link::Mac;
 
-/// A claim by some machine that an IP address is at an Ethernet address.
+/// A mapping from an IP address to a MAC address, as asserted by a received frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Claim {
     /// The claimed IP address.
     pub address: IpAddr,
-    /// The Ethernet address that the IP address is said to be at.
+    /// The MAC address that claims the IP address.
     pub mac: Mac,
-    /// Whether this only answers a question: an ARP probe, or a Neighbor Solicitation. Only the one
-    /// who has asked receives it, so no other machine looks for the address there because of it.
+    /// Whether the frame is a unicast reply to an ARP probe or Neighbor Solicitation. Only the
+    /// requester receives such a reply, so it redirects no other machine's traffic.
     pub is_answer: bool,
 }
 
@@ -33,7 +33,7 @@ impl Claim {
             [0x86, 0xdd] => advertisement(body, mac(frame.get(6..12)?)?),
             _ => None,
         }?;
-        // The lowest bit of the first byte marks the destinations that stand for several machines.
+        // The lowest bit of the destination MAC's first byte is set for multicast and broadcast.
         let is_for_one = frame.first()? & 1 == 0;
         Some(Self {
             is_answer: claim.is_answer && is_for_one,
@@ -42,19 +42,21 @@ impl Claim {
     }
 }
 
-/// Returns whether a frame is an ARP reply to one machine's request. An announcement names its own address twice.
+/// Returns whether a frame is a unicast ARP reply, excluding gratuitous ARP, in which the sender
+/// and target IP are equal.
 pub(crate) fn is_arp_answer(frame: &[u8]) -> bool {
     frame.first().is_some_and(|byte| byte & 1 == 0)
         && matches!(frame.get(12..22), Some([0x08, 0x06, .., 0, 2]))
         && frame.get(28..32) != frame.get(38..42)
 }
 
-/// Returns whether a frame is an ARP request. It claims its sender's address, but answers nobody.
+/// Returns whether a frame is an ARP request.
 pub(crate) fn is_arp_request(frame: &[u8]) -> bool {
     matches!(frame.get(12..22), Some([0x08, 0x06, .., 0, 1]))
 }
 
-/// Returns whether a frame is a gratuitous ARP packet, or an advertisement without the S flag. The reply to a probe may be one, too.
+/// Returns whether a frame is a gratuitous ARP packet or an unsolicited Neighbor Advertisement. The
+/// reply to a probe may have this form too.
 pub(crate) fn is_announcement(frame: &[u8]) -> bool {
     match frame.get(12..14) {
         Some([0x08, 0x06]) => frame.get(28..32) == frame.get(38..42),
@@ -73,7 +75,7 @@ fn arp(body: &[u8]) -> Option<Claim> {
     }
     let address = Ipv4Addr::from(<[u8; 4]>::try_from(body.get(14..18)?).ok()?);
     let claims = !address.is_unspecified();
-    // A reply names the address of the one who has asked, and a probe has none.
+    // A reply (opcode 2) to a probe has the target IP 0.0.0.0, since probes have no sender IP.
     let is_answer = body.get(6..8)? == [0, 2] && body.get(24..28)? == [0; 4];
     Some(Claim {
         address: address.into(),
@@ -190,7 +192,7 @@ mod tests {
     #[test]
     fn only_what_one_machine_receives_is_an_answer() {
         let [_, mut reply] = wire::gratuitous_arp(MAC, V4).unwrap();
-        // The address of the one who has asked with a probe.
+        // Set the target IP to 0.0.0.0, as in the reply to a probe.
         reply[38..42].fill(0);
         let mut advertisement = advertised();
         advertisement[58] |= SOLICITED;
@@ -232,7 +234,8 @@ mod tests {
 
     #[test]
     fn what_no_neighbour_would_believe_is_no_claim() {
-        // The bytes are: version, next header, hop limit, type, code, checksum, target.
+        // The offsets are those of version, next header, hop limit, type, code, checksum and
+        // target.
         for (at, value) in [
             (14, 0x40),
             (20, 17),

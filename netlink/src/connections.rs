@@ -1,4 +1,4 @@
-//! Lists the TCP connections of this host and ends them, as `ss --tcp` and `ss --kill` do.
+//! Lists and kills this host's TCP connections, as `ss --tcp` and `ss --kill` do.
 
 mod filter;
 
@@ -24,28 +24,27 @@ use nix::sys::time::{TimeVal, TimeValLike};
 use crate::error::{Error, Operation};
 use crate::request::Failure;
 
-/// The size of the receive buffer in bytes. The kernel makes no message of a listing larger than
-/// this.
+/// The size of the receive buffer in bytes. No message of a netlink dump is larger.
 pub(crate) const MESSAGE: usize = 32 << 10;
 
-/// Timeout for an answer. The kernel answers within the call, unless it has no memory.
+/// The receive timeout. The kernel replies during the send call, unless it is out of memory.
 const TIMEOUT_SECONDS: i64 = 1;
 
-/// The bit for the state of a server's half-open connection (`TCP_NEW_SYN_RECV`), for which the
-/// library has no name.
+/// The state bit for a server's half-open connections (`TCP_NEW_SYN_RECV`), which `StateFlags`
+/// lacks.
 const HALF_OPEN: u32 = 1 << 12;
 
 /// This host's end of a TCP connection.
 #[derive(Clone, Debug)]
 pub struct Connection {
-    /// The address and port on this host. For a socket that serves both families, this is an IPv4
-    /// address if the client's is one.
+    /// The local address and port. For an IPv4 client of a dual-stack socket, this is a plain IPv4
+    /// address.
     pub local: SocketAddr,
     /// The address and port of the other end.
     pub remote: SocketAddr,
     family: u8,
-    /// Identifies the socket. It includes the kernel's cookie, so that no later connection is ended
-    /// instead.
+    /// Identifies the socket. It includes the kernel's socket cookie, so that a later connection
+    /// with the same ports is not killed by mistake.
     id: SocketId,
 }
 
@@ -76,9 +75,9 @@ impl Connections {
         })
     }
 
-    /// Calls `show` for every connection to one of `addresses` that has a remote end, including
-    /// those that no program has accepted yet. Connections to nearby addresses may be shown too,
-    /// and an empty list selects every connection.
+    /// Calls `show` for every TCP connection whose local IP is in `addresses`, including those that
+    /// no program has accepted yet. The filter works by common prefix, so connections to other
+    /// local IPs may be included. An empty list selects every connection.
     ///
     /// # Errors
     ///
@@ -176,8 +175,8 @@ impl Connections {
     }
 }
 
-/// Returns the clients of a TCP port that have not acknowledged what was sent to them, each with how often it was sent again.
-/// It blocks.
+/// Returns the IP and retransmission count of each client of a local TCP port that has
+/// unacknowledged data. This call blocks.
 ///
 /// # Errors
 ///
@@ -203,7 +202,7 @@ pub fn retransmissions(port: u16) -> Result<Vec<(IpAddr, u8)>, Error> {
     Ok(clients)
 }
 
-/// Opens a socket to the kernel whose reads block for a limited time.
+/// Opens a blocking netlink socket with a receive timeout.
 pub(crate) fn open_socket(protocol: SockProtocol) -> Result<OwnedFd, Errno> {
     let socket = socket(
         AddressFamily::Netlink,
@@ -220,8 +219,8 @@ pub(crate) fn open_socket(protocol: SockProtocol) -> Result<OwnedFd, Errno> {
     Ok(socket)
 }
 
-/// Passes the answers to the request `sequence` to `show`. Returns the result of the request, if
-/// these messages contain its end.
+/// Passes each response with the sequence number `sequence` to `show`. Returns the request's
+/// result, or `None` if more responses will follow.
 fn take(
     mut rest: &[u8],
     sequence: u32,
@@ -256,21 +255,21 @@ fn take(
     None
 }
 
-/// A request for the connections of both families at once.
+/// A `sock_diag` dump request for IPv4 and IPv6 connections at once.
 ///
-/// The kernel goes through all connections for each request, which takes milliseconds. The newer
-/// form of the request, which the library supports, covers only one family.
+/// The kernel scans all connections for each request, which takes milliseconds. The newer request
+/// format, which the library supports, would need one request per family.
 #[derive(Debug)]
 struct Listing {
     states: StateFlags,
     /// The port on this host, or 0 for all.
     port: u16,
-    /// An attribute from [`filter`], or nothing.
+    /// The encoded attribute from [`filter`], or empty to list all local IPs.
     filter: Vec<u8>,
 }
 
-/// `TCPDIAG_GETSOCK`, and the length of its `inet_diag_req`, and where the port and the states
-/// are in it.
+/// The message type `TCPDIAG_GETSOCK`, followed by the size of `inet_diag_req` and the offsets of
+/// its port and state fields.
 const LISTING: u16 = 18;
 const LISTING_LENGTH: usize = 60;
 const LISTING_PORT: usize = 4;
@@ -300,8 +299,8 @@ impl From<Listing> for NetlinkPayload<Listing> {
     }
 }
 
-/// The kernel's answer to either form of the request. The answers differ only in their message
-/// type.
+/// The kernel's response to the old or the new `sock_diag` request format. The two responses differ
+/// only in their message type.
 #[derive(Debug)]
 struct Answer(SockDiagMessage);
 

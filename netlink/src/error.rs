@@ -5,15 +5,15 @@ use std::net::{IpAddr, SocketAddr};
 
 use crate::address::Vip;
 
-/// A step that the kernel did not carry out.
+/// A failed kernel operation.
 ///
-/// Each well-known answer of the kernel has its own variant; [`Error::Refused`] covers the rest.
+/// Each well-known error code has its own variant; [`Error::Refused`] covers the rest.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The process lacks a capability.
     #[error("{operation}: {capability} is missing; run as root or grant it")]
     Permission {
-        /// What was being done.
+        /// The operation that failed.
         operation: Operation,
         /// The missing capability.
         capability: &'static str,
@@ -24,8 +24,7 @@ pub enum Error {
     /// The interface already has the address, whoever added it.
     #[error("{0}: the address is there already; remove it, or stop what adds it")]
     AlreadyThere(Operation),
-    /// The address to refresh, or to add a route for, is not there: it has expired, or somebody has
-    /// removed it.
+    /// The address to refresh, or to add a route for, has expired or has been removed.
     #[error("{0}: the address is not there any more")]
     NotThere(Operation),
     /// The interface accepts no IPv6 addresses.
@@ -40,35 +39,35 @@ pub enum Error {
     /// The interface has no Ethernet address, or does not use ARP.
     #[error("{0}: the interface does not use ARP or has no Ethernet address")]
     NotEthernet(Operation),
-    /// The kernel was built without something that the fence needs, or is too old.
+    /// The kernel lacks an nftables feature that the fence needs to mute an expired VIP.
     #[error(
         "{operation}: the kernel has no {missing}; without it, an address may answer for up to 1.3 s \
          after its lifetime"
     )]
     Unsupported {
-        /// What was being done.
+        /// The operation that failed.
         operation: Operation,
         /// What the kernel lacks.
         missing: KernelFeature,
     },
-    /// Somebody has removed the nftables table of [`crate::Fence`], or changed it.
+    /// Another program has removed or changed the nftables table of [`crate::Fence`].
     #[error("{0}: somebody has removed or changed the nftables table vip-elector")]
     NoFence(Operation),
     /// The kernel refused for another reason.
     #[error("{operation}")]
     Refused {
-        /// What was being done.
+        /// The operation that failed.
         operation: Operation,
-        /// The kernel's answer.
+        /// The error that the kernel returned.
         #[source]
         source: io::Error,
     },
-    /// The kernel gave no readable answer. The step may have been carried out.
+    /// The kernel sent no readable response. The operation may still have taken effect.
     #[error(
         "{0}: no answer from the kernel; see whether this machine is overloaded or out of memory, or is loading a large firewall"
     )]
     NoAnswer(Operation),
-    /// The netlink socket is closed for good. The step may have been carried out.
+    /// The netlink socket is permanently closed. The operation may still have taken effect.
     #[error("{0}: the netlink connection is closed; open a new one")]
     Disconnected(Operation),
 }
@@ -79,14 +78,14 @@ impl Error {
         matches!(self, Self::Permission { .. })
     }
 
-    /// Converts the kernel's answer to `operation` into an error.
+    /// Maps the OS error of a failed `operation` to the matching variant.
     pub(crate) fn refused(operation: Operation, source: io::Error) -> Self {
         match (source.raw_os_error(), operation.capability()) {
             // IPv6 is disabled on the interface (EACCES), or in the whole kernel (EOPNOTSUPP).
             (Some(libc::EACCES | libc::EOPNOTSUPP), _) if operation.adds_ipv6() => {
                 Self::Ipv6Disabled(operation)
             }
-            // A security module answers EACCES instead of EPERM.
+            // A Linux security module returns EACCES instead of EPERM.
             (Some(libc::EPERM | libc::EACCES), Some(capability)) => Self::Permission {
                 operation,
                 capability,
@@ -105,7 +104,7 @@ impl Error {
 /// A kernel feature that the fence needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KernelFeature {
-    /// nf_tables itself. Unlike its parts, it is a module that can be loaded.
+    /// nf_tables itself. Unlike its optional features, it can be loaded as a module.
     #[error("nf_tables (CONFIG_NF_TABLES)")]
     NfTables,
     /// The address families of the fence's tables.
@@ -116,7 +115,7 @@ pub enum KernelFeature {
     SetTimeouts,
 }
 
-/// The step that was being done. Interfaces are given by name.
+/// The operation during which an error occurred. `String` fields are interface names.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Operation {
     /// Opening the sockets of [`crate::Netlink`].
@@ -140,7 +139,7 @@ pub enum Operation {
     /// Adding a route to the network of an address, through an interface.
     #[error("adding a route to the network of {0} through {1}")]
     AddRoute(Vip, String),
-    /// Removing such a route.
+    /// Removing the route to an address's subnet from an interface.
     #[error("removing the route to the network of {0} through {1}")]
     RemoveRoute(Vip, String),
     /// Opening the socket of [`crate::Announcer`].
@@ -149,7 +148,7 @@ pub enum Operation {
     /// Announcing an address on an interface.
     #[error("announcing {0} on {1}")]
     Announce(IpAddr, String),
-    /// Asking on an interface whether another machine has an address.
+    /// Probing on an interface whether another machine has an address.
     #[error("asking on {1} whether somebody has {0}")]
     Probe(IpAddr, String),
     /// Opening or reading the socket of [`crate::Listener`].
@@ -164,34 +163,35 @@ pub enum Operation {
     /// Opening the socket of [`crate::Resets`].
     #[error("opening a raw socket to reset clients")]
     OpenResets,
-    /// Making a client (the second address) give up its connection to a server (the first).
+    /// Resetting the TCP connection between a server (first field) and a client (second field).
     #[error("having {1} give up its connection to {0}")]
     Reset(SocketAddr, SocketAddr),
     /// Opening [`crate::Fence`].
     #[error("making the nftables table vip-elector")]
     OpenFence,
-    /// Opening its socket for renewals.
+    /// Opening the sockets through which the fence renews leases.
     #[error("opening a packet socket that renews leases")]
     OpenRenewals,
-    /// Fencing an address on an interface.
+    /// Adding a VIP to the fence's nftables sets, before it is added to the named interface.
     #[error("fencing {0} on {1}")]
     Fence(IpAddr, String),
     /// Renewing the lease of a fenced address.
     #[error("renewing the lease of {0} through lo")]
     Renew(IpAddr),
-    /// Taking an address out of the fence.
+    /// Removing a VIP from the fence's nftables sets.
     #[error("taking {0} out of the fence")]
     Unfence(IpAddr),
-    /// Checking whether the fence is as it was made.
+    /// Checking that the fence's nftables tables are unmodified.
     #[error("checking the nftables table vip-elector, and renewals through lo")]
     CheckFence,
-    /// Putting the fence back.
+    /// Restoring the fence's nftables tables.
     #[error("putting the nftables table vip-elector back")]
     RestoreFence,
 }
 
 impl Operation {
-    /// Returns the capability that the operation needs. Looking needs none.
+    /// Returns the capability whose absence explains an `EPERM` from this operation, if any. Reads
+    /// need no capability.
     fn capability(&self) -> Option<&'static str> {
         match self {
             Self::OpenAnnouncer
@@ -211,7 +211,7 @@ impl Operation {
             | Self::Unfence(_)
             | Self::CheckFence
             | Self::RestoreFence => Some("CAP_NET_ADMIN"),
-            // A firewall that refuses a packet causes the same error as a missing capability.
+            // For resets and renewals, `EPERM` may mean that a firewall dropped the packet.
             Self::Open
             | Self::Watch
             | Self::Look
@@ -287,9 +287,9 @@ mod tests {
                 libc::EPERM,
                 "making the nftables table vip-elector: CAP_NET_ADMIN is missing; run as root or grant it",
             ),
-            // The error comes from a filter of system calls, not from a missing capability.
+            // This `EPERM` comes from a seccomp filter, not from a missing capability.
             (Operation::Open, libc::EPERM, "opening a netlink socket"),
-            // The message leaves the cause to the error's source.
+            // For other error codes, the message omits the cause, which is in `source()`.
             (
                 Operation::Remove(v4, eth0()),
                 libc::EINVAL,

@@ -1,11 +1,13 @@
-//! Mutes an address on this host as soon as its lease is over, whatever has happened to the process.
+//! The fence: nftables rules that mute a VIP (drop its packets) as soon as the leader's lease
+//! expires, even if the daemon is dead or frozen.
 //!
-//! The kernel counts the lifetime of an address in whole seconds, and removes it up to 1.3 s late, or not at all while
-//! something holds rtnl. An element of an nftables set has a timeout in milliseconds, and needs no lock to end. So each address
-//! is in a set for as long as its lease lasts, and rules drop its packets from then on, until it is released.
+//! An address lifetime alone is too coarse. The kernel counts it in whole seconds, and removes the
+//! address up to 1.3 s late, or not at all while the rtnl lock is held. An nftables set element has
+//! a timeout in milliseconds, and expires without a lock. So each VIP is in a set for the duration
+//! of its lease. After that, rules drop its packets until the VIP is released from the fence.
 //!
-//! A lease is given and renewed by a packet that a rule sees, not by a change to nftables: programs that list the
-//! rules begin anew at every change.
+//! Leases are granted and renewed by sending a packet that a rule matches. Changing nftables
+//! instead would force programs that are listing the rules to restart at every renewal.
 
 mod attribute;
 mod chain;
@@ -36,37 +38,41 @@ use watch::{Change, Watch};
 use crate::error::{Error, KernelFeature, Operation};
 use crate::link::Link;
 
-/// How often the fence is looked at for what no notification tells.
+/// How often the fence is polled for damage that causes no nftables notification.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// The fence of the network namespace of the thread that opened it.
+/// The nftables rules that drop a VIP's packets once its lease expires, in the network namespace of
+/// the thread that opened the fence.
 ///
-/// It mutes an address towards the network, on every interface. This host itself can go on using the
-/// address, and packet sockets get past it.
+/// The rules apply to network traffic on every interface. This host can still use a muted VIP
+/// locally, and packet sockets bypass the rules.
 ///
-/// Several processes may use it. What they have in common are the rules, which are the same for all;
-/// each one puts in and takes out its own addresses.
+/// Several processes may share the fence. The rules are the same for all, and each process adds and
+/// removes its own VIPs.
 ///
-/// All methods may be called concurrently. [`Fence::renew`] never waits, and needs no capability. All
-/// others need `CAP_NET_ADMIN` in the thread that calls them, or that polls [`Fence::broken`]; they
-/// wait while another program changes nftables, which may take seconds.
+/// All methods may be called concurrently. [`Fence::renew`] never waits, and needs no capability.
+/// All others need `CAP_NET_ADMIN` in the thread that calls them, or that polls [`Fence::broken`];
+/// they wait while another program changes nftables, which may take seconds.
 #[derive(Debug)]
 pub struct Fence {
     ruleset: Ruleset,
     renewals: Renewals,
     watch: Watch,
-    /// The last address that could not be held, until one like it can.
+    /// The VIP for which `hold` last failed. `restore` retries with a test address of the same
+    /// family.
     refused: Mutex<Option<(Link, IpAddr)>>,
 }
 
 impl Fence {
-    /// Creates the fence, or joins the one that is there: rules that are missing are made anew, and the
-    /// addresses in it stay. Then tries it. Must be called on a tokio runtime with I/O enabled.
+    /// Creates the fence's nftables tables, or reuses existing ones, and then runs a self-test.
+    /// Missing rules are recreated, and VIPs already in the sets are kept. Must be called on a
+    /// tokio runtime with I/O enabled.
     ///
     /// # Errors
     ///
-    /// Returns [`Error::Permission`] without `CAP_NET_ADMIN` or `CAP_NET_RAW`, [`Error::Unsupported`]
-    /// if the kernel lacks something, or [`Error::InterfaceDown`] if `lo` is down.
+    /// Returns [`Error::Permission`] without `CAP_NET_ADMIN` or `CAP_NET_RAW`,
+    /// [`Error::Unsupported`] if the kernel lacks a feature, or [`Error::InterfaceDown`] if `lo` is
+    /// down.
     pub fn open() -> Result<Self, Error> {
         let fence = Self {
             watch: Watch::open().map_err(no_socket)?,
@@ -83,8 +89,8 @@ impl Fence {
         Ok(fence)
     }
 
-    /// Returns whether [`Fence::open`] would succeed. It changes nothing: the fence is tried in a
-    /// network namespace of its own. Without the right to make one, the kernel only checks the rules.
+    /// Checks whether [`Fence::open`] would succeed, by testing the fence in a temporary network
+    /// namespace. If the process may not create one, the kernel only validates the rules.
     ///
     /// # Errors
     ///
@@ -101,16 +107,16 @@ impl Fence {
         })
     }
 
-    /// Fences an address that is about to be added to an interface. Until its lease is over, which
-    /// is when `left` has passed, it can be used.
+    /// Adds a VIP to the fence, with a lease of `left()`. Call this before adding the VIP to an
+    /// interface.
     ///
-    /// An address that is fenced already gets the new lease, even if it was mute. After its lease, it stays mute
-    /// until [`Fence::release`], also when this process has ended.
+    /// A VIP that is already fenced gets the new lease, even if it was muted. When the lease
+    /// expires, the VIP stays muted until [`Fence::release`], even after this process exits.
     ///
     /// # Errors
     ///
-    /// Returns [`Error::NoFence`] if somebody has removed the fence ([`Fence::restore`] brings it
-    /// back), [`Error::Permission`] or [`Error::Refused`].
+    /// Returns [`Error::NoFence`] if another program has removed the fence ([`Fence::restore`]
+    /// recreates it), [`Error::Permission`] or [`Error::Refused`].
     pub fn hold(
         &self,
         link: &Link,
@@ -158,7 +164,7 @@ impl Fence {
         ruleset.remove(iter::once(Elements::earlier(address)), address)
     }
 
-    /// Returns whether the fence has this address, whoever has put it there.
+    /// Returns whether the VIP is in the fence's sets, regardless of which process added it.
     ///
     /// # Errors
     ///
@@ -168,7 +174,7 @@ impl Fence {
             .finds(Elements::anywhere(address), |entry| entry.is_held)
     }
 
-    /// Returns whether the fence has this address, and its lease is over.
+    /// Returns whether the fence is dropping the VIP's packets because its lease has expired.
     ///
     /// # Errors
     ///
@@ -179,23 +185,24 @@ impl Fence {
         })
     }
 
-    /// Lets an address stay usable until at most `left` has passed. Returns false if it may be mute: only
-    /// [`Fence::hold`] makes it usable again.
+    /// Renews a VIP's lease for at most `left()`. Returns false if the VIP may already be muted,
+    /// which a renewal cannot undo; use [`Fence::hold`] for that.
     ///
-    /// `left` is called right before the kernel is asked, and after it. A lease is prolonged by 15 s at
-    /// most, and with less than 20 ms left the address is muted within 20 ms.
+    /// `left` is called right before and after the renewal is sent. One renewal lasts at most 15 s.
+    /// With less than 20 ms left, the VIP is muted within 20 ms.
     ///
     /// # Errors
     ///
-    /// Returns [`Error::InterfaceDown`] if `lo` is down, or [`Error::Refused`]. The lease then ends
-    /// when it would have ended before.
+    /// Returns [`Error::InterfaceDown`] if `lo` is down, or [`Error::Refused`]. The previous expiry
+    /// time then still applies.
     pub fn renew(&self, address: IpAddr, left: impl Fn() -> Duration) -> Result<bool, Error> {
         self.renewals
             .give(address, Purpose::Renew, left)
             .map_err(|source| Error::refused(Operation::Renew(address), source))
     }
 
-    /// Does the same, also for an address that is mute. Returns false if the lease is over or the fence is gone.
+    /// Renews a VIP's lease, and unmutes the VIP if it is muted. Returns false if no lease time is
+    /// left or the fence's rules are gone.
     ///
     /// # Errors
     ///
@@ -206,8 +213,8 @@ impl Fence {
             .map_err(|source| Error::refused(Operation::Renew(address), source))
     }
 
-    /// Takes an address out of the fence. Only call it when the address is off its interface: from
-    /// now on, nothing mutes it.
+    /// Removes a VIP from the fence. Call this only after removing the VIP from its interface,
+    /// because nothing drops its packets afterwards.
     ///
     /// # Errors
     ///
@@ -217,7 +224,8 @@ impl Fence {
         self.ruleset.release(address)
     }
 
-    /// Returns whether the tables are in force, with all their chains and rules as they were made.
+    /// Returns whether the fence's tables are active, and all their chains and rules are
+    /// unmodified.
     ///
     /// # Errors
     ///
@@ -226,9 +234,9 @@ impl Fence {
         self.ruleset.is_intact()
     }
 
-    /// Completes when somebody has changed or removed the fence, so that it has to be put back with
-    /// [`Fence::restore`]. Until then, nothing mutes the addresses, and [`Fence::renew`] may take one for
-    /// live. Only one task may wait for this.
+    /// Waits until another program has changed or removed the fence, which then needs
+    /// [`Fence::restore`]. Until it is restored, expired VIPs are not muted, and [`Fence::renew`]
+    /// may wrongly report success. Only one task may wait at a time.
     ///
     /// Cancel safe.
     pub async fn broken(&self) {
@@ -241,7 +249,7 @@ impl Fence {
                 Ok(Err(_)) => sleep(PAUSE).await,
                 Err(_) => continue,
             }
-            // Another process may have put the rules back.
+            // Another daemon may already have restored the rules.
             if !matches!(self.is_intact(), Ok(true)) {
                 return;
             }
@@ -252,13 +260,12 @@ impl Fence {
         self.renewals.live().into_iter().any(|address| {
             let is_lacking = |entry: Entry| !(entry.is_pinned && entry.is_live);
             let lacks = self.ruleset.finds(Elements::of(address), is_lacking);
-            // The lease may have ended during the look.
+            // A missing element is no damage if the lease expired while the set was read.
             matches!(lacks, Ok(true)) && self.renewals.lasts(address, Duration::ZERO)
         })
     }
 
-    /// Puts everything back, with all addresses that this process holds and what is left of their
-    /// leases.
+    /// Recreates the fence's rules, and adds each VIP in `held` with its remaining lease time.
     ///
     /// # Errors
     ///
@@ -266,7 +273,8 @@ impl Fence {
     pub fn restore(&self, held: &[(Link, IpAddr, Duration)]) -> Result<(), Error> {
         let start = Instant::now();
         self.ruleset.make(|| Operation::RestoreFence)?;
-        // The rules alone do not show that it works again, and a try with the address itself would mute that.
+        // After a failed `hold`, intact rules do not prove that the fence works again. Retry with a
+        // test address, because a failure with the real VIP would mute it.
         let refused = self.refused().take();
         if let Some((link, address)) = refused {
             let stand_in = trial::stand_in(&self.ruleset.commits, address);

@@ -1,4 +1,4 @@
-//! Applier: the flags of an interface, by ioctl. To read them in that way does not wait for rtnl.
+//! Applier: reads and sets interface flags by ioctl. Such a read does not wait for the rtnl lock.
 
 use std::net::{Ipv4Addr, UdpSocket};
 use std::os::fd::AsRawFd;
@@ -12,7 +12,7 @@ pub(crate) fn bring_lo_up() -> bool {
     flags("lo", Some(libc::IFF_UP)).is_some()
 }
 
-/// Sets the flags to `new`, or else reads them.
+/// Sets the interface's flags to `new`, or reads them if `new` is `None`.
 #[expect(
     unsafe_code,
     reason = "nix has no safe way to the flags of one interface"

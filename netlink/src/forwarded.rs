@@ -25,7 +25,7 @@ const PROTO_NUM: u16 = 1;
 const PROTOINFO_TCP: u16 = 1;
 const PROTOINFO_TCP_STATE: u16 = 1;
 
-/// The attributes of the IPv4 address, the IPv6 address and the port of each end.
+/// The conntrack attribute types for an endpoint's IPv4 address, IPv6 address and port.
 const SOURCE: [u16; 3] = [1, 3, 2];
 const DESTINATION: [u16; 3] = [2, 4, 3];
 
@@ -35,13 +35,14 @@ const DST_NAT: u32 = 1 << 5;
 /// `TCP_CONNTRACK_TIME_WAIT` and `TCP_CONNTRACK_CLOSE`.
 const ENDED: [u8; 2] = [7, 8];
 
-/// Calls `show` with the address that each client has connected to, and with the client's own. Blocks until the kernel has answered.
+/// Calls `show` with the original destination and the client address of each TCP connection that
+/// this host forwards by DNAT. This call blocks.
 ///
 /// # Errors
 ///
-/// Returns the kernel's answer. `show` may have been called for some connections by then.
+/// Returns the kernel's error. `show` may have been called for some connections by then.
 pub fn list_forwarded(mut show: impl FnMut(SocketAddr, SocketAddr)) -> io::Result<()> {
-    // The request would load connection tracking on a host that does without.
+    // Skip the request if conntrack is unused, since the request would load the kernel module.
     let count =
         fs::read_to_string("/proc/sys/net/netfilter/nf_conntrack_count").unwrap_or_default();
     if matches!(count.trim(), "" | "0") {
@@ -77,7 +78,8 @@ pub fn list_forwarded(mut show: impl FnMut(SocketAddr, SocketAddr)) -> io::Resul
     }
 }
 
-/// Asks for the connections of all families. From Linux 5.15 on, the kernel leaves out those without DNAT.
+/// Builds a conntrack dump request for all families. From Linux 5.15 on, the kernel omits
+/// connections without DNAT.
 fn request() -> Vec<u8> {
     const LENGTH: u32 = 36;
     let mut bytes = LENGTH.to_ne_bytes().to_vec();
@@ -92,7 +94,8 @@ fn request() -> Vec<u8> {
     bytes
 }
 
-/// Returns the ends of a TCP connection with DNAT that has not ended, as the client sees them.
+/// Returns the server and client address, before translation, if the conntrack entry is an open TCP
+/// connection with DNAT.
 fn connection(entry: &[u8]) -> Option<(SocketAddr, SocketAddr)> {
     let find = |path: &[u16]| {
         path.iter()

@@ -1,26 +1,28 @@
-//! Applier: the settings of the C library's allocator (mallopt(3)). They are here because the daemon has no unsafe
-//! code. Make them before threads start; [`trim`] may be called at any time.
+//! Applier: tunes the C library's allocator (mallopt(3)). This lives here because the daemon's
+//! crate has no unsafe code. Apply the settings before starting threads; [`trim`] may be called at
+//! any time.
 
-/// Makes large blocks of memory go back to the kernel when they are freed.
+/// Makes the allocator return large blocks to the kernel when they are freed.
 ///
-/// glibc does so at first, but raises its limit to the largest block that was ever freed, unless one was set.
-/// Long answers then come from the heap, and leave ever more holes there.
+/// Unless the mmap threshold is set explicitly, glibc raises it to the largest block ever freed.
+/// Large responses would then be allocated on the heap, and fragment it over time.
 pub fn return_large_blocks() {
     #[cfg(target_env = "gnu")]
     set(libc::M_MMAP_THRESHOLD, 128 * 1024);
 }
 
-/// Makes all threads share one heap.
+/// Makes all threads share one malloc arena.
 ///
-/// With one each, what a thread has freed is of no use to the others, and each heap grows to the most that its
-/// thread has ever needed. The price is that a thread may have to wait for another one that is not running.
+/// With one arena per thread, freed memory cannot be reused by other threads, and each arena grows
+/// to its thread's peak usage. The cost is that a thread may have to wait for a descheduled thread
+/// that holds the arena's lock.
 pub fn share_among_threads() {
     #[cfg(target_env = "gnu")]
     set(libc::M_ARENA_MAX, 1);
 }
 
-/// Gives the free pages inside the heap back to the kernel. By itself, glibc only returns those at its end. No
-/// other thread can use the heap meanwhile.
+/// Returns free pages from anywhere in the heap to the kernel; by default, glibc only returns those
+/// at the top. Other threads cannot allocate meanwhile.
 #[cfg_attr(
     target_env = "gnu",
     expect(unsafe_code, reason = "nix does not have malloc_trim")

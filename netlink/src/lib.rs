@@ -1,23 +1,24 @@
-//! Addresses with a lifetime, link state and announcements, on Linux.
+//! Manages virtual IPs (VIPs) on Linux: addresses with a lifetime, link state, and ARP and NDP.
 //!
 //! This crate is the only place that uses rtnetlink, packet sockets and `/proc/sys/net`. It makes
-//! no decisions. It reports what the kernel has ([`Netlink::look`]), carries out one step at a time
-//! ([`Netlink::add`], [`Netlink::refresh`], [`Netlink::remove`]), signals when to look again
-//! ([`Netlink::changes`]), announces addresses to the neighbours ([`Announcer`]), and receives the
-//! neighbours' own claims ([`Listener`]). [`Connections`] and [`Resets`] end the TCP connections
-//! that remain when an address has moved.
-//! [`Fence`] mutes an address to the millisecond.
+//! no decisions. It reads the kernel's state ([`Netlink::look`]), performs single operations
+//! ([`Netlink::add`], [`Netlink::refresh`], [`Netlink::remove`]), signals changes
+//! ([`Netlink::changes`]), announces VIPs to the neighbours ([`Announcer`]), and receives the
+//! neighbours' ARP and NDP packets ([`Listener`]). [`Connections`] and [`Resets`] close the TCP
+//! connections that remain after a VIP has moved. [`Fence`] drops a VIP's packets within
+//! milliseconds after its lease expires.
 //!
-//! The kernel never keeps an address for good by accident. Each one is added with a [`Lifetime`],
-//! after which the kernel removes it whatever has happened to this process, and with
-//! [`PROTOCOL_MARK`], by which a later process recognises it.
+//! A VIP is never left behind by accident. Each is added with a [`Lifetime`], after which the
+//! kernel removes it even if this process has died, and with [`PROTOCOL_MARK`], by which a later
+//! process recognises it.
 //!
-//! - [`address`], [`prefix`], [`link`](mod@link), `route`, [`tables`], [`message`], [`wire`], `ping` and
-//!   [`claim`] are pure.
+//! - [`address`], [`prefix`], [`link`](mod@link), `route`, [`tables`], [`message`], [`wire`],
+//!   `ping` and [`claim`] are pure.
 //! - [`netlink`], `orders`, `request`, `mirror`, `neighbours` and [`changes`] talk to the kernel
 //!   over netlink, [`announce`] and [`listen`] use packet sockets, [`resets`] uses a raw socket,
-//!   [`connections`] and `forwarded` use netlink again, [`fence`] uses nftables and a packet socket, and [`sysctl`]
-//!   reads `/proc`. `stamp` reads a clock, [`heap`] sets up the allocator, and `memory` locks pages.
+//!   [`connections`] and `forwarded` use netlink again, [`fence`] uses nftables and a packet
+//!   socket, and [`sysctl`] reads `/proc`. `stamp` reads a clock, [`heap`] sets up the allocator,
+//!   and `memory` locks pages.
 
 pub mod address;
 pub mod announce;

@@ -1,4 +1,4 @@
-//! Pure: what is known about an interface.
+//! Pure: the state of a network interface.
 
 use std::fmt;
 use std::iter;
@@ -30,19 +30,18 @@ pub struct Link {
     pub mac: Option<Mac>,
     /// Whether the interface is set up (`IFF_UP`).
     pub up: bool,
-    /// Whether the interface has a carrier (`IFF_LOWER_UP`). An interface on top of others, such as
-    /// a VLAN or a bond, has none if they have none.
+    /// Whether the interface has a carrier (`IFF_LOWER_UP`). A VLAN or bond has none if its
+    /// underlying interfaces have none.
     pub carrier: bool,
     /// Whether the interface finds its neighbours by ARP and NDP (no `IFF_NOARP`).
     pub arp: bool,
-    /// The interface's routing table, if it is not the main one: that of the VRF whose port the
-    /// interface is.
+    /// The routing table of the VRF that the interface belongs to; `None` for the main table.
     pub table: Option<u32>,
-    /// Whether the interface is a port of a bridge or a bond, which gets all that the port receives.
+    /// Whether the interface is a port of a bridge or bond, which then receives all its traffic.
     pub is_port: bool,
-    /// How often the kernel has asked, since this connection was opened, for the addresses to be
-    /// announced again (`NETDEV_NOTIFY_PEERS`): because another port of a bond has taken over, or
-    /// because the machine was moved.
+    /// The number of `NETDEV_NOTIFY_PEERS` events since the netlink connection was opened. The
+    /// kernel sends one when addresses need to be announced again, after a bond failover or a VM
+    /// migration.
     pub notify_peers_count: u32,
 }
 

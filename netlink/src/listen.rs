@@ -1,4 +1,4 @@
-//! Receives the claims of other machines to have an address.
+//! Receives the ARP, NDP and echo reply frames that show which machine has an IP address.
 
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
@@ -12,13 +12,13 @@ use crate::announce::link_address;
 use crate::claim::{Claim, is_announcement, is_arp_answer, is_arp_request};
 use crate::error::{Error, Operation};
 
-/// How many frames are read before other tasks get their turn.
+/// The maximum number of frames read before yielding to other tasks.
 const FRAMES: usize = 64;
 
 /// The size of the receive buffer in bytes: more than the longest frame of interest.
 const FRAME: usize = 512;
 
-/// Receives claims on all interfaces. A filter in the kernel keeps all other frames away.
+/// Receives ARP, NDP or echo reply frames on all interfaces. A BPF filter drops all other frames.
 #[derive(Debug)]
 pub struct Listener {
     /// Present until the listener is dropped.
@@ -26,8 +26,8 @@ pub struct Listener {
     marks_all_answers: bool,
 }
 
-/// Closing a packet socket takes some 10 ms, until no processor uses it any more
-/// (`synchronize_net`). A handover does not wait for that: another thread closes the socket.
+/// Closes the socket on another thread. Closing a packet socket takes about 10 ms
+/// (`synchronize_net`), which must not delay a handover.
 impl Drop for Listener {
     fn drop(&mut self) {
         let socket = self.socket.take().map(AsyncFd::into_inner);
@@ -37,7 +37,7 @@ impl Drop for Listener {
     }
 }
 
-/// Which claims to receive.
+/// The kind of frames that a `Listener` receives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Interest {
     /// All ARP packets except probes.
@@ -101,7 +101,8 @@ impl Listener {
         }
     }
 
-    /// Passes on claims that are in the socket, without waiting. Returns whether it is empty now; if not, call again.
+    /// Passes queued claims to `take`, without waiting. Returns true if the socket is now empty;
+    /// otherwise, call it again.
     ///
     /// # Errors
     ///
@@ -134,16 +135,16 @@ impl Listener {
     }
 }
 
-/// A claim, and how it has arrived.
+/// A received IP-to-MAC claim, with details of the frame that carried it.
 #[derive(Clone, Copy, Debug)]
 pub struct HeardClaim {
-    /// The index of the interface.
+    /// The index of the interface on which the frame arrived.
     pub interface: u32,
-    /// What was claimed.
+    /// The IP address and the MAC address that claims it.
     pub claim: Claim,
-    /// Whether it stood in an ARP request.
+    /// Whether the frame was an ARP request.
     pub is_request: bool,
-    /// Whether its machine may have sent it without being asked.
+    /// Whether the frame was a gratuitous ARP packet or an unsolicited Neighbor Advertisement.
     pub is_announcement: bool,
 }
 
@@ -180,7 +181,7 @@ fn receive(
 ) -> Result<Option<HeardClaim>, Errno> {
     let mut frame = [0; FRAME];
     let (length, from) = match recvfrom::<LinkAddr>(socket.get_ref().as_raw_fd(), &mut frame) {
-        // An interface was set down. The socket still receives from the others.
+        // `ENETDOWN` means that one interface went down. The socket still receives from the others.
         Err(Errno::EINTR | Errno::ENETDOWN) => return Ok(None),
         received => received?,
     };
@@ -210,7 +211,7 @@ const ARP_SENDER: u32 = 28;
 const NEXT_HEADER: u32 = 20;
 const ICMP_TYPE: u32 = 54;
 
-/// Those of the protocol in IPv4, and of the type in ICMP.
+/// Offsets in a frame: the IPv4 protocol field, and the ICMP type.
 const PROTOCOL_V4: u32 = 23;
 const ICMP_TYPE_V4: u32 = 34;
 

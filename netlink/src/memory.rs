@@ -3,11 +3,12 @@
 use std::io;
 use std::ops::Range;
 
-/// Reads the pages at these addresses, and keeps them in memory. A child process inherits no such lock.
+/// Faults in the pages of this address range and locks them in RAM. Child processes do not inherit
+/// the lock.
 ///
 /// # Errors
 ///
-/// When nothing is mapped there, or `RLIMIT_MEMLOCK` does not allow it.
+/// Fails if the range is not mapped, or `RLIMIT_MEMLOCK` is too low.
 #[expect(unsafe_code, reason = "every binding of mlock takes a pointer")]
 pub fn lock_in_memory(addresses: Range<usize>) -> io::Result<()> {
     let start = std::ptr::without_provenance(addresses.start);

@@ -61,8 +61,9 @@ pub(crate) fn add_message(index: u32, vip: Vip, lifetime: Lifetime) -> AddressMe
             // With a preferred lifetime of zero, the address is never chosen as the source of this
             // host's own connections.
             times.ifa_preferred = if manner.is_source { valid } else { 0 };
-            // The lock guarantees that nobody else has the address. Duplicate address detection
-            // would keep it unusable for 1 to 2 s, and delete it if the last holder still answers.
+            // The election already guarantees that no other host has the VIP. Duplicate address
+            // detection would keep it unusable for 1 to 2 s, and delete it if the previous leader
+            // still replies.
             if !manner.detects {
                 let skips = AddressFlags::Nodad;
                 message.attributes.push(AddressAttribute::Flags(skips));
@@ -89,7 +90,8 @@ pub(crate) fn add_message(index: u32, vip: Vip, lifetime: Lifetime) -> AddressMe
 pub(crate) fn refresh_message(index: u32, vip: Vip, lifetime: Lifetime) -> AddressMessage {
     let mut message = add_message(index, vip, lifetime);
     let mut joins = AddressFlags::Mcautojoin;
-    // Otherwise the route to its network would get this lifetime, too, although other addresses need that route.
+    // Without this flag, the subnet route would get the VIP's short lifetime too, although other
+    // addresses need that route.
     if vip.address().is_ipv6() && vip.prefix() < Vip::host(vip.address()).prefix() {
         joins |= AddressFlags::Noprefixroute;
     }
@@ -144,20 +146,24 @@ pub(crate) fn table_change(message: &RouteNetlinkMessage) -> Option<TableChange>
     }
 }
 
-/// Returns an address whose whole lifetime is no longer than [`Lifetime::MAX`], and how long before the stamp `now`
-/// it got that lifetime. The rest of a lifetime says less: that of DHCP is as short in the end.
+/// Returns the address in `message` and the time since its last refresh, if its total lifetime is
+/// at most [`Lifetime::MAX`]. `now` is in hundredths of a second since boot.
+///
+/// The remaining lifetime alone is not enough, since a DHCP address also has little left before it
+/// expires.
 pub(crate) fn lease_age(message: &RouteNetlinkMessage, now: u32) -> Option<(AddressKey, Duration)> {
     let RouteNetlinkMessage::NewAddress(message) = message else {
         return None;
     };
     let times = times_of(message)?;
-    // The two stamps are rounded differently, so a new one may seem to be ahead.
+    // The two timestamps are rounded differently, so the kernel's may be one unit ahead of `now`.
     let age = now
         .wrapping_add(1)
         .wrapping_sub(times.tstamp)
         .saturating_sub(1);
     let whole = times.ifa_valid.saturating_add(age / 100);
-    // The kernel removes an address a second late, and another second may have begun since the listing.
+    // Allow one extra second: the kernel removes addresses late, and time has passed since the
+    // dump.
     let is_lease = whole <= Lifetime::MAX.as_secs()? + 1;
     is_lease.then_some((place(message)?, Duration::from_millis(u64::from(age) * 10)))
 }
@@ -232,7 +238,7 @@ pub fn address(message: &AddressMessage) -> Option<Address> {
     })
 }
 
-/// Returns all flags of an address. The attribute has room for all of them, the header for eight.
+/// Returns an address's flags from `IFA_FLAGS`, or else from the header, which holds only eight.
 fn flags(message: &AddressMessage) -> AddressFlags {
     let all = message.attributes.iter().find_map(|attribute| {
         if let AddressAttribute::Flags(all) = attribute {
@@ -319,7 +325,7 @@ mod tests {
     #[test]
     fn the_end_of_a_long_lifetime_is_no_lease() {
         let vip = Vip::host("192.0.2.9".parse().unwrap());
-        // It has the stamp 0, and 5 s left.
+        // The address has the timestamp 0, and 5 s of lifetime left.
         let message = add_message(3, vip, Lifetime::seconds(5).unwrap());
         let message = RouteNetlinkMessage::NewAddress(message);
         let ages = [u32::MAX, 0, 1000, 1200, 8_640_000]

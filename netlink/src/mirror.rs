@@ -1,21 +1,21 @@
-//! Keeps a copy of the kernel's links and addresses ([`Tables`]), and updates it from the kernel's
-//! notifications. So the process needs a single listing, instead of one for every reader.
+//! Caches the kernel's links and addresses ([`Tables`]), and updates the cache from netlink
+//! notifications. The process thus needs one dump in total, instead of one per read.
 //!
-//! # Why the copy is correct
+//! # Why the cache is correct
 //!
-//! - No notification is lost unnoticed. If one does not fit into the socket's buffer, the next read
-//!   fails with `ENOBUFS` (netlink(7)), and everything is listed again. A message that cannot be
-//!   read counts as lost.
-//! - A look returns nothing older than its call, because it first reads all that the kernel has
-//!   queued.
-//! - A listing is not mixed with older notifications. After a loss, the queue is emptied, and then
-//!   nothing is read until the listing has ended. So what is queued after that is newer than the
-//!   listing, or repeats what it says.
-//! - Every later look sees a change that the kernel has acknowledged. The kernel queues the
-//!   notification before it acknowledges the change, with one exception: for an IPv6 address that
-//!   skips duplicate address detection, a kernel thread sends the notification later. In this case
-//!   the acknowledgement counts as the notification ([`PendingAddress`]), and where that would be a
-//!   guess, everything is listed again.
+//! - A lost notification is always detected. If the socket's buffer overflows, the next read fails
+//!   with `ENOBUFS` (netlink(7)), and the tables are dumped again. A message that cannot be parsed
+//!   is treated as lost.
+//! - A read returns nothing older than its call, because it first processes all queued
+//!   notifications.
+//! - A dump is never mixed with older notifications. After a loss, the queue is emptied, and is not
+//!   read again until the dump has finished. Anything queued by then is newer than the dump, or
+//!   repeats it.
+//! - A change that the kernel has acknowledged is visible to every later read, because the kernel
+//!   queues the notification before the acknowledgement. The one exception is an IPv6 address that
+//!   skips duplicate address detection, for which a kernel thread sends the notification later.
+//!   Then the acknowledgement stands in for the notification ([`PendingAddress`]); if the outcome
+//!   is uncertain, the tables are dumped again.
 
 use std::io::{self, IoSliceMut};
 use std::mem;
@@ -40,16 +40,16 @@ use crate::request::{Failure, Requests};
 use crate::stamp;
 use crate::tables::{AddressKey, TableChange, Tables};
 
-/// The size of the socket's buffer in bytes. It has room for some thousand unread notifications, as
-/// when a thousand addresses are added at once. The memory is used only as far as it is needed.
+/// The size of the socket's receive queue in bytes. It holds several thousand notifications, as
+/// when a thousand addresses are added at once. The kernel allocates the memory only on demand.
 const BUFFER: usize = 4 << 20;
 
 /// The size of the buffer for the longest message, in bytes. Notifications about links have some
 /// kilobytes.
 const MESSAGE: usize = 32 << 10;
 
-/// How many messages are read at a time. The kernel cannot produce them faster than they are read,
-/// so this limit only guards against a loop without end.
+/// The maximum number of messages read in one go. The kernel cannot produce them faster than they
+/// are read, so this only guards against an endless loop.
 const MESSAGES: usize = 100_000;
 
 pub(crate) struct Mirror {
@@ -64,15 +64,14 @@ struct State {
     readers: Readers,
     /// Whether the tables match the kernel's once all queued notifications have been read.
     fresh: bool,
-    /// Whether a change was acknowledged, or may have been carried out, while the tables were being
-    /// listed.
+    /// Whether a change may have happened during the current dump, so that another dump is needed.
     missed: bool,
     closed: bool,
     expected: Vec<(AddressKey, PendingStatus)>,
     message: Box<[u8]>,
 }
 
-/// What has happened to an address that is being added.
+/// Whether a removal was reported for an address while the request to add it was in flight.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum PendingStatus {
     Unheard,
@@ -80,8 +79,8 @@ enum PendingStatus {
 }
 
 impl Mirror {
-    /// Opens the socket and subscribes to links and addresses. Nothing is listed before the first
-    /// look.
+    /// Opens the socket and subscribes to link and address notifications. The initial dump is
+    /// deferred until the first read.
     pub(crate) fn open(requests: Requests) -> io::Result<Self> {
         let groups = [
             MulticastGroup::Link,
@@ -92,8 +91,8 @@ impl Mirror {
             .iter()
             .fold(0, |mask, group| mask | 1 << (*group as u32 - 1));
         let socket = route_socket()?;
-        // A buffer above the system's limit takes a capability over the whole machine. Without it,
-        // the buffer gets as large as the limit allows.
+        // Exceeding the system's buffer limit needs `CAP_NET_ADMIN` in the initial user namespace.
+        // Without it, use the largest buffer allowed.
         setsockopt(&socket, RcvBufForce, &BUFFER)
             .or_else(|_| setsockopt(&socket, RcvBuf, &BUFFER))?;
         bind(socket.as_raw_fd(), &NetlinkAddr::new(0, mask))?;
@@ -119,18 +118,19 @@ impl Mirror {
         })
     }
 
-    /// Adds a reader that is woken by changes to an interface and to an address.
+    /// Subscribes to changes of an interface and of an IP address.
     pub(crate) fn changes(&self, interface: &str, address: std::net::IpAddr) -> Changes {
         self.lock().readers.add(interface, address)
     }
 
-    /// Reads the tables. Each entry is as it was at some moment since the call.
+    /// Calls `read` with up-to-date tables, dumping them from the kernel first if the cache is
+    /// stale.
     pub(crate) async fn look<T>(&self, read: impl FnOnce(&Tables) -> T) -> Result<T, Failure> {
         if let Some(state) = self.caught_up()? {
             return Ok(read(&state.tables));
         }
         let _one_at_a_time = self.listing.lock().await;
-        // Another caller has listed everything in the meantime.
+        // Another caller may have refreshed the cache while we waited for the lock.
         if let Some(state) = self.caught_up()? {
             return Ok(read(&state.tables));
         }
@@ -149,17 +149,17 @@ impl Mirror {
             Some((place, now.checked_sub(age)?))
         });
         state.tables.set_leases(leases.collect());
-        // Even if notifications are lost again here, the listing is a valid answer.
+        // The dump is recent enough for this call, even if notifications are lost again here.
         state.catch_up(&self.socket)?;
         Ok(read(&state.tables))
     }
 
-    /// Returns the socket for requests about things that are not in the tables.
+    /// Returns the socket for querying data that is not cached, such as routes and neighbours.
     pub(crate) const fn requests(&self) -> &Requests {
         &self.requests
     }
 
-    /// Reads the tables, but only if that needs no listing.
+    /// Calls `read` with the cached tables. Returns `None` if the cache is stale.
     pub(crate) fn glance<T>(&self, read: impl FnOnce(&Tables) -> T) -> Option<T> {
         let state = self.caught_up().ok()??;
         Some(read(&state.tables))
@@ -168,7 +168,7 @@ impl Mirror {
     /// Records that an address is about to be added or refreshed.
     pub(crate) fn anticipate(&self, place: AddressKey) -> PendingAddress<'_> {
         let mut state = self.lock();
-        // What is queued now is older than the change, so it is read first.
+        // Queued notifications predate this change, so process them first.
         let _ = state.catch_up(&self.socket);
         state.expected.push((place, PendingStatus::Unheard));
         PendingAddress {
@@ -178,8 +178,7 @@ impl Mirror {
         }
     }
 
-    /// Records that an address was removed. If the tables do not show that, everything is listed
-    /// again.
+    /// Records that an address was removed. Marks the cache as stale if it still has the address.
     pub(crate) fn removed(&self, place: &AddressKey) {
         let mut state = self.lock();
         let caught_up = state.catch_up(&self.socket);
@@ -188,15 +187,14 @@ impl Mirror {
         }
     }
 
-    /// Records that an address is ours.
+    /// Records in the cache that this process owns an address.
     pub(crate) fn claim(&self, place: AddressKey) {
         self.lock().tables.claim(place);
     }
 
-    /// Keeps the tables up to date while nobody looks, and wakes the readers that a change
-    /// concerns.
+    /// Updates the cache in the background, and wakes the subscribers that each change affects.
     ///
-    /// It ends when the socket fails. Aborting it loses nothing.
+    /// Runs until the socket fails. Aborting it loses no notifications.
     pub(crate) async fn follow(&self) {
         loop {
             let Ok(mut ready) = self.socket.readable().await else {
@@ -208,7 +206,7 @@ impl Mirror {
             match self.look(|_| ()).await {
                 Ok(()) => {}
                 Err(Failure::Disconnected) => break,
-                // The readers look for themselves, and report what is wrong.
+                // The subscribers will retry the read themselves, and report the error.
                 Err(Failure::NoAnswer | Failure::Refused(_)) => self.lock().readers.wake_all(),
             }
         }
@@ -220,7 +218,7 @@ impl Mirror {
         state.readers = Readers::default();
     }
 
-    /// Reads all queued notifications; returns `None` if the tables must be listed as well.
+    /// Processes all queued notifications. Returns `None` if the cache is stale and needs a dump.
     fn caught_up(&self) -> Result<Option<MutexGuard<'_, State>>, Failure> {
         let mut state = self.lock();
         let fresh = state.catch_up(&self.socket)?;
@@ -260,7 +258,7 @@ impl State {
         Ok(false)
     }
 
-    /// Marks the tables as unreliable: everything is listed again before they are used again.
+    /// Marks the cache as stale, so that the next read dumps the kernel's tables again.
     fn mark_stale(&mut self) {
         self.fresh = false;
         self.missed = true;
@@ -307,7 +305,7 @@ impl State {
         }
     }
 
-    /// Replaces the tables by a new listing.
+    /// Replaces the cached tables with the contents of a new dump.
     fn replace(&mut self, words: impl Iterator<Item = TableChange>) {
         let mut tables = self.tables.emptied();
         for word in words {
@@ -319,9 +317,9 @@ impl State {
     }
 }
 
-/// An address that the kernel is being asked to add or refresh.
+/// A guard for an in-flight request to add or refresh an address.
 ///
-/// If this is dropped before the outcome is recorded, the next look lists everything.
+/// Dropping it without recording an outcome marks the cache as stale.
 pub(crate) struct PendingAddress<'a> {
     mirror: &'a Mirror,
     place: AddressKey,
@@ -360,7 +358,7 @@ impl Drop for PendingAddress<'_> {
             Outcome::Added(_) if caught_up && state.tables.has(&self.place) => {
                 state.tables.claim(self.place);
             }
-            // No notification has reported the address as removed, so it is there.
+            // The add succeeded and no removal has been reported since, so the address exists.
             Outcome::Added(address) if caught_up && fate == Some(PendingStatus::Unheard) => {
                 state.apply_change(TableChange::Address(self.place, address));
             }

@@ -1,4 +1,4 @@
-//! Reads which machines the kernel knows on an interface's network.
+//! Reads the kernel's neighbour table (the ARP and NDP cache) and an interface's default gateways.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
@@ -15,23 +15,23 @@ use crate::link::Link;
 use crate::message::family;
 use crate::netlink::Netlink;
 
-/// How long ago a neighbour may have answered and still be listed. One that answered earlier may
-/// have been switched off since.
+/// The maximum age of a neighbour's last reply for it to be listed. An older entry may belong to a
+/// machine that is now off.
 const LATELY: Duration = Duration::from_secs(10 * 60);
 
-/// The length of the kernel's clock tick for programs (`USER_HZ`), in milliseconds.
+/// The length in milliseconds of the clock tick that the kernel reports to user space (`USER_HZ`).
 const TICK: u64 = 10;
 
-/// Addresses that nobody has, in networks that no host is in (RFC 5737, RFC 3849). So the route to
-/// them is the one that leads everywhere else.
+/// Documentation addresses (RFC 5737, RFC 3849). No real network has them, so looking up their
+/// route yields the default route.
 const ANYWHERE: [IpAddr; 2] = [
     IpAddr::V4(Ipv4Addr::new(203, 0, 113, 1)),
     IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0xffff, 0, 0, 0, 0, 1)),
 ];
 
 impl Netlink {
-    /// Returns how long ago a neighbour last answered the kernel, on any interface; `None` if the
-    /// neighbour is not known to be there.
+    /// Returns the time since the kernel last confirmed that a neighbour is reachable, on any
+    /// interface; `None` if it has no valid entry for the neighbour.
     ///
     /// # Errors
     ///
@@ -84,7 +84,7 @@ impl Netlink {
     pub async fn gateways(&self, link: &Link) -> Vec<IpAddr> {
         let mut gateways = Vec::new();
         for destination in ANYWHERE {
-            // If the kernel refuses, the network has no route to others.
+            // An error means that the interface has no default route for this family.
             let answer = self.requests().get(way_to(destination, link)).await;
             gateways.extend(answer.ok().as_ref().and_then(gateway));
         }
@@ -118,8 +118,8 @@ fn gateway(message: &RouteNetlinkMessage) -> Option<IpAddr> {
     })
 }
 
-/// Returns a neighbour's address, and how long ago the neighbour was known to be there; `None` if
-/// it has not answered, or if the entry is not a machine.
+/// Returns the time since a neighbour was last confirmed, and its IP. Returns `None` for unresolved
+/// and multicast entries.
 fn read(message: &NeighbourMessage) -> Option<(Duration, IpAddr)> {
     let has_answered = matches!(
         message.header.state,

@@ -22,15 +22,15 @@ use crate::request::{Failure, Requests};
 use crate::route::{self, Route};
 use crate::tables::{AddressKey, Tables};
 
-/// One netlink socket for changes, one for listings and one for notifications, in the network
-/// namespace of the thread that opened them.
+/// An rtnetlink connection, in the network namespace of the thread that opened it. It uses separate
+/// sockets for changes, dumps and notifications.
 ///
-/// All methods take `&self` and may be called concurrently. Changes are made within the call: there
-/// is no future that could be dropped, and nothing waits for its turn while the process is stopped.
+/// All methods take `&self` and may be called concurrently. Changes are synchronous, so they cannot
+/// be cancelled, and none sits in a queue while the process is paused.
 pub struct Netlink {
     mirror: Arc<Mirror>,
     orders: ChangeSocket,
-    // Dropping this ends the tasks of the other two sockets.
+    // Dropping this aborts the tasks that serve the dump and notification sockets.
     _tasks: JoinSet<()>,
 }
 
@@ -56,19 +56,19 @@ impl Netlink {
         })
     }
 
-    /// Returns a wake-up for changes to an address and to its interface.
+    /// Subscribes to changes of an IP address and of its interface.
     ///
-    /// It reports every change from now on, so create it first, and then look.
+    /// Only later changes are reported, so subscribe first, and then read the current state.
     pub fn changes(&self, interface: &str, address: IpAddr) -> Changes {
         self.mirror.changes(interface, address)
     }
 
-    /// Reads what the kernel has: interfaces as in `ip link show`, addresses as in
-    /// `ip address show`.
+    /// Calls `read` with the kernel's current interfaces and addresses, as `ip address show` lists
+    /// them.
     ///
-    /// Nothing in the result is older than the call, and it includes everything that the kernel has
-    /// acknowledged before. Most calls only read the kernel's latest notifications. The first call
-    /// lists everything, and so does one after notifications were lost.
+    /// Nothing in the tables is older than the call, and they include every change that the kernel
+    /// has acknowledged. Most calls only process queued notifications. The first call makes a full
+    /// dump, and so does any call after notifications were lost.
     ///
     /// # Errors
     ///
@@ -80,12 +80,12 @@ impl Netlink {
             .map_err(|failure| failure.during(Operation::Look))
     }
 
-    /// Reads the same as [`Netlink::look`], or returns `None` if that would need a listing.
+    /// Like [`Netlink::look`], but never waits. Returns `None` if the cached tables are stale.
     pub fn glance<T>(&self, read: impl FnOnce(&Tables) -> T) -> Option<T> {
         self.mirror.glance(read)
     }
 
-    /// Regards an address that has no mark as ours from now on, and changes nothing in the kernel.
+    /// Treats an address without our protocol ID as ours from now on. This only changes the cache.
     pub fn claim(&self, link: &Link, vip: Vip) {
         self.mirror.claim(AddressKey::exact(link.index, vip));
     }
@@ -116,16 +116,16 @@ impl Netlink {
         self.mirror.requests()
     }
 
-    /// Adds an address that the interface does not have, for `lifetime`
-    /// (`ip address add VIP dev LINK valid_lft N`, with [`crate::PROTOCOL_MARK`]).
+    /// Adds a VIP to an interface for `lifetime` (`ip address add VIP dev LINK valid_lft N`),
+    /// tagged with [`crate::PROTOCOL_MARK`].
     ///
-    /// The add is exclusive: an address that is already there stays as it is, whoever added it.
-    /// IPv4 allows the same address twice with different prefix lengths. So an exclusive add does
-    /// not reveal an address that somebody else has added with another prefix length: list the
-    /// addresses before adding.
+    /// The add is exclusive: it fails and changes nothing if the address already exists. However,
+    /// IPv4 allows the same address twice with different prefix lengths, so list the addresses
+    /// first to detect such a duplicate.
     ///
     /// By default, an IPv6 address can be used at once (no duplicate address detection), and is
-    /// never chosen as the source of this host's own connections. [`crate::Ipv6Options`] changes that.
+    /// never chosen as the source of this host's own connections. [`crate::Ipv6Options`] changes
+    /// that.
     ///
     /// # Errors
     ///
@@ -137,15 +137,14 @@ impl Netlink {
         self.put(message, vip, lifetime, NLM_F_CREATE | NLM_F_EXCL, operation)
     }
 
-    /// Restarts the lifetime of an address in place (`ip address change VIP dev LINK valid_lft N`):
-    /// nothing is removed meanwhile, and no packet is lost.
+    /// Restarts a VIP's lifetime in place (`ip address change VIP dev LINK valid_lft N`), without
+    /// losing packets.
     ///
-    /// An address that has expired or was removed does not come back. The kernel has no request
-    /// that means "only if it is there", but this one is made so that the kernel cannot carry it
-    /// out for an address that it would have to add first. The caller must still make sure that its
-    /// lease lasts, before this call *and after it*, and must remove the address if it does not.
+    /// A VIP that has expired or was removed is not added again. The kernel has no update-only
+    /// request, so this one is built to fail if the address is missing. The caller must still check
+    /// that its lease is valid before this call *and after it*, and remove the VIP if it is not.
     ///
-    /// The call takes over whatever address is there, marked or not, so refresh only an address
+    /// The call takes over any matching address, whatever its protocol ID, so only refresh a VIP
     /// that is known to be ours.
     ///
     /// # Errors
@@ -158,22 +157,23 @@ impl Netlink {
         self.put(message, vip, lifetime, NLM_F_REPLACE, operation)
     }
 
-    /// Adds a route to the network of an address that this host has as a single host, /32 or /128
-    /// (`ip route append NETWORK dev LINK src ADDRESS`). `network` is the address with the prefix
-    /// length of its network.
+    /// Adds the subnet route for a VIP that was added as /32 or /128
+    /// (`ip route append NETWORK dev LINK src ADDRESS`). `network` is the VIP with its subnet's
+    /// prefix length.
     ///
-    /// The route does what the prefix length of an address does, but no address of others ever
-    /// depends on it, and any other route to that network takes precedence. It goes with the
-    /// address, whatever has happened to this process; an IPv6 route goes within a minute, unless
-    /// it is added again.
+    /// Unlike adding the VIP with that prefix length, this makes no other address depend on the
+    /// VIP. Any other route to the subnet takes precedence. The kernel removes an IPv4 route
+    /// together with the VIP, even if this process has died. An IPv6 route expires within a minute
+    /// unless it is added again.
     ///
     /// # Errors
     ///
-    /// Returns [`Error::NotThere`] if an IPv4 address is not there, or [`Error::Permission`],
-    /// [`Error::NoInterface`], [`Error::InterfaceDown`], [`Error::Refused`] or [`Error::NoAnswer`].
+    /// Returns [`Error::NotThere`] if an IPv4 VIP is not on the interface, or
+    /// [`Error::Permission`], [`Error::NoInterface`], [`Error::InterfaceDown`], [`Error::Refused`]
+    /// or [`Error::NoAnswer`].
     pub fn add_route(&self, link: &Link, network: Vip) -> Result<(), Error> {
         let request = RouteNetlinkMessage::NewRoute(route::to_network(link, network));
-        // There may be another route to the same network, from an address that others have added.
+        // Another address on this host may already provide a route to the same subnet.
         let flags = match network.address() {
             IpAddr::V4(_) => NLM_F_CREATE | NLM_F_APPEND,
             IpAddr::V6(_) => NLM_F_CREATE,
@@ -193,22 +193,22 @@ impl Netlink {
             .map_err(|failure| failure.during(Operation::RemoveRoute(network, link.name.clone())))
     }
 
-    /// Adds a route through `link` unless it is there, before others that are as good (`ip route prepend`). An IPv6 route goes
-    /// within a minute, unless it is added again.
+    /// Adds a route through `link` ahead of others with the same metric (`ip route prepend`),
+    /// unless it exists. An IPv6 route expires within a minute unless it is added again.
     ///
     /// # Errors
     ///
-    /// Returns the kernel's answer.
+    /// Returns the kernel's error.
     pub fn prepend_route(&self, route: &Route, link: Option<&Link>) -> io::Result<()> {
         let request = RouteNetlinkMessage::NewRoute(route.message(link));
         Ok(self.change_route(request, NLM_F_CREATE)?)
     }
 
-    /// Removes a route of [`Netlink::prepend_route`], if it is there.
+    /// Removes a route added by [`Netlink::prepend_route`], if it exists.
     ///
     /// # Errors
     ///
-    /// Returns the kernel's answer.
+    /// Returns the kernel's error.
     pub fn delete_route(&self, route: &Route, link: Option<&Link>) -> io::Result<()> {
         let request = RouteNetlinkMessage::DelRoute(route.message(link));
         Ok(self.change_route(request, 0)?)
@@ -252,11 +252,11 @@ impl Netlink {
         }
     }
 
-    /// Removes exactly this address, identified by interface, address and prefix length
+    /// Removes the address that matches this interface, IP and prefix length
     /// (`ip address delete VIP dev LINK`). When the call returns, this host no longer accepts
-    /// packets to the address.
+    /// packets for it.
     ///
-    /// The caller must know whose address it is ([`Address::is_ours`]).
+    /// The caller must first check that it owns the address ([`Address::is_ours`]).
     ///
     /// # Errors
     ///
@@ -273,8 +273,7 @@ impl Netlink {
     }
 }
 
-/// Returns the entry of an address that was added, for the case that the kernel has not reported
-/// it.
+/// Builds the cache entry for a newly added VIP, in case the kernel's notification has not arrived.
 fn added(vip: Vip, lifetime: Lifetime) -> Address {
     Address {
         address: vip.address(),
@@ -299,7 +298,7 @@ pub enum Removed {
     WasAbsent,
 }
 
-/// Returns whether there is no such address, no such interface, or no address of the family on it.
+/// Returns whether `errno` from a removal means that the address or its interface does not exist.
 fn means_absent(errno: i32) -> bool {
     matches!(errno, libc::EADDRNOTAVAIL | libc::ENODEV | libc::ENXIO)
 }

@@ -1,12 +1,10 @@
-//! The socket for changes to addresses and routes. Each change is carried out and answered when the
-//! call returns.
+//! The netlink socket for synchronous changes to addresses and routes.
 //!
-//! The kernel counts a lifetime from when it reads the request, and a process can be stopped at any
-//! instruction. A request that waited in this process for its turn would be sent when the process
-//! continues, long after the check of the clock on which it is based: an address that has expired
-//! would come back. So nothing waits here. The calling thread sends the message within the call;
-//! the kernel carries it out within the send, and queues its answer before the send returns
-//! (netlink(7)). The send itself waits for as long as something holds rtnl: only the fence covers that.
+//! The kernel starts an address's lifetime when it reads the request, and a process can be paused
+//! at any instruction. A queued request could be sent long after the lease was checked, and would
+//! bring back an expired VIP. So there is no queue: the calling thread sends the message, and the
+//! kernel executes it and queues its response before the send returns (netlink(7)). The send can
+//! still block on the rtnl lock; only the nftables fence protects against that delay.
 
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
@@ -22,22 +20,21 @@ use nix::sys::socket::{
 
 use crate::request::Failure;
 
-/// How many messages are read for one answer. There is only one, unless the answer to an earlier
-/// request was left unread.
+/// The maximum number of messages read to find a response. Normally the first one matches, unless
+/// an earlier response was left unread.
 const MESSAGES: usize = 64;
 
-/// The size of the buffer for an answer, in bytes. An answer repeats the request that was refused.
+/// The size of the receive buffer in bytes. An error response includes a copy of the request.
 const ANSWER: usize = 4 << 10;
 
 /// Sends changes to the kernel.
 pub(crate) struct ChangeSocket {
     socket: OwnedFd,
-    /// The sequence number of the last request, which its answer repeats. The lock is held from a
-    /// request until its answer.
+    /// The sequence number of the last request. The lock is held from a request until its response.
     last: Mutex<u32>,
 }
 
-/// Opens a non-blocking socket to the kernel's links, addresses and routes.
+/// Opens a non-blocking rtnetlink socket.
 pub(crate) fn route_socket() -> nix::Result<OwnedFd> {
     socket(
         AddressFamily::Netlink,
@@ -50,7 +47,7 @@ pub(crate) fn route_socket() -> nix::Result<OwnedFd> {
 impl ChangeSocket {
     pub(crate) fn open() -> io::Result<Self> {
         let socket = route_socket()?;
-        // Messages from any other process than the kernel do not reach a connected socket.
+        // Connect to the kernel, so that no other process can send messages to this socket.
         connect(socket.as_raw_fd(), &NetlinkAddr::new(0, 0))?;
         Ok(Self {
             socket,
@@ -58,7 +55,7 @@ impl ChangeSocket {
         })
     }
 
-    /// Sends one change, and returns the kernel's answer.
+    /// Sends one change request, and returns its result.
     pub(crate) fn carry_out(
         &self,
         message: RouteNetlinkMessage,
@@ -82,7 +79,7 @@ impl ChangeSocket {
         for _ in 0..MESSAGES {
             let length = match recv(self.socket.as_raw_fd(), &mut bytes, MsgFlags::empty()) {
                 Ok(length) => length,
-                // ENOBUFS: the kernel had no memory for an answer.
+                // ENOBUFS means that the kernel had no memory for a response.
                 Err(Errno::EINTR | Errno::ENOBUFS) => continue,
                 Err(_) => return Err(Failure::NoAnswer),
             };

@@ -1,7 +1,8 @@
-//! Pure: an echo request that only a machine with the address answers, and its reply.
+//! Pure: builds a ping that only the real owner of an IP address replies to, and parses the reply.
 //!
-//! The packet is for one address, but its frame is for everybody. So nobody is asked by ARP or NDP where to send it, which
-//! a proxy or the cache of a switch could answer, and no router forwards it (RFC 1812 section 5.3.4).
+//! The unicast IP packet is sent in a broadcast Ethernet frame. This needs no ARP or NDP lookup,
+//! which a proxy or a switch's cache could answer, and no router forwards it (RFC 1812 section
+//! 5.3.4).
 
 use std::net::IpAddr;
 
@@ -18,7 +19,7 @@ pub(crate) fn request(mac: Mac, source: IpAddr, address: IpAddr) -> Option<Vec<u
     let echo = |kind, sum: u16| [[kind, 0], sum.to_be_bytes(), *b"ve", [0, 1]].concat();
     let (packet, protocol) = match (source, address) {
         (IpAddr::V4(from), IpAddr::V4(to)) => {
-            // 28 bytes, not to be fragmented, one hop, ICMP.
+            // The IPv4 header: total length 28, don't fragment, TTL 1, protocol ICMP.
             let start = [0x45, 0, 0, 28, 0, 0, 0x40, 0, 1, 1];
             let header =
                 |sum: u16| [&start[..], &sum.to_be_bytes(), &from.octets(), &to.octets()].concat();
@@ -29,7 +30,7 @@ pub(crate) fn request(mac: Mac, source: IpAddr, address: IpAddr) -> Option<Vec<u
             (parts.concat(), libc::ETH_P_IP)
         }
         (IpAddr::V6(from), IpAddr::V6(to)) => {
-            // 8 bytes after the header, ICMPv6, one hop.
+            // The IPv6 header: payload length 8, next header ICMPv6, hop limit 1.
             let start = [0x60, 0, 0, 0, 0, 8, 58, 1];
             let sum = ipv6_checksum(
                 &echo(128, 0),
@@ -56,7 +57,8 @@ pub(crate) fn request(mac: Mac, source: IpAddr, address: IpAddr) -> Option<Vec<u
 }
 
 impl Claim {
-    /// Reads an Ethernet frame with an echo reply, which shows that its sender has the address that it comes from.
+    /// Parses an Ethernet frame with an echo reply, as a claim that its source MAC has its source
+    /// IP.
     pub fn of_echo_reply(frame: &[u8]) -> Option<Self> {
         let packet = frame.get(14..)?;
         let has = |at: usize, byte| packet.get(at) == Some(&byte);

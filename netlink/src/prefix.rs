@@ -1,15 +1,13 @@
-//! Pure: which networks the addresses of an interface provide.
+//! Pure: subnet calculations for the addresses of an interface.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use crate::address::{Address, Vip};
 
-/// Returns whether one of `others`, the addresses of an interface, provides the network that
-/// `address` is in.
+/// Returns whether `address` is in the subnet of one of `others`, the addresses of an interface.
 ///
-/// An entry for `address` itself does not count, so that the answer stays the same once it has been
-/// added. Nor do the addresses of single hosts (/32 and /128), which provide no network:
-/// [`crate::Tables::networks`] is enough for `others`.
+/// An entry for `address` itself is ignored, so that adding it does not change the result. A /32 or
+/// /128 covers no other address, so it is enough to pass [`crate::Tables::networks`].
 pub fn is_covered<'a>(address: IpAddr, mut others: impl Iterator<Item = &'a Address>) -> bool {
     let brings = |other: &Address| {
         Vip::new(other.address, other.prefix).is_some_and(|network| covers(network, address))
@@ -17,12 +15,12 @@ pub fn is_covered<'a>(address: IpAddr, mut others: impl Iterator<Item = &'a Addr
     others.any(|other| other.address != address && brings(other))
 }
 
-/// Returns whether an address lies in the network of another one.
+/// Returns whether `address` is in the subnet of `network`.
 pub fn covers(network: Vip, address: IpAddr) -> bool {
     Vip::new(address, network.prefix()).map(network_of) == Some(network_of(network))
 }
 
-/// Returns the first address of the network that an address is in.
+/// Returns the network address of the VIP's subnet, that is, with all host bits zero.
 pub(crate) fn network_of(vip: Vip) -> IpAddr {
     let prefix = u32::from(vip.prefix());
     match vip.address() {
@@ -57,7 +55,7 @@ mod tests {
 
     #[test]
     fn a_network_is_brought_by_an_address_of_others_in_it() {
-        // The address, the others, and whether they provide its network.
+        // Each case has an address, the interface's addresses, and whether their subnets cover it.
         let cases: &[(&str, &[&str], bool)] = &[
             ("192.0.2.9", &[], false),
             ("192.0.2.9", &["192.0.2.1/24"], true),

@@ -1,7 +1,7 @@
-//! The socket for listings: each request returns the kernel's whole answer, or an error.
+//! The netlink socket for dumps and queries. Each request returns a complete response or an error.
 //!
-//! An answer counts only if its end was received. A socket that is closed half-way must not look
-//! like a host without addresses.
+//! A dump is only valid once its end marker arrives. Otherwise, a socket that closes halfway would
+//! make the host appear to have no addresses.
 
 use std::io;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 
 use crate::error::{Error, Operation};
 
-/// Timeout for an answer. Only a message that cannot be decoded leaves a request without one.
+/// The timeout for a response. It should only expire if a message cannot be decoded.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How often a dump is tried when changes keep interrupting it.
@@ -25,7 +25,7 @@ const DUMP_TRIES: u32 = 5;
 /// (`linux/netlink.h`).
 const NLM_F_DUMP_INTR: u16 = 0x10;
 
-/// Sends requests to the kernel, and returns its answers.
+/// Sends read requests to the kernel, and returns its responses.
 pub(crate) struct Requests {
     handle: Handle,
     // The kernel runs one dump per socket, and refuses a second one with EBUSY. netlink-proto
@@ -39,9 +39,9 @@ impl Requests {
     ///
     /// The task ends when `tasks` is dropped, or when the socket fails.
     pub(crate) fn open(tasks: &mut JoinSet<()>) -> io::Result<Self> {
-        // This socket subscribes to nothing, so that no flood of notifications crowds out an
-        // answer. Strict checking makes the kernel respect a dump's filter. Linux before 4.20 does
-        // not have it, so the readers filter too.
+        // This socket subscribes to no notifications, so they cannot crowd out a response. Strict
+        // checking makes the kernel apply a dump's filter. Linux before 4.20 lacks it, so callers
+        // also filter the results.
         let (mut connection, handle, _unsolicited) = rtnetlink::new_connection_with_strict_check()
             .or_else(|_| rtnetlink::new_connection())?;
         connection.set_forward_done(true);
@@ -52,7 +52,7 @@ impl Requests {
         })
     }
 
-    /// Returns everything that matches `message`, as it was at one moment.
+    /// Returns a consistent dump for `message`, retrying if a concurrent change interrupts it.
     pub(crate) async fn dump(
         &self,
         message: &RouteNetlinkMessage,
@@ -70,7 +70,7 @@ impl Requests {
         }
     }
 
-    /// Returns the single answer to `message`.
+    /// Sends a request, and returns its single response.
     pub(crate) async fn get(
         &self,
         message: RouteNetlinkMessage,
@@ -136,7 +136,7 @@ fn is_passing(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EINTR | libc::EBUSY))
 }
 
-/// Why there is no answer. [`Failure::during`] adds what the request was for.
+/// Why a netlink request failed. [`Failure::during`] adds which operation it belonged to.
 #[derive(Debug)]
 pub(crate) enum Failure {
     Refused(io::Error),

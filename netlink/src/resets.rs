@@ -1,9 +1,10 @@
-//! Applier: makes clients give up connections that this host does not know.
+//! Applier: resets clients' TCP connections to a VIP's previous host, without knowing their
+//! sequence numbers.
 //!
-//! The client is sent the second packet (SYN/ACK) of a handshake that it has not begun. Its answer
-//! contains the current sequence numbers of its connection (RFC 5961, section 4.2). This host's
-//! kernel, which has no such connection, replies with a reset that matches them. A connection that
-//! does exist is not harmed: for it, the client's answer is a packet like any other.
+//! The client is sent an unexpected SYN/ACK. It replies with a challenge ACK that contains the
+//! current sequence numbers (RFC 5961, section 4.2). This host's kernel has no such connection, and
+//! responds with a matching RST. A connection that does exist on this host is unharmed, because it
+//! treats the challenge ACK as an ordinary packet.
 
 use std::io::{self, IoSlice};
 use std::net::{IpAddr, SocketAddr};
@@ -25,9 +26,9 @@ const HEADER: usize = 20;
 /// Timeout for a send while the queue is full, in milliseconds.
 const TIMEOUT_MS: i64 = 100;
 
-/// Sends those packets, for addresses of one family.
+/// A raw socket that sends the SYN/ACK packets that provoke a TCP reset, for one address family.
 ///
-/// As long as the socket is open, the kernel copies every TCP packet for it, so do not keep it.
+/// While it is open, the kernel copies every TCP packet for it, so drop it after use.
 #[derive(Debug)]
 pub struct Resets(OwnedFd);
 
@@ -55,18 +56,18 @@ impl Resets {
             .map_err(|source| Error::refused(Operation::OpenResets, source))
     }
 
-    /// Makes `client` give up its connection to `server`, unless this host has that connection.
+    /// Resets the connection from `client` to `server`, unless this host has that connection.
     ///
-    /// The kernel itself refuses to send if this host does not have the server's address. So a host
-    /// that was stopped, and was replaced meanwhile without knowing it, disturbs nobody.
+    /// The kernel refuses to send if this host does not have the server's IP. So a paused leader
+    /// that has lost the VIP meanwhile cannot disturb any client.
     ///
     /// `interface` is the index of the outgoing interface. The routes of a VRF apply only if one of
     /// its interfaces is named.
     ///
     /// # Errors
     ///
-    /// Returns [`Error::Refused`] if this host does not have the address, or has no route to the
-    /// client.
+    /// Returns [`Error::Refused`] if this host does not have the server's IP, or has no route to
+    /// the client.
     pub fn send(
         &self,
         interface: Option<u32>,

@@ -1,15 +1,13 @@
-//! Pure: the route by which this host reaches the network of an address that it has as a single
-//! host.
+//! Pure: builds the subnet route for a VIP that is added as /32 or /128, and other routes of a VIP.
 //!
-//! The kernel creates such a route for an address with the prefix length of a network. But then
-//! other addresses depend on that address. Of two IPv4 addresses in one network, the first is the
-//! primary, and the kernel deletes the other one with it unless `promote_secondaries` is set (Linux
-//! `ip-sysctl`). Two IPv6 addresses with lifetimes share a route, which ends with whichever was
-//! changed last. So an address that is ours, and may go at any time, is always added as a single
-//! host. Its route is separate: no address of others depends on it, and every other route to that
-//! network takes precedence.
+//! If the VIP were added with its subnet's prefix length, the kernel would create that route, but
+//! other addresses could then depend on the VIP. Of two IPv4 addresses in one subnet, the first is
+//! the primary, and the kernel deletes the other with it unless `promote_secondaries` is set (Linux
+//! `ip-sysctl`). Two IPv6 addresses with lifetimes share a route, which expires with whichever was
+//! changed last. So a VIP, which may be removed at any time, is always added as /32 or /128, with a
+//! separate route of the lowest priority.
 //!
-//! An operator may give an address further routes: [`Route`].
+//! An operator may configure further routes for a VIP: see [`Route`].
 
 use std::fmt;
 use std::net::IpAddr;
@@ -24,25 +22,25 @@ use crate::link::Link;
 use crate::message::family;
 use crate::prefix::network_of;
 
-/// The metric of a route to which all others are preferred.
+/// The highest possible metric, so that every other route is preferred.
 const LAST: u32 = u32::MAX;
 
-/// How many seconds an IPv6 route stays unless it is added again. It harms nobody if the address is
-/// already gone.
+/// The lifetime of an IPv6 route in seconds. The route is harmless if it outlives the VIP.
 const LASTS: u32 = 60;
 
 /// The bit of `RTAX_LOCK` that keeps path MTU discovery from changing `RTAX_MTU`.
 const LOCK_MTU: u32 = 1 << 2;
 
-/// The bit of `RTAX_LOCK` for `RTAX_UNSPEC`, which locks nothing. It marks a route as ours if its protocol does not: IPv4
-/// compares it before a removal (Linux `fib_metrics_match`). IPv6 does not, and has the metric to tell routes apart.
+/// The `RTAX_LOCK` bit for `RTAX_UNSPEC`, which locks nothing. It tags a route with a custom
+/// protocol as ours, since IPv4 compares this bit before deleting a route (Linux
+/// `fib_metrics_match`). IPv6 does not, and distinguishes routes by their metric.
 const LOCK_MARK: u32 = 1;
 
-/// Returns the route to the network of `vip`, whose prefix length is that of the network.
+/// Builds the route to the subnet of `vip`, which must carry the subnet's prefix length.
 ///
-/// The IPv4 route has the address as its source, and the kernel removes it with the address. IPv6
-/// does not tie a route to an address in this way. There, each address has a route with a metric of
-/// its own, because otherwise one address's route would go with another's.
+/// An IPv4 route has the VIP as its source, so the kernel removes it with the VIP. IPv6 has no such
+/// link. There, each VIP's route gets its own metric, so that removing one VIP's route leaves those
+/// of other VIPs.
 pub(crate) fn to_network(link: &Link, vip: Vip) -> RouteMessage {
     let mut message = RouteMessage::default();
     let (address, prefix) = (vip.address(), vip.prefix());
@@ -77,39 +75,39 @@ pub(crate) fn to_network(link: &Link, vip: Vip) -> RouteMessage {
     message
 }
 
-/// A route that an operator has given an address.
+/// A route that the operator has configured for the host that holds a VIP.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Route {
-    /// The network that it leads to.
+    /// The destination network.
     pub to: Vip,
     /// The gateway.
     pub via: Option<IpAddr>,
-    /// The name of the interface; `None` for the one that leads to the gateway.
+    /// The name of the outgoing interface; `None` lets the kernel choose it from the gateway.
     pub interface: Option<String>,
-    /// The source of this host's own packets.
+    /// The preferred source address for locally generated packets.
     pub source: Option<IpAddr>,
-    /// Lower is preferred.
+    /// The route's metric; a lower one is preferred.
     pub metric: Option<u32>,
-    /// `None` for the main table, or that of the interface's VRF.
+    /// The routing table. `None` means the table of the interface's VRF, or else the main table.
     pub table: Option<u32>,
-    /// Whether the gateway is a neighbour, even if it is in no network of the interface.
+    /// Whether the gateway is treated as directly reachable, even outside the interface's subnets.
     pub is_onlink: bool,
-    /// What few routes need.
+    /// The rarely used attributes, such as the scope and MTU.
     pub options: RouteOptions,
 }
 
 /// The rarer attributes of a [`Route`], with the numbers of rtnetlink(7).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RouteOptions {
-    /// `None` for global with a gateway, and link without. IPv6 ignores it.
+    /// The route's scope. `None` means global with a gateway, and link without. IPv6 ignores it.
     pub scope: Option<u8>,
-    /// `None` for [`PROTOCOL_MARK`].
+    /// The route's protocol ID. `None` means [`PROTOCOL_MARK`].
     pub protocol: Option<u8>,
-    /// The largest packet, in bytes.
+    /// The MTU for this route, in bytes.
     pub mtu: Option<u32>,
     /// Whether path MTU discovery leaves `mtu` alone.
     pub locks_mtu: bool,
-    /// The largest segment that TCP asks for, in bytes.
+    /// The maximum segment size that TCP advertises, in bytes.
     pub advmss: Option<u32>,
 }
 
@@ -129,8 +127,8 @@ impl RouteOptions {
 }
 
 impl Route {
-    /// Returns the message that adds the route, or removes it. `link` is its interface. The mark keeps a removal from the
-    /// routes of others.
+    /// Builds the message that adds or deletes the route on `link`. The route is tagged as ours, so
+    /// that a deletion cannot match another program's route.
     pub(crate) fn message(&self, link: Option<&Link>) -> RouteMessage {
         let mut message = RouteMessage::default();
         let is_ipv6 = self.to.address().is_ipv6();
@@ -156,7 +154,8 @@ impl Route {
             self.via.map(|via| RouteAttribute::Gateway(via.into())),
             self.source
                 .map(|source| RouteAttribute::PrefSource(source.into())),
-            // IPv6 would share the packets with a route of the usual metric.
+            // IPv6 defaults to metric 1 here, because routes with equal metrics would share the
+            // traffic.
             self.metric
                 .or(is_ipv6.then_some(1))
                 .map(RouteAttribute::Priority),

@@ -1,16 +1,16 @@
-//! Reads the clock with which the kernel stamps addresses.
+//! Reads the clock that the kernel uses for the timestamps of addresses.
 
 use nix::time::{ClockId, clock_getres};
 
-/// Returns the stamp that an address would get now, in hundredths of a second (`cstamp_delta`).
+/// Returns the timestamp that an address would get now, in hundredths of a second (`cstamp_delta`).
 ///
-/// Stamps count the kernel's ticks. `CLOCK_MONOTONIC` would not do: it is tenths of a second off, and by any amount
-/// in a time namespace.
+/// These timestamps are based on jiffies. `CLOCK_MONOTONIC` differs from them by tenths of a
+/// second, and by any amount in a time namespace.
 #[expect(unsafe_code, reason = "nix does not have times(2)")]
 pub(crate) fn now() -> Option<u32> {
     let tick = clock_getres(ClockId::CLOCK_MONOTONIC_COARSE).ok()?;
     let tick = u64::try_from(tick.tv_nsec()).ok()?;
-    // The count begins five minutes before 32 bits overflow (`INITIAL_JIFFIES`).
+    // Jiffies start five minutes before their 32-bit overflow (`INITIAL_JIFFIES`).
     let at_boot = ((tick << 32) / 10_000_000).checked_sub(300 * 100)?;
     // SAFETY: Linux allows a null pointer here, and then writes nothing.
     let count = unsafe { libc::times(std::ptr::null_mut()) };

@@ -21,15 +21,15 @@ pub struct Tables {
     /// this order.
     numbers: BTreeMap<AddressKey, u64>,
     count: u64,
-    /// Which addresses are ours, each with its time of creation. Anyone who changes an address
-    /// removes its mark, so the mark alone is not enough.
+    /// The addresses that we own, each with its creation time. The protocol ID alone is not enough,
+    /// because it is cleared when another program modifies the address.
     own: BTreeMap<AddressKey, Option<u32>>,
     /// The values of [`Self::leased_at`].
     leases: BTreeMap<AddressKey, SystemTime>,
     /// The value of [`Link::notify_peers_count`], for the interfaces where it is not zero.
     moves: BTreeMap<u32, u32>,
-    /// How often each address was found to be another machine's, for the addresses where that
-    /// happened.
+    /// For each IP, how often IPv6 duplicate address detection has removed it. Zero counts are
+    /// omitted.
     duplicates: BTreeMap<IpAddr, u32>,
 }
 
@@ -66,8 +66,7 @@ impl Tables {
         wide.chain(self.addresses.range(singles).map(|(_, address)| address))
     }
 
-    /// Returns the addresses of an interface that provide a network, which those of a single host
-    /// (/32 and /128) do not.
+    /// Returns the addresses of an interface that have a subnet, that is, all except /32 and /128.
     pub fn networks(&self, index: u32) -> impl Iterator<Item = &Address> {
         let wide = AddressKey::first(index)..AddressKey::first_single(index);
         self.addresses.range(wide).map(|(_, address)| address)
@@ -81,11 +80,11 @@ impl Tables {
         ways.peek().is_some() && ways.all(|link| !link.carrier)
     }
 
-    /// Returns whether the IPv4 address of a single host was added before those addresses that
-    /// provide networks to its interface.
+    /// Returns whether the IPv4 /32 `address` was added before all the interface's other IPv4
+    /// addresses that have a subnet. Returns false if there are none.
     ///
-    /// The kernel uses the first address as the source if neither a route nor a network determines
-    /// another one, as for multicast.
+    /// The kernel uses the first address as the source if no route or subnet selects one, as for
+    /// multicast.
     pub fn comes_first(&self, index: u32, address: IpAddr) -> bool {
         let number = |place: &AddressKey| self.numbers.get(place).copied();
         let wide = self
@@ -123,8 +122,9 @@ impl Tables {
         self.links.values().any(|link| link.mac == Some(mac))
     }
 
-    /// Returns when an address got its lifetime, if all of that is no longer than [`crate::Lifetime::MAX`], and the
-    /// address is unchanged since the tables were listed. Both are true of one that an earlier process has left.
+    /// Returns when an address with a short lifetime (at most [`crate::Lifetime::MAX`]) was last
+    /// refreshed. Returns `None` if it has changed since the last dump. This is meant for VIPs left
+    /// by an earlier process.
     pub fn leased_at(&self, index: u32, address: &Address) -> Option<SystemTime> {
         let place = AddressKey::exact(index, Vip::new(address.address, address.prefix)?);
         self.leases.get(&place).copied()
@@ -138,7 +138,7 @@ impl Tables {
         self.addresses.contains_key(place)
     }
 
-    /// Records that this process has added an address, whether the kernel stores the mark or not.
+    /// Records that this process owns an address, even if the kernel does not store protocol IDs.
     pub(crate) fn claim(&mut self, place: AddressKey) {
         if let Some(address) = self.addresses.get_mut(&place) {
             address.protocol = Some(PROTOCOL_MARK);
@@ -146,14 +146,14 @@ impl Tables {
         }
     }
 
-    /// Returns whether an address is one of ours that somebody has changed since. It is, if it
-    /// still has the time of creation that was recorded.
+    /// Returns whether `address` is one that we added, even if another program has modified it
+    /// since. It is recognised by its creation time.
     fn was_ours(&self, place: &AddressKey, address: &Address) -> bool {
         let same = |created: &Option<u32>| created.is_none() || *created == address.created;
         self.own.get(place).is_some_and(same)
     }
 
-    /// Returns empty tables that keep only what no listing contains.
+    /// Returns empty tables for a new dump, keeping the counters and ownership that a dump lacks.
     pub(crate) fn emptied(&self) -> Self {
         Self {
             moves: self.moves.clone(),
@@ -244,8 +244,7 @@ impl Tables {
 
 /// The key of an address in the kernel's table. No two entries have the same key.
 ///
-/// In sort order, the addresses of an interface that provide a network come before those of a
-/// single host.
+/// Within an interface, addresses with a subnet sort before /32 and /128 addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct AddressKey {
     pub(crate) index: u32,
@@ -272,7 +271,7 @@ impl AddressKey {
         }
     }
 
-    /// Returns the key of an address that has no other end.
+    /// Returns the key of an address that has no point-to-point peer.
     pub(crate) fn exact(index: u32, vip: Vip) -> Self {
         Self::new(index, vip, vip.address())
     }
@@ -309,7 +308,7 @@ impl AddressKey {
     }
 }
 
-/// A change to the kernel's links and addresses, from a listing or from a notification.
+/// A change to the kernel's links and addresses, from a dump or from a notification.
 #[derive(Debug)]
 pub(crate) enum TableChange {
     Link {
@@ -326,7 +325,7 @@ pub(crate) enum TableChange {
     },
 }
 
-/// What a change affects.
+/// The interface or address that a change affects.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Touched {
     /// An interface, with its old and its new names.

@@ -1,7 +1,6 @@
-//! Pure: encodes the frames that announce where an address is, and those that ask whether any
-//! machine has it.
+//! Pure: encodes the ARP and NDP frames that announce a VIP or probe for it.
 //!
-//! Every function returns `None` only if one of this file's lengths were too small for pnet's
+//! The functions return `None` only if a length constant in this file is too small for pnet's
 //! packet types, which the tests rule out.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -77,17 +76,17 @@ pub fn gratuitous_arp(mac: Mac, vip: Ipv4Addr) -> Option<[[u8; ARP_FRAME]; 2]> {
     Some([request, reply])
 }
 
-/// Encodes the question of a neighbour at `source` that has something to send to an address: an ordinary ARP
-/// request. From 0.0.0.0 it is a probe, which changes no neighbour's cache (RFC 5227 section 2.1.1).
+/// Encodes an ordinary ARP request for `vip` from `source`. With the source 0.0.0.0 it is an ARP
+/// probe, which changes no neighbour's cache (RFC 5227 section 2.1.1).
 pub(crate) fn arp_request(mac: Mac, source: Ipv4Addr, vip: Ipv4Addr) -> Option<[u8; ARP_FRAME]> {
     arp(ArpOperations::Request, mac, source, MacAddr::zero(), vip)
 }
 
-/// Encodes the same request for IPv6, a Neighbor Solicitation (RFC 4861 section 4.3).
+/// Encodes a Neighbor Solicitation for `vip` from `source` (RFC 4861 section 4.3).
 ///
-/// With the unspecified address as `source` it is a probe, which must not name the sender's MAC
-/// address (RFC 4862 section 5.4.2). A machine whose kernel is still checking the address takes a
-/// probe for another machine that wants it, and gives the address up (section 5.4.3).
+/// With the unspecified address as `source` it is a probe, which must not include the sender's MAC
+/// address (RFC 4862 section 5.4.2). A machine that is still running duplicate address detection
+/// for `vip` treats a probe as a conflict, and drops the address (section 5.4.3).
 pub(crate) fn solicitation(mac: Mac, source: Ipv6Addr, vip: Ipv6Addr) -> Option<Vec<u8>> {
     let options = Vec::from_iter(
         (!source.is_unspecified()).then(|| option(NdpOptionTypes::SourceLLAddr, mac)),
@@ -128,8 +127,7 @@ fn option(option_type: NdpOptionType, mac: Mac) -> NdpOption {
 
 /// Encodes an unsolicited Neighbor Advertisement.
 ///
-/// It does not have the S flag, because it answers no question. Its source is the VIP itself, so
-/// that no other address is needed.
+/// The Solicited flag is not set. The source is the VIP itself, so that no other address is needed.
 pub fn unsolicited_na(
     mac: Mac,
     vip: Ipv6Addr,

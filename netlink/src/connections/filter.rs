@@ -1,22 +1,24 @@
-//! The program by which the kernel leaves the connections of other addresses out of a listing, as for `ss src`.
+//! Builds the `inet_diag` bytecode that filters a socket dump by local IP, as `ss src` does.
 //!
-//! An instruction is a code and two distances: how far to jump if it matches, and if not. A socket is listed if the program
-//! comes to its very end. The numbers are from `linux/inet_diag.h`.
+//! An instruction has an opcode and two jump offsets, for match and for mismatch. A socket is
+//! listed if execution reaches exactly the end of the program. The constants are from
+//! `linux/inet_diag.h`.
 
 use std::net::IpAddr;
 
 /// `INET_DIAG_REQ_BYTECODE`.
 const BYTECODE: u16 = 1;
 
-/// `INET_DIAG_BC_JMP`, which never matches, and `INET_DIAG_BC_S_COND`, which compares this host's end.
+/// The opcodes `INET_DIAG_BC_JMP`, which always takes the mismatch offset, and
+/// `INET_DIAG_BC_S_COND`, which compares the local address.
 const JUMP: u8 = 1;
 const SOURCE: u8 = 7;
 
-/// The length of an instruction, and of an attribute's head.
+/// The size in bytes of an instruction, and also of a netlink attribute header.
 const HEAD: u8 = 4;
 
-/// Returns the attribute that lets these addresses pass. It has the common prefix of each family, so that it costs the same
-/// for thousands of them.
+/// Returns a filter attribute that accepts sockets on these local addresses. It matches each
+/// family's common prefix, so its cost does not grow with the number of addresses.
 pub(super) fn of(addresses: &[IpAddr]) -> Vec<u8> {
     let of_family = |is_ipv6| condition(addresses.iter().filter(move |it| it.is_ipv6() == is_ipv6));
     let program = match (of_family(false), of_family(true)) {
@@ -31,8 +33,8 @@ pub(super) fn of(addresses: &[IpAddr]) -> Vec<u8> {
     [head.as_flattened(), &program].concat()
 }
 
-/// Returns an instruction that goes on behind itself for these addresses, and skips one more instruction for others. One for
-/// IPv4 also matches a socket that serves both families.
+/// Returns an instruction that falls through for sockets in the common prefix of `addresses`, and
+/// skips the next instruction for all others. An IPv4 condition also matches dual-stack sockets.
 fn condition<'a>(mut addresses: impl Iterator<Item = &'a IpAddr>) -> Option<Vec<u8>> {
     let first = addresses.next()?;
     let (family, bytes, size) = match first {

@@ -30,7 +30,7 @@ pub(super) const SET_ELEM_KEY: u16 = 1;
 pub(super) const SET_ELEM_TIMEOUT: u16 = 4;
 pub(super) const SET_ELEM_EXPIRATION: u16 = 5;
 
-/// Each entry of a list.
+/// The attribute type of every entry in a nested list.
 pub(super) const LIST_ELEM: u16 = 1;
 
 pub(super) const EXPR_NAME: u16 = 1;

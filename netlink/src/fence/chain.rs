@@ -1,4 +1,5 @@
-//! Pure: a chain of the fence's table, the messages that make it, and whether it is as it was made.
+//! Pure: builds the messages that create one of the fence's nftables chains, and verifies its
+//! rules.
 
 use netlink_packet_core::{NLM_F_APPEND, NLM_F_CREATE};
 
@@ -13,13 +14,14 @@ pub(super) type Rule = Vec<Attribute>;
 pub(super) struct Chain {
     pub(super) name: &'static str,
     pub(super) family: i32,
-    /// Where its packets come from, and its priority there. Without a hook, they come from rules of other chains.
+    /// The netfilter hook and priority of a base chain. `None` for a chain that is only reached
+    /// from other chains.
     pub(super) hook: Option<(i32, i32)>,
     pub(super) rules: Vec<Rule>,
 }
 
 impl Chain {
-    /// Returns the messages that add the chain, if it is not there, and give it exactly its rules.
+    /// Returns the messages that create the chain if it is missing, and replace its rules.
     pub(super) fn make(&self) -> Vec<Message> {
         let hooked = self.hook.iter().flat_map(|_| {
             [
@@ -42,7 +44,7 @@ impl Chain {
         self.message(libc::NFT_MSG_GETCHAIN, 0)
     }
 
-    /// Returns the messages that delete the chain, also if another process has just done so.
+    /// Returns the messages that delete the chain. They succeed even if the chain is already gone.
     pub(super) fn delete(&self) -> [Message; 3] {
         [
             self.message(libc::NFT_MSG_NEWCHAIN, NLM_F_CREATE),
@@ -61,7 +63,8 @@ impl Chain {
         Message::new(self.family, libc::NFT_MSG_DELRULE, 0, vec![name])
     }
 
-    /// Returns whether the chain has exactly its rules, in a listing of all rules of the table.
+    /// Returns whether `listed`, a dump of the table's rules, has exactly the expected rules for
+    /// this chain.
     pub(super) fn is_among(&self, listed: &[Vec<u8>]) -> bool {
         let mut found = listed
             .iter()

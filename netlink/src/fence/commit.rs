@@ -1,6 +1,7 @@
-//! The socket for changes to nf_tables, and for listings.
+//! The netlink socket for nf_tables transactions and dumps.
 //!
-//! The kernel carries out a batch within the send, and queues its answers before the send returns.
+//! The kernel executes a batch during the send call, and queues its responses before the call
+//! returns.
 
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
@@ -16,19 +17,19 @@ use nix::sys::socket::{
 
 use super::message::{self, Message};
 
-/// The size of the buffer for answers, in bytes. The kernel puts no more into one part of a listing.
+/// The size of the receive buffer in bytes. No datagram of a dump is larger.
 const ANSWER: usize = 32 << 10;
 
 /// The longest batch, in bytes.
 const BATCH: usize = 8 << 20;
 
-/// How many parts of an answer are read.
+/// The maximum number of datagrams read for one request.
 const PARTS: usize = 1000;
 
-/// How often a listing is tried when changes keep interrupting it.
+/// The maximum number of attempts at a dump that concurrent changes keep interrupting.
 const LISTING_TRIES: usize = 5;
 
-/// Opens a socket to nf_tables, which receives notifications of these groups.
+/// Opens an nf_tables netlink socket, subscribed to the multicast groups in the bitmask `groups`.
 pub(super) fn open(groups: u32) -> io::Result<OwnedFd> {
     let socket = socket(
         AddressFamily::Netlink,
@@ -44,17 +45,16 @@ pub(super) fn open(groups: u32) -> io::Result<OwnedFd> {
 #[derive(Debug)]
 pub(super) struct Commits {
     socket: OwnedFd,
-    /// The port of the socket, by which notifications name who made a change.
+    /// The socket's netlink port ID. Notifications carry it to identify who made a change.
     pub(super) port: u32,
-    /// The last number that a message had, which its answer repeats. The lock is held from a
-    /// request until its answer.
+    /// The last sequence number used. The lock is held from a request until its response.
     last: Mutex<u32>,
 }
 
-/// A batch of which nothing was carried out.
+/// The error for a batch that the kernel rejected. No part of the batch took effect.
 #[derive(Debug)]
 pub(super) struct Refusal {
-    /// The place in the batch of the first message that was refused, if it was one of them.
+    /// The index of the first rejected message, or `None` if the error concerns the whole batch.
     pub(super) message: Option<usize>,
     pub(super) source: io::Error,
 }
@@ -80,7 +80,7 @@ impl From<Errno> for Refusal {
 impl Commits {
     pub(super) fn open() -> io::Result<Self> {
         let socket = open(0)?;
-        // With a smaller one, some 500 addresses can be put back at once.
+        // Best effort: the default send buffer limits a batch to restoring about 500 VIPs.
         let _ = setsockopt(&socket, SndBufForce, &BATCH);
         let port = getsockname::<NetlinkAddr>(socket.as_raw_fd())?.pid();
         Ok(Self {
@@ -90,12 +90,12 @@ impl Commits {
         })
     }
 
-    /// Carries out all messages, or none.
+    /// Commits the messages as one atomic transaction.
     pub(super) fn carry_out(&self, messages: &[Message]) -> Result<(), Refusal> {
         self.send(messages, message::batch)
     }
 
-    /// Returns whether the kernel would carry out all messages. It undoes them at once.
+    /// Does a dry run: the kernel validates the messages, and then rolls them back.
     pub(super) fn try_out(&self, messages: &[Message]) -> Result<(), Refusal> {
         self.send(messages, message::open_batch)
     }
@@ -114,7 +114,7 @@ impl Commits {
         let mut done = false;
         let mut refused: Option<(u32, i32)> = None;
         self.read(|answer| {
-            // An answer to an earlier request has a place far outside.
+            // A response to an earlier request wraps around to an index far beyond this batch.
             let place = answer.number.wrapping_sub(first);
             match answer.error() {
                 Some(0) if place == count => done = true,
@@ -136,7 +136,7 @@ impl Commits {
         }
     }
 
-    /// Returns everything that a listing has, as it was at one moment.
+    /// Returns a consistent dump, retrying if a concurrent change interrupts it.
     pub(super) fn list(&self, request: &Message) -> io::Result<Vec<Vec<u8>>> {
         for _ in 0..LISTING_TRIES {
             match self.ask(request, NLM_F_DUMP) {
@@ -147,7 +147,7 @@ impl Commits {
         Err(Errno::EINTR.into())
     }
 
-    /// Returns the single answer to a request, or `None` if there is nothing like that.
+    /// Requests a single object. Returns `None` if it does not exist.
     pub(super) fn get(&self, request: &Message) -> io::Result<Option<Vec<u8>>> {
         match self.ask(request, NLM_F_ACK) {
             Ok(answer) => Ok(answer.into_iter().next()),
@@ -184,14 +184,14 @@ impl Commits {
         }
     }
 
-    /// Reads until nothing is left, or until `each` returns false.
+    /// Passes each queued response to `each`, until the socket is empty or `each` returns false.
     fn read(&self, mut each: impl FnMut(&message::Answer<'_>) -> bool) -> Result<(), Errno> {
         let mut bytes = vec![0; ANSWER];
         for _ in 0..PARTS {
             match recv(self.socket.as_raw_fd(), &mut bytes, MsgFlags::empty()) {
                 Ok(length) => {
                     let datagram = bytes.get(..length).unwrap_or_default();
-                    // All messages of a datagram are looked at, so that none is taken for an answer
+                    // Process the whole datagram, so that no message is mistaken for the response
                     // to a later request.
                     let mut more = true;
                     for answer in message::answers(datagram) {
@@ -202,7 +202,7 @@ impl Commits {
                     }
                 }
                 Err(Errno::EAGAIN) => return Ok(()),
-                // ENOBUFS: the kernel had no memory for an answer.
+                // ENOBUFS means that the kernel had no memory for a response.
                 Err(Errno::EINTR | Errno::ENOBUFS) => {}
                 Err(errno) => return Err(errno),
             }

@@ -1,4 +1,4 @@
-//! Pure: the messages that ask for an address in the fence, pin it, and take it out.
+//! Pure: builds the messages that query, add and remove a VIP in the fence's nftables sets.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use super::attribute as at;
 use super::message::{Attribute, Message, values};
 use super::rules::{HELD, LIVE, Table};
 
-/// An address in the two sets of one table.
+/// Identifies a VIP's elements in the nftables sets `held` and `live` of one table.
 #[derive(Clone, Copy)]
 pub(super) struct Elements {
     address: IpAddr,
@@ -18,7 +18,8 @@ pub(super) struct Elements {
 }
 
 impl Elements {
-    /// Returns those in each table that has the address, first in the one that decides whether it is served.
+    /// Returns the VIP's elements in each table that applies to its family. The `ip` or `ip6`
+    /// table, which decides whether clients are served, comes first.
     pub(super) fn of(address: IpAddr) -> impl Iterator<Item = Self> + Clone {
         Table::of(address).iter().map(move |table| Self {
             address,
@@ -27,8 +28,8 @@ impl Elements {
         })
     }
 
-    /// Returns the address's elements in the `netdev` table of versions before 0.4. That table
-    /// survives an upgrade without a reboot, and goes on muting the VIP of a killed leader.
+    /// Returns the VIP's elements in the `netdev` table of versions before 0.4. That table survives
+    /// an upgrade without a reboot, and keeps muting the VIP of a killed leader.
     pub(super) const fn earlier(address: IpAddr) -> Self {
         let sets = if address.is_ipv4() {
             ["held4", "live4"]
@@ -46,20 +47,23 @@ impl Elements {
         Self::of(address).chain([Self::earlier(address)])
     }
 
-    /// Returns the requests for the element of `held` and of `live`. There is an answer only if it is there.
+    /// Returns the requests that read the VIP's element from the sets `held` and `live`. A request
+    /// fails with `ENOENT` if the element is absent.
     pub(super) fn ask(self) -> [Message; 2] {
         self.sets
             .map(|set| self.message(libc::NFT_MSG_GETSETELEM, set, None))
     }
 
-    /// Returns the messages after which the address is held until it is taken out. No rule can give that element a timeout.
+    /// Returns the messages that put the VIP into the set `held` without a timeout. Rules cannot
+    /// add a timeout to such an element, so it stays until it is deleted.
     pub(super) fn pin(self) -> Vec<Message> {
         let never = Attribute::long(at::SET_ELEM_TIMEOUT, 0);
         let pinned = self.message(libc::NFT_MSG_NEWSETELEM, self.sets[0], Some(never));
         [self.delete(self.sets[0]), vec![pinned]].concat()
     }
 
-    /// Returns the messages after which the address is pinned, and not live.
+    /// Returns the messages that mute the VIP: they add it permanently to the set `held`, and
+    /// delete it from the set `live`.
     pub(super) fn mute(self) -> Vec<Message> {
         [self.pin(), self.delete(self.sets[1])].concat()
     }
@@ -68,7 +72,8 @@ impl Elements {
         self.sets.map(|set| self.delete(set)).concat()
     }
 
-    /// A removal fails if the element is not there, so it is added first; all of a batch becomes visible at once.
+    /// Returns the messages that delete the VIP from `set`. Deleting a missing element fails, so
+    /// the element is added first in the same atomic batch.
     fn delete(self, set: &str) -> Vec<Message> {
         let kinds = [libc::NFT_MSG_NEWSETELEM, libc::NFT_MSG_DELSETELEM];
         kinds.map(|kind| self.message(kind, set, None)).into()
@@ -88,12 +93,12 @@ impl Elements {
     }
 }
 
-/// Returns the request for a listing of `held`.
+/// Returns the request that dumps the set `held`.
 pub(super) fn listing(table: Table) -> Message {
     about_set(table.family(), libc::NFT_MSG_GETSETELEM, HELD)
 }
 
-/// Returns the addresses in one part of that listing.
+/// Extracts the IP addresses from one message of a set dump.
 pub(super) fn listed(shown: &[u8]) -> impl Iterator<Item = IpAddr> {
     values(shown, at::SET_ELEM_LIST_ELEMENTS)
         .flat_map(|elements| values(elements, at::LIST_ELEM))
@@ -113,7 +118,7 @@ fn about_set(family: i32, kind: i32, set: &str) -> Message {
     Message::new(family, kind, flags, vec![name])
 }
 
-/// Returns in how long the element of an answer expires; `None` if it never does.
+/// Returns the time until the set element in a response expires; `None` if it has no timeout.
 pub(super) fn expiry(shown: &[u8]) -> Option<Duration> {
     let path = [
         at::SET_ELEM_LIST_ELEMENTS,

@@ -1,4 +1,4 @@
-//! Pure: the expressions that a rule consists of. All of them use the same register.
+//! Pure: builds the nftables expressions for the fence's rules. All of them use the same register.
 
 use std::time::Duration;
 
@@ -19,17 +19,19 @@ fn expression(name: &str, data: Vec<Attribute>) -> Attribute {
     )
 }
 
-/// The packet comes from `lo` (`NFT_META_IIF`) or goes there (`NFT_META_OIF`), or it does not.
+/// Matches packets whose input (`NFT_META_IIF`) or output (`NFT_META_OIF`) interface is `lo`. If
+/// `is_local` is false, the match is inverted.
 pub(super) fn is_local(direction: i32, is_local: bool) -> [Attribute; 2] {
     meta_is(direction, LOOPBACK, is_local)
 }
 
-/// The packet has this [`tag`], or it has not.
+/// Matches packets that carry this [`tag`]. If `has_tag` is false, the match is inverted.
 pub(super) fn has_tag(tag: u32, has_tag: bool) -> [Attribute; 2] {
     meta_is(libc::NFT_META_PRIORITY, tag, has_tag)
 }
 
-/// Leaves a note on the packet for a later chain, in its priority. Its mark belongs to the host's firewall and routing.
+/// Tags the packet for a later chain by setting `meta priority`. The packet mark is not used,
+/// because the host's firewall and routing may depend on it.
 pub(super) fn tag(tag: u32) -> [Attribute; 2] {
     let value = vec![Attribute::bytes(at::DATA_VALUE, &tag.to_ne_bytes())];
     let load = vec![
@@ -59,8 +61,7 @@ fn meta_is(key: i32, value: u32, is_equal: bool) -> [Attribute; 2] {
     ]
 }
 
-/// Reads from the packet, at an offset from the network header and with a length, what the next
-/// expression is about.
+/// Loads `length` bytes at `offset` from the network header, for use by the next expression.
 pub(super) fn field((offset, length): (u32, u32)) -> Attribute {
     let base = libc::NFT_PAYLOAD_NETWORK_HEADER as u32;
     let about = vec![
@@ -106,12 +107,13 @@ fn look(set: &str, flags: u32) -> Attribute {
     )
 }
 
-/// Lets the element live for this long from now on, unless it has no timeout.
+/// Resets the timeout of the set element whose key was just loaded. An element without a timeout
+/// stays permanent.
 pub(super) fn update(set: &str, timeout: Duration) -> Attribute {
     change(set, libc::NFT_DYNSET_OP_UPDATE, timeout)
 }
 
-/// Adds the element, unless it is there.
+/// Adds the key that was just loaded to `set`, unless it is already there.
 pub(super) fn add(set: &str, timeout: Duration) -> Attribute {
     change(set, libc::NFT_DYNSET_OP_ADD, timeout)
 }

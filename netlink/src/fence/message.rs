@@ -15,7 +15,7 @@ const FAMILY_HEADER: usize = 4;
 
 const NETLINK_HEADER: usize = 16;
 
-/// One attribute, which is a value or has attributes inside.
+/// A netlink attribute, which contains either a value or nested attributes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Attribute {
     kind: u16,
@@ -64,14 +64,14 @@ impl Attribute {
             Value::Bytes(bytes) => into.extend(bytes),
             Value::Nested(inside) => inside.iter().for_each(|each| each.encode(into)),
         }
-        // The kernel refuses an attribute that is too long for its length.
+        // An oversized attribute gets a wrong length here, and the kernel rejects it.
         let length = u16::try_from(into.len() - start).unwrap_or(u16::MAX);
         write_at(into, start, &length.to_ne_bytes());
         align(into);
     }
 
-    /// Returns whether the kernel shows this value. It may show more attributes inside than we have
-    /// sent, and in another order.
+    /// Returns whether `shown`, a value from the kernel, matches this attribute. The kernel may
+    /// report additional nested attributes, and in a different order.
     fn is_shown_as(&self, shown: &[u8]) -> bool {
         match &self.value {
             Value::Bytes(bytes) => bytes == shown,
@@ -80,7 +80,8 @@ impl Attribute {
     }
 }
 
-/// Returns whether the kernel shows all of these attributes, and no more than these of each kind.
+/// Returns whether the kernel's attributes in `shown` match `attributes`. Attributes of other types
+/// are ignored, but extra attributes of an expected type are a mismatch.
 pub(super) fn are_shown(attributes: &[Attribute], shown: &[u8]) -> bool {
     let is_first = |place: usize, kind| !attributes.iter().take(place).any(|it| it.kind == kind);
     let mut kinds = (0..)
@@ -106,7 +107,7 @@ pub(crate) fn values(attributes: &[u8], kind: u16) -> impl Iterator<Item = &[u8]
         })
 }
 
-/// Returns whether one attribute of this kind is this text.
+/// Returns whether any attribute of type `kind` contains the NUL-terminated string `text`.
 pub(super) fn is_text(attributes: &[u8], kind: u16, text: &str) -> bool {
     values(attributes, kind).any(|value| value.strip_suffix(&[0]) == Some(text.as_bytes()))
 }
@@ -114,9 +115,9 @@ pub(super) fn is_text(attributes: &[u8], kind: u16, text: &str) -> bool {
 /// One request to nf_tables.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Message {
-    /// That of its table (`NFPROTO_*`).
+    /// The address family of the table (`NFPROTO_*`).
     pub(super) family: i32,
-    /// What to do (`NFT_MSG_*`).
+    /// The message type (`NFT_MSG_*`).
     pub(super) kind: i32,
     pub(super) flags: u16,
     pub(super) attributes: Vec<Attribute>,
@@ -151,15 +152,16 @@ impl Message {
     }
 }
 
-/// Encodes messages that are carried out together or not at all. The first one has the number after
-/// `number`, which is that of the batch itself. Only the last one asks for an acknowledgement.
+/// Encodes the messages as an atomic batch. The batch has the sequence number `number`, and its
+/// messages have the following ones. Only the last message requests an acknowledgement.
 pub(super) fn batch(messages: &[Message], number: u32) -> Vec<u8> {
     let mut bytes = open_batch(messages, number);
     mark(libc::NFNL_MSG_BATCH_END, number, &mut bytes);
     bytes
 }
 
-/// Encodes the same without the end, so that the kernel checks the messages and undoes them.
+/// Encodes a batch without its end marker, so that the kernel validates the messages and then rolls
+/// them back.
 pub(super) fn open_batch(messages: &[Message], number: u32) -> Vec<u8> {
     let mut bytes = Vec::new();
     mark(libc::NFNL_MSG_BATCH_BEGIN, number, &mut bytes);
@@ -209,11 +211,11 @@ fn align(bytes: &mut Vec<u8>) {
 /// One message from the kernel.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Answer<'a> {
-    /// The whole type: a netlink control message, or the subsystem and `NFT_MSG_*`.
+    /// The netlink message type: a control message, or the subsystem combined with `NFT_MSG_*`.
     pub(super) kind: u16,
     pub(super) flags: u16,
     pub(super) number: u32,
-    /// The socket that the message is an answer to, or whose request it reports.
+    /// The netlink port ID of the socket whose request caused this response or notification.
     pub(super) port: u32,
     pub(super) payload: &'a [u8],
 }
@@ -226,7 +228,8 @@ impl<'a> Answer<'a> {
         (kind >> 8 == libc::NFNL_SUBSYS_NFTABLES).then_some((family, kind & 0xff, attributes))
     }
 
-    /// Returns the error number of an error, of an acknowledgement (0), or of the end of a listing.
+    /// Returns the errno in an `NLMSG_ERROR` or `NLMSG_DONE` message, where 0 means success.
+    /// Returns `None` for other messages.
     pub(super) fn error(&self) -> Option<i32> {
         let code = self.payload.first_chunk().copied().map(i32::from_ne_bytes);
         let is_verdict = matches!(self.kind, NLMSG_ERROR | NLMSG_DONE);
@@ -266,7 +269,7 @@ mod tests {
         }
     }
 
-    /// On a little-endian machine.
+    /// The expected bytes assume a little-endian machine.
     #[test]
     fn a_batch_byte_for_byte() {
         let begin = [
@@ -317,7 +320,7 @@ mod tests {
         assert_eq!(error(&datagram(2, 0)), Some(0));
         assert_eq!(error(&datagram(3, 0)), Some(0));
         assert_eq!(error(&datagram(6, 0)), None);
-        // Neither half a message nor rubbish is one.
+        // Truncated messages and garbage are ignored.
         assert_eq!(error(&datagram(2, 0)[..19]), None);
         assert_eq!(error(&[0xff; 64]), None);
         assert_eq!(error(&[0; 64]), None);

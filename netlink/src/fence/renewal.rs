@@ -1,11 +1,13 @@
-//! The sockets that give addresses their time.
+//! Renews a VIP's lease in the fence, by sending packets that the fence's nftables rules match.
 //!
-//! The rules for IP see a packet within the call that sends it. Those for ARP see a frame when `lo` has received it, which a
-//! busy kernel puts off. So IP decides, and ARP is told after it: a late frame prolongs answers to ARP by its delay, and
-//! serves nobody.
+//! The IP rules process a packet during the send call. The ARP rules process a frame only when `lo`
+//! receives it, which a busy kernel may delay. So the IP packet determines the result, and the ARP
+//! frame is sent afterwards. A late frame only extends ARP replies by its delay; it lets no client
+//! traffic through.
 //!
-//! A renewal cannot tell our rule's drop from that of the host's firewall, and does not see a lost frame. So what it
-//! [believes](Renewals::live) is compared with the sets once a second.
+//! The sender cannot distinguish a drop by our rule from a drop by the host's firewall, and does
+//! not notice a lost frame. So the [expected state](Renewals::live) is compared with the nftables
+//! sets once a second.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -23,24 +25,26 @@ use super::steps::{self, MUTE, Purpose};
 use crate::announce::{self, sending_socket};
 use crate::link::LOOPBACK;
 
-/// How often a step is chosen before the address is muted.
+/// The maximum number of attempts to send a timeout that fits into the remaining lease. After that,
+/// the VIP is muted.
 const TRIES: usize = 3;
 
-/// How much earlier than its step an element may end: the kernel counts in ticks.
+/// How much earlier than its timeout a set element may expire, since the kernel counts in ticks.
 const TICK: Duration = Duration::from_millis(10);
 
-/// Every interface with IPv6 has a route to it.
+/// The fallback destination for IPv6 renewals. Every interface with IPv6 has a route to it.
 const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
 
 #[derive(Debug)]
 pub(super) struct Renewals {
     ipv4: OwnedFd,
-    /// A kernel may run without IPv6.
+    /// The IPv6 socket, or the error from opening it on a kernel without IPv6.
     ipv6: Result<OwnedFd, Errno>,
     arp: OwnedFd,
-    /// Until when each address of this process is live for sure.
+    /// For each VIP of this process, the time until which it is certain to be in the set `live`.
     ends: Mutex<BTreeMap<IpAddr, Instant>>,
-    /// Held from a look at the lease until its step is sent, so that no thread undoes what another has shortened.
+    /// Held from reading the remaining lease time until the renewal is sent, so that one thread
+    /// cannot extend a lease that another has just shortened.
     turn: Mutex<()>,
 }
 
@@ -63,10 +67,10 @@ impl Renewals {
         })
     }
 
-    /// Lets an address be live until at most `left` is over, and returns whether it is.
+    /// Keeps the VIP in the set `live` for at most `left()`, and returns whether that succeeded.
     ///
-    /// The process may be stopped between its look at the clock and the send. So it looks again afterwards, and shortens a
-    /// lease that would last too long.
+    /// The process may be paused between reading the clock and sending the packet. So `left` is
+    /// called again afterwards, and a timeout that would outlast the lease is shortened.
     pub(super) fn give(
         &self,
         address: IpAddr,
@@ -85,14 +89,15 @@ impl Renewals {
             }
             has_given = true;
         }
-        // This step must not prolong what is about to end.
+        // Send the shortest timeout, unless that would extend an element that expires even sooner.
         if has_given || self.lasts(address, MUTE.1) {
             self.send(address, Purpose::Renew, MUTE)?;
         }
         Ok(false)
     }
 
-    /// Sends one step, and returns whether the address is live for sure.
+    /// Sends one renewal with the given timeout, and returns whether the VIP is certain to be in
+    /// the set `live`.
     pub(super) fn send(
         &self,
         address: IpAddr,
@@ -100,7 +105,8 @@ impl Renewals {
         (step, length): (u8, Duration),
     ) -> io::Result<bool> {
         let end = Instant::now() + length.saturating_sub(TICK);
-        // The host's own firewall may have dropped a packet that our rules let pass, so the clock has to agree.
+        // A drop signals success, but the host's own firewall may also drop the packet. So a
+        // renewal is only trusted if the previous one has not expired.
         let is_live = self.is_dropped(address, &steps::packet(address, purpose, step))?
             && (purpose == Purpose::Hold || self.lasts(address, Duration::ZERO));
         if is_live {
@@ -117,7 +123,7 @@ impl Renewals {
         self.ends().remove(&address);
     }
 
-    /// Returns the addresses that should be live.
+    /// Returns the VIPs that should currently be in the nftables set `live`.
     pub(super) fn live(&self) -> Vec<IpAddr> {
         let now = Instant::now();
         self.ends()
@@ -151,7 +157,7 @@ impl Renewals {
             Err(Errno::EPERM) => Ok(true),
             sent => sent.map(|_| false),
         };
-        // Any route leads to the rules, and IPv6 may be off on `lo` alone.
+        // IPv6 may be disabled on `lo` alone. Any other route also passes the output hook.
         Ok(towards(loopback).or_else(|_| towards(other))?)
     }
 

@@ -1,10 +1,11 @@
-//! Pure: the fence's tables, their sets, chains and rules. They need nothing that Linux 4.18 lacks.
+//! Pure: defines the fence's nftables tables, sets, chains and rules. They work on Linux 4.18.
 //!
-//! The families `ip`, `ip6` and `arp` each have a table with two sets. `held` has the addresses that this host may have on an
-//! interface, and `live` those whose lease lasts. An address that is held and not live is mute: this host neither takes a packet
-//! for it nor sends one in its name, by a socket or by NAT, on any interface but `lo`. What it passes on unchanged is between
-//! others, so a dead process may leave an address mute for ever. There is no table in `inet`, which is where people keep and save
-//! their own rules.
+//! The families `ip`, `ip6` and `arp` each have a table with two sets. `held` contains the VIPs
+//! that this host may have on an interface, and `live` those with an unexpired lease. A VIP that is
+//! in `held` but not in `live` is muted: on every interface except `lo`, this host neither accepts
+//! packets for it nor sends packets from it, whether by a socket or by NAT. Packets that are
+//! forwarded unchanged still pass, so it is harmless if a dead process leaves a VIP muted forever.
+//! The `inet` family is avoided, because administrators keep and save their own rules there.
 //!
 //! ```text
 //! table ip vip-elector {
@@ -21,8 +22,8 @@
 //! }
 //! ```
 //!
-//! All daemons of a host share these tables, and each one restores rules that differ from its own.
-//! So the sets, rules and priorities must stay exactly as 0.8 creates them.
+//! All daemons on a host share these tables, and each restores any rules that differ from its own.
+//! So the sets, rules and priorities must stay exactly as version 0.8 creates them.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
@@ -37,32 +38,35 @@ use super::expression::{
 use super::message::{Attribute, Message};
 use super::steps::{self, Purpose, operation};
 
-/// What `nft list ruleset` shows beside a table.
+/// The comment that `nft list ruleset` shows for each table.
 const COMMENT: &str = "mutes the address of a vip-elector that has died; do not save it";
 
 pub(super) const HELD: &str = "held";
 pub(super) const LIVE: &str = "live";
 
-/// How many addresses a set has room for.
+/// The maximum number of addresses in a set.
 const SIZE: u32 = 4096;
 
-/// The timeout of the sets, which an element gets that comes from a saved ruleset without one.
+/// The sets' default timeout. It applies to elements loaded from a saved ruleset without one.
 const TIMEOUT: Duration = Duration::from_secs(6);
 
-/// How much longer than its lease an address stays in `held`, until its element is pinned.
+/// How much longer than its lease a VIP stays in the set `held`, until its element there is made
+/// permanent.
 const HELD_LONGER: Duration = Duration::from_secs(3);
 
-/// The tags of a packet that has arrived for a mute address, and from one. Their last four bits choose the usual queue.
+/// The `meta priority` values that tag incoming packets addressed to a muted VIP, and forwarded
+/// packets from one. Their low four bits are zero, which selects the default queue.
 const TO_MUTE: u32 = 0x7669_0010;
 const FROM_OTHERS: u32 = 0x7669_0020;
 
 const STEPS: &str = "lease-steps";
 
-/// Before connection tracking and DNAT, and after SNAT: the rules see the addresses that are on the wire.
+/// The chain priorities before connection tracking and DNAT, and after SNAT, so that the rules see
+/// the addresses that are on the wire.
 const FIRST: i32 = -500;
 const LAST: i32 = 500;
 
-/// An offset from the network header, and a length.
+/// The position of a packet field: its offset from the network header, and its length.
 type Place = (u32, u32);
 
 const ARP_OPERATION: Place = (6, 2);
@@ -77,7 +81,8 @@ pub(super) enum Table {
 impl Table {
     pub(super) const ALL: [Self; 3] = [Self::Ip, Self::Ip6, Self::Arp];
 
-    /// Returns the tables that have an address. The first one decides whether it is served.
+    /// Returns the tables that apply to a VIP's family. The `ip` or `ip6` table, which decides
+    /// whether clients are served, comes first.
     pub(super) const fn of(address: IpAddr) -> &'static [Self] {
         match address {
             IpAddr::V4(_) => &[Self::Ip, Self::Arp],
@@ -110,13 +115,14 @@ impl Table {
         self.message(libc::NFT_MSG_GETTABLE, 0, Vec::new())
     }
 
-    /// Returns what shows that a table is not dormant.
+    /// Returns the flags attribute of an active (not dormant) table.
     pub(super) fn awake() -> Attribute {
         Attribute::number(at::TABLE_FLAGS, 0)
     }
 
-    /// Returns the messages that make the table, or put its rules back. A set that `is_there` stays as it is: `nft` gives one
-    /// that it loads other flags, and the kernel would refuse ours.
+    /// Returns the messages that create the table, or restore its rules. Sets for which `is_there`
+    /// returns true are left alone: `nft` loads saved sets with different flags, so the kernel
+    /// would reject our definition.
     pub(super) fn make(self, is_there: impl Fn(&Message) -> bool) -> Vec<Message> {
         const USERDATA_COMMENT: u8 = 0;
         let comment = [
@@ -130,7 +136,7 @@ impl Table {
             Attribute::bytes(at::TABLE_USERDATA, &comment),
         ];
         let mut messages = vec![self.message(libc::NFT_MSG_NEWTABLE, NLM_F_CREATE, about)];
-        // The types of a set's key are nft's own numbers.
+        // The key types are nft's own IDs for `ipv6_addr` (8) and `ipv4_addr` (7).
         let (kind, length) = if self == Self::Ip6 { (8, 16) } else { (7, 4) };
         for (id, name) in (2 * self.family() as u32..).zip([HELD, LIVE]) {
             let name = Attribute::text(at::SET_NAME, name);
@@ -139,7 +145,7 @@ impl Table {
             }
             let about = vec![
                 name,
-                // Without `NFT_SET_EVAL`: old kernels let no rule look into such a set.
+                // `NFT_SET_EVAL` is omitted, because old kernels allow no lookups in such a set.
                 Attribute::number(at::SET_FLAGS, libc::NFT_SET_TIMEOUT as u32),
                 Attribute::long(at::SET_TIMEOUT, TIMEOUT.as_millis() as u64),
                 Attribute::number(at::SET_KEY_TYPE, kind),
@@ -178,8 +184,8 @@ impl Table {
         let hooked =
             |name, hook, rule: &[&[Attribute]]| self.chain(name, Some(hook), vec![rule.concat()]);
         let steps = self.chain(STEPS, None, self.steps());
-        // 0.8 expects this priority. It also precedes a leftover chain of 0.4, which lacks the long
-        // steps.
+        // Version 0.8 expects this priority. It also runs before a leftover chain of 0.4, which has
+        // no rules for the longer timeouts.
         let lease = |hook| self.chain("lease", Some((hook, FIRST - 1)), self.entry());
         let dropped = [drop()];
         if self == Self::Arp {
@@ -231,7 +237,7 @@ impl Table {
         }
     }
 
-    /// Reads the address that a packet of [`steps`] is about.
+    /// Loads the VIP from a renewal packet built by [`steps`].
     fn subject(self) -> Attribute {
         let (source, destination) = self.addresses();
         field(if self == Self::Arp {
@@ -241,10 +247,12 @@ impl Table {
         })
     }
 
-    /// Returns the rules that find our packets. Nothing from the network gets to them, and to send one takes `CAP_NET_RAW`.
+    /// Returns the rules that match the daemon's renewal packets. Packets from the network cannot
+    /// reach these rules, and sending one locally needs `CAP_NET_RAW`.
     fn entry(self) -> Vec<Rule> {
-        // The same packet gives both elements their time, in `steps`. No step is longer than these timeouts: the kernel refuses
-        // an element that expires after more than its timeout, and with it the whole file into which somebody has saved a listing.
+        // These rules add the VIP to both sets; the chain `lease-steps` then sets the real expiry
+        // times. Those never exceed the timeouts given here, because the kernel rejects an element
+        // whose expiry exceeds its timeout, which would make a saved ruleset file fail to load.
         let hold = [
             self.subject(),
             add(LIVE, steps::LONGEST),
@@ -276,7 +284,8 @@ impl Table {
         ]
     }
 
-    /// Returns a rule for each step. It drops the packet, which tells its sender that the address was live.
+    /// Returns one rule for each supported timeout. The rule renews the VIP and drops the packet;
+    /// the resulting `EPERM` shows the sender that the VIP was still in the set `live`.
     fn steps(self) -> Vec<Rule> {
         let rules = steps::all().map(|(step, timeout)| {
             let is_step = match self {
@@ -284,7 +293,8 @@ impl Table {
                 Self::Ip6 => [field((7, 1)), equal(&[step])],
                 Self::Arp => [field(ARP_OPERATION), equal(&operation(step).to_be_bytes())],
             };
-            // The look at `live` comes right before the update, which would add an element that has just ended.
+            // Check `live` immediately before the update, which would otherwise re-add an element
+            // that has just expired.
             let renewal = [
                 is_in(LIVE),
                 update(LIVE, timeout),

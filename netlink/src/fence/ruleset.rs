@@ -1,4 +1,5 @@
-//! Applier: reads and changes the fence's tables. A change waits while another program changes nftables, and a look does not.
+//! Applier: reads and changes the fence's nftables tables. Changes block while another program is
+//! changing nftables; reads do not.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -11,22 +12,23 @@ use super::message::{Message, are_shown};
 use super::rules::Table;
 use crate::error::{Error, KernelFeature, Operation};
 
-/// How often a change is tried when elements come or end while it is being made.
+/// The maximum number of attempts at a change while set elements are concurrently added or expire.
 const TRIES: usize = 4;
 
-/// The fence's tables, whoever has made them. Everything needs `CAP_NET_ADMIN`.
+/// A handle to the fence's nftables tables, regardless of which process created them. Reading and
+/// changing them needs `CAP_NET_ADMIN`.
 #[derive(Debug)]
 pub struct Ruleset {
     pub(super) commits: Commits,
-    /// The other socket is taken while its change waits.
+    /// A separate socket for reads, because `commits` stays locked while a change is blocked.
     looks: Commits,
 }
 
-/// What one table has of an address.
+/// A VIP's membership in the sets `held` and `live` of one nftables table.
 #[derive(Clone, Copy)]
 pub(super) struct Entry {
     pub(super) is_held: bool,
-    /// Whether it is held without a timeout.
+    /// Whether the VIP is in the set `held` without a timeout.
     pub(super) is_pinned: bool,
     pub(super) is_live: bool,
 }
@@ -43,7 +45,8 @@ impl Ruleset {
         Ok(Self { commits, looks })
     }
 
-    /// Returns the addresses that are mute, and stay so by themselves.
+    /// Returns the VIPs whose packets the fence drops, and will keep dropping until they are
+    /// released.
     ///
     /// # Errors
     ///
@@ -72,7 +75,7 @@ impl Ruleset {
         Ok(held)
     }
 
-    /// Takes an address out of every table that has it.
+    /// Removes a VIP from the sets of every fence table.
     ///
     /// # Errors
     ///
@@ -95,7 +98,8 @@ impl Ruleset {
         }
     }
 
-    /// Makes a change in the tables that need it, until none does. A renewal that meets a change adds a second element.
+    /// Applies `change` to each table for which `is_needed` is true, and repeats until none is
+    /// left. A renewal that races with the change can add a second element for the same VIP.
     pub(super) fn change_while(
         &self,
         tables: impl Iterator<Item = Elements> + Clone,
@@ -119,7 +123,7 @@ impl Ruleset {
         Err(Error::refused(operation(), source))
     }
 
-    /// Returns whether an address is as `wanted` in one of these tables.
+    /// Returns whether the VIP's entry satisfies `wanted` in any of these tables.
     pub(super) fn finds(
         &self,
         mut tables: impl Iterator<Item = Elements>,
@@ -163,12 +167,12 @@ impl Ruleset {
         chains.any(|chain| self.shows(&chain.ask()))
     }
 
-    /// Makes the tables, or puts their rules back. The elements of their sets stay.
+    /// Creates the tables, or restores their rules. Existing set elements are kept.
     pub(super) fn make(&self, operation: impl Fn() -> Operation) -> Result<(), Error> {
         self.commit(&self.tables(), operation)
     }
 
-    /// Has the kernel check the tables, and undo them.
+    /// Does a dry run of creating the tables.
     pub(super) fn try_out(&self) -> Result<(), Error> {
         let messages = self.tables();
         let tried = self.commits.try_out(&messages);
@@ -199,7 +203,7 @@ impl Ruleset {
             };
             let is_missing = refusal.source.raw_os_error() == Some(libc::ENOENT);
             let kind = refusal.of(messages);
-            // Linux before 6.8 may find that an element has ended since the message before.
+            // Before Linux 6.8, an element can expire between the add and the delete of one batch.
             if is_missing && kind == Some(libc::NFT_MSG_DELSETELEM) && tries < TRIES {
                 tries += 1;
             } else if is_missing && !makes_table && !matches!(self.is_intact(), Ok(true)) {
@@ -212,22 +216,23 @@ impl Ruleset {
     }
 }
 
-/// Returns the addresses that are in the fence, mute or not.
+/// Returns all VIPs in the fence's set `held`, whether or not they are muted.
 ///
 /// # Errors
 ///
 /// Returns [`Error::Permission`] or [`Error::Refused`].
 pub fn fenced_addresses(ruleset: &Ruleset) -> Result<BTreeSet<IpAddr>, Error> {
     let mut held = ruleset.held()?;
-    // The address with which a daemon has tried the fence at its start stays for some seconds.
+    // Skip the addresses in 0.0.0.0/8 that a daemon's start-up self-test leaves for a few seconds.
     let is_stand_in = |address: &IpAddr| matches!(address, IpAddr::V4(v4) if v4.octets()[0] == 0);
     held.retain(|address| !is_stand_in(address));
     Ok(held)
 }
 
-/// Deletes the fence's tables, unless an address is in them. Returns whether they are gone.
+/// Deletes the fence's tables, unless they contain a VIP. Returns whether they are gone.
 ///
-/// Call it only while no daemon runs. To one that fences an address between the look and the change, this is a `flush ruleset`.
+/// Call this only while no daemon runs. A daemon that fences a VIP between the check and the
+/// deletion would lose its rules, as after `nft flush ruleset`.
 ///
 /// # Errors
 ///
@@ -265,7 +270,7 @@ pub(super) fn unchecked(source: io::Error) -> Error {
     Error::refused(Operation::CheckFence, source)
 }
 
-/// Returns the error for a batch that was refused.
+/// Converts a rejected batch into an error, naming the missing kernel feature if that is the cause.
 fn explain(messages: &[Message], refusal: Refusal, operation: Operation) -> Error {
     let is_unknown = matches!(
         refusal.source.raw_os_error(),

@@ -1,14 +1,15 @@
-//! Pure: the packets that renew a lease, and for how long each of them does.
+//! Pure: builds the packets that renew a VIP's lease in the fence, and lists the supported
+//! timeouts.
 //!
-//! A rule can only set a timeout that it was made with. So there is a rule for each of a few
-//! timeouts, and a number in the packet chooses one.
+//! An nftables rule can only set a constant timeout. So there is one rule for each supported
+//! timeout, called a step, and a number in the packet selects the rule.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
-/// The timeouts in milliseconds. They are close together where leases are short. The kernel counts
-/// in ticks of up to 10 ms, and all of these are whole ticks. They are part of the rules, which
-/// are shared with 0.8.
+/// The timeouts that a renewal can set, in milliseconds. Short ones are spaced more closely. All
+/// are multiples of the kernel's tick, which is up to 10 ms. They must not change, because the
+/// rules are shared with daemons of version 0.8.
 const STEPS: [u64; 62] = [
     20, 40, 60, 80, 100, 120, 140, 160, 180, 200, 220, 240, 260, 280, 300, 320, 340, 360, 380, 400,
     420, 440, 460, 480, 500, 540, 580, 620, 660, 700, 760, 820, 880, 940, 1000, 1100, 1200, 1300,
@@ -16,39 +17,42 @@ const STEPS: [u64; 62] = [
     6800, 7600, 8600, 9600, 10_800, 12_000, 13_400, 15_000,
 ];
 
-/// The shortest step, which takes back what was given too much: old kernels let no rule delete an element.
+/// The number and duration of the shortest timeout. It is used to cut a lease short, because old
+/// kernels do not let a rule delete a set element.
 pub(super) const MUTE: (u8, Duration) = (1, Duration::from_millis(STEPS[0]));
 
 pub(super) const LONGEST: Duration = Duration::from_millis(STEPS[STEPS.len() - 1]);
 
-/// The first ARP operation number of the steps. A leftover table of a version before 0.4 matches
-/// the numbers from 1000 on.
+/// The base of the ARP opcodes that select a timeout. A leftover table of a version before 0.4
+/// matches the opcodes from 1000 on.
 const ARP_OPERATIONS: u16 = 1100;
 
-/// What a packet is for: its protocol in IP, where both numbers are for experiments (RFC 3692), and its hardware type in ARP.
+/// Whether a lease packet may add a VIP to the sets, or only renew it. The value is sent as the IP
+/// protocol number (both are experimental, RFC 3692) or as the ARP hardware type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// It counts only while the address is live.
+    /// Renews the lease only if it has not expired yet.
     Renew = 253,
     Hold = 254,
 }
 
-/// Returns the number and the length of each step.
+/// Returns each supported timeout with the number that selects it.
 pub(super) fn all() -> impl Iterator<Item = (u8, Duration)> {
     (1..).zip(STEPS.map(Duration::from_millis))
 }
 
-/// Returns the number and the length of the largest step that ends within the time left.
+/// Returns the longest supported timeout that does not exceed `left`, with its number.
 pub(super) fn within(left: Duration) -> Option<(u8, Duration)> {
     all().take_while(|(_, length)| *length <= left).last()
 }
 
-/// Returns the ARP operation of a step.
+/// Returns the ARP opcode that selects the timeout with the number `step`.
 pub(super) fn operation(step: u8) -> u16 {
     ARP_OPERATIONS + u16::from(step)
 }
 
-/// Returns a bare IP header from the address to this host, with the step as its hop limit.
+/// Builds a lease packet: a bare IP header from the VIP to localhost, whose TTL or hop limit `step`
+/// selects the timeout.
 pub(super) fn packet(address: IpAddr, purpose: Purpose, step: u8) -> Vec<u8> {
     match address {
         IpAddr::V4(address) => {
@@ -62,8 +66,8 @@ pub(super) fn packet(address: IpAddr, purpose: Purpose, step: u8) -> Vec<u8> {
     }
 }
 
-/// Returns an Ethernet frame for `lo`. The address is the target and there is no sender, as in a probe: who listens for claims
-/// to an address does not hear it.
+/// Builds the ARP frame that renews a lease through `lo`. As in an ARP probe, the VIP is the target
+/// and the sender IP is zero, so conflict detection ignores the frame.
 pub(super) fn arp_frame(address: Ipv4Addr, purpose: Purpose, step: u8) -> Vec<u8> {
     let arp_for_ipv4 = [8, 6, 0, purpose as u8, 8, 0, 6, 4];
     [

@@ -1,5 +1,5 @@
-//! Applier: tries whether this kernel does to an element what the fence relies on. Its version does not say: distributions carry
-//! changes back.
+//! Applier: tests whether this kernel handles set timeouts as the fence requires. The kernel
+//! version is no guide, because distributions backport changes.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
@@ -14,13 +14,14 @@ use super::renewal::Renewals;
 use super::steps::{MUTE, Purpose};
 use crate::flags::bring_lo_up;
 
-/// How often an element is looked at, a millisecond apart, until it is as it should be.
+/// The maximum number of polls, 1 ms apart, for a set element to reach the expected state.
 const LOOKS: usize = 300;
 
-/// A trial fails if the process is stopped in the middle of it.
+/// The number of attempts at the self-test, which can fail if the process is paused during it.
 const TRIES: usize = 3;
 
-/// Returns whether an element was seen to be added, renewed and ended, and to stay so. That takes some 20 ms.
+/// Runs the fence's self-test, which takes about 20 ms. Returns whether a set element can be added,
+/// renewed and expired, and whether a late renewal leaves it expired.
 pub(super) fn passes(commits: &Commits, renewals: &Renewals) -> io::Result<bool> {
     let address = stand_in(commits, Ipv4Addr::UNSPECIFIED.into());
     let becomes = |is_right: &dyn Fn(Option<Duration>) -> bool| {
@@ -57,7 +58,8 @@ pub(super) fn passes(commits: &Commits, renewals: &Renewals) -> io::Result<bool>
     Ok(false)
 }
 
-/// Returns an address of the same family for trials. No host has one in 0.0.0.0/8, and no other process has this port.
+/// Returns a test address of the same family as `like`. It is in 0.0.0.0/8, which no host uses, and
+/// is derived from the netlink port ID, which is unique to this process.
 pub(super) fn stand_in(commits: &Commits, like: IpAddr) -> IpAddr {
     let address = Ipv4Addr::from_bits(commits.port & 0x7f_ffff | 0x80_0000);
     match like {
@@ -66,7 +68,7 @@ pub(super) fn stand_in(commits: &Commits, like: IpAddr) -> IpAddr {
     }
 }
 
-/// Does something in a network namespace of its own, which goes with it. Returns `None` if this process may make none.
+/// Runs `work` in a temporary network namespace. Returns `None` if this process may not create one.
 pub(super) fn apart<T: Send>(work: impl FnOnce() -> T + Send) -> Option<T> {
     thread::scope(|scope| {
         let inside = || (unshare(CloneFlags::CLONE_NEWNET).is_ok() && bring_lo_up()).then(work);

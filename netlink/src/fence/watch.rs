@@ -1,4 +1,4 @@
-//! Notices when somebody else changes the fence's table.
+//! Detects changes that other programs make to the fence's nftables tables.
 
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
@@ -11,11 +11,11 @@ use tokio::io::unix::AsyncFd;
 use super::message::{Answer, TABLE, answers, is_text};
 use super::{attribute, commit};
 
-/// How many datagrams are read before other tasks get their turn: all that the kernel keeps, so that
-/// one change is not reported twice.
+/// The maximum number of datagrams read before yielding to other tasks. It is enough to empty the
+/// socket, so that one change is not reported twice.
 const NOTIFICATIONS: usize = 4096;
 
-/// How many bytes of notifications the kernel keeps until they are read. Another program may load
+/// The size of the socket's receive queue in bytes. It is large because another program may load
 /// thousands of rules at once.
 const BUFFER: usize = 4 << 20;
 
@@ -30,8 +30,8 @@ impl Watch {
     /// Opens the socket on the current tokio runtime.
     pub(super) fn open() -> io::Result<Self> {
         let socket = commit::open(1 << (libc::NFNLGRP_NFTABLES - 1))?;
-        // In a user namespace, the kernel gives less, but more than without being asked: enough for what
-        // it tells when the fence is put back. Lost notifications are noticed.
+        // In a user namespace, only the capped `SO_RCVBUF` works. That is still enough for the
+        // notifications from restoring the fence, and an overflow is detected.
         if setsockopt(&socket, RcvBufForce, &BUFFER).is_err() {
             let _ = setsockopt(&socket, RcvBuf, &BUFFER);
         }
@@ -43,8 +43,8 @@ impl Watch {
         AsyncFd::new(socket).map(Self)
     }
 
-    /// Waits until somebody may have changed the table, its chains or its rules, by another socket
-    /// than the one with this port. Elements of its sets do not count.
+    /// Waits until the fence's tables, chains or rules may have been changed through a netlink
+    /// socket other than `port`. Changes to set elements are ignored.
     ///
     /// Cancel safe.
     pub(super) async fn next(&self, port: u32) -> io::Result<Change> {
@@ -77,12 +77,12 @@ impl Watch {
     }
 }
 
-/// What somebody else has done to the table.
+/// A change that another process has made to the fence's tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Change {
-    /// Changed its structure, perhaps only as another process that joins does it.
+    /// A table, chain or rule was added or changed, possibly just by another daemon starting up.
     Touched,
-    /// Removed it with all addresses, or perhaps so.
+    /// A table was, or may have been, deleted together with the VIPs in its sets.
     Removed,
 }
 
@@ -101,7 +101,7 @@ fn read(notification: &Answer<'_>, port: u32) -> Option<Change> {
         | libc::NFT_MSG_DELRULE => Change::Touched,
         _ => return None,
     };
-    // In all of these, the table's name has the same number.
+    // All these message types use the same attribute number for the table name.
     let concerns_us = notification.port != port && is_text(about, attribute::TABLE_NAME, TABLE);
     concerns_us.then_some(change)
 }

@@ -1,4 +1,4 @@
-//! Tests which entries are found, which changes count as new, and what is removed together.
+//! Tests lookups, change detection and removals in the cached link and address tables.
 
 use std::time::Duration;
 
@@ -145,7 +145,7 @@ fn names_follow_their_interfaces() {
     tables.apply(link(4, "eth0", &[]));
     let found = ["eth0", "eth9", "uplink"].map(|name| index(&tables, name));
     assert_eq!(found, [Some(4), Some(3), None]);
-    // The end of an interface is reported after another interface has taken its name.
+    // An interface's deletion may be reported after another interface has taken its name.
     tables.apply(link(3, "eth0", &[]));
     tables.apply(TableChange::LinkGone(4));
     assert_eq!(index(&tables, "eth0"), Some(3));
@@ -187,7 +187,7 @@ fn an_interface_that_asks_to_tell_the_neighbours_is_counted() {
     assert_eq!(tables.link("bond0").unwrap().notify_peers_count, 2);
 }
 
-/// The kernel keeps only the mark of the last one who changed an address.
+/// The kernel only keeps the protocol ID of the last program that modified an address.
 #[test]
 fn an_address_that_somebody_changes_is_still_of_who_added_it() {
     let mut tables = Tables::default();
@@ -209,20 +209,20 @@ fn an_address_that_somebody_changes_is_still_of_who_added_it() {
     assert_eq!(tables.apply(changed()), Some(Touched::Address(place)));
     assert!(ours(&tables));
 
-    // Notifications were lost, and everything is listed again. The address is still ours if it has
-    // the same time of creation.
+    // Simulate a new dump after lost notifications. The address is still ours if its creation time
+    // is unchanged.
     for (created, expected) in [(address.created, true), (Some(101), false)] {
         let mut listed = tables.emptied();
         listed.apply(TableChange::Address(place, by(None, created)));
         assert_eq!(ours(&listed), expected, "{created:?}");
     }
 
-    // The address is removed, and then added by somebody else.
+    // The address is removed, and then added by another program.
     tables.apply(gone(place));
     tables.apply(changed());
     assert!(!ours(&tables));
 
-    // On a kernel that stores no mark, the claim is enough.
+    // On a kernel without protocol IDs, calling `claim` is enough to own the address.
     tables.claim(place);
     assert!(ours(&tables));
     tables.apply(changed());

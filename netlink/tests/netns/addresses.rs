@@ -101,8 +101,8 @@ pub(crate) async fn leaves_static_alone(world: World) -> Outcome {
         let error = netlink.add(&eth0, vip, Lifetime::MAX);
         assert!(matches!(error, Err(Error::AlreadyThere(_))), "{error:?}");
         assert_eq!(world.there(vip)?, before);
-        // The kernel reports an address without detection a moment later, so a new connection lists
-        // the addresses.
+        // The kernel's notification for a `nodad` address is delayed, so open a new connection to
+        // force a dump.
         let later = Netlink::open()?;
         let listed = later.addresses(&eth0).await?;
         assert!(
@@ -123,7 +123,7 @@ pub(crate) async fn expires(world: World) -> Outcome {
         netlink.add(&eth0, v4, seconds(1)?)?;
         netlink.add(&eth0, v6, seconds(1)?)?;
     }
-    // No process is left that would remove them.
+    // The connection is closed now, so only the kernel can remove the VIPs.
     monitor.wait_for(&["Deleted", "eth0"])?;
     monitor.wait_for(&["Deleted", "eth0"])?;
     assert_eq!(world.shown_address(v4)?, None);
@@ -171,8 +171,7 @@ pub(crate) async fn refreshes_in_place(world: World) -> Outcome {
     Ok(())
 }
 
-/// The kernel adds an address that it is asked to refresh and does not find, unless the request
-/// makes that impossible.
+/// Checks that refreshing a missing VIP fails. By default, the kernel would add the address again.
 pub(crate) async fn stays_gone(world: World) -> Outcome {
     let netlink = Netlink::open()?;
     let eth0 = link(&netlink, "eth0").await?;
@@ -187,7 +186,7 @@ pub(crate) async fn stays_gone(world: World) -> Outcome {
         netlink.refresh(&eth0, vip, seconds(1)?)?;
         assert_eq!(groups()?, before, "{vip}");
         monitor.wait_for(&["Deleted", &vip.to_string()])?;
-        // Once the address has expired, and once it has been removed.
+        // Try a refresh after expiry, and another after an explicit removal.
         let expired = netlink.refresh(&eth0, vip, seconds(9)?);
         netlink.add(&eth0, vip, seconds(9)?)?;
         netlink.remove(&eth0, vip)?;
@@ -231,7 +230,7 @@ pub(crate) async fn removes_exactly(world: World) -> Outcome {
     Ok(())
 }
 
-/// Returns whether the kernel keeps the mark of an address, as it does from Linux 5.18 on.
+/// Returns whether the kernel stores an address's protocol ID, as it does from Linux 5.18 on.
 fn keeps_marks() -> Result<bool, crate::world::Anything> {
     is_linux_at_least([5, 18])
 }
@@ -250,14 +249,15 @@ pub(crate) async fn known_again(_world: World) -> Outcome {
         let eth0 = link(&netlink, "eth0").await?;
         for vip in vips {
             netlink.add(&eth0, vip, Lifetime::MAX)?;
-            // The connection that has added it lists it before the kernel has told the stamp.
+            // Use a new connection, since the first one may not have received the creation time
+            // yet.
             let listed = Netlink::open()?.addresses(&eth0).await?;
             let stamp = listed
                 .iter()
                 .find(|it| it.is(vip))
                 .and_then(|it| it.created);
             stamps.push((vip, stamp.ok_or("no time of creation")?));
-            // Stamps count hundredths of a second.
+            // Address timestamps have a resolution of 10 ms.
             std::thread::sleep(Duration::from_millis(20));
             netlink.refresh(&eth0, vip, Lifetime::MAX)?;
         }
@@ -268,7 +268,7 @@ pub(crate) async fn known_again(_world: World) -> Outcome {
     let own: Vec<_> = listed.iter().filter(|address| address.is_ours()).collect();
     let is_marked = keeps_marks()?;
     assert_eq!(own.len(), if is_marked { 2 } else { 0 }, "{listed:?}");
-    // Without marks, the daemon knows an address by its time of creation.
+    // Without protocol IDs, the daemon recognises its addresses by their creation time.
     for (vip, stamp) in stamps {
         let found = listed.iter().find(|it| it.is(vip)).ok_or("not there")?;
         assert_eq!((found.is_ours(), found.created), (is_marked, Some(stamp)));
@@ -281,8 +281,9 @@ pub(crate) async fn known_again(_world: World) -> Outcome {
     Ok(())
 }
 
-/// Why an address that we add is always a single host: otherwise other addresses would go with it. One that
-/// a follower has taken over keeps its prefix, and a refresh must not shorten the life of the network's route.
+/// Shows why VIPs are added as /32 or /128: removing a primary address also removes the others in
+/// its subnet. Also checks that refreshing a VIP with a shorter prefix, as one adopted in Patroni
+/// mode may have, does not shorten the subnet route's lifetime.
 pub(crate) async fn shared_prefix(world: World) -> Outcome {
     keep_no_secondaries(&world)?;
     for own in ["192.0.2.1/24", "2001:db8::1/64"] {
@@ -322,15 +323,15 @@ fn keep_no_secondaries(world: &World) -> Outcome {
     Ok(())
 }
 
-/// Returns the routes of all tables, without the seconds that each has left: those count down between two looks.
+/// Returns the routes of all tables, without their remaining lifetimes, which change between calls.
 fn all_routes(world: &World) -> Result<String, Anything> {
     let shown = world.host.ip(&["route", "show", "table", "all"])?;
     let words = shown.split(' ').filter(|word| !word.ends_with("sec"));
     Ok(words.collect::<Vec<_>>().join(" "))
 }
 
-/// A host has an address and a route to its network, and then gets and loses another address, which
-/// provides that network.
+/// Checks that a VIP's subnet route works, and is independent of another address in that subnet
+/// being added and removed.
 pub(crate) async fn has_a_route(world: World) -> Outcome {
     keep_no_secondaries(&world)?;
     let netlink = Netlink::open()?;
@@ -373,7 +374,7 @@ pub(crate) async fn has_a_route(world: World) -> Outcome {
         address("delete")?;
         assert_eq!(all_routes(&world)?, before);
 
-        // One address goes, and the network is still reached by the other one's route.
+        // After one VIP is removed, the subnet is still reachable by the other VIP's route.
         netlink.remove(&eth0, host(first)?)?;
         netlink.remove_route(&eth0, vip(first, prefix)?)?;
         assert!(way().contains("dev eth0"), "{}", way());
@@ -407,7 +408,8 @@ pub(crate) async fn route_goes_along(world: World) -> Outcome {
     Ok(())
 }
 
-/// A program that changes an address removes its mark, and also its end, unless it sets a lifetime.
+/// Checks that a VIP is still recognised after `ip address change`, which clears its protocol ID
+/// and makes its lifetime infinite.
 pub(crate) async fn known_when_changed(world: World) -> Outcome {
     let netlink = Netlink::open()?;
     let eth0 = link(&netlink, "eth0").await?;
@@ -429,7 +431,7 @@ pub(crate) async fn known_when_changed(world: World) -> Outcome {
             changed.is_ours() && changed.outlasts_leases(),
             "{changed:?}"
         );
-        // Before Linux 6.4, nothing changes the mark of an IPv4 address.
+        // Before Linux 6.4, modifying an IPv4 address does not change its protocol ID.
         let is_marked = address.is_ipv4() && keeps_marks()? && !is_linux_at_least([6, 4])?;
         assert_eq!(
             seen(&Netlink::open()?).await?.is_ours(),
@@ -445,7 +447,7 @@ pub(crate) async fn known_when_changed(world: World) -> Outcome {
                 "{lent:?}"
             );
         }
-        // The address is removed, and somebody else adds the same one.
+        // The VIP is removed, and another program adds the same address.
         world
             .host
             .ip(&["address", "delete", &vip.to_string(), "dev", "eth0"])?;

@@ -1,4 +1,4 @@
-//! Tests which frames arrive at the other end of the cable.
+//! Tests the announcement frames that arrive at the other end of a veth pair.
 
 use std::fs::File;
 use std::io::Read;
@@ -131,7 +131,7 @@ pub(crate) async fn neighbours_follow(world: World) -> Outcome {
         };
         assert!(known()?.contains("02:00:00:00:00:99"));
         announcer.announce(&eth0, address.parse()?, NodeKind::Host)?;
-        // A veth delivers a frame on the sender's processor, so a few looks are enough.
+        // A veth delivers a frame on the sender's CPU, so a few polls are enough.
         let followed = (0..100).try_fold(false, |done, _| {
             Ok::<_, Anything>(done || known()?.contains("02:00:5e:10:00:07"))
         })?;

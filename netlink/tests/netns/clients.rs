@@ -1,4 +1,4 @@
-//! TCP connections: how they are listed and ended, and how clients give them up.
+//! Tests listing, killing and resetting TCP connections.
 
 use std::io::{ErrorKind, Read};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -75,7 +75,7 @@ pub(crate) async fn given_up(world: World) -> Outcome {
         assert_eq!(found.len(), 1, "{found:?}");
         assert_eq!(found[0].local, at);
 
-        // The address is removed first, so that the client does not notice the end.
+        // Remove the VIP first, so that the client gets no RST when its connection is killed.
         netlink.remove(&eth0, vip)?;
         let resets = Resets::open(vip.address())?;
         let refused = resets.send(None, at, client.local_addr()?);
@@ -87,7 +87,7 @@ pub(crate) async fn given_up(world: World) -> Outcome {
 
         netlink.add(&eth0, vip, seconds(60)?)?;
         if address.contains('.') {
-            // Over IPv6 the client notices the end all the same.
+            // This check is IPv4 only, because an IPv6 client still notices the killed connection.
             let silence = client.read(&mut [0]).map_err(|error| error.kind());
             assert_eq!(silence, Err(ErrorKind::WouldBlock));
         }

@@ -1,4 +1,4 @@
-//! The claims of other machines to an address, and their answers to probes.
+//! Tests receiving other machines' announcements of a VIP, and their replies to probes.
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
@@ -17,7 +17,7 @@ const VIPS: [(&str, Interest); 2] = [
     ("2001:db8::9", Interest::Advertisements),
 ];
 
-/// Returns the peer's end of the cable, as the peer sees it.
+/// Returns the peer's `eth0`, as seen from the peer's namespace.
 fn peer_link(world: &World) -> Result<Link, Anything> {
     let text = world.peer.ip(&["-j", "link", "show", "dev", "eth0"])?;
     let links: Vec<Value> = serde_json::from_str(&text)?;
@@ -49,7 +49,7 @@ pub(crate) async fn heard(world: World) -> Outcome {
     for (text, interest) in VIPS {
         let address = text.parse()?;
         let all = Listener::open(interest)?;
-        // A probe is not a claim.
+        // The listener must not report this probe as a claim to the VIP.
         announcer.probe(&peer, address)?;
         let other = if address.is_ipv4() {
             "192.0.2.10"
@@ -94,7 +94,7 @@ pub(crate) async fn answered(world: World) -> Outcome {
         assert_eq!(interface, eth0.index);
         assert_eq!(claim.address, vip.address());
         assert_eq!(Some(claim.mac), peer_link(&world)?.mac);
-        // The question of a neighbour is answered to that neighbour.
+        // A request from this host's own IP also gets a reply.
         let own = if vip.address().is_ipv4() {
             "192.0.2.1"
         } else {
@@ -108,7 +108,7 @@ pub(crate) async fn answered(world: World) -> Outcome {
     Ok(())
 }
 
-/// Tests how a holder asks who else has its address: the one who answers gets none of its clients.
+/// Checks that a VIP's holder can probe for a duplicate without the reply redirecting its clients.
 pub(crate) async fn asked_by_holder(world: World) -> Outcome {
     let switch = Switch::new("switch")?;
     let client = Namespace::new("client")?;
@@ -148,7 +148,7 @@ pub(crate) async fn asked_by_holder(world: World) -> Outcome {
         assert!(seen_at()?.contains(&holder.to_string()), "{}", seen_at()?);
 
         if vip.address().is_ipv6() {
-            // The usual way to ask for IPv6 would take the client away from the holder.
+            // The reply to an ordinary IPv6 probe is multicast, and does redirect the client.
             announcer.probe(&eth1, vip.address())?;
             until_seen(&seen_at, claim.mac).await?;
         }
@@ -169,8 +169,8 @@ async fn claim_to(
     }
 }
 
-/// Asks each second until an address that was just added answers. The kernel joins the multicast group of an IPv6
-/// address only some time after the add.
+/// Probes once a second until a newly added address replies. The kernel joins the multicast group
+/// of an IPv6 address only some time after the add.
 async fn first_answer(
     ask: impl Fn() -> Result<(), vip_netlink::Error>,
     listener: &Listener,
@@ -213,7 +213,7 @@ pub(crate) async fn detected(world: World) -> Outcome {
         })
     };
     assert_eq!(tentative().await?, Some(true));
-    // A refresh makes the address usable neither sooner nor later.
+    // A refresh neither skips nor restarts duplicate address detection.
     netlink.refresh(&eth0, vip, Lifetime::MAX)?;
     while tentative().await? == Some(true) {
         timeout(PATIENCE, changes.next()).await??;
@@ -229,8 +229,8 @@ pub(crate) async fn detected(world: World) -> Outcome {
     );
     netlink.remove(&eth0, vip)?;
 
-    // Another machine has the address: the kernel removes an address with a lifetime, and marks one
-    // without.
+    // When another machine has the address, the kernel removes ours if its lifetime is finite, and
+    // flags it `dadfailed` otherwise.
     world
         .peer
         .ip(&["address", "add", &vip.to_string(), "dev", "eth0", "nodad"])?;

@@ -1,4 +1,4 @@
-//! Tests that an address is mute as soon as its lease is over, seen from the other end of the cable.
+//! Tests, from a peer's point of view, that the fence drops a VIP's packets once its lease expires.
 
 pub(crate) mod beside;
 pub(crate) mod busy;
@@ -19,7 +19,7 @@ use crate::world::{Anything, Outcome, PATIENCE, World, host, link};
 
 const ADDRESSES: [&str; 2] = ["192.0.2.9", "2001:db8::9"];
 
-/// Puts an address on `eth0`, fenced.
+/// Adds a VIP to the fence with the given lease, and then to `eth0`.
 fn take(fence: &Fence, netlink: &Netlink, eth0: &Link, vip: Vip, lease: Lease) -> Outcome {
     fence.hold(eth0, vip.address(), || lease.left())?;
     netlink.add(eth0, vip, Lifetime::MAX)?;
@@ -43,12 +43,12 @@ pub(crate) async fn ends(world: World) -> Outcome {
         from_vip.send_to(b"heard", peer)?;
         let sent = traffic.run(millis(350), || Ok(()))?;
         assert_ends(&sent, lease);
-        // A packet that has passed the fence and waits for its neighbour is as good as on the wire.
+        // Discard packets that have passed the fence but are still waiting for ARP or NDP
+        // resolution.
         world.host.ip(&["neighbour", "flush", "all"])?;
         assert_ne!(frames.from(vip.address())?, 0, "{address}");
 
-        // It is mute in the other direction, too. Neither a datagram leaves, nor a question for a
-        // neighbour, nor the answer to one.
+        // Outgoing traffic is muted too: datagrams, and ARP or NDP requests and replies.
         let _ = from_vip.send_to(b"mute", peer);
         let _ = from_vip.send_to(b"mute", nobody);
         let known = ["neighbour", "delete", address, "dev", "eth0"];
@@ -78,13 +78,13 @@ pub(crate) async fn renewed(world: World) -> Outcome {
             Ok(())
         })?;
         assert_ends(&sent, lease);
-        // A dead one stays dead.
+        // A renewal does not unmute a VIP whose lease has expired.
         let sent = traffic.run(millis(50), || {
             assert!(!fence.renew(vip.address(), || millis(3000))?);
             Ok(())
         })?;
         assert!(sent.iter().all(|(_, arrived)| !arrived), "{address}");
-        // Until it is held anew.
+        // Calling `hold` again unmutes the VIP.
         fence.hold(&eth0, vip.address(), || millis(3000))?;
         let sent = traffic.run(millis(50), || Ok(()))?;
         assert!(sent.iter().any(|(_, arrived)| *arrived), "{address}");
@@ -92,8 +92,8 @@ pub(crate) async fn renewed(world: World) -> Outcome {
     Ok(())
 }
 
-/// A process that was stopped between its look at the clock and the send takes back what it has
-/// given too much.
+/// Checks that a renewal is shortened if the process was paused between reading the remaining lease
+/// time and sending the packet.
 pub(crate) async fn corrected(world: World) -> Outcome {
     let netlink = Netlink::open()?;
     let eth0 = link(&netlink, "eth0").await?;
@@ -141,7 +141,7 @@ pub(crate) async fn released(world: World) -> Outcome {
         take(&fence, &netlink, &eth0, vip, Lease::of(0))?;
         let sent = traffic.run(millis(30), || Ok(()))?;
         assert!(sent.iter().all(|(_, arrived)| !arrived), "{address}");
-        // Twice: it does not matter whether the address is there.
+        // Release twice, to check that releasing is idempotent.
         fence.release(vip.address())?;
         fence.release(vip.address())?;
         let sent = traffic.run(millis(30), || Ok(()))?;
@@ -151,7 +151,7 @@ pub(crate) async fn released(world: World) -> Outcome {
     Ok(())
 }
 
-/// A host that has had the address follows it to its new holder.
+/// Checks that a former leader updates its neighbour cache when the new leader announces the VIP.
 pub(crate) async fn standby(world: World) -> Outcome {
     let netlink = Netlink::open()?;
     let eth0 = link(&netlink, "eth0").await?;
@@ -211,7 +211,7 @@ pub(crate) async fn shared(world: World) -> Outcome {
     let traffic = Traffic::new(&world, first.address())?;
     let sent = traffic.run(millis(30), || Ok(()))?;
     assert!(sent.iter().any(|(_, arrived)| *arrived));
-    // Neither takes the other's changes for damage.
+    // Neither process mistakes the other's changes for damage to the fence.
     for fence in [&one, &other] {
         assert!(fence.is_intact()?);
         assert!(timeout(millis(50), fence.broken()).await.is_err());
@@ -226,7 +226,8 @@ pub(crate) async fn put_back(world: World) -> Outcome {
     let vip = host("192.0.2.9")?;
     let traffic = Traffic::new(&world, vip.address())?;
     take(&fence, &netlink, &eth0, vip, Lease::of(3000))?;
-    // Everything of everybody, as `nft flush ruleset` does it; our table; the rules of one chain.
+    // Three kinds of damage: flushing the whole ruleset, deleting our table, and flushing one
+    // chain.
     let everything = change(libc::NFT_MSG_DELTABLE, libc::NFPROTO_UNSPEC, &[]);
     let table = change(libc::NFT_MSG_DELTABLE, libc::NFPROTO_IPV4, &["vip-elector"]);
     let chain = ["vip-elector", "from-host"];
@@ -269,7 +270,8 @@ pub(crate) async fn no_capabilities(_: World) -> Outcome {
     Ok(())
 }
 
-/// Prints what renewals cost, beside 500 addresses.
+/// Prints the time that fencing and renewing take with 500 VIPs, and checks that a renewal takes
+/// under 1 ms.
 #[expect(clippy::print_stdout, reason = "the numbers are for the reader")]
 pub(crate) async fn cost(_: World) -> Outcome {
     let netlink = Netlink::open()?;

@@ -59,7 +59,7 @@ pub(crate) async fn no_capabilities(world: World) -> Outcome {
         "{error}"
     );
     assert_eq!(netlink.addresses(&eth0).await?.len(), 2);
-    // Looking needs no capability.
+    // Reading links and addresses needs no capability.
     let netlink = Netlink::open()?;
     link(&netlink, "eth0").await?;
     assert_eq!(netlink.addresses(&eth0).await?.len(), 2);
@@ -90,12 +90,12 @@ pub(crate) async fn many(world: World) -> Outcome {
     let index = world.host.ip(&["-o", "link", "show", "dev", "eth0"])?;
     let index: u32 = index.split(':').next().unwrap_or_default().parse()?;
     let count = || netlink.look(|tables| tables.addresses(index).count());
-    // This look is begun and abandoned, but the kernel continues its dump.
+    // Start a read and cancel it; the kernel continues with its dump.
     assert!(count().now_or_never().is_none());
     for counted in join_all((0..8).map(|_| count())).await {
         assert_eq!(counted?, COUNT + 2);
     }
-    // No further listing is needed.
+    // Later reads are served from the cache without waiting.
     for _ in 0..20 {
         let counted = count().now_or_never().ok_or("it had to wait")?;
         assert_eq!(counted?, COUNT + 2);

@@ -121,7 +121,7 @@ fn main() -> ExitCode {
             vrf::muted_and_reset,
         )
         .with_kind("needs cargo lab --kernel")
-        // Only a guest is known to have the module.
+        // Only the lab's virtual machine is known to have the `vrf` module.
         .with_ignored_flag(!vip_lab::busy::may_hold_rtnl()),
         trial(
             "a_fenced_address_is_mute_when_its_lease_is_over",

@@ -13,8 +13,7 @@ pub(crate) async fn overrun(world: World) -> Outcome {
     let eth0 = link(&netlink, "eth0").await?;
     let vip = host("192.0.2.9")?;
     let mut changes = netlink.changes("eth0", vip.address());
-    // Nothing reads the notifications meanwhile. The address is added long after the buffer is
-    // full.
+    // Overflow the notification socket while nothing reads it, and add the VIP last.
     let mut churn =
         "address add 198.51.100.1/32 dev lo\naddress delete 198.51.100.1/32 dev lo\n".repeat(8000);
     writeln!(churn, "address add {vip} dev eth0")?;
@@ -25,7 +24,7 @@ pub(crate) async fn overrun(world: World) -> Outcome {
     assert!(netlink.look(there).await?);
     timeout(PATIENCE, changes.next()).await??;
 
-    // Notifications still arrive, and no further listing is needed.
+    // Notifications still arrive afterwards, and no further dump is needed.
     world
         .host
         .ip(&["address", "delete", &vip.to_string(), "dev", "eth0"])?;
@@ -51,7 +50,7 @@ pub(crate) async fn acknowledged(_world: World) -> Outcome {
                 let mut at = tables.at(eth0.index, vip.address());
                 at.next().is_some_and(Address::is_ours)
             };
-            // Reads without a listing, which would be correct whatever the copy contains.
+            // Read without waiting, because a fresh dump would hide errors in the cache.
             let seen = || netlink.look(ours).now_or_never().transpose();
             netlink.add(&eth0, vip, Lifetime::MAX)?;
             assert_eq!(seen()?, Some(true), "{vip} added, round {round}");
@@ -98,7 +97,7 @@ pub(crate) async fn same_as_listed(world: World) -> Outcome {
                 assert!(seen.len() > 5, "{seen:?}");
                 break;
             }
-            // The kernel reports an address without detection a moment later.
+            // The kernel's notification for a `nodad` address arrives slightly late.
             let later = timeout(PATIENCE, changes.next()).await;
             later.map_err(|_| format!("{seen:?}, and the kernel has {listed:?}"))??;
         }
@@ -132,13 +131,14 @@ pub(crate) async fn wakes_nobody_else(world: World) -> Outcome {
     };
     let expected: Vec<bool> = (0..50).map(|n| n < 10).collect();
     assert_eq!(woken(&mut all), expected);
-    // A refresh alone wakes nobody.
+    // Refreshing a lifetime wakes no subscriber.
     for vip in &vips[..10] {
         netlink.refresh(&eth0, *vip, Lifetime::MAX)?;
     }
     netlink.look(|_| ()).await?;
     assert_eq!(woken(&mut all), [false; 50]);
-    // An address that provides their network concerns all of them, and so does their interface.
+    // All subscribers are woken by a new address whose subnet contains their VIPs, and by a
+    // relevant change to their interface.
     world
         .host
         .ip(&["address", "add", "192.0.2.250/24", "dev", "eth0"])?;

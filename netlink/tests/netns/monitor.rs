@@ -69,7 +69,7 @@ impl Monitor {
         }
     }
 
-    /// Adds an address to `lo`, which `ip monitor` will report. It marks a position in the output.
+    /// Adds a unique address to `lo`, as a marker in the output of `ip monitor`, and returns it.
     fn mark(&mut self) -> Result<String, Anything> {
         self.marks += 1;
         let mark = format!("127.9.9.{}/32", self.marks);

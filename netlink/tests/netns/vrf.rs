@@ -9,7 +9,7 @@ use vip_netlink::{Connections, Fence, Netlink, Resets};
 
 use crate::world::{Outcome, PATIENCE, World, host, link, seconds};
 
-/// How long nothing must arrive.
+/// How long to wait before concluding that no packet will arrive.
 const SILENCE: Duration = Duration::from_millis(300);
 
 pub(crate) async fn muted_and_reset(world: World) -> Outcome {
@@ -35,7 +35,7 @@ pub(crate) async fn muted_and_reset(world: World) -> Outcome {
         let mut client = connect(PATIENCE)??;
         client.set_read_timeout(Some(SILENCE))?;
 
-        // A mute address takes no connection, and does not tell of one that ends.
+        // A muted VIP accepts no connections, and sends no RST when one is killed.
         fence.renew(vip.address(), || Duration::ZERO)?;
         sleep(SILENCE);
         assert!(connect(SILENCE)?.is_err(), "{address}");

@@ -18,7 +18,7 @@ pub(crate) type Outcome = Result<(), Anything>;
 pub(crate) const MAC: [u8; 6] = [0x02, 0x00, 0x5e, 0x10, 0x00, 0x07];
 /// Timeout for any step on a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
-/// How iproute2 shows a lifetime without end.
+/// The value that iproute2 shows for an infinite lifetime.
 pub(crate) const FOREVER: u64 = 0xffff_ffff;
 
 /// Two hosts on a cable. `host` has 192.0.2.1/24 and 2001:db8::1/64 on its `eth0`, `peer` has
@@ -84,7 +84,7 @@ impl World {
         self.run_batch(lines, &[])
     }
 
-    /// Runs them with further options.
+    /// Runs `ip -batch` on `lines` in the host's namespace, with extra command-line options.
     pub(crate) fn run_batch(&self, lines: &str, options: &[&str]) -> Outcome {
         let file = tempfile::NamedTempFile::new()?;
         std::fs::write(&file, lines)?;
@@ -114,7 +114,7 @@ impl World {
     }
 }
 
-/// Returns an address with the prefix length of a single host.
+/// Parses an IP address into a VIP with the prefix length 32 or 128.
 pub(crate) fn host(address: &str) -> Result<Vip, Anything> {
     Ok(Vip::host(address.parse::<IpAddr>()?))
 }
@@ -135,7 +135,7 @@ pub(crate) async fn link(netlink: &Netlink, name: &str) -> Result<Link, Anything
         .ok_or_else(|| format!("{name} is missing").into())
 }
 
-/// Waits until `seen` returns true for the tables. It looks again when `eth0` or its networks
+/// Waits until `seen` returns true for the tables, checking again whenever `eth0` or its subnets
 /// change.
 pub(crate) async fn until(netlink: &Netlink, seen: impl Fn(&Tables) -> bool) -> Outcome {
     let mut changes = netlink.changes("eth0", "192.0.2.9".parse()?);

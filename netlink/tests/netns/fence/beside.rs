@@ -1,4 +1,4 @@
-//! Tests of the fence beside the host's other interfaces and rules.
+//! Tests how the fence interacts with the host's other interfaces and firewall rules.
 
 use std::net::UdpSocket;
 use std::process::Command;
@@ -18,7 +18,7 @@ pub(crate) fn nft(commands: &str) -> Result<String, Anything> {
     }
 }
 
-/// Linux answers for an address on interfaces that do not have it.
+/// Checks that a VIP is muted on every interface, since Linux also responds on those that lack it.
 pub(crate) async fn second_interface(world: World) -> Outcome {
     world.host.ip(&[
         "link", "add", "eth1", "up", "type", "veth", "peer", "name", "eth2",
@@ -38,7 +38,7 @@ pub(crate) async fn second_interface(world: World) -> Outcome {
             .peer
             .ip(&["neighbour", "delete", ADDRESSES[0], "dev", "eth0"])?;
         frames.from(vip.address())?;
-        // More would fill the socket, which then blocks.
+        // Send only one datagram: more would fill the socket's buffer and block.
         let _ = traffic.peer.take_error();
         traffic.peer.send(b"who are you")?;
         std::thread::sleep(millis(300));
@@ -47,7 +47,8 @@ pub(crate) async fn second_interface(world: World) -> Outcome {
     Ok(())
 }
 
-/// With a container behind the address, packets have it only before DNAT and after its reversal.
+/// Checks that a VIP forwarded to a container is muted, although packets carry the VIP only before
+/// DNAT and after SNAT.
 pub(crate) async fn translated(world: World) -> Outcome {
     nft("table ip nat { chain pre { type nat hook prerouting priority -100; ip daddr 192.0.2.9 dnat to 198.51.100.1; };
          chain post { type nat hook postrouting priority 100; ip saddr 198.51.100.1 snat to 192.0.2.9; }; }")?;
@@ -76,7 +77,8 @@ pub(crate) async fn strict_firewall(world: World) -> Outcome {
     super::renewed(world).await
 }
 
-/// The firewall drops a renewal that our rules have let pass, which looks as if they had taken it.
+/// Checks that a lost set element is detected, even when the host's firewall drops the renewal
+/// packet and so makes the renewal appear successful.
 pub(crate) async fn lost_element(_: World) -> Outcome {
     nft("table inet own { chain out { type filter hook output priority 0; oif lo drop; }; }")?;
     let (netlink, fence, address) = (Netlink::open()?, Fence::open()?, ADDRESSES[0].parse()?);
@@ -141,7 +143,7 @@ pub(crate) async fn earlier_table(_: World) -> Outcome {
     Ok(())
 }
 
-/// The kernel accepts all rules, and yet no element is renewed.
+/// Checks that the self-test rejects a fence whose rules load but never renew a set element.
 pub(crate) async fn tried(_: World) -> Outcome {
     for chain in [
         "ip own { chain first { type filter hook output",

@@ -1,4 +1,5 @@
-//! Tries to falsify what the safety argument assumes of a kernel whose rtnl or nftables is held for 10 s.
+//! Tests the safety argument's assumptions about the kernel while the rtnl or nftables lock is held
+//! for 10 s.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, sleep};
@@ -14,7 +15,7 @@ use crate::world::{Outcome, World, host, link, seconds};
 
 const HELD: Duration = Duration::from_secs(10);
 
-/// Sees that an address is revived, renewed and muted on time, and that a look at the fence says so.
+/// Checks that a VIP is unmuted, renewed and muted again on time, and that `Fence::mutes` agrees.
 fn keeps_time(fence: &Fence, vip: Vip, traffic: &Traffic) -> Outcome {
     let (address, mut lease) = (vip.address(), Lease::of(500));
     assert!(fence.revive(address, || lease.left())?);
@@ -48,7 +49,8 @@ pub(crate) async fn rtnl(world: World) -> Outcome {
         );
         let is_seen = |vip: Vip| netlink.glance(|tables| tables.count(vip.address()) > 0);
         take(&fence, &netlink, &eth0, vip, Lease::of(500))?;
-        // The kernel finishes an IPv6 address in a thread that needs rtnl.
+        // Wait for the kernel to finish adding an IPv6 address, which it does in a thread that
+        // needs rtnl.
         sleep(millis(100));
         netlink.refresh(&eth0, vip, seconds(1)?)?;
         let add_late = |meanwhile: &dyn Fn() -> Outcome| {
@@ -67,17 +69,18 @@ pub(crate) async fn rtnl(world: World) -> Outcome {
         add_late(&|| {
             keeps_time(&fence, vip, &traffic)?;
             stays_mute(&traffic, HELD)?;
-            // Its lifetime is long over.
+            // The VIP's lifetime has long expired, but the kernel cannot remove it while rtnl is
+            // held.
             assert_eq!(is_seen(vip), Some(true));
             keeps_time(&fence, vip, &traffic)
         })?;
-        // If an address has come and gone at once, the tables are listed anew.
+        // Refresh the cache, which becomes stale if an address is added and removed at once.
         netlink.look(|_| ()).await?;
         assert_eq!(
             (is_seen(vip), world.shown_address(vip)?),
             (Some(false), None)
         );
-        // An expiry that has waited for rtnl may also remove an address that is newer than itself.
+        // An expiry that was blocked on rtnl may also remove the address that was added meanwhile.
         assert_eq!(is_seen(late), Some(world.shown_address(late)?.is_some()));
 
         netlink.remove(&eth0, late)?;
@@ -87,7 +90,8 @@ pub(crate) async fn rtnl(world: World) -> Outcome {
     Ok(())
 }
 
-/// The kernel undoes a batch without an end, and holds nftables while it waits for all processors. So a queue of them keeps it held.
+/// Checks the fence while the nftables lock is held. The kernel holds that lock for an RCU grace
+/// period to roll back an unterminated batch, so a stream of such batches keeps it held.
 pub(crate) async fn held_nftables(world: World) -> Outcome {
     const QUEUE: usize = 200;
     const END_OF_BATCH: usize = 20;

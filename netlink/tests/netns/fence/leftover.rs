@@ -13,10 +13,10 @@ use super::traffic::{Lease, Traffic, millis};
 use super::{ADDRESSES, take};
 use crate::world::{Anything, Outcome, PATIENCE, World, host, link};
 
-/// Longer than any element of `held` lasts that has a timeout, in milliseconds.
+/// A time in milliseconds that exceeds every timeout in the nftables set `held`.
 const ALL_TIMEOUTS: u64 = 6500;
 
-/// Puts both addresses up, renews them once, and ends like a process that is killed.
+/// Adds and renews an IPv4 and an IPv6 VIP, and then returns without cleanup, like a killed daemon.
 async fn take_and_die(lease: u64) -> Outcome {
     let (netlink, fence) = (Netlink::open()?, Fence::open()?);
     for address in ADDRESSES {
@@ -56,7 +56,8 @@ pub(crate) async fn long_lease(world: World) -> Outcome {
     Ok(())
 }
 
-/// The peer has the address now. The host asks it, and so does a guest for which the host routes.
+/// Checks that a leftover muted VIP does not stop this host, or a guest routed through it, from
+/// reaching the VIP on its new holder.
 pub(crate) async fn clients(world: World) -> Outcome {
     let guest = Namespace::new("guest")?;
     let run = |on: &Namespace, command: &str| on.ip(&Vec::from_iter(command.split(' ')));
@@ -70,7 +71,7 @@ pub(crate) async fn clients(world: World) -> Outcome {
     run(&guest, "link set eth0 up")?;
     world.host.sysctl("net/ipv4/ip_forward", "1")?;
     world.host.sysctl("net/ipv6/conf/all/forwarding", "1")?;
-    // A router asks for neighbours from such an address.
+    // A router sends Neighbor Solicitations from its link-local address.
     run(&world.host, "address add fe80::1/64 dev eth0 nodad")?;
     run(&world.peer, "address add fe80::2/64 dev eth0 nodad")?;
     take_and_die(0).await?;
@@ -109,8 +110,8 @@ pub(crate) async fn clients(world: World) -> Outcome {
     Ok(())
 }
 
-/// A leftover chain of 0.4 gives an element of `held` a timeout at each renewal. That must not end
-/// the muting, and opening the fence deletes the chain.
+/// A leftover chain of version 0.4 sets a timeout on the VIP in the set `held` at each renewal.
+/// Checks that the VIP stays muted anyway, and that opening the fence deletes the chain.
 pub(crate) async fn beside_earlier(world: World) -> Outcome {
     let (netlink, fence, vip) = (Netlink::open()?, Fence::open()?, host(ADDRESSES[0])?);
     nft(
@@ -136,7 +137,8 @@ pub(crate) async fn beside_earlier(world: World) -> Outcome {
     Ok(())
 }
 
-/// The fence of a killed leader of 0.5 is taken over, and none of its sets or chains is orphaned.
+/// Checks that the fence left by a killed leader of version 0.5 is adopted, without orphaning any
+/// set or chain.
 pub(crate) async fn of_version_5(_: World) -> Outcome {
     let sample = include_str!("../../../../tests/released/280bdfea/fence.nft");
     Fence::open()?;
@@ -154,7 +156,7 @@ pub(crate) async fn of_version_5(_: World) -> Outcome {
     let (then, now) = (names(sample), names(&nft("list ruleset")?));
     assert!(!then.is_empty() && then.is_subset(&now), "{now:#?}");
 
-    // Its elements had no timeout, which nft can neither show nor load.
+    // The original elements had no timeout, which nft can neither show nor load, so use one hour.
     let lasting = sample.replace("{ 10.77.0.100 }", "{ 10.77.0.100 timeout 1h }");
     nft(&format!("flush ruleset\n{lasting}"))?;
     let address: IpAddr = "10.77.0.100".parse()?;
@@ -172,7 +174,7 @@ pub(crate) async fn saved(world: World) -> Outcome {
     nft("flush set ip vip-elector live; flush set ip6 vip-elector live")?;
     assert_eq!(answers(&world)?, [false; 2]);
     sleep(millis(ALL_TIMEOUTS));
-    // Only a new nft on a new kernel saves that an element has no timeout.
+    // Only recent versions of nft and the kernel preserve `timeout never` in a saved ruleset.
     let stays = saved.contains("timeout never");
     assert_eq!(answers(&world)?, [!stays; 2]);
     let left = ADDRESSES

@@ -1,4 +1,4 @@
-//! What other programs do to nftables.
+//! Helpers that modify nftables the way another program would.
 
 use std::os::fd::AsRawFd;
 
@@ -8,8 +8,7 @@ use nix::sys::socket::{
 
 use crate::world::Outcome;
 
-/// Encodes a batch with one change to nftables. Its attributes are texts, and have the numbers from
-/// 1 on.
+/// Encodes a batch with one nftables change. `texts` become string attributes numbered from 1.
 pub(super) fn change(kind: i32, family: i32, texts: &[&str]) -> Vec<u8> {
     let mut bytes = Vec::new();
     let mut message = |kind: i32, flags: u16, family: [u8; 4], attributes: &[u8]| {

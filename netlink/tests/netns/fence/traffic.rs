@@ -1,4 +1,4 @@
-//! The peer's view: which datagrams reach an address, and which frames leave it.
+//! Helpers that record which of the peer's datagrams reach a VIP, and which frames the VIP sends.
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::os::fd::{AsRawFd, OwnedFd};
@@ -8,19 +8,19 @@ use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType
 
 use crate::world::{Anything, Outcome, World};
 
-/// How much earlier than the end of a lease an address may be mute: timeouts are whole steps and
-/// ticks, and this thread may have to wait for a processor.
+/// How long before its lease expires a VIP may be muted. Timeouts are rounded down, and this thread
+/// may be descheduled.
 const EARLY: Duration = Duration::from_millis(60);
 
 pub(super) const fn millis(milliseconds: u64) -> Duration {
     Duration::from_millis(milliseconds)
 }
 
-/// How much later the last datagram may arrive: the kernel's clock for timeouts may lag by a few ticks
-/// on a busy machine.
+/// How long after the lease expires a datagram may still arrive. The kernel's clock for timeouts
+/// may lag by a few ticks on a busy machine.
 const LATE: Duration = Duration::from_millis(20);
 
-/// A lease that can be looked at.
+/// A test lease, represented by its expiry time.
 #[derive(Clone, Copy)]
 pub(super) struct Lease(Instant);
 
@@ -54,7 +54,8 @@ impl Traffic {
         host.set_nonblocking(true)?;
         let peer = world.peer.enter(|| UdpSocket::bind(any))??;
         peer.connect(SocketAddr::new(address, host.local_addr()?.port()))?;
-        // A question that finds the address mute, or not there yet, is repeated only after a second.
+        // Use a static neighbour entry, because an unanswered ARP or NDP request is only retried
+        // after a second.
         let known = [
             "lladdr",
             "02:00:5e:10:00:07",
@@ -70,7 +71,7 @@ impl Traffic {
         Ok(Self { peer, host })
     }
 
-    /// Sends for this long, and calls `each` after every datagram.
+    /// Sends numbered datagrams for `duration`, and calls `each` after every one.
     pub(super) fn run(
         &self,
         duration: Duration,
@@ -81,7 +82,7 @@ impl Traffic {
         while Instant::now() < end {
             let number = sent.len() as u32;
             let now = Instant::now();
-            // An earlier one may have found nobody.
+            // Ignore errors, which may stem from an earlier datagram that was undeliverable.
             let _ = self.peer.send(&number.to_ne_bytes());
             sent.push((now, false));
             self.collect(&mut sent);
