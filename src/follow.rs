@@ -1,7 +1,9 @@
-//! Driver: keeps the address on the leader that Patroni has chosen.
+//! Driver: Patroni mode, in which the daemon is a *follower* that keeps the VIP on the leader that
+//! Patroni has chosen.
 //!
-//! `driver.rs` runs the [`Machine`](vip_core::follow::Machine). `source.rs` answers its requests, with what `cluster.rs`
-//! has found out about the members, and `peers.rs` talks to their followers. `report.rs` tells operators.
+//! `driver.rs` runs the [`Machine`](vip_core::follow::Machine). `source.rs` executes its requests
+//! to the store and to Patroni, using the member list in `cluster.rs`. `peers.rs` exchanges
+//! datagrams with the daemons on the other members. `report.rs` produces the status and the log.
 
 pub(crate) mod answers;
 mod cluster;

@@ -1,14 +1,13 @@
 //! Applier: determines whether this host is healthy enough to lead, and publishes that on a `watch`
 //! channel.
 //!
-//! There are four sources, and all must be good: the local probe ([`Probe`]), the maintenance of this
-//! host's node in Consul, whether an operator has drained the host for all of its groups, and a check
-//! as the host's agent has it. The health is unknown until all have answered once, but does not wait
-//! for a check that is bound to the session. Only the check can differ between groups.
+//! There are four sources, and all must be good: the local probe ([`Probe`]), Consul's maintenance
+//! mode for this node, an operator's drain of the whole host, and a Consul check as reported by the
+//! local agent. The health is unknown until each source has reported once, except that a check
+//! bound to the session is not waited for. Only the Consul check can differ between groups.
 //!
-//! A failure of the probe is noticed within `interval * fall`, plus the time that the last try
-//! takes. If the timeout is longer than the interval, a try that runs into it counts with the
-//! timeout instead.
+//! A failing probe is noticed within `interval * fall`, plus the duration of the last attempt. If
+//! the timeout is longer than the interval, each attempt that times out takes the timeout instead.
 
 mod checks;
 mod command;
@@ -55,11 +54,12 @@ use crate::logging::TRANSITION;
 pub struct Sources {
     /// The probe that runs on this host.
     pub probe: Option<Probe>,
-    /// The ID of the check that must pass. Maintenance of the service that owns it counts too.
+    /// The ID of the Consul check that must pass. Maintenance mode on its service also makes the
+    /// host unhealthy.
     pub check_id: Option<String>,
-    /// Whether the state of that check is watched here, or only by the session.
+    /// Whether this module polls the Consul check, or the check is bound to the Consul session.
     pub check_mode: CheckMode,
-    /// The trigger values by which an operator drains this host for all of its groups.
+    /// This host's names in its groups. An operator's host-wide drain is stored under these names.
     pub trigger_values: BTreeSet<String>,
 }
 
@@ -86,11 +86,12 @@ impl Sources {
     }
 }
 
-/// Publishes this host's health until all receivers of `sender` are gone, and the health of each
-/// group that has subscribed to a check in `groups`. Aborting it leaves no process behind.
+/// Publishes this host's health on `sender`, and the health of each group that has subscribed to a
+/// Consul check in `groups`. Runs until all receivers of `sender` are dropped. Aborting it leaves
+/// no child process behind.
 ///
-/// The sources may change meanwhile. A new probe starts with the last known health, so that its
-/// first result alone decides nothing.
+/// The sources may change meanwhile. A new probe starts from the last known health, so that a
+/// single result does not flip it.
 pub async fn run(
     group: &str,
     sources: watch::Receiver<Sources>,
@@ -111,7 +112,8 @@ pub async fn run(
     };
     let agent = consul.cloned().map(OwnAgent::new);
     tokio::select! {
-        // Each part runs before those that read it, so that no sum is published of half a change.
+        // Poll each source before its consumers, so that the combined health never reflects half a
+        // change.
         biased;
         () = follow_probes(sources.clone(), tls, &probed) => {}
         () = follow_checks(group, sources.clone(), consul, &catalog) => {}
@@ -122,7 +124,8 @@ pub async fn run(
     }
 }
 
-/// Publishes the health by the probe alone, for a host that has no place in the store.
+/// Publishes the health based on the local probe alone, for a host that is not registered in the
+/// store.
 pub(crate) async fn run_probe(
     group: &str,
     sources: watch::Receiver<Sources>,
@@ -139,10 +142,10 @@ pub(crate) async fn run_probe(
     tokio::join!(follow_probes(sources, tls, &probed), publishing);
 }
 
-/// Runs a probe once. Returns the result with the probe that it is about: the part that failed, if
-/// any did.
+/// Runs a probe once, and returns the probe with its result. If one part of a combined probe fails,
+/// that part is returned instead.
 ///
-/// A command runs as `user`, a user ID and a group ID, or else as the user of this process.
+/// A command runs as `user` (a user ID and a group ID), or else as the user of this process.
 pub(crate) async fn try_once(
     probe: &Probe,
     tls: HealthTls,
@@ -197,7 +200,7 @@ async fn follow_drains(
     }
 }
 
-/// Waits until the sources have changed; for ever if nothing can change them any more.
+/// Waits until `differ` returns true for the sources. Never returns if their sender is dropped.
 async fn until(sources: &mut watch::Receiver<Sources>, differ: impl FnMut(&Sources) -> bool) {
     if sources.wait_for(differ).await.is_err() {
         future::pending().await
@@ -245,7 +248,7 @@ async fn publish_sums(
         publish(group, None, health, sender);
         for (check, sender) in subscriptions.borrow_and_update().iter() {
             let health = with(check);
-            // What holds for all groups has just been logged.
+            // Log only changes specific to this check; host-wide changes were logged above.
             if common.is_none()
                 && matches!(of_host, Health::Good | Health::Failing { .. })
                 && (was_same || health != of_host)
@@ -256,7 +259,7 @@ async fn publish_sums(
             }
         }
         let [probe, maintenance, drains] = &mut parts;
-        // Only the sender of the sources may be dropped before this future.
+        // Only `sources` can be closed while this future runs, so only its error needs handling.
         tokio::select! {
             _ = probe.changed() => {}
             _ = maintenance.changed() => {}
@@ -268,7 +271,8 @@ async fn publish_sums(
     }
 }
 
-/// Publishes and logs the health for all groups, or for those with this check.
+/// Publishes a health value and logs the change. With `check_id`, it applies only to the groups
+/// that use that Consul check.
 fn publish(group: &str, check_id: Option<&str>, health: Health, sender: &watch::Sender<Health>) {
     let before = sender.borrow().clone();
     report_change(sender, health.clone());

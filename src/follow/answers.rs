@@ -1,5 +1,5 @@
-//! Applier: finds out whether the address answers while another member should have it. That is only reported: Patroni
-//! decides where the address is.
+//! Applier: probes whether the VIP responds while another Patroni member should have it. The result
+//! is only reported, since Patroni decides where the VIP belongs.
 
 use std::sync::Arc;
 
@@ -18,9 +18,11 @@ pub(crate) struct Answers {
     _monitor: AnswerMonitor,
     watched: WatchedGroup,
     group: String,
-    /// Who should have the address, unless that is this host or nobody. Empty if Patroni does not say who.
+    /// The other member that should have the VIP; an empty string if its name is unknown. `None`
+    /// unless Patroni has chosen another member.
     holder: Option<String>,
-    /// Counts the changes of holder, so that a returning holder is not judged by its previous term.
+    /// Incremented whenever `holder` changes, so that probe results from a member's earlier time as
+    /// holder are not reused.
     term: u64,
     answers: Option<bool>,
 }
@@ -40,7 +42,8 @@ impl Answers {
         }
     }
 
-    /// Keeps probing the address while `state` says that it is elsewhere, and returns whether it answers.
+    /// Keeps probing the VIP while `state` shows that it belongs on another member. Returns whether
+    /// the VIP responds, or `None` if there is no result.
     pub(super) fn check(&mut self, state: &Following) -> Option<bool> {
         let name = state.status.holder.as_ref().map_or("", |it| &it.value);
         let holder = state.replaced.then_some(name);

@@ -1,4 +1,4 @@
-//! Pure: what a follower knows of Patroni's cluster beside its leader.
+//! Pure: the daemon's view of a Patroni cluster: its members, its settings and this host's Patroni.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -14,29 +14,32 @@ use crate::peers::wire::group_id;
 /// How many former members are remembered.
 const MAX_FORMER: usize = 16;
 
-/// What to say if Patroni has a leader, and the store has none of its keys.
+/// The advice shown when Patroni reports a leader, but none of its keys are in the store.
 pub(crate) const NOT_IN_V3: &str = "check trigger-key and dcs-endpoints; if Patroni has an `etcd:` section, it writes keys that etcd's v3 API \
                                     does not show: write `dcs-type: patroni`, or move Patroni to `etcd3:`";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Cluster {
-    /// The members, this host included. While they cannot be read, they stay as they were.
+    /// The Patroni members by name, including this host. The last known list is kept if a read
+    /// fails.
     pub(crate) members: BTreeMap<String, Member>,
-    /// The former members, the latest first. A follower outlives its Patroni, which may come back unnoticed.
+    /// Members that have left the list, most recent first. They are remembered because their
+    /// vip-elector may still run, and their Patroni may return unnoticed.
     pub(crate) former: Vec<(String, Member)>,
     pub(crate) times: Times,
-    /// When the newest list was asked for; `None` if there has been none.
+    /// When the request for the current member list was sent; `None` if there is no list yet.
     pub(crate) listed_at: Option<Timestamp>,
-    /// Whether it is known who the members are, or that nobody will say so.
+    /// Whether the member list has been read, or is known to be unavailable from the store.
     pub(crate) is_settled: bool,
-    /// Why the members were not listed at the last try.
+    /// The error from the last attempt to list the members, if it failed.
     pub(crate) unlisted: Option<Explanation>,
     /// This host's name in Patroni.
     pub(crate) name: Option<String>,
-    /// The base URL of this host's Patroni API, and its last answer.
+    /// The base URL of this host's Patroni API. The next field holds its last response.
     pub(crate) own_api: Option<Url>,
     pub(crate) own: Option<Result<Status, Explanation>>,
-    /// The leader according to `/cluster`. That is no proof.
+    /// The leader according to Patroni's `/cluster` endpoint. This may be stale, so it does not
+    /// confirm leadership.
     pub(crate) leader: Option<String>,
     pub(crate) settings: Settings,
 }
@@ -44,7 +47,7 @@ pub(crate) struct Cluster {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Member {
     pub(crate) api: Option<Url>,
-    /// The addresses of the member's API host, and of its PostgreSQL.
+    /// The IP addresses of the member's Patroni API. The next field has those of its PostgreSQL.
     pub(crate) addresses: Vec<IpAddr>,
     pub(crate) database: Vec<IpAddr>,
 }
@@ -69,7 +72,7 @@ impl Cluster {
         self.members = members;
     }
 
-    /// Returns the other members, and the former ones.
+    /// Returns all current and former Patroni members, except this host.
     pub(super) fn known(&self) -> impl Iterator<Item = (&String, &Member)> {
         self.others()
             .chain(self.former.iter().map(|(name, it)| (name, it)))
@@ -79,7 +82,8 @@ impl Cluster {
         self.known().find(|(name, _)| peer_id(name) == id)
     }
 
-    /// Returns `None` while it is not known who the others are.
+    /// Returns the member IDs and timings for the state machine; `None` until the member list and
+    /// this host's name are known.
     pub(super) fn roster(&self) -> Option<Roster> {
         let is_known = self.listed_at.is_some() && self.name.is_some();
         is_known.then(|| Roster {
@@ -102,7 +106,7 @@ impl Cluster {
             .is_some_and(|name| self.members.contains_key(name))
     }
 
-    /// Returns the addresses by which Patroni names its members.
+    /// Returns the IP addresses of every member's Patroni API and PostgreSQL.
     pub(crate) fn named_addresses(&self) -> Vec<IpAddr> {
         let members = self.members.values();
         members
@@ -115,13 +119,14 @@ impl Cluster {
         self.own.as_ref()?.as_ref().ok()
     }
 
-    /// Returns the name that this host's Patroni gives itself, if the trigger value is another one.
+    /// Returns the name that this host's Patroni reports, if it differs from the configured name.
     pub(crate) fn other_name(&self) -> Option<&str> {
         let said = self.own_status()?.name.as_deref()?;
         (Some(said) != self.name.as_deref()).then_some(said)
     }
 
-    /// Returns whether this host's Patroni has a leader, and the store has no member.
+    /// Returns whether Patroni's keys appear to be stored elsewhere: the local Patroni reports a
+    /// leader, but the store lists no members.
     pub(crate) fn is_elsewhere(&self) -> bool {
         let has_leader = self.own_status().is_some_and(|it| !it.answer.is_unlocked);
         has_leader && self.listed_at.is_some() && self.members.is_empty()

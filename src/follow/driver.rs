@@ -1,4 +1,5 @@
-//! Driver: runs the machine of a follower. When it is dropped, the VIP task removes the address.
+//! Driver: runs the state machine of Patroni mode. If the driver is dropped, the VIP task removes
+//! the VIP.
 
 use std::collections::BTreeSet;
 use std::future::pending;
@@ -31,16 +32,16 @@ use crate::peers::wire::list;
 use crate::status::counters::Timed;
 use crate::status::snapshot::Snapshot;
 
-/// Everything that a follower works with.
+/// The channels, sockets and state that the Patroni-mode driver uses.
 pub(crate) struct Environment {
     pub(crate) source: watch::Receiver<Arc<Source>>,
     pub(crate) cluster: watch::Receiver<Arc<Cluster>>,
-    /// Notified when the key may have changed.
+    /// Notified when Patroni's leader key may have changed.
     pub(crate) hint: Arc<Notify>,
-    /// Asks for a look at the members.
+    /// Notify this to have the Patroni member list read again early.
     pub(crate) refresh: Arc<Notify>,
     pub(crate) peers: Option<Peers>,
-    /// `None` where a provider routes the address.
+    /// The channels to the VIP task; `None` if a hosting provider routes the VIP instead.
     pub(crate) link: Option<Link>,
     pub(crate) network: Option<Arc<Network>>,
     pub(crate) answers: Option<Answers>,
@@ -55,18 +56,19 @@ struct Driver {
     machine: Machine,
     world: Environment,
     reporter: Reporter,
-    /// The requests under way.
+    /// The requests in flight.
     requests: FuturesUnordered<BoxFuture<'static, (Event, Option<Failure>)>>,
     greet_at: Timestamp,
-    /// What the machine was last told.
+    /// The cluster view that was last passed to the state machine.
     told_cluster: Option<Arc<Cluster>>,
     told_fence: bool,
     replicas: Replicas,
-    /// Whether this process has seen another member lead, and so knows who may have the address.
+    /// Whether this process has seen another member lead while this host was listed, so the member
+    /// list can be trusted to name every possible VIP holder.
     knows_members: bool,
 }
 
-/// Runs a follower until it has stopped.
+/// Runs the Patroni-mode state machine until it stops.
 pub(crate) async fn run(machine: Machine, world: Environment) {
     let reporter = Reporter::new(&world.snapshot_tx.borrow().about);
     let mut driver = Driver {
@@ -105,7 +107,8 @@ impl Driver {
         at.max(now)
     }
 
-    /// Returns `None` for a datagram that means nothing to the machine.
+    /// Waits for the next input, and returns it as an event. Returns `None` after a datagram that
+    /// needs no action from the state machine.
     async fn next_event(&mut self, wake_at: Timestamp) -> Option<Event> {
         let Self {
             world,
@@ -213,7 +216,8 @@ impl Driver {
         self.machine.position(now)
     }
 
-    /// Returns what the machine has to know before the next event.
+    /// Returns events for state changes (fence, pause, members) that the state machine must see
+    /// before the next input.
     fn news(&mut self, source: &Source, cluster: &Arc<Cluster>) -> Vec<Event> {
         let (mut news, network) = (Vec::new(), self.world.network.as_ref());
         if self.machine.vip_order().target == VipTarget::Kept
@@ -251,7 +255,8 @@ impl Driver {
         {
             self.requests
                 .push(look.map(|_| (Event::DeadlineReached, None)).boxed());
-            // Two followers that do not hear each other may have taken the address at once. At least the one whose name sorts later gives way.
+            // Two daemons that cannot reach each other may both have added the replica VIP. Probe
+            // for a duplicate, so that at least the one whose name sorts later removes it.
             if matches!(self.machine.position(now), Position::Holding { .. }) {
                 let asking = Arc::clone(network)
                     .is_taken(None)
@@ -284,7 +289,8 @@ impl Driver {
                     has_fence: self.told_fence,
                     is_look: self.machine.is_look(sent),
                 };
-                // An unfit replica declines, because another replica can serve instead. The primary has no substitute.
+                // An unfit replica declines the VIP, because another replica can serve instead. The
+                // primary has no substitute.
                 let declines = source.settings().is_for_replicas && !self.reporter.is_fit();
                 async move {
                     let read = match declines {
@@ -321,7 +327,8 @@ impl Driver {
                 let hosts = cluster
                     .known()
                     .flat_map(|(_, member)| member.addresses.iter().chain(&member.database));
-                // Between replicas, this is the only safeguard.
+                // For a replica VIP, this probe is the only protection against split brain, so a
+                // reply from any machine blocks the takeover.
                 let members_only =
                     (members_only || self.knows_members) && !source.settings().is_for_replicas;
                 let hosts =

@@ -1,4 +1,4 @@
-//! Applier: has Hetzner route a failover IP to this host while it leads, and records what Hetzner says.
+//! Applier: makes Hetzner route a failover IP to this host while it leads, and records the result.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -17,24 +17,28 @@ use crate::status::snapshot::{About, Snapshot};
 
 const HOOK: &str = include_str!("hetzner.sh");
 
-/// The hook's exit statuses: another server has the address; the hook cannot record a refused login, and so might repeat it.
+/// Exit codes of `hetzner.sh`. `ELSEWHERE`: the IP is routed to another server. `NOT_NOTED`: the
+/// script cannot record a rejected login, and so might repeat it.
 const ELSEWHERE: i32 = 10;
 const NOT_NOTED: i32 = 11;
 
-/// How long a move may take. Hetzner answers a change only when it has made it, which takes up to a minute or two.
+/// The timeout for rerouting the IP. Hetzner responds only once the change is complete, which takes
+/// up to a minute or two.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// The pause after the first failure, which doubles up to the longest. Hetzner allows 100 reads an hour.
+/// The initial and maximum retry delay; the delay doubles after each failure. Hetzner allows 100
+/// reads an hour.
 const FIRST_PAUSE: Duration = Duration::from_secs(2);
 const LONGEST_PAUSE: Duration = Duration::from_secs(120);
 
-/// The longest pause while the last leader's move may be under way. Hetzner shows the old route until a move ends.
+/// The maximum interval between checks while the previous leader's rerouting may still be in
+/// flight. Hetzner shows the old route until a change completes.
 const EARLY_PAUSE: Duration = Duration::from_secs(20);
 
-/// How often the route is checked after that.
+/// The interval between route checks once this host has led for `MOVE_TIMEOUT`.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
-/// Runs until the follower is gone.
+/// Keeps `addresses` routed to this host whenever it leads. Returns when the status channel closes.
 pub(crate) async fn run(addresses: Vec<IpAddr>, mut snapshot: watch::Receiver<Snapshot>) {
     let about = snapshot.borrow().about.clone();
     loop {
@@ -93,7 +97,8 @@ async fn route(about: &About, addresses: &[IpAddr]) -> Result<(), Failed> {
     Ok(())
 }
 
-/// Runs a step of the hook, and records whether the address is routed to `host` after it.
+/// Runs `hetzner.sh` with the step `look` or `move`, and records whether `address` is then routed
+/// to `host`.
 async fn ask(
     about: &About,
     step: &str,

@@ -1,4 +1,5 @@
-//! Applier: passes the members, the pause, and whether this host had the address on to the next process.
+//! Applier: saves Patroni's members, its pause state and whether this host had the VIP, for use
+//! after a daemon restart.
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -28,8 +29,9 @@ impl Memory {
         }
     }
 
-    /// Adds what the last process knew, and returns whether this host was the last to have the address. After the time of a
-    /// failover, anything may have changed unseen.
+    /// Loads the previous process's record into `cluster`, and returns whether this host was the
+    /// last to have the VIP. A record older than Patroni's failover time is ignored, since anything
+    /// may have changed.
     pub(crate) fn recall(&self, cluster: &mut Cluster) -> bool {
         let is_recent = |it: &Record| clock::now().since(Timestamp::from_boot(it.at)) < it.failover;
         let is_ours = |it: &Record| cluster.name.as_ref().is_none_or(|name| *name == it.name);
@@ -60,7 +62,7 @@ impl Memory {
             failover: record.failover,
         };
         (cluster.name, cluster.settings.pause) = (Some(record.name), record.is_paused);
-        // Mark the list as old, so that it cannot justify taking an address for replicas.
+        // Mark the restored member list as stale, so that it cannot justify taking a replica VIP.
         cluster.listed_at = Some(Timestamp::ZERO);
         record.was_holder
     }

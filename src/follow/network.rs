@@ -1,4 +1,4 @@
-//! Applier: what a follower asks of the kernel beside holding the address.
+//! Applier: probes for other holders of the VIP, and queries the fence, in Patroni mode.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -16,7 +16,7 @@ use crate::vip::shared_kernel::SharedKernel;
 pub(crate) struct Network {
     kernel: Arc<SharedKernel>,
     vips: Vec<Vip>,
-    /// Who has answered the last question.
+    /// The machine that replied to the last probe for the VIP, if any.
     pub(super) occupant: Mutex<Option<Occupant>>,
 }
 
@@ -33,7 +33,8 @@ impl Network {
         self.kernel.options.asks_hosts
     }
 
-    /// Returns whether one of these hosts answers for the address; without a list, whether any machine does.
+    /// Probes whether one of `hosts` has the VIP. If `hosts` is `None`, probes whether any machine
+    /// has it.
     pub(super) async fn is_taken(self: Arc<Self>, hosts: Option<Vec<IpAddr>>) -> bool {
         let last = *lock(&self.occupant);
         let (asker, known) = (
@@ -69,7 +70,7 @@ impl Network {
     pub(super) fn is_muted(&self) -> bool {
         self.vips.iter().any(|vip| match &self.kernel.fence {
             Some(fence) => fence.mutes(vip.address),
-            // The last process may have had a fence.
+            // This process has no fence, but the previous one may have left the VIP muted.
             None => leftovers::is_mute(vip.address),
         })
     }

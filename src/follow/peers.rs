@@ -1,4 +1,4 @@
-//! Driver: the datagrams between the followers of one address.
+//! Driver: exchanges UDP datagrams between the Patroni-mode daemons that manage the same VIP.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -22,11 +22,11 @@ use crate::clients::Clients;
 use crate::peers::socket::{Listeners, PeerSocket};
 use crate::peers::wire::{Key, list, uuid};
 
-/// The time between two hellos, and how long a follower may go without sending one before it counts as silent.
+/// The interval between hello datagrams. A peer that sends none for `SILENCE` is considered down.
 pub(super) const HELLO_INTERVAL: Duration = Duration::from_secs(1);
 const SILENCE: Duration = Duration::from_secs(4);
 
-/// This follower's socket, and what it has heard of the others.
+/// The UDP socket of a Patroni-mode daemon, and the last known state of its peers.
 pub(crate) struct Peers {
     socket: PeerSocket,
     port: u16,
@@ -34,9 +34,9 @@ pub(crate) struct Peers {
     codec: Codec,
     has_secret: bool,
     lock_delay: Duration,
-    /// The number of this process's hellos.
+    /// The random ID that this process sends in its hello datagrams.
     hello: u128,
-    /// The last hello of each member.
+    /// The state from each member's last hello datagram, by member name.
     heard: BTreeMap<String, Heard>,
     listeners: Listeners,
     clients: Option<Clients>,
@@ -45,21 +45,21 @@ pub(crate) struct Peers {
 struct Heard {
     at: Timestamp,
     contact: Contact,
-    /// Whether its last heartbeat has said that the address is not for it.
+    /// Whether the peer's last heartbeat showed that it neither wants nor holds the VIP.
     declines: bool,
     lock_delay: Duration,
 }
 
-/// What a datagram means.
+/// The result of processing a received datagram.
 pub(super) enum News {
     Event(Event),
-    /// A follower that is no member yet, as far as this host knows.
+    /// The sender is not in this host's member list, which may be out of date.
     Stranger,
     Nothing,
 }
 
 impl Peers {
-    /// Returns a socket that is opened when it is first listened to. Nobody must be able to guess `random`.
+    /// Creates the peer state; the socket is bound on first use. `random` must be unpredictable.
     pub(crate) fn new(
         listen: SocketAddr,
         addresses: GroupId,
@@ -88,7 +88,7 @@ impl Peers {
         bound.map(drop).map_err(|error| Chain(&error).to_string())
     }
 
-    /// Returns the followers that are told which clients this host has.
+    /// Returns the peers that are sent the list of this host's client connections.
     pub(crate) fn listeners(&self) -> Listeners {
         self.listeners.clone()
     }
@@ -119,7 +119,8 @@ impl Peers {
         bytes: &[u8],
         from: SocketAddr,
     ) -> News {
-        // Any user of a member can send from its address, but only its follower from this port.
+        // Without a secret, check the source port: any user on a member can send from its IP, but
+        // only its daemon can send from this port.
         if !self.has_secret && from.port() != self.port {
             return News::Nothing;
         }
@@ -151,7 +152,8 @@ impl Peers {
             Kind::Notice => Event::Notice,
             Kind::Hello if number == self.hello => return News::Nothing,
             Kind::Hello => {
-                // Only members learn who the clients are.
+                // Ignore hellos from non-members, so that they are not sent the list of client
+                // connections.
                 let Some(name) = sender else {
                     return News::Stranger;
                 };
@@ -185,7 +187,7 @@ impl Peers {
         for to in self.ports_of(cluster.known().filter(is_there)) {
             self.send(to, Kind::Hello, self.hello);
         }
-        // A member that has gone may still have a lease for a while.
+        // Remember a departed member for a while, since it may still hold a lease on the VIP.
         let is_kept = |name: &String, it: &mut Heard| {
             cluster.members.contains_key(name) || now.since(it.at) < SILENCE + it.lock_delay
         };

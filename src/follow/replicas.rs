@@ -1,7 +1,8 @@
-//! Driver: decides when an address for replicas is not left to a member with an earlier name.
+//! Driver: decides which members to skip when a replica VIP goes to the first replica by name.
 //!
-//! A member is passed over if its follower declines. If its follower is silent, only the ping keeps the two hosts apart, so it is
-//! passed over only if a ping would find it, or if it has vanished altogether.
+//! A member is skipped if its daemon declines the VIP. If its daemon is unreachable, only the ping
+//! probe prevents split brain. So that member is skipped only if the probe would reach it, or if
+//! its Patroni is unreachable too.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -17,7 +18,8 @@ use super::source::Source;
 
 #[derive(Default)]
 pub(super) struct Replicas {
-    /// The silent members that may have the address behind a firewall. That is found out within the first wait.
+    /// Members whose daemon is unreachable, and that may hold the VIP behind a firewall that blocks
+    /// probes. They are identified during the initial wait before taking the VIP.
     hidden: Arc<Mutex<BTreeSet<String>>>,
 }
 
@@ -39,7 +41,8 @@ impl Replicas {
             .collect()
     }
 
-    /// Returns a future that checks the earlier members whose followers are silent, if there are any.
+    /// Returns a future that updates `hidden` for the members that sort before this host and whose
+    /// daemon is unreachable. Returns `None` if there are none.
     pub(super) fn look(
         &self,
         now: Timestamp,

@@ -1,4 +1,4 @@
-//! A follower's status and its log. The log has each change once.
+//! Builds the status of a Patroni-mode daemon, and logs each change once.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,7 +23,7 @@ use crate::status::hosts::Part;
 use crate::status::snapshot::{About, Following};
 use crate::wording;
 
-/// How long after startup the other followers get to answer, and Patroni gets to start.
+/// The grace period after startup before warning that a peer or the local Patroni is unreachable.
 const SETTLING: Duration = Duration::from_secs(5);
 
 pub(super) struct Reporter {
@@ -33,7 +33,7 @@ pub(super) struct Reporter {
     pub(super) address: Option<VipReport>,
     pub(super) health: Health,
     pub(super) is_stopping: bool,
-    /// The machine that answers for the address while this host waits.
+    /// The other machine that still responds on the VIP while this host waits to take it.
     pub(super) occupant: Option<Occupant>,
     /// When the newest finished read was sent, and its error if it failed.
     read: Option<(Timestamp, Option<Failure>)>,
@@ -41,7 +41,7 @@ pub(super) struct Reporter {
     logged: Logged,
 }
 
-/// What the log has last said.
+/// The state that was last logged, used to log only changes.
 #[derive(Default)]
 struct Logged {
     why: String,
@@ -170,7 +170,8 @@ impl Reporter {
             name,
             why,
             term: match seen {
-                // Patroni's API has no number that only rises.
+                // The term is only known from the store, since Patroni's API has no monotonic
+                // counter.
                 Some(Seen::Own { index }) if machine.terms().source == Source::Key => *index,
                 Some(_) | None => 0,
             },
@@ -217,7 +218,8 @@ impl Reporter {
         let (cause, why) = match (position, seen) {
             _ if self.is_stopping => (Cause::Stopping, "it was stopped"),
             (Position::Holding { .. }, _) => (Cause::Acquired, "Patroni has chosen this host"),
-            // Why the address has gone matters first. The next report says what this host waits for.
+            // First report why this host lost the VIP. The next report explains what it is waiting
+            // for.
             (Position::Waiting(_), _) if self.logged.holds => expired,
             (Position::Waiting(_), _) if self.occupant.is_some() => (
                 Cause::Joined,

@@ -1,4 +1,4 @@
-//! Driver: asks the store and Patroni who leads.
+//! Driver: queries the store and Patroni's API for the current leader.
 
 mod members;
 
@@ -27,13 +27,13 @@ use crate::config::{Config, Follow};
 use crate::peers::own::has_address;
 use crate::status::verdict::Patroni;
 
-/// The pause after a watch that has ended, and after one that has failed.
+/// The delay before restarting a watch that has returned, and before retrying one that has failed.
 const WATCH_PAUSE: Duration = Duration::from_millis(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
-/// Where a follower learns who leads. A reload replaces it.
+/// The clients and settings for finding out who Patroni's leader is. A reload replaces this value.
 pub(crate) struct Source {
-    /// `None` where only Patroni is asked.
+    /// The store's client; `None` if only Patroni's API is queried.
     store: Option<AnyAdmin>,
     api: Api,
     follow: Follow,
@@ -41,18 +41,18 @@ pub(crate) struct Source {
     value: String,
 }
 
-/// What a daemon knows when it reads who leads.
+/// The daemon's state that affects a read of the current leader.
 #[derive(Default)]
 pub(super) struct Reading {
-    /// The members that an address for replicas skips, because their followers would not take it.
+    /// The members to skip for a replica VIP, because their daemons would not take it.
     pub(super) unable: Vec<String>,
     pub(super) has_fence: bool,
-    /// Whether the read need not be a proof.
+    /// Whether a stale read is enough, instead of one confirmed by the store's quorum.
     pub(super) is_look: bool,
 }
 
 impl Source {
-    /// Prepares the clients without connecting. Returns `None` for an elector. May block.
+    /// Creates the clients without connecting. Returns `None` unless in Patroni mode. May block.
     pub(crate) fn of(config: &Config, store: AnyAdmin) -> Option<Self> {
         let (follow, group) = (config.follow.clone()?, config.groups.first()?);
         Some(Self {
@@ -72,7 +72,7 @@ impl Source {
         self.store.as_ref()
     }
 
-    /// Asks each member whether it could get the address.
+    /// Queries each member's Patroni API to find out whether that member is eligible for the VIP.
     pub(crate) async fn check_members(&self, cluster: &Cluster) -> Patroni {
         let is_for_replicas = self.follow.is_for_replicas;
         let (path, wanted) = if is_for_replicas {
@@ -102,7 +102,8 @@ impl Source {
         }
     }
 
-    /// Returns whether there can be members. A trigger key that is not Patroni's has none.
+    /// Returns whether a Patroni member list can exist. It cannot if the trigger key is not
+    /// Patroni's and no Patroni URL is set.
     pub(crate) fn has_members(&self) -> bool {
         self.store.is_none() || self.prefix().is_some() || self.follow.patroni_url.is_some()
     }
@@ -139,7 +140,9 @@ impl Source {
                 Ok(Seen::Other(Some(documents::name(&key.value))))
             }
             (Some(key), None) => {
-                // If this host's Patroni answers, its 503 already stops a host with a copied file from taking the address.
+                // Guard against a config file copied from another member. This is only needed while
+                // the local Patroni is down; otherwise its HTTP 503 stops this host from taking the
+                // VIP.
                 let member = cluster
                     .members
                     .get(&self.value)
@@ -160,7 +163,7 @@ impl Source {
         }
     }
 
-    /// Fails unless it is known who leads.
+    /// Reads the current leader, and returns an error message if there is none or the read fails.
     pub(crate) async fn check_leader(&self, cluster: &Cluster) -> Result<(), String> {
         match self
             .read(cluster)
@@ -176,7 +179,8 @@ impl Source {
         }
     }
 
-    /// Hosts that all ask one Patroni would all take its answer for their own.
+    /// Fails if `dcs-endpoints` names another host's Patroni. Hosts that query the same Patroni
+    /// would all take the VIP when it leads.
     async fn check_endpoint(&self) -> Result<(), Failure> {
         let endpoint = self
             .follow
@@ -215,7 +219,8 @@ impl Source {
         )
     }
 
-    /// Gives an address for replicas to the first member by name that answers as the trigger value says.
+    /// Determines who should have a replica VIP: the first member by name whose Patroni returns the
+    /// HTTP status given as the trigger value.
     async fn first_that_matches(
         &self,
         cluster: &Cluster,
@@ -226,7 +231,8 @@ impl Source {
         if !matches(own) {
             return Ok(Seen::Other(None));
         }
-        // A cut-off replica still calls itself a replica. Only a list from the store shows that the others still count on it.
+        // A partitioned replica still reports itself as a replica. Only a recent member list from
+        // the store shows that it is still part of the cluster.
         let is_recent = |at| clock::now().since(at) < self.follow.terms.lock_delay / 2;
         if !cluster.has_us() || !cluster.listed_at.is_some_and(is_recent) {
             return Err(unavailable("Patroni has not listed this host as a member lately; see that it reaches its store".to_owned()));
@@ -254,7 +260,8 @@ impl Source {
         )
     }
 
-    /// An answer counts for a member only if it is that member's own.
+    /// Queries a member's Patroni API. Fails if the response has another member's name or another
+    /// scope.
     pub(super) async fn ask_member(
         &self,
         cluster: &Cluster,
@@ -309,7 +316,7 @@ impl Source {
         })
     }
 
-    /// Returns the folder of Patroni's keys, if the trigger key is one of them.
+    /// Returns the key prefix of Patroni's cluster, if the trigger key is its `leader` key.
     fn prefix(&self) -> Option<&str> {
         self.store.as_ref().and(self.key.strip_suffix("/leader"))
     }
@@ -340,8 +347,9 @@ impl Source {
     }
 }
 
-/// Watches the key and follows the members with the newest source, for as long as it is polled. It notifies `hint` when the
-/// key may have changed, and looks for members early when `refresh` is notified.
+/// Watches the leader key and updates `cluster`, switching to the new `Source` after each reload.
+/// Never returns. It notifies `hint` when the key may have changed, and lists the members early
+/// when `refresh` is notified.
 pub(crate) async fn keep_looking(
     mut sources: watch::Receiver<Arc<Source>>,
     cluster: watch::Sender<Arc<Cluster>>,
@@ -358,12 +366,13 @@ pub(crate) async fn keep_looking(
     }
 }
 
-/// Returns one of the addresses if none of them is this host's.
+/// Returns the first of `addresses` if none of them belongs to this host.
 fn elsewhere(addresses: &[IpAddr]) -> Option<&IpAddr> {
     addresses.first().filter(|_| !addresses.iter().any(is_own))
 }
 
-/// Debian gives a host's own name the address 127.0.1.1, which no interface has.
+/// Returns whether `address` belongs to this host. All loopback addresses do, because Debian maps
+/// the hostname to 127.0.1.1, which no interface has.
 fn is_own(address: &IpAddr) -> bool {
     address.is_loopback() || address.is_unspecified() || has_address(*address)
 }

@@ -1,10 +1,11 @@
-//! Pure: the format of the datagrams between followers. An elector on the same port ignores them.
+//! Pure: the format of the datagrams between Patroni-mode daemons (followers). A daemon in election
+//! mode on the same port ignores them.
 //!
 //! ```text
 //!  0  magic "vipf"     14  a random number
 //!  4  version          30  the sender's lock-delay, in milliseconds
 //!  5  kind             34  HMAC-SHA256 of all before (RFC 2104)
-//!  6  the addresses    66  end
+//!  6  VIP set ID       66  end
 //! ```
 //!
 //! A heartbeat has version 2, which earlier followers ignore. Its times are in milliseconds:
@@ -13,7 +14,7 @@
 //!  0  magic "vipf"     14  stamp           54  short for
 //!  4  version          30  echo            58  HMAC-SHA256 of all before
 //!  5  flags            46  idle for        90  end
-//!  6  the addresses    50  promise
+//!  6  VIP set ID       50  promise
 //! ```
 //!
 //! Numbers are in network byte order. Without `peer-secret-file`, the key of the signature is empty.
@@ -39,16 +40,17 @@ const LEADS: u8 = 2;
 const IDLE: u8 = 4;
 const LEASE: u8 = 8;
 
-/// What a datagram says.
+/// The type of a datagram between Patroni-mode daemons.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// The sender runs, and asks for the holder's clients.
+    /// The sender is running, and requests the VIP holder's list of client connections.
     Hello = 1,
-    /// It leads, and asks for the lease.
+    /// Patroni has chosen the sender, which requests that the other daemons give up their lease on
+    /// the VIP.
     Question = 2,
-    /// It has ended its lease for the question with this number.
+    /// The sender has given up its lease, in response to the `Question` with the same number.
     Yours = 3,
-    /// It has given the address up.
+    /// The sender has removed the VIP.
     Notice = 4,
 }
 
@@ -59,13 +61,14 @@ pub(super) struct Datagram {
     pub(super) lock_delay: Duration,
 }
 
-/// Writes and reads the datagrams about one set of addresses.
+/// Encodes, signs and decodes the datagrams for one set of VIPs.
 pub(super) struct Codec {
     addresses: GroupId,
     key: hmac::Key,
 }
 
-/// Returns the ID of a set of addresses. A lease is handed over for all of them or for none.
+/// Returns the ID of a set of VIPs, regardless of their order. The VIPs are always handed over
+/// together.
 pub(crate) fn id_of(mut addresses: Vec<IpAddr>) -> GroupId {
     addresses.sort_unstable();
     let texts: Vec<_> = addresses.iter().map(IpAddr::to_string).collect();
@@ -167,7 +170,8 @@ impl Codec {
         bytes
     }
 
-    /// Returns the byte after the head, and what stands between the addresses and the signature.
+    /// Verifies a datagram's header, VIP set ID and signature. Returns its kind or flags byte, and
+    /// its body.
     fn open<'a>(&self, head: [u8; 5], bytes: &'a [u8]) -> Option<(u8, &'a [u8])> {
         let (signed, signature) = bytes.split_last_chunk::<SIGNATURE>()?;
         let (kind, rest) = signed.strip_prefix(&head)?.split_first()?;

@@ -19,7 +19,8 @@ use super::{Source, is_own};
 use crate::config::LOCAL_API;
 use crate::follow::cluster::{Cluster, Member};
 
-/// The pauses between two lookups: the minimum, the pause for the store, and the pause for `/cluster`, which makes Patroni ask the store.
+/// The minimum interval between member lookups, and the usual intervals for the store and for
+/// `/cluster`. The last is longer because each request makes Patroni query the store.
 const LEAST_PAUSE: Duration = Duration::from_millis(500);
 const STORE_PAUSE: Duration = Duration::from_secs(5);
 const CLUSTER_PAUSE: Duration = Duration::from_secs(30);
@@ -27,11 +28,11 @@ const CLUSTER_PAUSE: Duration = Duration::from_secs(30);
 /// How long a daemon waits for `/cluster`. Giving up earlier and asking again would tie up another of Patroni's threads.
 const CLUSTER_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How many members are known at most.
+/// The maximum number of Patroni members. A longer list is rejected.
 const MAX_MEMBERS: usize = 64;
 
 impl Source {
-    /// Returns what is known before anybody has been asked.
+    /// Returns the initial cluster view, based only on the configuration.
     pub(crate) fn first_cluster(&self) -> Cluster {
         Cluster {
             name: self.store.as_ref().map(|_| self.value.clone()),
@@ -40,7 +41,7 @@ impl Source {
         }
     }
 
-    /// Looks once, for a command.
+    /// Reads the cluster's state once, for a CLI command.
     pub(crate) async fn cluster(&self) -> Cluster {
         let (cluster, _) = watch::channel(Arc::new(self.first_cluster()));
         self.look(&cluster, self.timeout()).await;
@@ -64,7 +65,8 @@ impl Source {
         }
     }
 
-    /// Publishes what it finds step by step, because `/cluster` may take long. Returns the pause until the next look.
+    /// Reads the cluster's state, and returns the delay until the next read. Partial results are
+    /// published early, because `/cluster` may be slow.
     async fn look(&self, published: &watch::Sender<Arc<Cluster>>, patience: Duration) -> Duration {
         let mut cluster = Cluster::clone(&published.borrow());
         let is_listed = match (&self.store, self.prefix()) {
@@ -75,7 +77,8 @@ impl Source {
         cluster.own_api = self.own_api(&cluster);
         if let Some(api) = &cluster.own_api {
             let own = self.ask(Some(api), "/leader").await;
-            // The key `config` may be gone, or have been read before the pause began.
+            // Also take the pause state from the API: Patroni's `config` key may be missing or
+            // outdated.
             cluster.settings.pause |= own.as_ref().is_ok_and(|it| it.answer.is_paused);
             cluster.own = Some(own.map_err(|failure| Explanation::from(&failure)));
         }
@@ -118,7 +121,8 @@ impl Source {
     async fn list_in_store(&self, store: &AnyAdmin, prefix: &str, cluster: &mut Cluster) -> bool {
         let [members, failsafe, config] =
             ["members/", "failsafe", "config"].map(|it| format!("{prefix}/{it}"));
-        // No lease counts from this request, so a late answer is of use without a fence, too.
+        // Always allow the longer timeout, since no lease depends on this request and a late
+        // response is still useful.
         let (asked_at, timeout) = (clock::now(), self.follow.terms.read_timeout(true));
         let (keys, failsafe, config) = join3(
             store.read_below(&members, timeout),
@@ -139,7 +143,8 @@ impl Source {
                     return !is_denied;
                 }
             };
-        // `patronictl remove` deletes the key, and does not end a pause.
+        // Keep the old settings if the `config` key is missing: `patronictl remove` deletes it
+        // without ending a pause.
         if let Some(times) = documents::times(&config) {
             (cluster.settings, cluster.times) = (Settings::parse(&config), times);
         }
@@ -163,7 +168,7 @@ impl Source {
     async fn record(&self, members: Members, asked_at: Timestamp, cluster: &mut Cluster) {
         if members.len() > MAX_MEMBERS {
             cluster.unlisted = Some(format!("Patroni has more than {MAX_MEMBERS} members").into());
-            // A part of the list must not pass for all of it.
+            // Clear the list, so that an incomplete one is not mistaken for the full membership.
             return cluster.members.clear();
         }
         let addresses = async |host: Option<&str>| match host {
@@ -192,7 +197,8 @@ impl Source {
     pub(crate) fn own_api(&self, cluster: &Cluster) -> Option<Url> {
         let listed = cluster.members.get(&self.value).filter(|it| is_here(it));
         let usual = || self.prefix().and(LOCAL_API.parse().ok());
-        // A member's key goes while its Patroni has no store.
+        // Keep the last known URL, since a member's key expires while its Patroni cannot reach the
+        // store.
         let known = || listed.map_or(cluster.own_api.clone(), |it| it.api.clone());
         self.follow
             .patroni_url
@@ -202,7 +208,8 @@ impl Source {
     }
 }
 
-/// Patroni before 3.2 does not say its name.
+/// Returns this host's member name. Patroni before 3.2 does not report it, so fall back to the
+/// member with a local address and the same API port.
 fn own_name(cluster: &Cluster, api: &Url) -> Option<String> {
     let has_port = |member: &Member| {
         member
