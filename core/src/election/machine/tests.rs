@@ -1,4 +1,5 @@
-//! Tests of the machine: edge cases, the transition table, and invariants under any events.
+//! Tests of the election state machine: edge cases, the transition table, and invariants under
+//! arbitrary events.
 
 mod adoption;
 mod agreement;
@@ -503,8 +504,8 @@ fn a_leader_that_cannot_hold_the_address_releases_and_lets_others_go_first() {
     assert!(bench.asks(Kind::Acquire));
 }
 
-/// This host has started since somebody wrote over the key. The session that held it was a
-/// candidate's, so the key is a lock.
+/// This host started after the key was overwritten, and so has never seen the lock flag. It
+/// recognises the key as a lock only if a candidate's session held it.
 #[test]
 fn a_lock_that_was_written_over_before_is_known_by_its_holder() {
     for (holder, is_lock) in [("of web2", true), ("of somebody", false)] {

@@ -1,4 +1,5 @@
-//! Tests of the notes for the next process, and of what that process does with them.
+//! Tests of the session record on disk, and of how the next process adopts or destroys the recorded
+//! session.
 
 use super::*;
 

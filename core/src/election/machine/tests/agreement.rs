@@ -1,4 +1,4 @@
-//! Tests of a host with other addresses than the rest of its group.
+//! Tests of a host that is configured with other VIPs than the rest of its group.
 
 use std::net::IpAddr;
 
@@ -7,7 +7,7 @@ use super::vouching::{NUMBER, left, listing, vouching};
 use super::*;
 use crate::election::candidate::{Candidate, GroupRead};
 
-/// A host, and the last bytes of its addresses.
+/// A host's name, and the last octet of each of its VIPs.
 type Host<'a> = (&'a str, &'a [u8]);
 
 pub(super) fn vips(bytes: &[u8]) -> Arc<[IpAddr]> {
@@ -36,7 +36,8 @@ fn show(bench: &mut Bench, read: GroupRead) {
     bench.answer(Kind::WatchGroup, Ok(Answer::Group(read)));
 }
 
-/// Returns a standby with the addresses 1 and 2 that has seen its leader go, and these hosts stay.
+/// Returns a standby with the VIPs 10.0.0.1 and 10.0.0.2. It has seen a leader with the VIPs
+/// `leader` disappear, and now sees the candidates `others` and the lock state `lock`.
 fn after(leader: Option<&[u8]>, others: &[Host], lock: LockRead) -> Bench {
     let mut bench = Bench::with(
         Options {

@@ -7,12 +7,12 @@ use crate::election::candidate::{QUORUM_ENDS, Request};
 use crate::election::health::Health;
 use crate::election::voters::{ListNumber, UNLISTED_WAIT, Voters};
 
-/// A leader, and its lock as the store has it.
+/// A leader, and the state of its lock in the simulated store.
 struct Site {
     bench: Bench,
     index: u64,
     number: Option<ListNumber>,
-    /// The last list that was written.
+    /// The last voter list that the leader has written.
     list: Option<Voters>,
 }
 
@@ -46,7 +46,7 @@ impl Site {
             .answer_group(100, vec![ours(), voter(2)], Some(request));
     }
 
-    /// Lets time pass in which the store answers, and these hosts vouch.
+    /// Advances time while the store responds, and while `hosts` vouch for the leader.
     fn run(&mut self, time: Duration, hosts: &[u8]) {
         let end = self.bench.now + time;
         while self.bench.now < end {

@@ -1,4 +1,4 @@
-//! The answers that a store may give.
+//! Builders for the store's responses in tests.
 
 use std::sync::Arc;
 
@@ -51,7 +51,7 @@ pub(crate) fn held(index: u64, by: &str) -> LockRead {
     read(index, state)
 }
 
-/// The lock is held by us, but somebody has overwritten the key.
+/// Returns a lock that our session still holds, but whose key another program has overwritten.
 pub(super) fn overwritten(index: u64) -> LockRead {
     let state = LockState::Held {
         by: SessionId::new("ours"),

@@ -1,4 +1,5 @@
-//! A machine under test. The test answers its requests, and decides when time passes.
+//! A test bench for the election state machine. The test responds to the machine's requests, and
+//! controls its clock.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -9,28 +10,29 @@ use crate::election::candidate::{Candidate, GroupRead, Request};
 use crate::election::pacing::Pacing;
 use crate::election::rules::Rule;
 
-/// A machine, its clock, and the requests that it waits for.
+/// A machine under test, its clock, and its store requests that are in flight.
 pub(super) struct Bench {
     pub(super) machine: Machine,
     pub(super) now: Timestamp,
     pub(super) under_way: Vec<(OpId, Call)>,
-    /// The timeout of each request. A test may answer later than that.
+    /// The timeout of each request. The bench does not enforce it, so a test may respond later.
     pub(super) timeouts: BTreeMap<OpId, Duration>,
     /// The datagrams that were sent to other hosts, in order.
     pub(super) sent: Vec<Datagram>,
-    /// Where each of them was sent.
+    /// The destination of each datagram in `sent`.
     pub(super) sent_to: Vec<SocketAddr>,
-    /// The questions to which it has answered that it vouches.
+    /// The IDs of the leader's vouch requests that the machine has answered.
     pub(super) vouched: Vec<u64>,
-    /// How often the machine asked whether this host is cut off.
+    /// How many times the machine has probed its neighbours to find out whether it is cut off.
     pub(super) asked_neighbours: u32,
-    /// The question who has the address, until a test takes it.
+    /// The machine's last request to find out which host has the VIP, until a test takes it.
     pub(super) probe: Option<Action>,
-    /// Whether the probe of new VIPs is urgent, until a test takes it.
+    /// Whether the last probe of new VIPs is urgent. `None` if there was no such probe, or a test
+    /// has taken it.
     pub(super) new_address_probe: Option<bool>,
-    /// The notes that were written, in order.
+    /// The session records that were written, in order.
     pub(super) notes: Vec<SessionRecord>,
-    /// Whether notes can be written into the runtime directory.
+    /// Whether writing a session record to the runtime directory succeeds.
     pub(super) remembers: bool,
 }
 
@@ -46,7 +48,8 @@ impl Bench {
         })
     }
 
-    /// Returns a standby with the session `ours`, which sees `theirs` lead and these candidates.
+    /// Returns a standby with the session `ours`. It sees `candidates`, and the session `theirs`
+    /// holding the lock.
     pub(super) fn with(options: Options, candidates: Vec<Candidate>) -> Self {
         Self::paced_with(Pacing::SINGLE, options, candidates)
     }
@@ -81,7 +84,7 @@ impl Bench {
         bench
     }
 
-    /// Returns the same host, which has just started to lead.
+    /// Returns a host like `with` does, but one that has just become the leader.
     pub(super) fn leading(options: Options, candidates: Vec<Candidate>) -> Self {
         Self::leading_by(LeaseTerms::managed(D, T), options, candidates)
     }
@@ -94,7 +97,7 @@ impl Bench {
         Self::with_terms(terms, Pacing::SINGLE, options, candidates).elected()
     }
 
-    /// Lets a standby take the lock that its leader has released.
+    /// Makes this standby the leader, by letting it acquire a released lock.
     pub(super) fn elected(mut self) -> Self {
         self.answer(Kind::Watch, Ok(Answer::Lock(released(7))));
         self.answer(Kind::Acquire, Ok(Answer::Done));
@@ -124,7 +127,7 @@ impl Bench {
         bench
     }
 
-    /// Returns a standby with the session `ours` that has asked for its first proof.
+    /// Returns a standby with the session `ours` whose first consistent read is in flight.
     pub(super) fn standby(terms: LeaseTerms) -> Self {
         let mut bench = Self::start(terms);
         bench.off();
@@ -146,23 +149,24 @@ impl Bench {
         bench
     }
 
-    /// Returns the pacing, so that a test can change it from now on.
+    /// Returns the machine's pacing settings, so that a test can change them midway.
     pub(super) fn pacing(&mut self) -> &mut Pacing {
         Arc::make_mut(&mut self.machine.core.params.pacing)
     }
 
-    /// Breaks a rule from now on, so that a test can show that it would notice.
+    /// Disables a rule of the protocol from now on, so that a test can show that the rule matters.
     pub(super) fn break_rule(&mut self, rule: Option<Rule>) {
         let terms = &mut self.machine.core.params.terms;
         *terms = rule.map_or(*terms, |rule| terms.breaking(rule));
     }
 
-    /// Forgets the selected requests, as if their answers were lost.
+    /// Drops the selected requests, as if their responses were lost.
     pub(super) fn lose(&mut self, request: impl Selector) {
         self.under_way.retain(|(_, call)| !request.selects(call));
     }
 
-    /// Passes an event on. A datagram that says that it comes at the end of time comes now.
+    /// Passes an event to the machine. A datagram's arrival time of `Duration::MAX` is replaced by
+    /// the current time.
     pub(super) fn step(&mut self, mut event: Event) {
         if let Event::Heard { at, .. } = &mut event
             && at.since_boot() == Duration::MAX
@@ -203,7 +207,7 @@ impl Bench {
         }
     }
 
-    /// Lets time pass, and stops at every deadline on the way.
+    /// Advances time, and steps the machine at every deadline on the way.
     pub(super) fn pass(&mut self, time: Duration) {
         let end = self.now + time;
         while let Some((at, _)) = self.machine.deadline().filter(|(at, _)| *at <= end) {
@@ -214,7 +218,7 @@ impl Bench {
         self.step(Event::DeadlineReached);
     }
 
-    /// Answers the selected request, which is in flight or is sent within 50 ms.
+    /// Responds to the selected request, which must be in flight or be sent within 50 ms.
     pub(super) fn answer(&mut self, request: impl Selector, result: Result<Answer, Failure>) {
         if !self.asks(request.clone()) {
             self.pass(ms(50));

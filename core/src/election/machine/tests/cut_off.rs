@@ -1,4 +1,4 @@
-//! Tests of a leader that nobody reaches on the network of the address.
+//! Tests of a leader or standby that is cut off from the VIP's network.
 
 use super::takeover::{confirmed_for, ours};
 use super::vouching::{NUMBER, all, heartbeat, listing, voter, vouches, vouching};
@@ -50,7 +50,8 @@ fn a_leader_that_nobody_answers_leads_on_but_is_no_candidate() {
     }
 }
 
-/// A standby whose leader has the entry of a member, or that of a candidate.
+/// Returns a standby. With `is_leader_cut_off`, its leader has replaced its candidate entry with a
+/// member entry, as a leader does that finds itself cut off.
 fn standby(is_leader_cut_off: bool) -> Bench {
     let mut bench = Bench::with(vouching(), all());
     let mut read = listing(7, NUMBER, &[], D);
@@ -179,7 +180,8 @@ fn a_standby_that_reaches_nobody_is_cut_off_although_it_hears_the_leader() {
 
 #[test]
 fn a_host_that_nobody_answers_stays_cut_off_although_heartbeats_arrive() {
-    // Without a third machine, the silent port may be the leader's.
+    // Without a third machine to probe, this host cannot tell whether its own network port or the
+    // leader's is dead.
     for (found, stays) in [(Neighbours::Nobody, true), (Neighbours::Alone, false)] {
         let mut bench = standby(false);
         bench.step(Event::Neighbours(Neighbours::Nobody));

@@ -1,4 +1,4 @@
-//! Tests of a leader whose list of voters is direct.
+//! Tests of a leader whose voter list is *direct*, that is, permits a fast takeover.
 
 use super::vouching::{
     all, backed_by, guarded, leading_beside_voters, silence, voter, vouches, written,
@@ -16,7 +16,7 @@ pub(super) fn terms() -> LeaseTerms {
         .with_direct_lock_delay(DIRECT_LOCK_DELAY)
 }
 
-/// The lock-delay that a list of voters says which is on its way to the store.
+/// Returns the lock-delay stated in the voter list whose write is in flight, if any.
 pub(super) fn announced(bench: &Bench) -> Option<Duration> {
     bench.under_way.iter().find_map(|(_, call)| {
         if let Call::Change(Change::SetVoters { voters, .. }) = call {
@@ -27,7 +27,7 @@ pub(super) fn announced(bench: &Bench) -> Option<Duration> {
     })
 }
 
-/// Tells the machine that the kernel mutes the address when the lease ends.
+/// Reports to the machine that the kernel will mute the VIP when the current lease ends.
 pub(super) fn fenced(bench: &mut Bench) {
     let version = bench.machine.vip_order().unwrap().version;
     bench.step(Event::Vip(VipReport {
@@ -50,7 +50,8 @@ fn a_short_lock_delay_is_announced_only_when_the_kernel_keeps_to_it() {
     assert_eq!(announced(&bench), Some(DIRECT_LOCK_DELAY));
 }
 
-/// The kernel also mutes an address whose lock-delay is too short for its own expiry.
+/// At a lock-delay of 2.4 s, the fence already enforces the long lease. That must not be mistaken
+/// for enforcing the short lease.
 #[test]
 fn a_kernel_that_keeps_to_a_longer_lease_is_not_enough() {
     let terms = LeaseTerms::managed(ms(2_400), T).with_fence();
@@ -90,7 +91,7 @@ fn the_status_says_that_a_voter_answers_seldom() {
     );
 }
 
-/// Lets time pass in which these hosts vouch, and the store answers at once.
+/// Advances time while `hosts` vouch for the leader, and the store responds to reads at once.
 fn calm(bench: &mut Bench, number: ListNumber, time: Duration, hosts: &[u8]) {
     calm_at(bench, guarded(9, "ours", number), time, hosts);
 }
@@ -110,7 +111,8 @@ fn seen(bench: &Bench) -> (Duration, Option<LongLeaseReason>) {
     (lock_delay, bench.machine.status().caution)
 }
 
-/// Lets the store carry out the list that is on its way, and show it at this index. Returns its number.
+/// Applies the voter list in flight, and shows it at `index` in the next read. Returns the list's
+/// number.
 fn confirm_list(bench: &mut Bench, index: u64) -> ListNumber {
     let (number, _) = written(bench).expect("a list");
     bench.answer(Kind::SetVoters, Ok(Answer::Done));
@@ -121,7 +123,8 @@ fn confirm_list(bench: &mut Bench, index: u64) -> ListNumber {
     number
 }
 
-/// A leader whose list with the short lock-delay is on its way, and the number of the list before it.
+/// Returns a leader whose voter list with the short lock-delay is in flight, and the number of its
+/// previous list.
 fn announcing() -> (Bench, ListNumber) {
     let (mut bench, number) = backed_by(terms(), VoterKind::Prompt);
     silence(&mut bench, ms(1_200), &[2, 3]);
@@ -131,7 +134,8 @@ fn announcing() -> (Bench, ListNumber) {
     (bench, number)
 }
 
-/// A leader whose list with the short lock-delay is in force, and the number of that list.
+/// Returns a leader whose voter list with the short lock-delay is active, and the number of that
+/// list.
 pub(super) fn direct_leader() -> (Bench, ListNumber) {
     let (mut bench, _) = announcing();
     let number = confirm_list(&mut bench, 10);
@@ -164,7 +168,7 @@ fn one_write_gives_a_leader_that_misses_a_voter_its_long_lease() {
     bench.lose(Kind::Read);
     bench.answer(Kind::SetVoters, Ok(Answer::Done));
     assert!(bench.lease().left(bench.now) > D - ms(300));
-    // The list is direct again after a second with all answers.
+    // The short lease returns once all voters have replied for about a second.
     for (time, lock_delay) in [(ms(700), D), (ms(500), DIRECT_LOCK_DELAY)] {
         calm_at(&mut bench, guarded(11, "ours", long), time, &[2, 3]);
         assert_eq!(bench.lease().terms().lock_delay(), lock_delay);
@@ -211,7 +215,8 @@ fn a_lease_that_has_run_out_comes_back_only_by_a_write() {
     assert_eq!(bench.lease().terms().lock_delay(), D);
 }
 
-/// The store might carry that list out at any time, until the lock has changed.
+/// The store might still apply a voter list whose write got no response, until the lock's index
+/// changes.
 #[test]
 fn a_list_that_was_lost_and_is_no_longer_wanted_is_made_void() {
     let (mut bench, number) = announcing();
@@ -273,12 +278,13 @@ fn a_direct_list_that_fails_is_not_sent_again_at_once() {
     assert_eq!(announced(&bench), None);
 }
 
-/// The list may be in force, although its answer is lost.
+/// A voter list with the short lock-delay may be active even though the response to its write was
+/// lost.
 #[test]
 fn the_lease_stays_short_for_as_long_as_a_list_may_say_so() {
     let (mut bench, number) = announcing();
     bench.answer(Kind::SetVoters, Err(failure(FailureKind::Unavailable)));
-    // Nobody can vouch any more.
+    // A candidate with vouching turned off appears, so the leader no longer wants any voter list.
     let old = super::takeover::candidate("old", 0);
     bench.answer_group(50, vec![super::takeover::ours(), old], None);
     silence(&mut bench, ms(50), &[2, 3]);

@@ -1,4 +1,5 @@
-//! Tests of a voter that takes the lock from a leader that still holds it.
+//! Tests of the fast takeover, in which a voter takes the lock while the leader's session still
+//! holds it.
 
 use super::takeover::ours;
 use super::vouching::{NUMBER, all, guarded, heartbeat, left, listing, vouching};
@@ -7,7 +8,8 @@ use crate::election::peer::Neighbours;
 
 const DELAY: Duration = Duration::from_millis(850);
 
-/// A voter that has just vouched for the leader.
+/// Returns a voter that has just vouched for the leader. `is_direct` decides whether the voter list
+/// permits a fast takeover.
 pub(super) fn voter(is_direct: bool) -> Bench {
     voter_among(&[("web2", 2), ("web1", 1)], is_direct, Vec::new())
 }
@@ -25,7 +27,8 @@ fn voter_among(hosts: &[(&str, u64)], is_direct: bool, drained: Vec<String>) -> 
     bench
 }
 
-/// Returns after how many milliseconds the takeover is sent, while the store shows the lock at this index.
+/// Returns after how many milliseconds the takeover is sent, while the store shows the lock at
+/// `index`. Returns `None` if none is sent within 3 s.
 fn takes_over_after(bench: &mut Bench, index: u64) -> Option<u64> {
     (1..300).map(|step| step * 10).find(|_| {
         bench.pass(ms(10));
@@ -54,7 +57,8 @@ fn one_that_cannot_lead_only_waits_for_other_voters_if_there_are_any() {
     }
 }
 
-/// Other groups of that session may be about to be taken over, and would have to wait anew.
+/// Other groups may share the leader's session and be close to their own fast takeovers. Ending the
+/// session would restart their waits.
 #[test]
 fn it_ends_no_session_when_it_sees_the_list_go_before_it_sees_the_new_holder() {
     let mut bench = voter(true);
@@ -88,7 +92,7 @@ fn it_ends_no_session_when_a_watch_shows_its_takeover_before_the_answer_does() {
 
 #[test]
 fn a_standby_names_a_leader_that_it_does_not_hear() {
-    // A standby that has published no address cannot expect heartbeats.
+    // A standby that has published no UDP address cannot expect heartbeats.
     for (contact, expected) in [(fixtures::voter(1).contact, &["web2"][..]), (None, &[])] {
         let mut bench = voter(false);
         bench.step(Event::Moved(contact));
@@ -110,7 +114,7 @@ fn a_write_of_the_leader_begins_the_wait_anew() {
     assert_eq!(takes_over_after(&mut bench, 8), Some(870));
 }
 
-/// The whole network was silent, and the first requests still hang.
+/// The whole network was down, and the voter's first reads still hang when it recovers.
 #[test]
 fn after_a_silence_of_everybody_a_leader_that_is_heard_has_a_lock_delay_to_write() {
     for (is_heard, expected) in [(false, 200), (true, 850)] {
@@ -132,7 +136,8 @@ fn after_a_silence_of_everybody_a_leader_that_is_heard_has_a_lock_delay_to_write
     }
 }
 
-/// All sessions have ended in a pause of everybody, and the last leader has a new one after half a second.
+/// All hosts were paused and their sessions have ended. With `is_back`, the last leader has a new
+/// session after half a second.
 #[test]
 fn a_last_leader_that_is_back_goes_first_and_one_that_is_dead_holds_up_nobody() {
     for (is_heard, was_answered_by_socket, is_back, expected) in [
@@ -140,7 +145,8 @@ fn a_last_leader_that_is_back_goes_first_and_one_that_is_dead_holds_up_nobody() 
         (true, false, false, 860),
         (false, false, true, 1030),
         (true, false, true, 1530),
-        // The socket removes the question from a heartbeat that it has answered. That is no pause.
+        // The socket strips the vouch request from a heartbeat that it has answered. That must not
+        // be mistaken for a leader that was paused and has lost its lease.
         (true, true, true, 1030),
     ] {
         let mut bench = voter(true);
@@ -176,10 +182,12 @@ fn a_last_leader_that_is_back_goes_first_and_one_that_is_dead_holds_up_nobody() 
     }
 }
 
-/// Its port may receive and not send. It then reaches the store on another network, and nobody reaches it.
+/// The last leader's network port may receive but not send. The leader then reaches the store
+/// through another network, but no client reaches the leader.
 #[test]
 fn a_last_leader_that_is_still_not_heard_gets_no_head_start() {
-    // A host that nobody has answered was cut off itself, and has learnt nothing.
+    // A standby whose own probe got no reply was cut off itself, so the missing heartbeats say
+    // nothing about the leader.
     for (is_answered, is_heard_again, has_head_start) in [
         (true, false, false),
         (true, true, true),

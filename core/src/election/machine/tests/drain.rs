@@ -1,10 +1,10 @@
-//! Edge cases of a host that somebody has drained.
+//! Tests of edge cases of a host that an operator has drained.
 
 use super::takeover::{candidate, options, others, ours, successor};
 use super::*;
 use crate::election::candidate::Request;
 
-/// A healthy host that has not read the keys below the trigger key yet. The lock is free.
+/// Returns a healthy host that sees a released lock, but has not read yet whether it is drained.
 fn before_the_first_look() -> Bench {
     let mut bench = Bench::of(Params {
         options: options(),
@@ -34,8 +34,8 @@ fn a_drained_leader_hands_over_and_says_why() {
     assert_eq!(successor(&bench).as_deref(), Some("web3"));
 }
 
-/// A host that led, gave the lock up because it was drained, and now has a new session. There is no
-/// other candidate.
+/// Returns the only candidate of a group, after it has released the lock because of a drain and has
+/// created a new session.
 fn drained_alone() -> Bench {
     let mut bench = Bench::leading(options(), vec![ours()]);
     bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));

@@ -1,4 +1,4 @@
-//! Tests of a host that finds no trace of a leader of its key.
+//! Tests of a key's first leader, which probes whether the VIP is in use before it takes the lock.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -40,7 +40,8 @@ fn first() -> Bench {
     seeing(left(5, VACANT, None))
 }
 
-/// Lets time pass in which the address answers, or does not. Returns whether the host has asked for the lock.
+/// Advances time by `millis`. With `answers`, another machine replies to the probes for the VIP.
+/// Returns whether this host has sent an acquire.
 fn asks_within(bench: &mut Bench, millis: u64, answers: bool) -> bool {
     for _ in 0..millis / 10 {
         let (asked_at, found) = (bench.now, answers.then_some(RIVAL));
@@ -157,7 +158,8 @@ fn nobody_is_asked_after_any_trace_of_a_leader() {
     }
 }
 
-/// Returns a host on which another program has the address, and that sees a switchover request for `to`.
+/// Returns a host on which another program has the VIP, and that sees a switchover request for
+/// `to`.
 fn beside_keepalived(to: Option<&str>) -> Bench {
     let mut params = params(LeaseTerms::managed(D, T));
     (params.options.probes, params.options.candidates) = (true, true);
@@ -211,7 +213,8 @@ fn prepared() -> Bench {
     bench
 }
 
-/// Lets the other program take the address off, and the host lead within this time.
+/// Simulates that the other program removes the VIP, and asserts that this host leads within
+/// `millis`.
 fn leading_within(mut bench: Bench, millis: u64) -> Bench {
     bench.off();
     assert!((0..millis / 10).any(|_| asks_within(&mut bench, 10, false)));
@@ -221,7 +224,8 @@ fn leading_within(mut bench: Bench, millis: u64) -> Bench {
     bench
 }
 
-/// Returns a first leader that has given way, and has asked to mark the key as vacant.
+/// Returns a first leader that has stepped down because another machine has the VIP, and whose
+/// request to mark the lock as `(vacant)` is in flight.
 fn retracting() -> Bench {
     let mut bench = leading_within(prepared(), 10);
     asks_within(&mut bench, 500, false);

@@ -14,12 +14,12 @@ pub(crate) const OCCUPANT: Occupant = Occupant {
     mac: [2; 6],
 };
 
-/// Returns the instant that many milliseconds after the start of a test.
+/// Returns the instant `millis` milliseconds after the start of a test.
 pub(crate) fn at(millis: u64) -> Timestamp {
     Timestamp::from_boot(Duration::from_secs(1000) + ms(millis))
 }
 
-/// Returns a lock-delay of 3 s and a TTL of 10 s.
+/// Returns lease parameters with a lock-delay of 3 s and a TTL of 10 s.
 pub(crate) fn terms() -> LeaseTerms {
     LeaseTerms::managed(D, T)
 }
@@ -31,7 +31,8 @@ pub(crate) fn failover_times() -> FailoverTimes {
     }
 }
 
-/// Returns the parameters of `web1`, which vouches and has `contact(1)`.
+/// Returns the parameters of the host `web1`, which has vouching enabled and is reached at
+/// `contact(1)`.
 pub(crate) fn web1() -> Params {
     Params {
         options: vouching::vouching(),

@@ -1,4 +1,5 @@
-//! Tests of when vouching ends: for a leader that is ill, that may be, or whose tenure is over.
+//! Tests of when a leader stops relying on its voters, or the voters stop extending its lease: the
+//! leader is unhealthy, its health is stale, or its tenure is over.
 
 use super::takeover::{ours, successor};
 use super::vouching::{
@@ -152,7 +153,8 @@ fn nobody_is_vouched_for_after_the_first_look_has_shown_a_lock_without_its_guard
     }
 }
 
-/// This host is about to lead without asking for the lock, so it could not keep its promise.
+/// This host's session holds the lock again, so the host will lead without an acquire. It could not
+/// keep a promise not to take the lock.
 #[test]
 fn nobody_is_vouched_for_after_a_restore_has_given_the_lock_back_to_this_host() {
     let mut bench = Bench::with(vouching(), all());
@@ -163,7 +165,8 @@ fn nobody_is_vouched_for_after_a_restore_has_given_the_lock_back_to_this_host() 
     let list = listing(7, NUMBER, &BOTH, D);
     bench.answer(Kind::WatchGroup, Ok(Answer::Group(list)));
     bench.answer(Kind::Watch, Ok(Answer::Lock(held(3, "ours"))));
-    // The first read was under way before the watch was answered, and so proves nothing.
+    // The first read was sent before the watch showed the restore, so the machine discards its
+    // response.
     bench.answer_read(held(3, "ours"));
     bench.answer_read(held(3, "ours"));
     assert!(!bench.leads());
@@ -179,7 +182,8 @@ fn nobody_is_vouched_for_after_the_key_was_seen_missing() {
     assert!(!vouches_for_theirs(&mut bench));
 }
 
-/// The leader may have stood on this host before it was started again, and has never been seen in the lock.
+/// The leader may have relied on this host before this host's restart, so this process has never
+/// seen the leader's session in the lock.
 #[test]
 fn who_was_refused_beside_a_vacant_lock_is_refused_beside_the_next_holder() {
     for (holder, vouches) in [("next", false), ("theirs", true)] {
@@ -228,7 +232,8 @@ fn a_group_that_has_let_go_says_so_to_those_who_hear_the_other_groups_of_its_ses
     assert_eq!(bench.sent[0].leader.as_str(), "ours");
 }
 
-/// Lets a host hear a leader without a session for 5 s, after this finding about its address.
+/// Reports the given probe result for the VIP of a sessionless leader, then delivers that leader's
+/// heartbeats for 5 s.
 fn after_finding(mut bench: Bench, found: Reachability, is_missed: bool) -> Bench {
     let (leader, found) = (SessionId::new("theirs"), Some(found));
 

@@ -1,4 +1,5 @@
-//! Tests that the keys below the trigger key are read anew when their watch would not show a change.
+//! Tests that the keys below the trigger key are read again in cases where their watch would miss a
+//! change.
 
 use super::vouching::after_a_loss;
 use super::*;

@@ -1,4 +1,4 @@
-//! Tests of a group that is one of hundreds in its process, and takes turns with the others.
+//! Tests of a group that is one of hundreds in its process, and needs a permit to hand over.
 
 use super::peers::FROM;
 use super::takeover::{candidate, options, others, ours};
@@ -37,7 +37,8 @@ fn hear_given(bench: &mut Bench, from: &str, to: &str) {
     bench.step(Event::Heard { at, from, said });
 }
 
-/// Returns the sessions of which this host has said that they were given the lock.
+/// Returns the new lock holders that this host has named in its handover notifications and
+/// acknowledgements.
 fn said_given(bench: &Bench) -> Vec<&str> {
     let given = bench.sent.iter().filter(|said| said.message == GIVEN);
     given.map(|said| said.leader.as_str()).collect()
@@ -129,7 +130,7 @@ fn a_standby_that_stops_takes_no_lock_and_waits_for_its_turn_unless_the_store_is
 #[test]
 fn one_of_several_that_stops_waits_for_a_slow_store_to_say_whether_it_was_given_the_lock() {
     let mut bench = registered(Bench::paced_with(Pacing::SEVERAL, large(), others()));
-    // No leader works with a store that takes longer.
+    // The longest response time of the store at which a leader can still hold the VIP.
     let slowest = bench.machine.core.params.terms.longest_answer();
     let newest_timeout = |bench: &Bench| *bench.timeouts.values().last().unwrap();
     bench.step(Event::Stop);
@@ -153,7 +154,8 @@ fn vacant() -> LockRead {
     }
 }
 
-/// Returns how long a host waits for a lock that it has just found vacant, beyond the lock-delay.
+/// Returns how much longer than the lock-delay a host waits before it acquires a lock that it has
+/// just found vacant.
 fn turn(mut bench: Bench) -> Duration {
     let free_at = bench.now + D;
     for _ in 0..1_000 {
@@ -186,7 +188,8 @@ fn turn_at_the_start(candidates: Vec<Candidate>) -> Duration {
     turn(registered(bench))
 }
 
-/// Hosts that start together would otherwise all ask for all locks, and two in three requests would fail.
+/// Without staggering, three hosts that start together would all try to acquire all locks, and two
+/// in three requests would fail.
 #[test]
 fn a_new_lock_is_asked_for_in_turns_and_last_by_who_has_not_seen_the_candidates() {
     let beside = |number| vec![ours(), candidate(&format!("web{number}"), 0)];
@@ -208,7 +211,7 @@ fn the_lock_of_a_lost_leader_does_not_wait_until_the_candidates_are_seen() {
 fn groups_that_have_joined_at_different_times_renew_at_the_same_instant() {
     let second_renewal = |late| {
         let mut bench = registered(standby(others()));
-        // The first renewal is sent late, as if the group had begun later.
+        // Delay the first renewal, as if the group had started later.
         bench.now = bench.now + T / 3 + ms(late);
         for _ in 0..2 {
             for _ in 0..1000 {

@@ -1,4 +1,4 @@
-//! Tests that a leader counts with every list of voters that can still be carried out.
+//! Tests that a leader satisfies every voter list that the store may still apply.
 
 use super::direct::{announced, fenced, terms};
 use super::vouching::{
@@ -9,7 +9,8 @@ use crate::election::lease::DIRECT_LOCK_DELAY;
 use crate::election::rules::Rule;
 use crate::election::voters::{ListNumber, VoterKind};
 
-/// Answers the leader's proofs with `read` while these hosts vouch, until it writes a list.
+/// Responds to the leader's reads with `read` while `hosts` vouch, until the leader writes a voter
+/// list. Returns that list's number.
 fn until_written(bench: &mut Bench, read: &LockRead, hosts: &[u8]) -> ListNumber {
     for _ in 0..50 {
         if let Some((number, _)) = written(bench) {
@@ -37,7 +38,8 @@ fn an_overtaken_proof_makes_a_leader_forget_no_list() {
         bench.answer_read(guarded(9, "ours", first));
         fenced(&mut bench);
         assert_eq!(announced(&bench), Some(DIRECT_LOCK_DELAY));
-        // The direct list is on its way when an answer comes that shows no list at all.
+        // While the list with the short lock-delay is in flight, the delayed response to an old
+        // read arrives, and shows no list at all.
         let result = Ok(Answer::Lock(held(8, "ours")));
         bench.step(Event::Completed { op, result });
         bench.lease().terms().lock_delay()
@@ -79,7 +81,8 @@ fn a_lock_that_is_taken_again_after_the_lease_has_run_out_keeps_its_short_lease(
         Kind::CreateSession,
         Ok(Answer::Created(SessionId::new("new"))),
     );
-    // The lease counts from before the acquire, and runs out first.
+    // The current lease started before the acquire, and expires before the acquire's response
+    // arrives.
     bench.pass(ms(100));
     bench.answer_read(left(10, "web1", Some(short)));
     bench.pass(bench.lease().left(bench.now));

@@ -1,4 +1,4 @@
-//! What a machine reports about the lock-delay that it waits out.
+//! Tests of a standby's wait for the lock-delay, and of how the status reports that wait.
 
 use super::*;
 use crate::election::lock::LockProof;
@@ -44,7 +44,8 @@ fn it_says_until_when_it_waits_and_that_consul_refuses() {
     assert_eq!(said(&bench), None);
 }
 
-/// A standby of a process that had proven before that the lock was abandoned at index 8.
+/// Returns a standby whose process has read the lock as abandoned at index 8 before the machine
+/// started, and the time of that read's response.
 fn after_proof(terms: LeaseTerms) -> (Bench, Timestamp) {
     let answered = Timestamp::from_boot(Duration::from_secs(998));
     let read = abandoned(8);

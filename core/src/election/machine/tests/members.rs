@@ -1,4 +1,5 @@
-//! Tests of who is a member of the group and who is a voter, whatever their health and their sessions.
+//! Tests of which hosts are members of the group and which are voters, regardless of their health
+//! and their sessions.
 
 use std::num::NonZero;
 
@@ -52,7 +53,7 @@ fn show_lock(bench: &mut Bench, read: LockRead) {
     bench.answer_read(read);
 }
 
-/// Ends the session of a standby, and answers its request for another one.
+/// Ends a standby's session, and responds with `created` to its request for a new one.
 fn change_session(bench: &mut Bench, created: Result<Answer, Failure>) {
     bench.pass(T / 2);
     bench.answer(Kind::RenewSession, Err(failure(FailureKind::SessionGone)));
@@ -187,7 +188,8 @@ fn a_host_has_a_member_entry_only_while_it_is_no_candidate() {
     assert!(bench.asks(Kind::UnregisterMember));
 }
 
-/// The host of the store's own leader is listed, too: the member may not be able to free the lock for it.
+/// web3 is listed too, although it runs the store's raft leader. web2 has no session, and so may be
+/// unable to free the lock for web3.
 #[test]
 fn a_member_that_was_never_a_candidate_becomes_a_voter() {
     let mut bench = Bench::leading(vouching(), vec![ours()]);
@@ -242,8 +244,9 @@ fn a_voter_that_was_renamed_is_listed_by_its_new_name() {
     assert_eq!(next_list(Some(Rule::SecretHasOneHost)), None);
 }
 
-/// Version 0.2 wrote voter lists without IP addresses, and such a list may still be in the store.
-/// A clone has the listed name and machine id too, although only its twin has vouched.
+/// Version 0.2 wrote voter lists without IP addresses, and such a list may still be in the store. A
+/// clone would match the listed name and machine ID too, although only the original host has
+/// vouched.
 #[test]
 fn list_entry_without_address_makes_no_host_a_voter() {
     let mut bench = standby_at(1);

@@ -1,4 +1,4 @@
-//! Tests of a host whose file has an address that is new to the group.
+//! Tests of a host whose config file has a VIP that is new to the group.
 
 use super::agreement::{group, vips};
 use super::removed::{beside_a_free_lock, show_keys};
@@ -13,7 +13,8 @@ const SERVER: Occupant = Occupant {
     mac: [2; 6],
 };
 
-/// Returns a host with 10.0.0.1 and 10.0.0.2 that has read these keys.
+/// Returns a host with the VIPs 10.0.0.1 and 10.0.0.2 that has read `keys`. With `waits`, a new VIP
+/// needs the full wait of a first leader.
 fn host(waits: bool, keys: &[(&str, &str)]) -> Bench {
     let mut bench = beside_a_free_lock();
     if waits {
@@ -28,7 +29,7 @@ fn awaited(bench: &Bench) -> usize {
     bench.machine.new_addresses().awaited.len()
 }
 
-/// Answers the next probe when it is due.
+/// Advances time to the next probe of new VIPs, and reports `found` as its result.
 fn probe(bench: &mut Bench, found: Option<Occupant>) {
     probe_from(bench, found, ReplySource::Unknown);
 }
@@ -125,7 +126,8 @@ fn a_tenure_takes_back_once_what_its_file_lacks() {
         keys(&[("held/10.0.0.8", ""), ("held/10.0.0.9", "y")]),
     );
     assert_eq!(unserved(&bench), 1);
-    // An operator has ended the wait of a standby.
+    // An operator has written the record of 10.0.0.8 again, to end a standby's wait. The leader
+    // must not clear it a second time.
     show_keys(
         &mut bench,
         9,
@@ -150,10 +152,10 @@ fn the_wait_for_a_server_outlasts_a_change_of_another_record() {
     assert!(time_until_free(&mut bench) >= needed);
 }
 
-/// The last byte of a VIP, and whether its record says that it is held.
+/// The last octet of a VIP, and whether its record in the store shows that the group serves it.
 type Record = (u8, bool);
 
-/// Returns a standby without `machine-file` whose file has 10.0.0.1 and 10.0.0.2.
+/// Returns a standby without `machine-file` that is configured with the VIPs 10.0.0.1 and 10.0.0.2.
 fn plain_standby(leader: Option<&[u8]>, records: &[Record]) -> Bench {
     let options = Options {
         vips: vips(&[1, 2]),
@@ -165,8 +167,8 @@ fn plain_standby(leader: Option<&[u8]>, records: &[Record]) -> Bench {
     bench
 }
 
-/// Answers the next read of the group. `leader` has the last bytes of the VIPs in the leader's
-/// entry, if there is one.
+/// Responds to the next read of the group. `leader` has the last octets of the VIPs in the leader's
+/// candidate entry, if there is a leader.
 fn show_group(bench: &mut Bench, index: u64, leader: Option<&[u8]>, records: &[Record]) {
     let mut read = group(index, leader.map(|vips| ("theirs", vips)).as_slice());
     let key = |&(last, is_held): &Record| {

@@ -1,4 +1,4 @@
-//! Tests of the question whether another host still has the address.
+//! Tests of the probe that checks, before a takeover, whether another host still has the VIP.
 
 use std::net::Ipv4Addr;
 
@@ -22,7 +22,8 @@ fn new_process() -> Bench {
     asking(Bench::standby(LeaseTerms::managed(D, T)))
 }
 
-/// Answers the question under way, after the time that this takes.
+/// Completes the probe in flight after `HOLDER_ANSWER_TIME`. With `is_held`, another host replies
+/// for the VIP.
 fn answer(bench: &mut Bench, is_held: bool) {
     bench.probe.take().expect("a question");
     let (address, mac) = ([10, 0, 0, 9].into(), [2; 6]);
@@ -31,7 +32,9 @@ fn answer(bench: &mut Bench, is_held: bool) {
     bench.step(Event::HolderAnswer { asked_at, found });
 }
 
-/// Returns after how many milliseconds this host asks for the lock. `is_held` says when the address answers.
+/// Returns after how many milliseconds this host tries to take the lock, or `None` if it does not
+/// within 10 s. `is_held` decides, by the elapsed milliseconds, whether another host replies for
+/// the VIP.
 fn takes_after(bench: &mut Bench, lock: &LockRead, is_held: impl Fn(u128) -> bool) -> Option<u128> {
     let start = bench.now;
     while let passed @ ..10_000 = bench.now.since(start).as_millis() {
@@ -139,7 +142,8 @@ fn nobody_is_asked_after_a_handover() {
     assert!(bench.leads() && bench.probe.is_none());
 }
 
-/// A leader whose lease has run out, and that finds the lock still its own.
+/// Returns a former leader whose lease has expired, and that has read that its session still holds
+/// the lock.
 fn lapsed() -> Bench {
     let mut bench = asking(Bench::leading(options(), others()));
     bench.pass(D);
@@ -159,7 +163,7 @@ fn a_host_asks_before_it_goes_on_with_its_own_lock() {
     assert!(bench.leads());
 }
 
-/// A slow store answers several proofs at once, in any order.
+/// A slow store responds to several reads at once, in any order.
 #[test]
 fn a_proof_that_overtakes_the_one_after_the_question_needs_no_other_question() {
     for (is_first_lost, pause, leads) in

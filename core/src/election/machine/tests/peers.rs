@@ -1,4 +1,4 @@
-//! Tests of sending heartbeats as a leader, and of noticing a leader that is no longer heard.
+//! Tests of how a leader sends heartbeats, and how a standby reacts when they stop.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -10,7 +10,7 @@ use crate::election::peer::{Message, Neighbours};
 
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// The address that all datagrams come from.
+/// The source address of all datagrams that the machine receives.
 pub(super) const FROM: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 7)), 8547);
 
 fn listening() -> Options {
@@ -22,7 +22,7 @@ fn listening() -> Options {
 
 fn said(from: &str, sequence: u64, message: Message) -> Event {
     Event::Heard {
-        // The machine replaces this by the time of the call.
+        // `Bench::step` replaces this with the current time.
         at: Timestamp::from_boot(Duration::MAX),
         from: FROM,
         said: Datagram {
@@ -57,8 +57,8 @@ fn a_standby_that_may_not_be_a_candidate_any_more_waits_for_no_heartbeat() {
     assert!(!bench.asks(Kind::Depose), "it is not sent any");
 }
 
-/// A new leader's first heartbeat arrives before Consul shows that it leads. If it dies at once,
-/// there is no other heartbeat.
+/// A new leader's first heartbeat arrives before Consul shows it as the lock's holder. If that
+/// leader dies at once, no other heartbeat follows.
 #[test]
 fn a_leader_is_missed_that_was_heard_before_it_was_seen() {
     let mut bench = Bench::with(listening(), others());
@@ -119,14 +119,16 @@ fn who_may_not_know_that_its_entry_is_gone_is_spoken_to_for_a_while() {
     assert!(bench.sent.is_empty());
 }
 
-/// The answer of the candidate web2 to the newest question.
+/// Returns web2's reply to the newest query about the leader: web2 last heard the leader `ago`
+/// earlier.
 fn answered(bench: &Bench, ago: Duration) -> Event {
     let question = bench.sent.last().expect("a question").sequence;
     let message = Message::Heard { question, ago };
     said("of web2", 1, message)
 }
 
-/// A standby that has heard the leader, misses it, and has just sent its first question.
+/// Returns a standby whose leader's heartbeats have stopped, and that has just asked the other
+/// candidates about them for the first time.
 fn in_doubt() -> Bench {
     let mut bench = Bench::with(listening(), others());
     bench.step(heartbeat(1));
@@ -389,7 +391,7 @@ fn who_never_heard_the_leader_or_was_not_there_suspects_nobody() {
     assert!(!bench.asks(Kind::Depose) && bench.sent.is_empty());
 
     bench.step(heartbeat(1));
-    // The process is frozen: it misses all deadlines on the way.
+    // Simulate a frozen process by skipping all deadlines on the way.
     bench.now = bench.now + Duration::from_secs(30);
     bench.step(Event::DeadlineReached);
     assert!(!bench.asks(Kind::Depose) && bench.sent.is_empty());
@@ -468,7 +470,7 @@ fn who_is_cut_off_from_consul_ends_no_session() {
         }
         assert!(!bench.asks(Kind::Depose));
     }
-    // Consul answers again. The leader leads, but is still not heard.
+    // Consul responds again. The leader still holds the lock, but its heartbeats are still missing.
     bench.pass(ms(5_000));
     for _ in 0..10 {
         if bench.asks(Kind::Read) {
@@ -483,11 +485,12 @@ fn who_is_cut_off_from_consul_ends_no_session() {
 #[test]
 fn silence_is_waited_out_for_a_restart_and_for_the_kernel() {
     for (lock_delay, patience, liveness_ttl) in [
-        // 1 s of lifetime, 1.3 s of the kernel being late and one interval, less the lock-delay.
+        // The heartbeat timeout is 1 s of VIP lifetime, plus 1.3 s by which the kernel may be late,
+        // plus one interval, minus the lock-delay.
         (1_000, 1_400, 2_000),
         (1_500, 900, 1_500),
         (2_400, 600, 600),
-        // From here on, the kernel is in time whatever ends the session.
+        // From this lock-delay on, the kernel removes the VIP in time however the session ends.
         (2_500, 600, 500),
         (3_000, 600, 0),
         (10_000, 600, 0),

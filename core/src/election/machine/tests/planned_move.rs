@@ -14,7 +14,7 @@ struct Leader {
     is_leaving: bool,
     /// The fields of [`Event::Looked`].
     vip: (Option<Duration>, bool),
-    /// When the key was vacated.
+    /// The times at which the leader has removed its name from the trigger key.
     vacated_at: Vec<Timestamp>,
 }
 
@@ -158,7 +158,8 @@ fn refused_preemption_backs_off() {
 fn stop_and_failed_check_are_never_refused() {
     let failed = Event::Health(Health::Bad("down".into()));
     for event in [Event::Stop, failed] {
-        // While the leader waits for vip-manager, and after it has refused.
+        // Send the event while the leader waits for vip-manager, and after the leader has refused
+        // the drain.
         for elapsed in [500, 3_000] {
             let mut leader = Leader::draining();
             leader.run(elapsed);

@@ -1,4 +1,5 @@
-//! Tests of a process that finds the candidate entry of the one before it, and no note.
+//! Tests of a process that has no session record on disk, but finds the previous process's
+//! candidate entry.
 
 use std::net::SocketAddr;
 
@@ -24,7 +25,7 @@ fn entry(value: &str, contact: Contact, session: &str) -> Candidate {
     }
 }
 
-/// Returns process 1 of host 1, called web1, which has read this entry.
+/// Returns process 1 on host 1 (`web1`), after it has read the candidate entry `entry`.
 fn seeing(entry: Candidate) -> Bench {
     let options = Options {
         candidates: true,

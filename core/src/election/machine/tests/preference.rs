@@ -1,4 +1,4 @@
-//! Tests of a check that only prefers.
+//! Tests of a health check in `prefer` mode, whose failure only lowers a host's priority.
 
 use super::takeover::{candidate, confirmed_for, options, ours, successor};
 use super::*;

@@ -1,4 +1,4 @@
-//! Invariants that hold whatever happens, in any order.
+//! Property tests of the invariants that hold for any sequence of events.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,16 +11,16 @@ use crate::election::lock::LockState;
 #[derive(Clone, Debug)]
 enum Op {
     Pass(u16),
-    /// Answers the n-th request under way with the k-th possible answer.
+    /// Responds to the n-th request in flight with the k-th possible response.
     Answer(u8, u8),
-    /// Answers a request that has been answered before.
+    /// Sends a duplicate response to a request that has already completed.
     AnswerAgain(u8, u8),
     Report {
         held: bool,
         blocked: bool,
         stale: bool,
     },
-    /// Whether notes can be written into the runtime directory.
+    /// Sets whether writing a session record to the runtime directory succeeds.
     Remembers(bool),
     Stop,
 }
@@ -38,8 +38,8 @@ fn ops() -> impl Strategy<Value = Vec<Op>> {
     prop::collection::vec(op, 1..200)
 }
 
-/// An answer that Consul might give. Most answers are successes, so that the machine gets
-/// somewhere.
+/// Returns a response that Consul might give to `call`. Most responses are successes, so that the
+/// machine makes progress.
 fn answer(call: &Call, index: u64, choice: u8) -> Result<Answer, Failure> {
     let choice = choice % 16;
     let unkind = [
@@ -65,7 +65,8 @@ fn answer(call: &Call, index: u64, choice: u8) -> Result<Answer, Failure> {
                 7 => missing(index),
                 8 => abandoned(index),
                 9 => released(index),
-                // Stands for our newest session, if there is one.
+                // `Watcher::complete` replaces this placeholder with our newest session, if there
+                // is one.
                 _ => held(index, "newest"),
             })
         }
@@ -185,7 +186,8 @@ impl Watcher {
                     }
                     self.bench.step(Event::Completed { op, result });
                     let after = self.bench.machine.status();
-                    // Time may have passed a deadline. Nothing else may have changed.
+                    // The step may have acted on a deadline and stopped leading, but a duplicate
+                    // response must never start or extend a lease.
                     if matches!(after.phase, Phase::Leading(_)) {
                         assert_eq!(before.phase, after.phase);
                     }

@@ -1,4 +1,4 @@
-//! Tests of a leader whose address does not answer the other hosts.
+//! Tests of a leader whose VIP the standbys cannot reach.
 
 use super::peers::FROM;
 use super::takeover::{candidate, confirmed_for, options, others, ours, successor};
@@ -8,7 +8,8 @@ use crate::election::status::Unanswered;
 
 const GROUP: GroupId = GroupId(1);
 
-/// The options of a host that hears the others, and gives an address up that answers nobody.
+/// Returns the options of a host that uses heartbeats, and hands over if no standby reaches its
+/// VIP.
 fn giving_up() -> Options {
     Options {
         peer_interval: Some(ms(100)),
@@ -17,7 +18,8 @@ fn giving_up() -> Options {
     }
 }
 
-/// A standby says for how many seconds the address of this leader has not answered it.
+/// Delivers the report of the standby `by` that it has not reached this leader's VIP for `silence`
+/// seconds. Zero means that it reaches the VIP.
 fn told(bench: &mut Bench, by: &str, silence: u64) {
     let sequence = bench.now.sequence();
     tell(bench, by, sequence, GROUP, silence);
@@ -42,7 +44,8 @@ fn unanswered(bench: &Bench) -> Option<(usize, usize)> {
     unanswered.map(|Unanswered { silent, asking }| (silent, asking))
 }
 
-/// Returns to whom this leader gives the lock, after the address is off.
+/// Returns the host to which this leader hands over once the VIP is removed, or `None` if it still
+/// leads.
 fn handed_to(bench: &mut Bench) -> Option<String> {
     if bench.leads() {
         return None;
@@ -51,7 +54,8 @@ fn handed_to(bench: &mut Bench) -> Option<String> {
     successor(bench)
 }
 
-/// Returns the silences that this standby has told a leader, in whole seconds.
+/// Returns, for each report of this standby to `leader`, for how many whole seconds the VIP has
+/// been unreachable.
 fn said(bench: &Bench, leader: &str) -> Vec<u64> {
     let said = bench
         .sent
@@ -124,7 +128,7 @@ fn who_has_no_opinion_or_one_of_another_leader_says_nothing() {
 fn a_leader_counts_who_gets_no_answer_and_forgets_who_says_nothing_more() {
     let mut bench = Bench::leading(options(), others());
     assert_eq!(unanswered(&bench), None);
-    // Without heartbeats, nothing is heard.
+    // With heartbeats turned off, the leader ignores all datagrams.
     told(&mut bench, "of web2", 5);
     assert_eq!(unanswered(&bench), None);
 
@@ -140,7 +144,7 @@ fn a_leader_counts_who_gets_no_answer_and_forgets_who_says_nothing_more() {
     confirmed_for(&mut bench, 10);
     told(&mut bench, "of web2", 5);
     assert_eq!(unanswered(&bench), Some((2, 2)));
-    // An old datagram that is sent again, and one for another group.
+    // The leader ignores a replayed datagram, and one for another group.
     tell(&mut bench, "of web2", 1, GROUP, 0);
     let sequence = bench.now.sequence() + 1;
     tell(&mut bench, "of web2", sequence, GroupId(2), 0);
@@ -192,7 +196,8 @@ fn a_leader_keeps_an_address_that_answers_one_standby_or_if_nobody_wants_it_move
     assert!(bench.leads(), "web2 gets no answer, but could not lead");
 }
 
-/// The next leader has to know why it leads.
+/// The next leader must know that the VIP has moved for being unreachable, so that it does not move
+/// the VIP again.
 #[test]
 fn the_address_goes_to_a_host_that_has_got_no_answer_itself() {
     let mut bench = Bench::leading(giving_up(), others());
@@ -203,7 +208,8 @@ fn the_address_goes_to_a_host_that_has_got_no_answer_itself() {
     assert_eq!(handed_to(&mut bench).as_deref(), Some("web2"));
 }
 
-/// Returns a host that was handed the lock by a leader whose address it has asked.
+/// Returns a host that was handed the lock, after its probe of the previous leader's VIP had the
+/// result `found`.
 fn takes_over(found: Reachability, options: Options) -> Bench {
     let mut bench = Bench::with(options, others());
     finds(&mut bench, "theirs", Some(found));
@@ -243,7 +249,7 @@ fn an_address_moves_once_and_then_stays_until_it_has_answered_for_a_while() {
     assert!(bench.leads(), "it did not answer elsewhere either");
     assert!(bench.machine.status().came_unanswered);
 
-    // It answers now and then.
+    // The VIP is reachable only intermittently.
     for silence in [0, 60, 0, 60] {
         told(&mut bench, "of web2", silence);
         told(&mut bench, "of web3", silence);

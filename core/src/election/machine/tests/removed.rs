@@ -1,4 +1,5 @@
-//! Tests of a host whose file has an address that the group has removed.
+//! Tests of a host whose config file still has a VIP that an operator has removed from the group
+//! with a tombstone.
 
 use super::takeover::options;
 use super::vouching::{NUMBER, listing};

@@ -1,4 +1,5 @@
-//! Tests with a Consul that was restored from a snapshot.
+//! Tests of a store that was restored from a snapshot. A *forgotten leader* is one that has led
+//! since the snapshot, and may still have a lease.
 
 mod losses;
 
@@ -10,8 +11,8 @@ use crate::election::lease::MAX_LOCK_DELAY;
 use crate::election::lock::COUNTS_AGAIN;
 use crate::election::voters::{MachineId, UNLISTED_WAIT};
 
-/// A standby that has waited out an abandoned lock at index 6, and then seen another host get the
-/// lock at 9.
+/// Returns a standby that has waited for an abandoned lock at index 6, and has then seen another
+/// host acquire the lock at index 9.
 fn standby() -> Bench {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(abandoned(6));
@@ -23,7 +24,7 @@ fn standby() -> Bench {
     bench
 }
 
-/// A watch shows an older state of the key than before, and so does the proof that follows.
+/// Shows `key` to the machine, first in a watch and then in the consistent read that follows.
 fn restored(bench: &mut Bench, key: LockRead) {
     bench.answer(Kind::Watch, Ok(Answer::Lock(key.clone())));
     bench.answer_read(key);
@@ -88,7 +89,8 @@ fn a_leader_that_is_forgotten_before_its_lock_delay_was_known_is_given_the_longe
     }
 }
 
-/// The acquire was to be carried out only if the key had not changed. It had, and another host leads.
+/// The acquire checks the lock's index. It succeeds although another host has taken the lock since,
+/// so the store must have been restored in between.
 #[test]
 fn an_acquire_that_is_carried_out_on_a_restored_state_is_waited_out() {
     let answers: [fn(&mut Bench); 2] = [
@@ -114,7 +116,7 @@ fn an_acquire_that_is_carried_out_on_a_restored_state_is_waited_out() {
     }
 }
 
-/// Nobody uses that session any more, and everybody would wait for its TTL.
+/// No process uses the restored session any more, and all hosts would have to wait for its TTL.
 #[test]
 fn a_session_of_ours_that_comes_back_with_the_lock_is_ended() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
@@ -122,7 +124,7 @@ fn a_session_of_ours_that_comes_back_with_the_lock_is_ended() {
     bench.pass(T);
     bench.answer(Kind::RenewSession, Err(failure(FailureKind::SessionGone)));
     bench.answer(Kind::DestroySession, Ok(Answer::Done));
-    // The watch of the session that is gone is never answered.
+    // The ended session's watch never gets a response.
     bench
         .under_way
         .retain(|(_, call)| *call != Call::Watch { index: 9 });
@@ -135,13 +137,14 @@ fn a_session_of_ours_that_comes_back_with_the_lock_is_ended() {
     assert!(bench.asks(Kind::DestroySession));
 }
 
-/// The next session has to write this host's candidate entry, and could only do so after the TTL.
+/// Otherwise the new session could not write this host's candidate entry until the restored
+/// session's TTL had expired.
 #[test]
 fn a_session_of_ours_that_comes_back_with_our_candidate_entry_is_ended() {
     let mut bench = Bench::with(options(), others());
     bench.pass(T);
     bench.answer(Kind::RenewSession, Err(failure(FailureKind::SessionGone)));
-    // What the session that is gone has asked for is never answered.
+    // The ended session's other requests never get a response.
     bench
         .under_way
         .retain(|(_, call)| matches!(call, Call::DestroySession(_)));
@@ -155,7 +158,8 @@ fn a_session_of_ours_that_comes_back_with_our_candidate_entry_is_ended() {
     assert!(bench.asks(Kind::DestroySession));
 }
 
-/// The entry says that it is this host's, although this process has never used that session.
+/// This process has never used the restored session, but the session's candidate entry identifies
+/// this host.
 #[test]
 fn so_is_one_of_an_earlier_process() {
     let elsewhere = ours().contact.map(|own| Contact {
@@ -185,7 +189,8 @@ fn so_is_one_of_an_earlier_process() {
     }
 }
 
-/// Another host has waited for the forgotten leader, so this one need not wait any longer.
+/// Another host has taken the lock since the restore, and so has waited for the leader that the
+/// store forgot. This host need not wait any longer.
 #[test]
 fn the_wait_ends_when_another_host_leads() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
@@ -214,8 +219,8 @@ fn a_proof_that_was_under_way_is_asked_for_again() {
     bench.answer_read(released(6));
 }
 
-/// Two snapshots are restored. The first shows another leader, and the second shows the lock as
-/// ours again, at the index that was seen last.
+/// Two snapshots are restored in a row. The first shows another leader, and the second shows the
+/// lock as ours again, at the index that the watch has last seen.
 #[test]
 fn a_lock_that_comes_back_at_the_index_that_was_seen_last_is_found() {
     let mut bench = Bench::leading(options(), others());
@@ -229,7 +234,7 @@ fn a_lock_that_comes_back_at_the_index_that_was_seen_last_is_found() {
     assert!(bench.asks(Kind::Read));
 }
 
-/// A lagging server shows an old state, but no proof does.
+/// A lagging server shows an old state in a watch, but no consistent read does.
 #[test]
 fn an_old_watch_holds_nobody_up() {
     let mut bench = standby();
@@ -238,12 +243,13 @@ fn an_old_watch_holds_nobody_up() {
     assert!(bench.asks(Kind::Acquire));
 }
 
-/// A key that was created at index 3.
+/// Returns `read` for a key that was created again at index 3.
 fn created_anew(read: LockRead) -> LockRead {
     LockRead { created: 3, ..read }
 }
 
-/// Another host leads after Consul has lost everything, and counts from zero.
+/// Returns a standby that sees another host lead after Consul has lost all data, and has restarted
+/// its indexes from zero.
 fn begun_anew() -> Bench {
     let mut bench = standby();
     bench.answer(Kind::Watch, Ok(Answer::Lock(missing(2))));
@@ -265,7 +271,8 @@ fn after_everything_was_lost_a_planned_move_needs_no_wait() {
     assert!(bench.asks(Kind::Acquire));
 }
 
-/// The leader has put back a key that somebody wrote over, which takes the guard off. Its list stays, unless it deletes that.
+/// The leader has rewritten an overwritten key, so its voter list no longer guards the lock. The
+/// leader still relies on that list, unless it deletes it.
 #[test]
 fn a_list_counts_without_its_guard_when_everything_is_lost() {
     for (is_deleted, wait) in [(false, UNLISTED_WAIT), (true, D)] {
@@ -294,7 +301,8 @@ fn again(read: LockRead) -> LockRead {
     LockRead { created, ..read }
 }
 
-/// Another host leads after a restore of a store that uses its indexes again.
+/// Returns a standby that sees another host lead after the restore of a store that reuses its
+/// indexes, as etcd does.
 fn counted_again() -> Bench {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(again(released(899)));
@@ -328,7 +336,7 @@ fn so_is_a_second_one_that_brings_back_what_the_first_has_undone() {
     assert!(bench.asks(Kind::Acquire));
 }
 
-/// This host has missed the restore, and the tenure that has taken the same indexes since.
+/// This host has missed the restore, and the later tenure that has reused the same indexes.
 #[test]
 fn another_ending_at_the_same_index_is_waited_out_anew() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
@@ -351,7 +359,7 @@ fn another_ending_at_the_same_index_is_waited_out_anew() {
     assert!(bench.asks(Kind::Acquire));
 }
 
-/// A key that is deleted by hand uncovers an older one of this host, whose index is a little higher.
+/// Deleting a key manually uncovers an older key of this host, whose index is slightly higher.
 #[test]
 fn only_a_lock_that_was_taken_after_the_restore_ends_the_wait() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
@@ -370,7 +378,8 @@ fn only_a_lock_that_was_taken_after_the_restore_ends_the_wait() {
     assert!(bench.leads());
 }
 
-/// What was lost is restored later, while another host leads. Its index is higher.
+/// Consul has lost all data, and a snapshot from before that loss is restored while another host
+/// leads. The snapshot's index is higher than the current one.
 #[test]
 fn a_snapshot_of_the_consul_before_that_is_waited_out() {
     for created in [1, 7] {
@@ -387,7 +396,8 @@ fn a_snapshot_of_the_consul_before_that_is_waited_out() {
     }
 }
 
-/// The voter that frees the lock may have missed both the forgotten leader and the restore.
+/// The voter that frees the lock may have missed both the restore and the leader that the store has
+/// forgotten.
 #[test]
 fn a_lock_that_is_freed_after_a_restore_is_still_waited_out() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
@@ -480,7 +490,8 @@ fn a_voter_whose_late_acquire_is_carried_out_keeps_its_promise() {
     assert!(bench.leads());
 }
 
-/// A handover looks like this, too, if an earlier acquire has had no answer.
+/// A handover to this host looks like a restore too, if an earlier acquire of this host got no
+/// response.
 #[test]
 fn the_wait_after_a_late_acquire_also_ends_when_another_host_leads() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));

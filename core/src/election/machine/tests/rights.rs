@@ -11,7 +11,7 @@ fn created() -> Result<Answer, Failure> {
     Ok(Answer::Created(SessionId::new("next")))
 }
 
-/// Returns a standby whose entry, group watch and renewal have all been denied.
+/// Returns a standby to which the store has denied both its candidate entry and a session renewal.
 fn standby_without_rights() -> Bench {
     let mut bench = Bench::with(options(), others());
     bench.answer(Kind::RegisterCandidate, denied());

@@ -17,7 +17,7 @@ impl Selector for Call {
 
 macro_rules! kinds {
     (calls: $($call:ident),*; changes: $($change:ident),*) => {
-        /// A variant of [`Call`] or [`Change`], whatever its fields are.
+        /// A variant of [`Call`] or [`Change`], regardless of its fields.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub(super) enum Kind {
             AnyWatch,

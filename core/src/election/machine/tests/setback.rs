@@ -1,4 +1,4 @@
-//! Tests of a preferred host that cannot hold the address.
+//! Tests of flap damping, for a preferred host that cannot hold the VIP.
 
 use super::takeover::{candidate, options, ours};
 use super::*;
@@ -12,7 +12,7 @@ fn leads(bench: &mut Bench) {
     assert!(bench.leads());
 }
 
-/// This host finds that it cannot hold the address, and gives the lock back.
+/// Makes this leader fail to hold the VIP, release the lock, and rejoin with a new session.
 fn gives_back(bench: &mut Bench) {
     for _ in 0..2 {
         let refused = Blocker::Refused("permission denied".to_owned());
@@ -20,7 +20,7 @@ fn gives_back(bench: &mut Bench) {
     }
     bench.answer(Kind::Release, Ok(Answer::Done));
     bench.answer(Kind::DestroySession, Ok(Answer::Done));
-    // The requests of the old session are not answered any more.
+    // The old session's requests get no more responses.
     let creates = |call: &Call| matches!(call, Call::CreateSession { .. });
     bench.under_way.retain(|(_, call)| creates(call));
     bench.answer(
@@ -29,7 +29,7 @@ fn gives_back(bench: &mut Bench) {
     );
     let index = bench.now.since_boot().as_millis() as u64;
     bench.answer_read(held(index, "of web2"));
-    // The report that the address is blocked stays until the next one.
+    // The VIP task's last report still shows the blocker, so replace that report.
     bench.off();
     bench.answer_group(index, vec![candidate("web2", 0)], None);
 }
@@ -97,7 +97,7 @@ fn a_lock_that_nobody_has_is_tried_for_all_the_same_after_the_others() {
     assert!(bench.asks(Kind::Acquire));
 }
 
-/// Returns a leader that has given up 3 s ago, and whose kernel has not removed the address.
+/// Returns a former leader that stepped down 3 s ago, and whose kernel has not removed the VIP.
 fn stuck(terms: LeaseTerms) -> Bench {
     let mut bench = Bench::leading_by(terms, options(), vec![candidate("web2", 0)]);
     bench.report(true, Some(Blocker::Refused("busy".to_owned())));

@@ -1,10 +1,10 @@
-//! A Consul that answers every request, but always late.
+//! Tests with a store that responds to every request, but always late.
 
 use super::takeover::{self, options};
 use super::*;
 
-/// A machine whose requests are answered after `late`, unless their timeout is over before. Watches
-/// are not answered.
+/// A machine whose requests get their response after `late`, unless they time out first. Watches
+/// get no response.
 struct Slow {
     bench: Bench,
     late: Duration,
@@ -103,7 +103,7 @@ fn a_lost_confirm_does_not_hold_up_the_next() {
     bench.step(Event::Completed { op, result });
     assert_eq!(bench.lease().confirmed_at(), newest);
 
-    // Answers to earlier requests prove less.
+    // A late response to an earlier request changes neither the lease nor the status.
     bench.pass(ms(100));
     bench.answer_read(held(9, "ours"));
     assert_eq!(bench.lease().confirmed_at(), newest);
@@ -151,7 +151,7 @@ fn a_session_is_adopted_whose_search_takes_longer_than_a_confirm_may() {
     assert_eq!(slow.bench.machine.status().phase, Phase::Standby);
 }
 
-/// The lock is ours, but each proof of that comes too late to hold the address.
+/// Our session holds the lock, but each confirmation arrives too late for holding the VIP.
 #[test]
 fn who_hears_too_late_for_its_lease_gives_the_lock_to_somebody_else() {
     let others = takeover::others();
@@ -213,13 +213,13 @@ fn a_late_grant_counts_only_behind_a_fence_that_works() {
     }
 }
 
-/// Each lease ends before the next answer, so the address would come and go for ever.
+/// Each lease ends before the next confirmation arrives, so the VIP would otherwise flap forever.
 #[test]
 fn who_cannot_follow_a_late_grant_up_gives_the_lock_to_somebody_else() {
     let terms = LeaseTerms::managed(D, T).with_fence();
     let mut bench = Bench::leading_by(terms, options(), takeover::others());
     bench.machine.observe(Observation::Fence { works: true });
-    // The first lease ends without an answer.
+    // The first lease expires before any confirmation arrives.
     let mut slow = Slow::new(bench, D);
     slow.pass(D);
     slow.late = ms(1800);

@@ -1,4 +1,5 @@
-//! Tests of a host that is to stop: whether it vouches, and has to give its leader notice.
+//! Tests of a voter that is about to stop: whether it still vouches, and whether it must first give
+//! its leader time to switch to a long lease.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -13,7 +14,8 @@ const LEADER: (&str, u64) = ("web2", 2);
 
 fn standby() -> Bench {
     let mut bench = Bench::with(vouching(), all());
-    // With a longer interval, all leaders have the same patience.
+    // Use a short interval. With a longer one, short and long leases would have the same heartbeat
+    // timeout.
     bench.machine.core.params.options.peer_interval = Some(ms(50));
     bench
 }
@@ -36,7 +38,8 @@ fn hear_from(bench: &mut Bench, session: &str, patience: Duration) {
     });
 }
 
-/// A standby that has seen a list with this voter, and a heartbeat with this patience.
+/// Returns a standby that has seen a voter list with `voter`, and a heartbeat with the timeout
+/// `patience`.
 fn hearing(voter: (&str, u64), patience: Duration) -> Bench {
     let mut bench = standby();
     let read = listing(7, NUMBER, &[LEADER, voter], D);
@@ -53,7 +56,8 @@ fn only_a_listed_voter_of_a_quick_leader_has_to() {
     assert!(!backs(("web3", 3), ms(400)));
 }
 
-/// Heartbeats are late on a busy host, whose leader needs the notice most.
+/// Heartbeats are late on a busy host, which is when the leader most needs time to switch to a long
+/// lease.
 #[test]
 fn a_late_heartbeat_does_not_end_it() {
     let mut bench = hearing(OURS, ms(400));
@@ -85,7 +89,7 @@ fn a_standby_that_stops_vouches_to_the_end() {
     assert_eq!(bench.vouched.len(), 1);
 }
 
-/// A drained host still vouches, but keeps no heartbeat.
+/// A drained host still vouches, but stores no heartbeat, so it must go by the voter list.
 #[test]
 fn a_voter_that_is_no_candidate_goes_by_the_list() {
     for (lock_delay, backs) in [(Duration::from_millis(500), true), (D, false)] {

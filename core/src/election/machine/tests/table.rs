@@ -1,4 +1,4 @@
-//! The whole transition table, as one snapshot to review.
+//! The machine's whole transition table, as one snapshot for review.
 
 use std::fmt::Write as _;
 
@@ -323,7 +323,7 @@ fn phase(bench: &Bench) -> String {
     }
 }
 
-/// Lists each request once, with how often it was sent.
+/// Lists each distinct request once, with the number of times that it was sent.
 fn counted(asked: &[String]) -> String {
     let mut calls: Vec<(&str, u32)> = Vec::new();
     for call in asked {

@@ -39,7 +39,7 @@ pub(super) fn others() -> Vec<Candidate> {
     vec![ours(), candidate("web2", 0), candidate("web3", 5)]
 }
 
-/// Lets time pass for a leader whose lock is confirmed all the while.
+/// Advances time for a leader, while the store confirms its lock at each read.
 pub(super) fn confirmed_for(bench: &mut Bench, millis: u64) {
     for _ in 0..millis / 10 {
         bench.pass(ms(10));
@@ -318,7 +318,8 @@ fn a_better_candidate_gets_the_lock_only_where_that_is_wanted_and_after_a_while(
     bench.off();
     assert_eq!(successor(&bench).as_deref(), Some("web3"));
 
-    // Two candidates have been there for long enough. The better one gets the lock.
+    // Two candidates have been available for long enough. The one with the higher priority gets the
+    // lock.
     let mut three = others();
     three.insert(0, candidate("web4", 3));
     let mut bench = Bench::leading(preempting, three);
@@ -327,7 +328,8 @@ fn a_better_candidate_gets_the_lock_only_where_that_is_wanted_and_after_a_while(
     assert_eq!(successor(&bench).as_deref(), Some("web3"));
 }
 
-/// A host that takes over with `--preempt` still knows the better one that has just stopped.
+/// A new leader with `--preempt` may still see the candidate entry of the better host that has just
+/// stopped.
 #[test]
 fn a_new_leader_does_not_give_way_to_the_one_that_has_just_left() {
     let preempting = Options {
@@ -341,8 +343,8 @@ fn a_new_leader_does_not_give_way_to_the_one_that_has_just_left() {
     assert!(bench.leads());
 }
 
-/// If the host that has been there for longest got the lock, a rolling restart would move the address
-/// each time.
+/// If the longest-running candidate got the lock, a rolling restart would move the VIP at every
+/// restart.
 #[test]
 fn of_equals_the_one_that_came_last_is_the_successor() {
     let mut hosts = vec![ours(), candidate("web2", 0), candidate("web3", 0)];
@@ -355,8 +357,8 @@ fn of_equals_the_one_that_came_last_is_the_successor() {
     assert_eq!(successor(&bench).as_deref(), Some("web4"));
 }
 
-/// Returns the successor after web3 has become a candidate once with each of these sessions, each time after it
-/// was away for so many milliseconds. web2 has been there all the time.
+/// Returns the successor after web3 has become a candidate once with each of `sessions`, each time
+/// after being absent for `away` milliseconds. web2 has been a candidate throughout.
 fn successor_after(sessions: &[&str], away: u64) -> Option<String> {
     let settled = vec![ours(), candidate("web2", 0)];
     let mut bench = Bench::leading(options(), settled.clone());
@@ -478,7 +480,7 @@ fn a_session_is_made_without_a_liveness_check_that_is_denied() {
     }));
 }
 
-/// This lets the reads of many groups travel together.
+/// Aligned instants let the process batch the reads of many groups.
 #[test]
 fn one_of_several_groups_confirms_at_instants_that_all_have_in_common() {
     let many = Pacing {
@@ -511,8 +513,8 @@ fn one_of_several_groups_confirms_at_instants_that_all_have_in_common() {
     }
 }
 
-/// All hosts may be told to stop at once, for example because they all read a changed configuration
-/// again.
+/// All hosts may stop their groups at once, for example because they all reload a changed
+/// configuration.
 #[test]
 fn a_candidate_that_stops_while_it_is_given_the_lock_gives_it_back() {
     let mut bench = Bench::with(options(), others());
@@ -550,7 +552,8 @@ fn who_stops_before_it_has_a_session_takes_its_service_along() {
             FailureKind::CheckCritical,
             Err(failure(FailureKind::Unavailable)),
         ),
-        // The check that is missing may be the operator's, and ours still there.
+        // The missing check may be the operator's health check, so our liveness check may still
+        // exist.
         (FailureKind::CheckMissing, Ok(Answer::Done)),
     ];
     for (refused, answer) in outcomes {
@@ -574,7 +577,7 @@ fn who_stops_before_it_has_a_session_takes_its_service_along() {
     }
 }
 
-/// Somebody has mistyped the address in the file of one host.
+/// An operator has mistyped the VIP in one host's config file.
 #[test]
 fn a_host_with_other_addresses_is_given_nothing() {
     let ours = Some(AddressesId(1));

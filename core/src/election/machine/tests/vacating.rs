@@ -1,4 +1,4 @@
-//! Tests of a leader that gives the lock up beside vip-manager.
+//! Tests of a leader that waits for vip-manager to remove the VIP before it gives up the lock.
 
 use super::takeover::{options, others};
 use super::*;

@@ -1,4 +1,5 @@
-//! Tests of leading while the store is silent, on the word of other hosts.
+//! Tests of voters, whose promises not to take the lock extend the leader's lease while the store
+//! is unreachable.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::num::NonZero;
@@ -34,7 +35,8 @@ pub(super) fn vouching() -> Options {
     }
 }
 
-/// A candidate that can vouch. Its number is also in its address and its secret.
+/// Returns a candidate with vouching enabled. `number` determines its name, machine ID, port and
+/// secret.
 pub(crate) fn voter(number: u8) -> Candidate {
     let machine = Some(MachineId(number.into()));
     let contact = Some(Contact {
@@ -61,7 +63,7 @@ pub(super) fn vouches(number: u8, question: Timestamp) -> Event {
     }])
 }
 
-/// The list that the leader has asked the store to write, and its number.
+/// Returns the number and the hosts of the voter list whose write is in flight, if any.
 pub(super) fn written(bench: &Bench) -> Option<(ListNumber, Vec<String>)> {
     bench.under_way.iter().find_map(|(_, call)| {
         if let Call::Change(Change::SetVoters {
@@ -108,17 +110,18 @@ const fn kind(beside_store_leader: bool) -> VoterKind {
     }
 }
 
-/// A leader for whom web2 and web3 vouch.
+/// Returns a leader whose voters are web2 and web3, and the number of its voter list.
 pub(super) fn backed() -> (Bench, ListNumber) {
     backed_by(LeaseTerms::managed(D, T), VoterKind::Prompt)
 }
 
-/// A leader beside hosts that can vouch.
+/// Returns a new leader whose standbys can vouch, but that has no voter list yet.
 pub(super) fn leading_beside_voters(terms: LeaseTerms) -> Bench {
     Bench::leading_by(terms, vouching(), all())
 }
 
-/// The same with other terms. `voter` is what the hosts say when they vouch.
+/// Like `backed`, with the given lease parameters. `voter` is the kind of voter that the hosts
+/// declare in their replies.
 pub(super) fn backed_by(terms: LeaseTerms, voter: VoterKind) -> (Bench, ListNumber) {
     with_voters(leading_beside_voters(terms), voter)
 }
@@ -161,7 +164,7 @@ fn of_answers_that_come_together_each_counts_that_is_not_forged() {
     assert_eq!([ms(0), ms(1)].map(prolongs), [true, false]);
 }
 
-/// Lets time pass until the next proof is asked for.
+/// Advances time until the next consistent read is sent.
 pub(super) fn until_asked(bench: &mut Bench) {
     for _ in 0..40 {
         if !bench.asks(Kind::Read) {
@@ -170,7 +173,7 @@ pub(super) fn until_asked(bench: &mut Bench) {
     }
 }
 
-/// Lets time pass in which these hosts vouch, and the store is silent.
+/// Advances time while `hosts` vouch for the leader, and the store does not respond.
 pub(super) fn silence(bench: &mut Bench, time: Duration, hosts: &[u8]) {
     let end = bench.now + time;
     while bench.now < end {
@@ -182,7 +185,7 @@ pub(super) fn silence(bench: &mut Bench, time: Duration, hosts: &[u8]) {
     }
 }
 
-/// Lets the store end the leader's session. The leader notices that its lock is free.
+/// Ends the leader's session in the store, and lets the leader read that its lock is abandoned.
 pub(super) fn end_session(bench: &mut Bench, list: ListNumber) {
     silence(bench, ms(1_500), &[2, 3]);
     bench.answer_read(left(10, "web1", Some(list)));
@@ -202,12 +205,13 @@ fn a_leader_rides_out_a_silent_store_while_all_its_voters_answer() {
         panic!("{:?}", bench.machine.status().backing)
     };
     assert_eq!(*hosts, ["web2", "web3"]);
-    // One of them is enough to end it.
+    // One missing voter is enough to end the lease.
     silence(&mut bench, D, &[2]);
     assert!(!bench.leads());
 }
 
-/// Otherwise the process might end before it is the turn of the last group, and leave its address.
+/// Otherwise the process might exit before its last group gets a handover permit, and leave that
+/// group's VIP behind.
 #[test]
 fn who_stops_while_the_store_is_silent_waits_for_no_turn() {
     let (mut bench, _) = backed();
@@ -293,7 +297,8 @@ fn a_list_that_another_process_wrote_is_replaced_before_it_counts() {
     bench.pass(ms(350));
     bench.step(vouches(2, bench.now));
     bench.answer_read(guarded(8, "ours", NUMBER));
-    // That list may be direct, and may name anybody.
+    // The other process's list may permit a fast takeover, and may name any hosts, so a read gives
+    // no lease.
     assert!(!bench.leads());
     bench.answer_read(guarded(8, "ours", NUMBER));
     silence(&mut bench, ms(200), &[2, 3]);
@@ -367,7 +372,8 @@ fn the_host_of_the_stores_own_leader_is_the_successor_only_without_another_one()
     }
 }
 
-/// A standby that reads that the lock is free, beside a list of voters with these hosts.
+/// Returns a standby that has just read that the lock is abandoned, and guarded by a voter list
+/// with `hosts`.
 pub(super) fn after_a_loss(hosts: &[(&str, u64)]) -> Bench {
     let mut bench = Bench::with(vouching(), all());
     show_voters(&mut bench, 7, NUMBER, hosts);
@@ -377,7 +383,7 @@ pub(super) fn after_a_loss(hosts: &[(&str, u64)]) -> Bench {
     bench
 }
 
-/// A read of the group shows a list of voters with these hosts.
+/// Responds to the watch of the group with a voter list that names `hosts`.
 pub(super) fn show_voters(
     bench: &mut Bench,
     index: u64,
@@ -406,7 +412,7 @@ pub(super) fn listing(
         lock_delay,
         hosts: hosts.iter().map(host).collect(),
     };
-    // The entry of web2 is that of the session with which it leads.
+    // web2's candidate entry belongs to the session with which it leads.
     let mut candidates = all();
     candidates[1].session = SessionId::new("theirs");
     GroupRead {
@@ -487,7 +493,7 @@ fn only_a_voter_that_hears_the_holder_of_the_lock_leaves_the_vouching_to_others(
 
 #[test]
 fn who_is_no_voter_waits_until_the_leader_has_certainly_given_up() {
-    // Another machine with our name is another host.
+    // A list entry with our name but another machine ID does not make this host a voter.
     for others in [[("web2", 2), ("web3", 3)], [("web2", 2), ("web1", 9)]] {
         let mut bench = after_a_loss(&others);
         bench.pass(UNLISTED_WAIT - ms(500));
@@ -497,7 +503,7 @@ fn who_is_no_voter_waits_until_the_leader_has_certainly_given_up() {
     }
 }
 
-/// The leader may rely on the newer list, whatever the restored store shows.
+/// The leader may rely on the newer voter list, whatever the restored store shows.
 #[test]
 fn who_is_on_a_restored_list_only_is_no_voter() {
     let newer = ListNumber(NonZero::new(8).unwrap());
@@ -526,7 +532,8 @@ fn who_is_on_a_restored_list_only_is_no_voter() {
     }
 }
 
-/// The store has forgotten the list, so nothing guards the lock that is written in place of the missing key.
+/// The restored store has forgotten the voter list, so no list guards the lock that replaces the
+/// missing key.
 #[test]
 fn a_deleted_key_does_not_end_the_wait_of_a_host_that_was_no_voter() {
     let mut bench = Bench::with(vouching(), all());
@@ -549,8 +556,8 @@ fn a_deleted_key_does_not_end_the_wait_of_a_host_that_was_no_voter() {
     assert!(bench.asks(Kind::Acquire));
 }
 
-/// The store was restored, and the key was changed after that. So its state is newer than any before,
-/// but names a list from the snapshot.
+/// The store was restored, and the key has changed since. So the key's index is higher than any
+/// before, but it refers to a voter list from the snapshot.
 #[test]
 fn who_was_no_voter_of_the_last_leader_is_none_by_an_earlier_list() {
     let newer = ListNumber(NonZero::new(8).unwrap());
@@ -628,8 +635,8 @@ fn a_lock_that_has_lost_its_guard_gets_it_back_before_anybody_waits() {
     }
 }
 
-/// Its heartbeats ask this host to vouch. A process with several groups passes on only those of the leader
-/// that a group listens to.
+/// A sessionless leader's heartbeats still ask this host to vouch. A process with several groups
+/// delivers to each group only the heartbeats of the leader that `listens_to` returns.
 #[test]
 fn a_leader_is_listened_to_after_its_session_has_ended_and_ours_too() {
     let mut bench = Bench::with(vouching(), all());

@@ -1,9 +1,10 @@
-//! Tests of a host that has seen the lock lost, and nothing more until the store is restored.
+//! Tests of a host that has seen the lock being lost or deleted, and sees nothing more until the
+//! store is restored.
 
 use super::super::answers::overwritten;
 use super::*;
 
-/// The last of these is a restore itself.
+/// The third loss has a lower index, and so is itself a restore.
 #[test]
 fn a_loss_that_only_a_confirm_has_shown_is_remembered() {
     let losses = [
@@ -29,7 +30,7 @@ fn a_loss_that_only_a_confirm_has_shown_is_remembered() {
 
 #[test]
 fn a_state_of_a_deleted_key_is_old_even_if_it_was_never_seen() {
-    // A read that Consul answers for several groups has no index for a missing key.
+    // If Consul serves several groups in one read, it returns no index for a missing key.
     let on_consul = [held(9, "theirs"), missing(1), released(10)];
     let on_etcd = [held(9, "theirs"), missing(12), released(10)].map(again);
     let asks = [on_consul, on_etcd].map(|[seen, deleted, unseen]| {
