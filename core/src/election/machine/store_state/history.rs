@@ -126,8 +126,9 @@ const REMEMBERED: usize = 16;
 /// A detected restore: the store shows an older state of the key again.
 #[derive(Debug)]
 struct Restored {
-    /// The highest index of the key that was seen before the restore. Only a higher index shows a
-    /// change that was made after the restore.
+    /// Only a state of the key with an index above this one can have been written after the
+    /// restore. It is the highest index seen of the key or, if the store reuses indexes, the index
+    /// of the read that revealed the restore.
     index: u64,
     /// Until when a leader that the store has forgotten may still have a lease.
     until: Timestamp,
