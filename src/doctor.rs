@@ -1,8 +1,9 @@
-//! Applier: checks everything that the daemon depends on, and reports each problem with its remedy.
+//! Applier: implements `vip-elector doctor`, which checks everything that the daemon depends on and
+//! reports each problem with its remedy.
 //!
-//! `gather` collects the facts and changes nothing, and `examine` has the order of the checks. The other modules are pure: each
-//! one judges the facts about one subject, and [`report`] writes out the findings. The doctor works with and
-//! without a running daemon.
+//! `gather` collects the facts without changing anything, and `examine` runs the checks in order.
+//! The other modules are pure: each one evaluates the facts about one subject, and [`report`]
+//! formats the findings. The command works with or without a running daemon.
 
 pub mod acl;
 pub mod address;
@@ -48,7 +49,7 @@ use crate::private_etcd;
 /// cannot be determined.
 pub(crate) type DaemonProcess = Result<Option<u32>, String>;
 
-/// The remedy where this user lacks the permission to look.
+/// The advice to print when the current user lacks the permission to run a check.
 pub(crate) const AS_ROOT: &str = "look as root: sudo vip-elector doctor, with the same flags";
 
 /// Why the doctor could not start its checks.
@@ -70,13 +71,13 @@ pub(crate) enum Error {
 
 /// Checks everything that a daemon with this configuration depends on.
 ///
-/// `mistakes` are the problems of the files that the configuration leaves out. `rejected` is what
-/// the files say, if the daemon has refused to reload them. `user` is the user and the group of the
-/// daemon whose configuration this is: the health command runs as that user.
+/// - `mistakes` lists the errors in config files that were skipped when `config` was loaded.
+/// - `rejected` is the configuration on disk, if the running daemon has refused to reload it.
+/// - `user` is the daemon's user ID and group ID, under which the health command is run.
 ///
 /// # Errors
 ///
-/// When the checks cannot even start.
+/// Fails if the checks cannot be started at all.
 pub(crate) fn run(
     store: Result<AdminClient, AccessError>,
     config: &Config,
@@ -115,7 +116,9 @@ pub(crate) fn run(
     })
 }
 
-/// Judges the services that could not start. No other check may show why: root can read files that a service cannot.
+/// Returns a problem finding for each vip-elector service that failed to start.
+///
+/// The other checks may not reveal the cause, because root can read files that a service cannot.
 pub(crate) fn judge_failed_starts(failures: &[String]) -> Vec<report::Finding> {
     let mut findings = Findings::of(None);
     for failure in failures {
@@ -137,7 +140,8 @@ pub(crate) fn judge_failed_starts(failures: &[String]) -> Vec<report::Finding> {
     findings.done()
 }
 
-/// Returns a problem for each enabled service that does not run beside the one that is examined.
+/// Returns a problem finding for each other vip-elector service on this host that is enabled but
+/// not running.
 pub(crate) fn judge_stopped(services: &[crate::status::verdict::Reason]) -> Vec<report::Finding> {
     let mut findings = Findings::of(None);
     for service in services {
@@ -146,8 +150,8 @@ pub(crate) fn judge_stopped(services: &[crate::status::verdict::Reason]) -> Vec<
     findings.done()
 }
 
-/// Checks that a thread can be started to look up host names, if any endpoint or URL needs it.
-/// Tokio panics where it cannot start one.
+/// Checks that a thread can be spawned for DNS lookups, if any store endpoint or health check URL
+/// contains a host name. Tokio would panic if it could not spawn that thread.
 fn see_that_names_can_be_looked_up(config: &Config) -> Result<(), Error> {
     let has_name = |url: &url::Url| url.domain().is_some();
     let mut endpoints = config.access.endpoints.iter();

@@ -1,8 +1,8 @@
-//! Pure: the rights that the daemon's token needs in Consul, as the rules of an ACL policy.
+//! Pure: lists the Consul ACL rules that the daemon's token needs.
 //!
-//! The rule language: <https://developer.hashicorp.com/consul/docs/reference/acl/rule>. No page of
-//! Consul's documentation says which request needs which rule. These rules were found by removing
-//! each of them in turn.
+//! The rule language is described at
+//! <https://developer.hashicorp.com/consul/docs/reference/acl/rule>. Consul does not document which
+//! request needs which rule, so the list was found by removing one rule at a time.
 
 pub(super) mod etcd;
 mod follow;
@@ -14,9 +14,11 @@ use vip_store::entries::HOST_DRAINS;
 
 use crate::config::{CheckMode, Config};
 
-/// Returns the policy for all hosts of a configuration, in the format that
-/// `consul acl policy create -rules -` reads. It contains only the rules that are needed, each
-/// below a comment with its purpose. For etcd, it is the commands that make a role.
+/// Returns the ACL policy for all hosts with this configuration, in the format that
+/// `consul acl policy create -rules -` reads. For etcd, returns the shell commands that create a
+/// role.
+///
+/// Only the necessary rules are included, each with a comment that states its purpose.
 pub fn policy(config: &Config) -> String {
     if let (Some(follow), Some(group)) = (&config.follow, config.groups.first()) {
         return follow::rights(config.store, follow.terms.source, &group.trigger_key);
@@ -49,7 +51,8 @@ const HEADER: &str = "\
 #   vip-elector acl-policy ... | consul acl policy create -name vip-elector -rules -
 ";
 
-/// A shell that reads the commands stops here, unless its user has said which etcd they are for.
+/// A preamble for the etcd role script when the site uses the private etcd, which needs no role. It
+/// aborts the script unless `ETCDCTL_ENDPOINTS` is set.
 const NOT_FOR_PRIVATE: &str = "\
 # This configuration uses the private etcd of `vip-elector join`, which has no users and needs no role.
 # The commands below are for an etcd of your own.
@@ -57,22 +60,23 @@ const NOT_FOR_PRIVATE: &str = "\
 
 ";
 
-/// <https://github.com/hashicorp/consul/pull/16097>
+/// A note for the policy about the Consul agent's own token; see
+/// <https://github.com/hashicorp/consul/pull/16097>.
 const AGENT_TOKEN: &str = "
 # From Consul 1.15 on, an agent deregisters a service with its own token (acl.tokens.agent), not with this one.
 # That token needs write on the agent's node, as -node-identity gives it. Otherwise the service vip-elector of a
 # daemon that has stopped stays in the catalog.
 ";
 
-/// A rule that the token needs.
+/// An ACL rule that the daemon's token needs, with its explanation.
 ///
-/// The policy prints `purpose` and `without` as one comment, with their line breaks.
+/// The policy prints `purpose` and `without` as one comment, and keeps their line breaks.
 pub(super) struct Need {
     pub(super) rule: Rule,
     purpose: &'static str,
-    /// What happens without the rule, as a sentence.
+    /// A sentence that describes what happens if the token lacks the rule.
     pub(super) without: &'static str,
-    /// Whether no host can lead without the rule.
+    /// True if no host can become leader without the rule.
     pub(super) is_vital: bool,
 }
 
@@ -184,7 +188,8 @@ fn services(mode: CheckMode) -> Need {
     }
 }
 
-/// `check` is the mode of the check that `--check-id` names, if it names one.
+/// Returns the rule for reading Consul nodes. `check` is the configured check mode, or `None` if
+/// `--check-id` is not set.
 fn nodes(check: Option<CheckMode>) -> Need {
     let rule = Rule::read("node_prefix", "");
     match check {

@@ -1,4 +1,5 @@
-//! Pure: judges one virtual IP: its interface, its network, and who else has the address.
+//! Pure: evaluates one VIP for `doctor`: its interface, its subnet, and whether another program or
+//! machine uses it.
 
 use std::net::IpAddr;
 
@@ -9,83 +10,84 @@ use super::report::{Findings, Subject};
 use super::{AS_ROOT, DaemonProcess};
 use crate::config::Vip;
 
-/// What is known about one virtual IP, mostly from the kernel.
+/// The facts gathered about one VIP, mostly from the kernel.
 #[derive(Clone, Debug)]
 pub(crate) struct Facts {
-    /// The configured virtual IP, with the real name of its interface.
+    /// The configured VIP, with its interface name as the kernel reports it.
     pub vip: Vip,
-    /// What would keep the daemon from adding the address.
+    /// The condition that would prevent the daemon from adding the VIP, if any.
     pub blocker: Option<Blocker>,
-    /// Whether neighbours find the interface's addresses by ARP and NDP.
+    /// Whether the interface has a MAC address and uses ARP and NDP.
     pub ethernet: bool,
-    /// The addresses of this host whose network contains the virtual IP.
+    /// This host's own IP addresses whose subnets contain the VIP.
     pub networks: Vec<OwnAddress>,
-    /// Whether the network is reached in another way: by a route that the daemon adds, or by a
-    /// gateway.
+    /// Whether the VIP's subnet is reachable through a gateway, or through a route that the daemon
+    /// adds.
     pub routed: bool,
-    /// Every interface of this host that has the virtual IP.
+    /// One entry for each local interface on which the VIP is currently assigned.
     pub vip_copies: Vec<VipCopy>,
-    /// The daemon that runs for the group on this host.
+    /// The process ID of the local daemon for the VIP's group, if one is running.
     pub daemon: DaemonProcess,
-    /// The vip-elector on this host that uses the virtual IP, whatever its trigger key, for example
-    /// `process 7`.
+    /// Describes the local vip-elector process that has claimed the VIP under any trigger key, for
+    /// example `process 7`.
     pub claimed_by: Option<String>,
     pub leadership: Leadership,
-    /// Whether a machine on the network has the virtual IP; `None` where that is not known.
+    /// Whether another machine answered a probe for the VIP. `None` if no probe was sent or the
+    /// result is unknown.
     pub answers: Option<bool>,
-    /// The higher value of `arp_ignore` of the interface and of `all`; `None` where it cannot be
-    /// read.
+    /// The effective `arp_ignore` sysctl: the higher of the values for the interface and for `all`.
+    /// `None` if neither can be read.
     pub arp_ignore: Option<u32>,
-    /// Lines in configuration files of other programs that name the virtual IP: file and line
-    /// number.
+    /// The file name and line number of each mention of the VIP in other programs' config files.
     pub named_in: Vec<(String, usize)>,
-    /// Configuration files of other programs that this user may not read.
+    /// Other programs' config files that the current user may not read.
     pub unread: Vec<String>,
-    /// The program that has configured the interface.
+    /// The network manager that controls the interface: systemd-networkd or NetworkManager.
     pub configured_by: Option<&'static str>,
 }
 
-/// Who should have the VIP.
+/// The group's current leader, which determines the host that should have the VIP.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Leadership {
-    /// The trigger value of the leader, if there is one.
+    /// The leader's host name (its trigger value), if there is a leader.
     pub leader: Option<String>,
     /// Whether the leader is this host.
     pub is_here: bool,
-    /// The last leader, if its session has ended and it has not said that its VIP is off.
+    /// The previous leader, if its session has ended but it has not confirmed that it removed the
+    /// VIP.
     pub lost_leader: Option<String>,
-    /// Whether a missing `leader` means that there is none.
+    /// Whether the lock could be read. If not, `leader == None` means "unknown" rather than "no
+    /// leader".
     pub is_known: bool,
 }
 
-/// An address of this host.
+/// One of this host's own IP addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct OwnAddress {
-    /// The address.
     pub address: IpAddr,
     /// The prefix length.
     pub prefix: u8,
-    /// The interface that has the address.
+    /// The name of the interface on which the IP address is assigned.
     pub interface: String,
 }
 
-/// The virtual IP on one interface of this host.
+/// An assignment of the VIP to a local interface, by vip-elector or by another program.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct VipCopy {
-    /// The interface that has the address.
+    /// The name of the interface on which the VIP is assigned.
     pub interface: String,
-    /// The prefix length with which it was added.
+    /// The prefix length with which the VIP was added.
     pub prefix: u8,
-    /// Whether vip-elector added it; `None` where that is not known.
+    /// Whether vip-elector added the VIP; `None` if that cannot be determined.
     pub ours: Option<bool>,
-    /// Whether it was added with a limited lifetime, as DHCP does.
+    /// Whether the VIP has a limited lifetime (`valid_lft`), as DHCP addresses do.
     pub leased: bool,
-    /// Whether the host had another address there before this one, and so would keep an address
-    /// without it.
+    /// Whether the interface has an older IP address, so that removing the VIP would not leave the
+    /// host without one.
     pub is_second: bool,
 }
 
-/// Adds the findings that follow from the facts.
+/// Adds the findings about one VIP.
 pub(crate) fn judge(facts: &Facts, findings: &mut Findings) {
     judge_link(facts, findings);
     if facts.blocker != Some(Blocker::InterfaceMissing) {
@@ -220,7 +222,8 @@ fn judge_carried(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// Judges an address that another program has added where the daemon would add it.
+/// Reports a VIP that another program has added to the interface that the daemon is configured to
+/// use.
 fn judge_foreign(facts: &Facts, carried: &VipCopy, findings: &mut Findings) {
     let address = facts.vip.address;
     let VipCopy {
@@ -246,8 +249,8 @@ fn judge_foreign(facts: &Facts, carried: &VipCopy, findings: &mut Findings) {
     }
 }
 
-/// Judges a copy of the address on another interface. Such a copy does not keep the daemon from
-/// doing its work.
+/// Reports a VIP that another program has added to an interface other than the configured one. This
+/// does not prevent the host from leading.
 fn judge_copy(facts: &Facts, copy: &VipCopy, findings: &mut Findings) {
     let address = facts.vip.address;
     let interface = &copy.interface;
@@ -269,12 +272,13 @@ fn judge_copy(facts: &Facts, copy: &VipCopy, findings: &mut Findings) {
     }
 }
 
-/// Returns why this host may need the address for itself; `None` if it does not. The remedy must
-/// not be to remove such an address: the host might then be unreachable.
+/// Returns the evidence, if any, that the configured VIP is really this host's own IP address.
+///
+/// In that case `doctor` must not advise removing it, because the host could become unreachable.
 fn own_address_reason(facts: &Facts, carried: &VipCopy) -> Option<String> {
     let interface = &carried.interface;
-    // Keepalived moves addresses between hosts, so its files do not make an address this host's
-    // own.
+    // keepalived's config files list virtual IPs, so a mention there does not show that the IP
+    // address belongs to this host.
     let is_of_host = |(file, _): &&(String, usize)| !file.contains("keepalived");
     if carried.leased {
         Some("given to it for a time, as DHCP does".to_owned())
@@ -305,7 +309,7 @@ fn judge_absent(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// Judges an address that a machine on the network has although nobody holds the lock.
+/// Reports that a machine on the network answers for the VIP although no host holds the lock.
 fn judge_answer(facts: &Facts, findings: &mut Findings) {
     let address = facts.vip.address;
     match &facts.leadership.lost_leader {
@@ -329,7 +333,8 @@ fn judge_answer(facts: &Facts, findings: &mut Findings) {
 
 fn judge_rivals(facts: &Facts, findings: &mut Findings) {
     let (address, interface) = (facts.vip.address, &facts.vip.interface);
-    // When the address is this host's own, another finding says so already, and that is enough.
+    // Skip these findings if the VIP is really this host's own IP address, which is reported
+    // separately.
     let foreign = |carried: &&VipCopy| carried.ours == Some(false);
     let mut carried = facts.vip_copies.iter().filter(foreign);
     if !carried.any(|carried| own_address_reason(facts, carried).is_some()) {
@@ -401,8 +406,8 @@ fn judge_settings(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// Returns whether the address is the first or the last one of an IPv4 network that reserves those.
-/// A network of two addresses does not (RFC 3021).
+/// Returns whether `address` is the network or broadcast address of its IPv4 subnet. A /31 subnet
+/// has neither (RFC 3021).
 fn is_edge(address: IpAddr, prefix: u8) -> bool {
     let IpAddr::V4(address) = address else {
         return false;

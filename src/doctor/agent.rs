@@ -1,24 +1,25 @@
-//! Pure: checks whether the Consul agent of this host is configured with its address, or searches
-//! for one when it starts.
+//! Pure: checks whether the local Consul agent has an explicit bind address, or detects one at
+//! startup.
 //!
-//! Without `bind_addr` and `advertise_addr` the agent uses the only private IPv4 address of its
-//! host. It refuses to start where there are two, as on the host that has the virtual IP (measured
-//! with Consul 1.8.7).
+//! Without `bind_addr` and `advertise_addr`, the agent uses its host's only private IPv4 address.
+//! It refuses to start if there are two, as on the host that has the VIP (measured with Consul
+//! 1.8.7).
 
 use std::net::{IpAddr, Ipv4Addr};
 
 use super::report::{Findings, Subject};
 
-/// How the agent was started.
+/// The command line and config files of the local Consul agent.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Facts {
-    /// Its command line.
+    /// The agent's command line.
     pub arguments: Vec<String>,
     /// The agent's configuration files with their contents; `None` for a file that cannot be read.
     pub files: Vec<(String, Option<String>)>,
 }
 
-/// Adds the findings that follow for a host that may get these virtual IPs.
+/// Adds a finding on whether one of `vips` could break the Consul agent's detection of its own IP
+/// address.
 pub(crate) fn judge(facts: &Facts, vips: &[IpAddr], findings: &mut Findings) {
     let unread = facts.files.iter().find(|(_, text)| text.is_none());
     let remedy = "set bind_addr to this host's own address in its configuration";
@@ -82,13 +83,14 @@ fn setting<'a>(line: &'a str, key: &str) -> Option<&'a str> {
     Some(value.split('"').next().unwrap_or_default())
 }
 
-/// Returns whether the value determines an address. A template that looks up the address of one
-/// interface does, too.
+/// Returns whether a bind or advertise setting selects a specific IP address rather than a
+/// wildcard. A template such as `GetInterfaceIP` is treated as specific.
 fn is_address(value: &str) -> bool {
     !["", "0.0.0.0", "::", "[::]"].contains(&value.trim())
 }
 
-/// Returns whether the agent would consider this address when it searches for its own.
+/// Returns whether Consul regards `address` as private, and so as a candidate when it detects its
+/// own IP address.
 fn is_private(address: &IpAddr) -> bool {
     let shared = |v4: &Ipv4Addr| matches!(v4.octets(), [100, 64..128, _, _]);
     matches!(address, IpAddr::V4(v4) if v4.is_private() || shared(v4))

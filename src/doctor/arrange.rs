@@ -1,4 +1,5 @@
-//! Pure: arranges findings under the groups that they concern, so that many groups fit a screen.
+//! Pure: sorts `doctor`'s findings into sections by VIP group, and merges repeated findings so that
+//! the report stays short with many groups.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -10,12 +11,14 @@ use crate::operate::{FEW, NAMED, listed, without_numbers};
 
 /// Findings that concern the same groups.
 pub(super) struct Section<'a> {
-    /// The trigger keys of the groups. There are none for what all groups depend on.
+    /// The names (trigger keys) of the groups that the findings concern. Empty for host-wide
+    /// findings.
     groups: Vec<&'a str>,
     pub(super) findings: Vec<&'a Finding>,
 }
 
-/// The key shared by findings that differ only in their group and in numbers, such as the address.
+/// A deduplication key. Findings have the same key if they differ only in their group name and in
+/// numbers, such as the VIP.
 type Kind = (Level, Subject, String);
 
 impl Section<'_> {
@@ -31,7 +34,8 @@ impl Section<'_> {
         }
     }
 
-    /// Returns whether this is about what all groups depend on.
+    /// Returns whether this section holds the host-wide findings, which concern no particular
+    /// group.
     pub(super) fn is_general(&self) -> bool {
         self.groups.is_empty()
     }
@@ -42,14 +46,18 @@ pub(super) fn one_by_one<'a>(findings: &[&'a Finding]) -> Vec<Section<'a>> {
     arrange(findings, BTreeMap::new())
 }
 
-/// Lists a finding that more than a few groups share only once, as worded for the first group. If any finding is shared, the
-/// worst findings come first; otherwise all stay in the order of their groups.
+/// Sorts the findings into sections. A finding that more than `FEW` groups share is listed once,
+/// with the first group's text.
+///
+/// If any findings were merged, the most severe ones come first. Otherwise the original order is
+/// kept.
 pub(super) fn summarized<'a>(findings: &[&'a Finding]) -> Vec<Section<'a>> {
     let mut shared: BTreeMap<Kind, Vec<&'a str>> = BTreeMap::new();
     for finding in findings {
         if let Some(group) = finding.group.as_deref() {
             let groups = shared.entry(kind(finding)).or_default();
-            // A group with several addresses may have several findings of a kind.
+            // List each group only once: a group with several VIPs can have several equivalent
+            // findings.
             if groups.last() != Some(&group) {
                 groups.push(group);
             }
@@ -78,7 +86,8 @@ fn arrange<'a>(
 ) -> Vec<Section<'a>> {
     let mut sections: Vec<Section<'a>> = Vec::new();
     for finding in findings {
-        // The first finding of a kind takes the groups, and stands for the others.
+        // Of a set of duplicates, the first finding takes the list of groups. The later ones find
+        // the list empty and are skipped.
         let groups = match shared.get_mut(&kind(finding)).map(mem::take) {
             Some(groups) if groups.is_empty() => continue,
             Some(groups) => groups,

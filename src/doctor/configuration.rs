@@ -1,4 +1,5 @@
-//! Applier: judges the configuration itself, and whether a daemon runs with it.
+//! Applier: checks the configuration itself, and whether the running daemon has refused to reload
+//! it.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +11,8 @@ use crate::daemon::OpenFiles;
 use crate::operate::{NAMED, listed};
 use crate::status::GroupReport;
 
-/// Judges the configuration, and the `mistakes` of the files that it leaves out.
+/// Adds findings for the configuration's warnings, and for `mistakes`, the errors in config files
+/// that could not be loaded.
 pub(super) fn judge(
     config: &Config,
     mistakes: Option<&Problems>,
@@ -39,7 +41,8 @@ pub(super) fn judge(
             "vip-elector check-config --config=FILE shows where each value comes from",
         );
     }
-    // A unit has its own limit, which this process does not know.
+    // This checks the open-file limit of the current shell. A systemd unit has its own limit, which
+    // is unknown here.
     if let (None, Err(too_few)) = (daemon, OpenFiles::of(config).check()) {
         findings.warning(
             Subject::OpenFiles,
@@ -50,7 +53,8 @@ pub(super) fn judge(
     judge_endpoints(config, findings);
 }
 
-/// Reports a refused reload, with the settings in which `active` differs from the `rejected` files.
+/// Reports that the daemon refused its last reload, and lists the settings that differ between the
+/// `active` and the `rejected` configuration.
 pub(super) fn judge_reload(
     active: &Config,
     rejected: Option<&Config>,
@@ -78,7 +82,7 @@ pub(super) fn judge_reload(
     );
 }
 
-/// Returns each setting as `check-config` prints it, without its origin.
+/// Returns each setting as `check-config` prints it, without the comment that names its source.
 fn settings(config: &Config) -> BTreeSet<String> {
     let described = config.describe();
     let settings = described
@@ -89,7 +93,8 @@ fn settings(config: &Config) -> BTreeSet<String> {
         .collect()
 }
 
-/// Warns of an endpoint of the store that is a virtual IP: while nobody has that, nobody could be elected through it.
+/// Warns if a store endpoint is one of the configured VIPs. When the leader fails, that endpoint
+/// becomes unreachable and cannot be used to elect a new leader.
 fn judge_endpoints(config: &Config, findings: &mut Findings) {
     let mut elected = BTreeSet::new();
     for group in &config.groups {

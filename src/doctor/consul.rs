@@ -1,4 +1,5 @@
-//! Pure: judges Consul: endpoints, servers, the token and its rights, the agent, and the checks.
+//! Pure: evaluates Consul for `doctor`: endpoints, servers, the ACL token and its permissions, the
+//! agent, and health checks.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,51 +18,61 @@ use crate::config::duration::{self, Go};
 use crate::health::Warning;
 use crate::status::GroupReport;
 
-/// What Consul answered.
+/// The facts gathered from Consul.
 #[derive(Clone, Debug)]
 pub(crate) struct Facts {
     /// The endpoints in the order of the configuration.
     pub endpoints: Vec<Endpoint>,
-    /// How many servers are voters.
+    /// The number of Consul servers that vote in Raft; `None` if the request failed.
     pub peers: Option<usize>,
-    /// The token; `None` where Consul has no ACL.
+    /// The ACL token as Consul describes it; `Ok(None)` if ACLs are disabled.
     pub token: Result<Option<Token>, Failure>,
     /// Whether the token is read from a file, and so can be replaced while the daemon runs.
     pub token_from_file: bool,
-    /// Whether the doctor has no token while a daemon, which may have one, is running on this host.
+    /// True if `doctor` was given no token, but a daemon that may have one could be running on this
+    /// host.
     pub lacks_daemons_token: bool,
     /// The ACL rules that the daemon needs, each with whether the token has it.
     pub rights: Vec<Right>,
     /// The settings of the Consul agent.
     pub agent: Result<AgentSettings, Failure>,
-    /// The shortest and the longest session TTL that the servers accept, as they write them.
+    /// The minimum and maximum session TTL that the Consul servers accept, as Go duration strings.
     pub ttl_bounds: Option<(String, String)>,
-    /// The check of each `--check-id`; `None` where the agent has no such check.
+    /// Each configured `--check-id` with its Consul health check; `Ok(None)` if the agent shows no
+    /// such check.
     pub checks: Vec<(String, Result<Option<Check>, Failure>)>,
-    /// Whether maintenance mode, of this host's node or of the check's service, keeps it from
-    /// leading.
+    /// Whether Consul's maintenance mode, on this node or on the health check's service, prevents
+    /// this host from leading.
     pub maintenance: Result<Health, Failure>,
-    /// The IDs of the checks that are scripts. Only read while a check warns.
+    /// The IDs of Consul's script checks. Empty unless a configured check is in the `warning`
+    /// state.
     pub scripts: BTreeSet<String>,
-    /// How the agent was started; `None` if none is found on this host.
+    /// The local Consul agent's command line and config files; `None` if no agent process was
+    /// found.
     pub agent_startup: Option<agent::Facts>,
-    /// Whether requests are sent without vip-manager's token, because only that works.
+    /// Whether the client has stopped sending the token from vip-manager's config file, because
+    /// Consul only accepts the requests without it.
     pub goes_without_token: bool,
 }
 
 impl Facts {
-    /// Returns whether Consul's denials, and what it hides, are evidence about the token. Without
-    /// its servers an agent cannot look a token up, and may deny everything.
+    /// Returns whether denied requests and hidden results can be blamed on the ACL token.
+    ///
+    /// They cannot while the Consul servers are unavailable, because the agent is then unable to
+    /// resolve the token and may deny everything.
     fn is_token_checked(&self) -> bool {
         let is_unanswered = |failure: &Failure| failure.kind != FailureKind::Denied;
         has_leader(&self.endpoints) && !self.token.as_ref().is_err_and(is_unanswered)
     }
 
-    /// Records what the daemon knows of a check that the token may not read. It could not take part without the check, and
-    /// is refused a session while that is critical.
+    /// Infers the state of the Consul check `known` from the daemon's report, if the token may not
+    /// read that check.
+    ///
+    /// The check must exist if the daemon is a candidate. It is critical if Consul refuses the
+    /// daemon a session for that reason.
     pub(super) fn learn_of_check(&mut self, known: &str, daemon: &GroupReport) {
         let has_acl = !matches!(self.token, Ok(None)) && !self.lacks_daemons_token;
-        // The daemon's report quotes Consul's refusal.
+        // The daemon's report quotes the error with which Consul refused to create a session.
         let refusal = daemon.trouble.as_deref().and_then(refused_check);
         let is_critical = refusal == Some(Cause::CriticalCheck(known.to_owned()));
         for (id, check) in &mut self.checks {
@@ -85,16 +96,17 @@ impl Facts {
     }
 }
 
-/// One Consul endpoint, with its answer to the question for the raft leader.
+/// A Consul endpoint, with its response to a request for the Raft leader.
 #[derive(Clone, Debug)]
 pub(crate) struct Endpoint {
     /// The endpoint as it is configured.
     pub label: String,
-    /// Whether it is on this host; `None` where its name does not show that.
+    /// Whether the endpoint is on this host; `None` if that is unknown, as for a DNS name.
     pub local: Option<bool>,
-    /// The raft leader that it knows, or why there was no answer.
+    /// The Raft leader that the endpoint reports, `Ok(None)` if it knows none, or the request's
+    /// error.
     pub answer: Result<Option<String>, Failure>,
-    /// How long the answer took.
+    /// The duration of the request.
     pub took: Duration,
 }
 
@@ -109,11 +121,11 @@ pub(super) fn has_leader(endpoints: &[Endpoint]) -> bool {
 pub(crate) struct Right {
     /// The rule as it is written in a policy.
     pub rule: String,
-    /// What happens without the rule.
+    /// A sentence that describes what happens if the token lacks the rule.
     pub without: String,
-    /// Whether the token has the rule.
+    /// The result of testing whether the token has the rule.
     pub verdict: Verdict,
-    /// Whether no host can lead without the rule.
+    /// True if no host can become leader without the rule.
     pub vital: bool,
 }
 
@@ -122,14 +134,14 @@ pub(crate) struct Right {
 pub(crate) struct Wanted {
     /// The TTLs of the sessions.
     pub ttls: BTreeSet<Duration>,
-    /// How long an answer may take before a leader loses its lease.
+    /// The longest time that Consul may take to respond before a leader's lease expires.
     pub longest_answer: Duration,
     /// Whether the daemon registers a service with a liveness check.
     pub has_liveness_check: bool,
 }
 
-/// The doctor warns if a check can take longer than this to notice a failure. Such a check is
-/// slower than the replacement of a lost host, which is hardly intended.
+/// `doctor` warns if a Consul health check can take longer than this to detect a failure. A failed
+/// service would then be replaced more slowly than a dead host, which is unlikely to be intended.
 const SLOW_CHECK: Duration = Duration::from_secs(15);
 
 /// Consul's default timeout for a check that sets none.
@@ -137,10 +149,10 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
 const ASK_AGAIN: &str = "run doctor again when consul's servers answer";
 
-/// The remedy where only the daemon has a token.
+/// The advice to print when `doctor` was run without the daemon's token.
 const GIVE_TOKEN: &str = crate::wording::CONSUL.give_credentials;
 
-/// Adds the findings that follow from the facts.
+/// Adds the findings about Consul.
 pub(super) fn judge(facts: &Facts, wanted: &Wanted, findings: &mut Findings) {
     if facts.goes_without_token {
         let (what, remedy) = GOES_WITHOUT_TOKEN;
@@ -170,8 +182,8 @@ pub(super) fn judge(facts: &Facts, wanted: &Wanted, findings: &mut Findings) {
     }
 }
 
-/// Says what the agent's own token needs to remove the service of the liveness check, if Consul
-/// has ACLs and may be new enough. No request shows the rights of that token.
+/// Reminds the operator that, from Consul 1.15 on, the agent's own ACL token needs permission to
+/// deregister the daemon's service. No API request can verify that permission.
 fn judge_deregistration(facts: &Facts, findings: &mut Findings) {
     let agent = facts.agent.as_ref().ok();
     let is_older = agent.is_some_and(|agent| is_before_1_15(&agent.version));
@@ -242,7 +254,8 @@ fn judge_endpoint(one: &Endpoint, reached: bool, wanted: &Wanted, findings: &mut
     }
 }
 
-/// Judges the token and, if Consul knows it, its rights.
+/// Adds the findings about the ACL token and, if Consul recognises the token, about its
+/// permissions.
 fn judge_token(facts: &Facts, findings: &mut Findings) {
     let token = match &facts.token {
         Ok(None) => {

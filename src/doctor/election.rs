@@ -1,4 +1,5 @@
-//! Pure: judges the election of one group: its lock, its candidates and this host's name.
+//! Pure: evaluates one group's election for `doctor`: the lock, the candidates and this host's
+//! name.
 
 use std::sync::Arc;
 
@@ -17,34 +18,38 @@ use crate::status::verdict::leader::lost_leader;
 use crate::status::{GroupReport, Role};
 use crate::wording::Wording;
 
-/// What is known about this host in all of its groups.
+/// The facts about this host that are the same for all of its groups.
 pub(super) struct Facts {
     pub(super) store: &'static Wording,
-    /// The endpoints for [`Wording::aim`].
+    /// The store's endpoints, which [`Wording::aim`] inserts into suggested commands.
     pub(super) endpoints: String,
     /// This host's name according to the kernel.
     pub(super) host_name: String,
-    /// This host's Consul node; `None` if it could not be read, and on etcd.
+    /// The name of this host's Consul node; `None` if it could not be read, or if the store is
+    /// etcd.
     pub(super) node: Option<String>,
-    /// The sessions that the store shows.
+    /// The sessions in the store that `doctor` is allowed to read.
     pub(super) sessions: Arc<Vec<Session>>,
-    /// Whether `doctor` has no credentials while a daemon, which may have some, runs on this host.
+    /// True if `doctor` was given no credentials, but a daemon that may have some could be running
+    /// on this host.
     pub(super) lacks_daemons_token: bool,
     pub(super) vouching: Vouching,
 }
 
-/// Whether this host vouches for a leader, and relies on voters when it leads.
+/// Whether this host takes part in vouching, by which the other hosts let the leader keep the VIP
+/// while the store is unreachable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Vouching {
     On,
-    /// `--vouch=off` or `--peer-watch=off`.
+    /// Disabled by `--vouch=off` or `--peer-watch=off`.
     Off,
     NoMachineId,
-    /// vip-manager moves the VIP.
+    /// Vouching does not apply, because vip-manager moves the VIP.
     NotNeeded,
 }
 
-/// Returns who should have the VIPs of the group `key`, in which this host is called `name`.
+/// Determines the leader of the group with the trigger key `key`. `name` is this host's name in
+/// that group.
 pub(super) fn leadership(key: &str, name: &str, read: &Examined) -> Leadership {
     let (lock, daemon) = (lock(read), read.daemon.as_ref());
     let leader = match &read.view {
@@ -54,7 +59,7 @@ pub(super) fn leadership(key: &str, name: &str, read: &Examined) -> Leadership {
             who_leads(Asker::Command(&unread, &[]), lock, daemon).map(str::to_owned)
         }
     };
-    // The holder of the lock may have the VIP even if its daemon does not answer.
+    // Fall back to the lock holder, which may have the VIP even if its daemon does not respond.
     let leader = leader.or_else(|| holder(read).map(str::to_owned));
     let is_twin = daemon.is_some_and(GroupReport::is_idle_twin);
     Leadership {
@@ -65,9 +70,11 @@ pub(super) fn leadership(key: &str, name: &str, read: &Examined) -> Leadership {
     }
 }
 
-/// Returns whether the leader has no voters although all hosts are set up to vouch.
+/// Returns whether no peer answers the leader's heartbeats, although all hosts are configured to do
+/// so.
 ///
-/// The leader's daemon reports that. On other hosts, a lock without a voter list shows it.
+/// On the leader, this is taken from the daemon's report. On other hosts, it is inferred from a
+/// lock that refers to no voter list.
 pub(super) fn is_leader_unheard(read: &Examined) -> bool {
     let (Ok(entries), Some(leader)) = (&read.entries, holder(read)) else {
         return false;
@@ -101,14 +108,16 @@ fn holder(read: &Examined) -> Option<&str> {
     key.lock.holder().map(|_| key.value.as_str())
 }
 
-/// Returns each host whose daemon runs and, if the host cannot vouch, what to do about that.
+/// Returns the name of each host with a running daemon. If a host cannot vouch for the leader
+/// (extend its lease by answering heartbeats), advice for fixing that is included.
 fn possible_voters(entries: &GroupRead) -> impl Iterator<Item = (&str, Option<&str>)> {
     const COMPANION: &str =
         "that host runs without --manage-vip; add the flag there, as in step 3 of vip-manager.md";
     const NO_PORT: &str = "on that host, remove --peer-watch=off; if its log says that the hosts cannot hear one another, free the port or set --peer-listen to another one";
     const NO_MACHINE: &str =
         "on that host, remove --vouch=off, and check that /etc/machine-id has an id";
-    // A member's entry does not show whether the host manages VIPs.
+    // The store entry of an unfit or drained host does not show whether `--manage-vip` is set, so
+    // this advice lists every possible cause.
     const EITHER: &str =
         "that host needs --manage-vip, an id in /etc/machine-id, and no --vouch=off";
     let candidates = entries.candidates.iter().map(|host| {
@@ -160,7 +169,8 @@ pub(super) fn judge(key: &str, name: &str, read: &Examined, own: &Facts, finding
     judge_vouching(name, entries, has_voters, own, findings);
 }
 
-/// Returns the remedy for a failed read. Only a denial can be the fault of the credentials.
+/// Returns the advice for a failed read from the store. It mentions the credentials only if access
+/// was denied.
 fn see_above(failure: &Failure, store: &Wording) -> String {
     let (name, account) = (store.name, store.account);
     match failure.kind == FailureKind::Denied {
@@ -201,8 +211,10 @@ fn judge_lock(key: &str, read: &Examined, own: &Facts, findings: &mut Findings) 
     findings.ok(Subject::Lock, format!("{key} is {state}"));
 }
 
-/// Reports other nodes that take part under this host's name, and returns whether there are
-/// certainly none. etcd has no nodes, so only the daemons notice a twin there.
+/// Reports another Consul node that uses this host's name in the group. Returns true if the name is
+/// known to be unique.
+///
+/// etcd has no nodes, so there only the daemon can detect a duplicate name.
 fn judge_namesakes(name: &str, read: &Examined, own: &Facts, findings: &mut Findings) -> bool {
     let entries = read.entries.iter();
     let candidates = entries.flat_map(|entries| &entries.read.candidates);
@@ -234,8 +246,8 @@ fn judge_namesakes(name: &str, read: &Examined, own: &Facts, findings: &mut Find
     false
 }
 
-/// Compares the form of this host's name with that of the other hosts. If short and full names are
-/// mixed, vip-manager compares one of them with the wrong name.
+/// Warns if the group mixes short and fully qualified host names, because vip-manager would then
+/// compare the trigger key with the wrong form on some host.
 fn judge_name(name: &str, kernel_name: &str, hosts: &[&str], findings: &mut Findings) {
     let is_full = |name: &str| name.contains('.') && name.parse::<std::net::IpAddr>().is_err();
     let short = |name: &str| name.split('.').next().unwrap_or_default().to_owned();
@@ -281,7 +293,8 @@ fn judge_vouching(
             "systemd-machine-id-setup, then restart the daemon",
         ),
         (Vouching::On, Some((other, remedy))) => {
-            // A host that only lacks its port does not stop the others from vouching.
+            // If the leader has a voter list, the remaining hosts still vouch for it, as when one
+            // host merely lacks its UDP port.
             let cost = if has_voters {
                 "the leader has one voter less"
             } else {

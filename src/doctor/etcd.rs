@@ -1,4 +1,4 @@
-//! Pure: judges etcd: its members, its alarms and the user's rights.
+//! Pure: evaluates etcd for `doctor`: its members, their versions, and the user's permissions.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,11 +16,11 @@ use crate::system::etcd::{Series, Version};
 const GIVE_USER: &str =
     "give the daemon and doctor a user that etcd knows: check etcd-user and etcd-password-file";
 
-/// What etcd has said.
+/// The facts gathered from etcd.
 #[derive(Debug, Default)]
 pub(super) struct Facts {
     pub(super) endpoints: Vec<Asked>,
-    /// How many members have a vote.
+    /// The number of voting etcd members; `None` if it could not be read.
     pub(super) members: Option<usize>,
     /// The user whose rights were tested.
     pub(super) user: Option<String>,
@@ -28,7 +28,7 @@ pub(super) struct Facts {
     /// The trigger keys that another program holds.
     pub(super) held_by_others: Vec<String>,
     pub(super) manages_vip: bool,
-    /// Whether `join` has installed it.
+    /// Whether this is the private etcd that `vip-elector join` installs.
     pub(super) is_private: bool,
 }
 
@@ -41,8 +41,10 @@ fn statuses(endpoints: &[Asked]) -> impl Iterator<Item = &Status> {
     endpoints.iter().flat_map(|endpoint| &endpoint.status)
 }
 
-/// Adds the findings that follow from the facts. A leader loses its address if an answer takes longer than `longest_answer`.
-/// `is_vouched` says that other hosts vouch for the leader of each group.
+/// Adds the findings about etcd.
+///
+/// `longest_answer` is the response time above which a leader loses the VIP. `is_vouched` is true
+/// if every group's leader has voters, which are peers that extend its lease.
 pub(super) fn judge(
     facts: &Facts,
     longest_answer: Duration,
@@ -57,7 +59,8 @@ pub(super) fn judge(
             None => judge_endpoint(endpoint, reached, longest_answer, findings),
         }
     }
-    // A leader with voters outlasts the end of its session. On the private etcd, the verdict says when it lacks them.
+    // Old etcd versions can expire live sessions, but a leader with voters survives that. On the
+    // private etcd, missing voters are reported separately.
     if !is_vouched && !facts.is_private {
         judge_versions(&facts.endpoints, findings);
     }
@@ -80,7 +83,8 @@ pub(super) fn judge(
     }
 }
 
-/// Returns why a member of the private etcd is of no use, and what to do. It may be this machine's own.
+/// Returns a description and advice if a member of the private etcd is unusable. The member may be
+/// the local one.
 fn private_failure(endpoint: &Asked) -> Option<(Explanation, &'static str)> {
     match &endpoint.status {
         Err(failure) if failure.has(&Cause::OtherCluster) => None,
@@ -177,7 +181,9 @@ fn judge_members(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// The advice stays within the series, because a member that skips one crashes the others.
+/// Returns upgrade advice if a stalled etcd leader of this version can expire live leases.
+///
+/// The advice never skips a minor version, because a member that does so crashes the others.
 const fn cure_for_stalls(Version { series, patch }: Version) -> Option<&'static str> {
     match (series, patch) {
         (Series(3, ..4), _) => Some("upgrade all members one series at a time, up to 3.4.31"),

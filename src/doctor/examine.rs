@@ -1,4 +1,5 @@
-//! Applier: gathers the facts of a follower or an elector, and judges them in the order of the report.
+//! Applier: runs `doctor`'s checks in report order, both for a host that takes part in elections
+//! and for one in Patroni mode.
 
 mod common;
 pub(super) mod elector;

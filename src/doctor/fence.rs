@@ -1,16 +1,18 @@
-//! Pure: judges what is left in the fence, and the lifetime behind it.
+//! Pure: reports VIPs left over in the nftables fence, and a VIP lifetime that is too short for
+//! ntpd.
 
 use std::time::Duration;
 
 use super::report::{Findings, Subject};
 use crate::vip::fence::leftovers::{self, Leftover};
 
-/// ntpd looks for new addresses 2 s after the last change of any, so half of the lifetime has to be longer.
+/// The shortest VIP lifetime that works with ntpd. ntpd rescans the interfaces only after 2 s
+/// without an address change, and the daemon refreshes the VIP every half lifetime.
 const QUIET_ENOUGH: Duration = Duration::from_secs(6);
 
 pub(super) struct Facts {
     pub(super) leftovers: Vec<Leftover>,
-    /// Whether ntpd runs on a host that may get the address with a lifetime.
+    /// Whether ntpd runs on this host and the daemon would periodically refresh the VIP's lifetime.
     pub(super) disturbs_ntpd: bool,
     /// The value of `address-lifetime`.
     pub(super) lifetime: Option<Duration>,

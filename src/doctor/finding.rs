@@ -1,4 +1,4 @@
-//! Pure: a finding of the doctor, and the collection of those about one group.
+//! Pure: the result of one `doctor` check, and a collector for such results.
 
 use std::fmt::Write;
 
@@ -14,7 +14,7 @@ use crate::cli::style::{Colour, Style};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Finding {
-    /// How serious it is.
+    /// The severity of the finding.
     pub level: Level,
     /// What the finding is about.
     pub about: Subject,
@@ -22,12 +22,12 @@ pub struct Finding {
     pub group: Option<String>,
     /// What was found, as a sentence.
     pub what: String,
-    /// What to do about it.
+    /// Advice on how to fix the problem; `None` for a check that passed.
     pub remedy: Option<String>,
-    /// Whether this is the verdict that a failover of the group would work.
+    /// Whether this finding states that a failover of the group would work.
     #[serde(skip)]
     pub is_ready: bool,
-    /// The causes of the failure that `what` quotes, if it quotes one.
+    /// The machine-readable causes of the error quoted in `what`; empty if it quotes none.
     #[serde(skip)]
     pub causes: Vec<Cause>,
 }
@@ -36,13 +36,13 @@ pub struct Finding {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Level {
-    /// Everything is as it should be.
+    /// The check passed.
     Ok,
-    /// The check was not possible here.
+    /// The check could not be carried out.
     Unknown,
-    /// It works, but will cause trouble some day.
+    /// The setup works now, but is likely to cause problems later.
     Warning,
-    /// It does not work, or will not.
+    /// The setup does not work, or is certain to fail.
     Problem,
 }
 
@@ -68,7 +68,7 @@ impl Level {
 }
 
 impl Finding {
-    /// Adds the finding to a text, with its subject padded to `width`.
+    /// Appends the finding to `text`, with its subject padded to `width`.
     pub(super) fn write(&self, text: &mut String, width: usize, style: Style) {
         let level = format!("{:<7}", self.level.name());
         let level = style.paint(self.level.colour(), &level);
@@ -84,7 +84,7 @@ impl Finding {
     }
 }
 
-/// Collects findings about one group, or about what all groups share.
+/// Collects the findings about one group, or the host-wide findings.
 #[derive(Debug, Default)]
 pub struct Findings {
     group: Option<String>,
@@ -122,7 +122,7 @@ impl Findings {
         self.found.extend(other.found);
     }
 
-    /// Adds a finding that all is well.
+    /// Records a check that passed.
     pub fn ok(&mut self, about: Subject, what: impl Into<Explanation>) {
         self.add(Level::Ok, about, what.into(), None);
     }
@@ -135,7 +135,7 @@ impl Findings {
         }
     }
 
-    /// Adds a finding that a check was not possible, with what would make it possible.
+    /// Records a check that could not be carried out. `remedy` explains how to make it possible.
     pub fn unknown(
         &mut self,
         about: Subject,
@@ -145,7 +145,7 @@ impl Findings {
         self.add(Level::Unknown, about, what.into(), Some(remedy.into()));
     }
 
-    /// Adds a finding about something that will cause trouble some day.
+    /// Records something that works now, but is likely to cause problems later.
     pub fn warning(
         &mut self,
         about: Subject,
@@ -155,7 +155,7 @@ impl Findings {
         self.add(Level::Warning, about, what.into(), Some(remedy.into()));
     }
 
-    /// Adds a finding about something that does not work, or will not.
+    /// Records something that does not work, or is certain to fail.
     pub fn problem(
         &mut self,
         about: Subject,

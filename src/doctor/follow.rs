@@ -1,4 +1,5 @@
-//! Pure: judges a follower: whether it learns who leads, reaches Patroni, and hears the other followers.
+//! Pure: evaluates a host in Patroni mode: whether it can read the leader, reach Patroni, and
+//! receive datagrams from its peers.
 
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use crate::status::GroupReport;
 pub(super) struct Facts {
     pub(super) follow: Follow,
     pub(super) store: StoreKind,
-    /// What one read has shown, and how long it took.
+    /// The result of reading Patroni's leader once. `took` is the duration of that read.
     pub(super) seen: Result<Seen, Failure>,
     pub(super) took: Duration,
     pub(super) cluster: Cluster,
@@ -26,9 +27,10 @@ pub(super) struct Facts {
 }
 
 pub(super) enum AddressFacts {
-    /// Another program has added the address, and the follower would take it over.
+    /// Another program has added the VIP, and the daemon would take it over.
     TakenOver(Vip),
-    /// The follower would not take the address over, for this reason.
+    /// The VIP is already assigned, and the daemon would refuse to take it over for the given
+    /// reason.
     Guarded(String),
     Usual(Result<Box<address::Facts>, String>),
 }
@@ -103,7 +105,7 @@ fn judge_leader(facts: &Facts, findings: &mut Findings) {
     );
     let terms = &facts.follow.terms;
     if terms.source == Source::Key {
-        // A follower has no session, whose TTL could be too short.
+        // Patroni mode uses no session, so pass a TTL that is long enough never to be the limit.
         let terms = LeaseTerms::managed(terms.lock_delay, MAX_LOCK_DELAY);
         speed::judge(facts.store, facts.took, terms, findings);
     }
@@ -180,7 +182,7 @@ fn judge_peers(facts: &Facts, findings: &mut Findings) {
         Some(daemon) if daemon.silent_hosts.is_empty() => {
             findings.ok(Subject::Followers, format!("none is silent on UDP {port}"))
         }
-        // The verdict says what is wrong.
+        // Unresponsive peers and a stopped daemon are already reported by the group's verdict.
         Some(_) | None => {}
     }
 }

@@ -1,5 +1,5 @@
-//! Applier: collects the facts. It changes nothing on this host, on its network or in the store,
-//! except that the kernel's neighbour table may get a new entry.
+//! Applier: collects the facts for `doctor`. It changes nothing on this host, on the network or in
+//! the store, except that the kernel's neighbour table may gain an entry.
 
 mod address;
 mod agent;
@@ -32,38 +32,40 @@ use crate::peers::own;
 use crate::runtime::RuntimeDirectory;
 use crate::wording;
 
-/// How long to wait before reading a group again whose leader has no voters. A new leader has none
-/// yet, and a lost host is still listed.
+/// How long to wait before re-reading a group in which no peer answers the leader's heartbeats.
+/// That state is temporary after an election, or while a dead host is still listed.
 const SETTLED: Duration = Duration::from_secs(5);
 
-/// How many groups are examined at once. Probing the VIP of a leaderless group takes more than a
-/// second, and an entry in the kernel's neighbour table.
+/// How many groups are examined concurrently. Probing the VIP of a leaderless group takes over a
+/// second, and uses an entry in the kernel's neighbour table.
 const GROUPS_AT_ONCE: usize = 64;
 
 /// How many requests to the store are in flight at once.
 const READS_AT_ONCE: usize = 16;
 
-/// The facts about an elector.
+/// The facts gathered about a host in election mode.
 pub(super) struct Facts {
     pub(super) store: Any<doctor::consul::Facts, doctor::etcd::Facts>,
-    /// How long the store takes to confirm a lock, if it has a leader and lets this host read.
+    /// How long the store took to confirm lock ownership; `None` if it has no Raft leader or
+    /// refused the request.
     pub(super) proof_took: Option<Duration>,
     pub(super) host: doctor::host::Facts,
     pub(super) election: election::Facts,
     pub(super) groups: Vec<GroupFacts>,
 }
 
-/// The facts about one group of an elector.
+/// The facts gathered about one group in election mode.
 pub(super) struct GroupFacts {
     pub(super) group: Arc<Group>,
-    /// What the store and the daemon say, with the view that `status` shows.
+    /// The group's state as read from the store and the local daemon, with the view that `status`
+    /// shows.
     pub(super) read: Examined,
     pub(super) owner: owner::Facts,
-    /// Each VIP that this host manages, or why the kernel did not show it.
+    /// The facts about each of the group's VIPs, or the error from querying the kernel.
     pub(super) addresses: Vec<Result<doctor::address::Facts, String>>,
 }
 
-/// Collects the facts about an elector.
+/// Collects the facts about a host in election mode.
 pub(super) async fn look(config: &Config, store: &AdminClient, host_name: &str) -> Facts {
     let host = host::look(config);
     let network = &address::open(config);
@@ -143,7 +145,8 @@ pub(super) async fn look(config: &Config, store: &AdminClient, host_name: &str) 
     }
 }
 
-/// Asks who owns each trigger key, and returns the facts about the groups without their VIPs.
+/// Checks whether another program owns each trigger key, and returns each group's facts with
+/// `addresses` still empty.
 async fn owners(
     config: &Config,
     store: &AdminClient,
@@ -156,7 +159,7 @@ async fn owners(
             group: Arc::clone(group),
             owner: match &read.key {
                 Ok(key) => store.ownership(group.name(), &key.lock, timeout).await,
-                // An unreadable key has its own finding.
+                // An unreadable key is reported separately.
                 Err(_) => Ok(Ownership::Ours),
             },
             read,

@@ -1,5 +1,5 @@
-//! Pure: judges this host's health, from one run of the probe and from what the running daemon
-//! reports.
+//! Pure: evaluates this host's health, from one run of the health check and from the running
+//! daemon's report.
 
 use vip_core::election::cause::Cause;
 use vip_store::explanation::Explanation;
@@ -18,20 +18,21 @@ use crate::wording::Wording;
 pub(crate) struct Facts {
     /// The configured health probe, and the result of running it once.
     pub probe: Option<(Probe, ProbeResult)>,
-    /// Whether a probe command was run as the daemon's user.
+    /// Whether `doctor` runs as root or as the daemon's user, so that a failing health command is
+    /// meaningful.
     pub is_daemons_user: bool,
     /// Whether a daemon is running.
     pub runs: bool,
     /// Whether a daemon is running and does not answer.
     pub is_silent: bool,
-    /// Whether the running daemon considers this host healthy, and its explanation; `None` where it
-    /// does not say.
+    /// Whether the running daemon considers this host healthy, with its explanation; `None` if it
+    /// reports no health state.
     pub daemon: Option<(bool, String)>,
-    /// Whether that explanation is about a check in Consul.
+    /// Whether the daemon's explanation of its health state refers to a Consul check.
     pub is_about_check: bool,
 }
 
-/// Adds the findings that follow from the facts.
+/// Adds the findings about this host's health.
 pub(crate) fn judge(facts: &Facts, findings: &mut Findings) {
     if facts.is_silent {
         findings.problem(
@@ -40,7 +41,7 @@ pub(crate) fn judge(facts: &Facts, findings: &mut Findings) {
             "if it was not started a moment ago, restart its unit",
         );
     }
-    // The findings about Consul have said what is wrong with its check, and what follows.
+    // Do not report a failing Consul check again if the Consul findings already cover it.
     let check_fails =
         findings.has(|one| (one.level, one.about) == (Level::Problem, Subject::Check));
     if let Some((probe, tried)) = &facts.probe {
@@ -115,7 +116,8 @@ fn judge_probe(probe: &Probe, tried: &ProbeResult, facts: &Facts, findings: &mut
     }
 }
 
-/// Reports a unit of the health check that can never pass, or never fail.
+/// Reports a systemd unit in the health check that does not exist, or that stays active even if its
+/// service dies.
 pub(super) fn judge_unit(name: &str, unit: &Unit, findings: &mut Findings) {
     if unit.get("LoadState") == "not-found" {
         findings.problem(
@@ -136,14 +138,15 @@ pub(super) fn judge_unit(name: &str, unit: &Unit, findings: &mut Findings) {
     }
 }
 
-/// Names the lines that keep the health command from failing.
+/// Reports each script line in the health command that stops keepalived instead of exiting with a
+/// failure.
 pub(super) fn judge_stops(stops: &[String], findings: &mut Findings) {
     for stop in stops {
         findings.problem(Subject::Health, stop, script::ADVICE);
     }
 }
 
-/// Warns that nothing watches the service.
+/// Warns that no health check is configured.
 pub(super) fn judge_lack(store: &Wording, findings: &mut Findings) {
     findings.warning(
         Subject::Health,
@@ -182,7 +185,8 @@ fn remedy(what: &ProbeTarget, why: &Explanation) -> String {
     }
 }
 
-/// Returns the advice for the case that the probe and the daemon keep disagreeing.
+/// Returns the advice to print when `doctor`'s run of the health check disagrees with the daemon's
+/// result.
 fn differs(what: &ProbeTarget) -> &'static str {
     let is_unit = |part: &ProbeTarget| matches!(part, ProbeTarget::Unit(_));
     if what.has_command() {

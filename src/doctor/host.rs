@@ -1,5 +1,5 @@
-//! Pure: judges this host: the daemon's privileges, other programs that move addresses, and the
-//! clock.
+//! Pure: evaluates this host for `doctor`: the daemon's privileges, other programs that move VIPs,
+//! and the clock.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::process::privileges::DROP_IN;
 /// What is known about this host.
 #[derive(Clone, Debug)]
 pub(crate) struct Facts {
-    /// How messages name the store.
+    /// The store's name, as printed in messages.
     pub store_name: &'static str,
     /// Whether the daemon manages the virtual IPs on this host (`--manage-vip`).
     pub manage_vip: bool,
@@ -19,10 +19,10 @@ pub(crate) struct Facts {
     pub is_daemons_user: bool,
     /// The capabilities that `--manage-vip` needs and this process lacks.
     pub missing_capabilities: Result<Vec<String>, String>,
-    /// Whether the configuration asks for an address without a lifetime (`--kernel-lease=off`) on a
-    /// kernel that cannot mark addresses as vip-elector's own.
+    /// True if `--kernel-lease=off` is set, but the kernel is too old to tag IP addresses with
+    /// vip-elector's protocol ID.
     pub unmarked: bool,
-    /// The runtime directory, and whether it can be written to, or why not.
+    /// The path of the runtime directory, and an error message if it is not writable.
     pub runtime_directory: (String, Result<(), String>),
     /// Whether the disk of the runtime directory is full.
     pub runtime_full: bool,
@@ -33,14 +33,15 @@ pub(crate) struct Facts {
     pub second_daemons: Vec<Process>,
     /// Whether this user can see the processes of other users.
     pub sees_processes: bool,
-    /// Running programs that could move the same address.
+    /// Running programs, such as keepalived, that could manage the same VIP.
     pub rivals: Vec<Process>,
-    /// The address where heartbeats are received, and whether a program uses that port; `None`
-    /// where that cannot be determined.
+    /// The UDP address for receiving heartbeats, and whether its port is in use (`None` if
+    /// unknown). The whole field is `None` if heartbeats are disabled.
     pub heartbeats: Option<(SocketAddr, Option<bool>)>,
-    /// Whether it is the running daemon that uses that port; `None` where another vip-elector may.
+    /// Whether the running daemon owns the heartbeat port; `None` if that cannot be determined.
     pub daemon_has_port: Option<bool>,
-    /// What a fast takeover needs of this host, if the daemon manages the address.
+    /// Whether this host supports a fast takeover from a dead leader; `None` if that does not
+    /// apply, as when the daemon manages no VIP.
     pub takeover: Option<Takeover>,
     /// The kernel's clock source.
     pub clock_source: Option<String>,
@@ -60,37 +61,38 @@ impl Facts {
     }
 }
 
-/// What keeps a dead leader from being replaced at once, as far as this host can tell.
+/// Whether this host supports a fast takeover from a dead leader and, if not, why.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Takeover {
-    /// Nothing: the kernel can mute an address.
+    /// A fast takeover is possible: the kernel supports the nftables fence, which blocks a dead
+    /// leader's VIP.
     Quick,
-    /// A setting.
+    /// The described setting disables the fast takeover.
     Setting(&'static str),
-    /// The kernel cannot mute an address: it lacks this.
+    /// The kernel lacks the feature `missing`, which the nftables fence needs.
     KernelLacks {
         missing: String,
-        /// Whether it is a module that can be loaded.
+        /// Whether the missing feature is a loadable kernel module.
         is_module: bool,
     },
     /// The kernel does not allow this process to change nftables, or to open packet sockets.
     Forbidden,
-    /// The kernel cannot mute an address, for this reason.
+    /// The kernel rejected the nftables fence with the given error.
     Refused(String),
 }
 
 /// A running program.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Process {
-    /// Its name.
+    /// The process name, from `/proc/PID/comm`.
     pub name: String,
-    /// Its process id.
     pub pid: u32,
-    /// Whether it certainly uses the network of this host, and not that of a container.
+    /// Whether the process is known to be in this host's network namespace, rather than possibly in
+    /// a container.
     pub is_here: bool,
 }
 
-/// Adds the findings that follow from the facts.
+/// Adds the findings about a host in election mode.
 pub(crate) fn judge(facts: &Facts, findings: &mut Findings) {
     judge_daemons(facts, findings);
     judge_capabilities(facts, findings);
@@ -102,7 +104,8 @@ pub(crate) fn judge(facts: &Facts, findings: &mut Findings) {
     judge_clock(facts, findings);
 }
 
-/// Adds the findings that concern a follower, apart from its rivals and its port.
+/// Adds the findings about a host in Patroni mode. The caller checks for competing programs and for
+/// the UDP port.
 pub(super) fn judge_follower(facts: &Facts, findings: &mut Findings) {
     judge_daemons(facts, findings);
     if facts.manage_vip {
@@ -128,7 +131,8 @@ fn judge_daemons(facts: &Facts, findings: &mut Findings) {
             }
         }
     }
-    // Any of them may be the daemon that this user cannot see.
+    // Report duplicate daemons only if every group's daemon was identified. Otherwise an apparent
+    // duplicate may be the real daemon.
     for Process { pid, is_here, .. } in facts.second_daemons.iter().filter(|_| all_seen) {
         let what = format!(
             "process {pid} is a vip-elector with the same file and another runtime directory"
@@ -168,7 +172,7 @@ fn judge_capabilities(facts: &Facts, findings: &mut Findings) {
         Err(why) => return findings.unknown(Subject::Privileges, why, AS_ROOT),
     };
     if let Some(pid) = facts.daemon() {
-        // The daemon would not have started without them.
+        // A running daemon has the capabilities, or it would not have started.
         findings.ok(
             Subject::Privileges,
             format!("process {pid} has CAP_NET_ADMIN and CAP_NET_RAW"),
@@ -331,7 +335,7 @@ fn judge_takeover(facts: &Facts, cost: &str, findings: &mut Findings) {
                 false => "for a faster takeover, run Linux 4.18 or later that was built with this; all else works without",
             },
         ),
-        // The missing capabilities have their own finding, and must be fixed first.
+        // The missing capabilities are reported separately, and must be fixed first.
         Some(Takeover::Forbidden) if lacks_capabilities => findings.unknown(
             Subject::Takeover,
             "whether the kernel can mute an address is not known without CAP_NET_ADMIN and CAP_NET_RAW",
@@ -369,8 +373,8 @@ fn judge_clock(facts: &Facts, findings: &mut Findings) {
             "cat /sys/devices/system/clocksource/clocksource0/current_clocksource",
         ),
     }
-    // The two clocks are read one after the other, so they differ slightly even on a host that was
-    // never suspended.
+    // Allow 1 s of slack: `suspended` is the difference between two clocks that are not read at the
+    // same instant.
     if facts.suspended > Duration::from_secs(1) {
         findings.warning(
             Subject::Clock,

@@ -1,10 +1,11 @@
-//! Pure: puts the troubles of a machine of the private etcd first, and leaves out their symptoms.
+//! Pure: on a machine that runs the private etcd, lists local faults first and omits the findings
+//! that are only their symptoms.
 
 use super::report::{Findings, Level, Subject};
 use crate::private_etcd::{Effect, Trouble};
 use crate::status::verdict::{Reason, Verdict};
 
-/// Returns what is left to say of a group after the troubles.
+/// Returns `verdict` without the reasons that this machine's `troubles` already explain.
 pub(super) fn rest_of(verdict: &Verdict, troubles: &[Trouble]) -> Verdict {
     let mut rest = verdict.clone();
     rest.explain_by(troubles, false);
@@ -24,7 +25,8 @@ pub(super) fn judge(troubles: &[Trouble], mut others: Findings) -> Findings {
             Effect::DaemonDown => findings.problem(Subject::Machine, what, remedy),
             Effect::LockedOut | Effect::MemberDown => {
                 findings.problem(Subject::Machine, what, remedy);
-                // The verdict names the other machines that are down.
+                // Drop the etcd endpoint errors, which are symptoms of this fault. The group's
+                // verdict lists any other machines that are down.
                 others.retain(|other| other.about != Subject::Etcd || other.level == Level::Ok);
             }
         }

@@ -1,10 +1,11 @@
-//! Pure: warns of a store that anybody on the network may write to.
+//! Pure: warns if the store accepts unauthenticated writes from the network.
 
 use vip_store::access::StoreKind;
 
 use super::report::{Findings, Subject};
 
-/// Adds a finding if there are addresses at which the store takes writes without any credentials.
+/// Adds a warning if `open_at` lists any socket address at which the store accepts writes without
+/// credentials.
 pub(super) fn judge(store: StoreKind, open_at: &[String], findings: &mut Findings) {
     if open_at.is_empty() {
         return;

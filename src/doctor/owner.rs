@@ -1,4 +1,4 @@
-//! Pure: judges whether a trigger key belongs to another program.
+//! Pure: reports a trigger key that belongs to another program, such as Patroni.
 
 use vip_core::election::call::Failure;
 use vip_store::admin::Ownership;
@@ -6,10 +6,11 @@ use vip_store::admin::Ownership;
 use super::report::{Findings, Subject};
 use crate::wording::Wording;
 
-/// Who owns a trigger key, or why the store did not say.
+/// The program that owns a trigger key, or the error from querying the store.
 pub(super) type Facts = Result<Ownership, Failure>;
 
-/// Adds the findings that follow from the facts.
+/// Adds a finding if the trigger key `key` belongs to another program, or if its owner could not be
+/// determined.
 pub(super) fn judge(key: &str, facts: &Facts, store: &Wording, findings: &mut Findings) {
     match facts {
         Ok(Ownership::Ours) => {}

@@ -1,4 +1,5 @@
-//! Pure: judges whether the lock-delay is long enough for the pauses that this host's daemon has had, and finds a value that is.
+//! Pure: checks whether the lock-delay is long enough for the longest pause that the daemon has
+//! measured, and suggests a value if it is not.
 
 use std::time::Duration;
 
@@ -8,10 +9,12 @@ use super::report::{Findings, Subject};
 use crate::config::duration::Go;
 use crate::status::GroupReport;
 
-/// How much of the lock-delay should be left. The lease is shorter than that, and a pause may have begun before it is measured.
+/// The safety margin by which the lock-delay should exceed a process pause. The lease is shorter
+/// than the lock-delay, and a pause may have begun before its measurement did.
 const RESERVE: Duration = Duration::from_millis(500);
 
-/// Adds the finding about a daemon that may hold an address. `terms` are those of its shortest lease.
+/// Adds a finding about the longest process pause that `daemon` reports. `terms` are the parameters
+/// of the daemon's shortest lease.
 pub(super) fn judge(daemon: &GroupReport, terms: LeaseTerms, findings: &mut Findings) {
     let report = daemon.host_report.as_ref();
     if let Some(ms) = report.and_then(|report| report.longest_pause_ms) {

@@ -3,12 +3,13 @@
 use super::finding::{Finding, Level};
 use super::subject::Subject;
 
-/// The errors that a text has explained so far, each with its endpoint.
+/// The errors that the report has printed in full so far, as pairs of endpoint and error text.
 #[derive(Default)]
 pub(super) struct Explained(Vec<(String, String)>);
 
 impl Explained {
-    /// Returns the next finding of the text, with a reference in place of each error that was explained before.
+    /// Returns a copy of `finding` in which each error that was already printed is replaced by a
+    /// short reference to it.
     pub(super) fn shorten(&mut self, finding: &Finding) -> Finding {
         let mut short = finding.clone();
         for (endpoint, error) in &self.0 {
@@ -25,7 +26,8 @@ impl Explained {
     }
 }
 
-/// Finds `URL: cause; advice` in a message. An error without advice is as short as a reference to it.
+/// Extracts the endpoint and the error from a message of the form `URL: cause; advice`. Errors
+/// without advice are ignored, because they are too short to be worth abbreviating.
 fn explanation(message: &str) -> Option<(String, String)> {
     let (before, rest) = message.split_at(message.find("http")?);
     let (place, error) = rest.split_once(": ")?;

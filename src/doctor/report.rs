@@ -22,7 +22,6 @@ pub struct Report {
     /// How many virtual IPs were checked.
     #[serde(skip)]
     pub addresses: usize,
-    /// What was found.
     pub findings: Vec<Finding>,
 }
 
@@ -33,8 +32,8 @@ impl Report {
         self.findings.iter().filter(of_level).count()
     }
 
-    /// Returns the findings that need attention, each with its remedy, and one line that counts the
-    /// others. A finding that many groups share appears once.
+    /// Formats the findings that need attention, each with its remedy, followed by the number of
+    /// checks that passed. A finding that many groups share appears once.
     pub fn text(&self, style: Style) -> String {
         let well = self.count(Level::Ok);
         let Self {
@@ -65,7 +64,7 @@ impl Report {
         text
     }
 
-    /// Returns all findings as text: first what concerns all groups, then each group.
+    /// Formats all findings as text: first the host-wide ones, then those of each group.
     pub fn whole_text(&self, style: Style) -> String {
         let mut text = String::new();
         let all: Vec<_> = self.findings.iter().collect();

@@ -1,4 +1,4 @@
-//! Pure: which findings keep `vip-elector-renew` from giving a unit a new process.
+//! Pure: decides which `doctor` findings prevent `vip-elector-renew` from restarting the daemon.
 
 use vip_core::election::cause::Cause;
 
@@ -6,7 +6,8 @@ use super::finding::{Finding, Level};
 use super::subject::Subject;
 use crate::cli::Restart;
 
-/// The findings about access to the key. A failing health check must not block a renewal.
+/// The subjects that concern access to the trigger key. `Health` is excluded, because a failing
+/// health check must not block a restart for renewed credentials.
 const ACCESS: [Subject; 7] = [
     Subject::Consul,
     Subject::Etcd,
@@ -17,11 +18,14 @@ const ACCESS: [Subject; 7] = [
     Subject::Leader,
 ];
 
-/// Keeps only the findings that stand in the way, and returns whether the unit may be restarted.
+/// Returns whether the daemon may be restarted. If any findings block the restart, all others are
+/// removed from `findings`.
 pub(crate) fn judge(restart: Restart, findings: &mut Vec<Finding>) -> bool {
-    // The verdict describes the running process, whose trouble the restart is meant to fix.
+    // Ignore the failover verdict: it describes the running process, whose problems the restart is
+    // meant to fix.
     findings.retain(|finding| finding.about != Subject::Verdict);
-    // Only the store can tell half a password from a whole one.
+    // Renewed credentials may be only partly written. Only a successful read from the store shows
+    // that they are valid.
     let is_key_read = findings.iter().any(|finding| {
         matches!(finding.about, Subject::Lock | Subject::Leader)
             && matches!(finding.level, Level::Ok | Level::Warning)

@@ -1,4 +1,5 @@
-//! Pure: judges whether the members of the private etcd, and the program that this one would start next, have one series.
+//! Pure: checks that the private etcd's members run the same minor version, and that the locally
+//! installed etcd binary is compatible with them.
 
 use vip_store::etcd::probe::Asked;
 
@@ -6,7 +7,8 @@ use super::report::{Findings, Subject};
 use crate::private_etcd::series::{Running, Site, misfit};
 use crate::system::etcd::Version;
 
-/// `installed` is the version of this machine's program, if it runs a member.
+/// Adds the findings about etcd versions. `installed` is the version of the local etcd binary, if
+/// this machine runs a member.
 pub(super) fn judge(members: &[Asked], installed: Option<Version>, findings: &mut Findings) {
     let running = Vec::from_iter(members.iter().filter_map(|member| {
         Some(Running {
@@ -28,7 +30,7 @@ pub(super) fn judge(members: &[Asked], installed: Option<Version>, findings: &mu
             format!("on one such machine at a time, {}, and run: sudo systemctl restart vip-elector-etcd", oldest.next().how_to_install()),
         );
     }
-    // A cluster has the series of its oldest member.
+    // An etcd cluster's version is the minor version of its oldest member.
     let running = running.into_iter().map(|member| Running {
         cluster: Some(oldest),
         ..member

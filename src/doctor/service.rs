@@ -1,4 +1,4 @@
-//! Pure: judges whether the service would start again: after a reboot, and with the files that it has to read.
+//! Pure: checks that the daemon's systemd unit would start after a reboot, and can read its files.
 
 use vip_store::text::shell_word;
 
@@ -8,19 +8,21 @@ use crate::private_etcd::{ETCD, KEY};
 
 /// What is known about the service that uses this configuration.
 pub(super) struct Facts {
-    /// The service's unit, if any, and whether it starts at boot; or why systemd did not say.
+    /// The name of the systemd unit, if there is one, and whether it is enabled; or the error from
+    /// querying systemd.
     pub(super) unit: Result<Option<(String, bool)>, String>,
-    /// The files that it cannot read, each with its option; `None` if this user cannot try that.
+    /// The files that the service cannot read, each as option name, path and cause. `None` if the
+    /// current user cannot test this.
     pub(super) closed_files: Option<Vec<(&'static str, String, Obstacle)>>,
     /// Whether the unit has `Restart=no`, so that `vip-elector-renew` cannot replace its process.
     pub(super) never_restarts: bool,
     pub(super) ties: Vec<Tie>,
 }
 
-/// A line by which a unit stops whenever the store's does.
+/// A systemd dependency that stops `unit` whenever the Consul or etcd unit `store` stops.
 pub(super) struct Tie {
     pub(super) unit: String,
-    /// `Requires`, or another option with that effect.
+    /// The dependency type: `Requires`, `BindsTo` or `PartOf`.
     pub(super) option: &'static str,
     pub(super) store: String,
 }
@@ -31,7 +33,8 @@ pub(super) enum Obstacle {
     Sandbox,
 }
 
-/// Returns how to let the daemon read the key of the private etcd. Under any other group, etcd itself could not read it.
+/// Returns advice on giving the daemon read access to the private etcd's TLS key. The file must
+/// belong to etcd's group, or etcd itself could not read it.
 pub(super) fn open_private_key() -> String {
     format!(
         "run `sudo chgrp {ETCD} {KEY} && sudo chmod 640 {KEY}`; the unit also needs SupplementaryGroups={ETCD}, which `join` \
@@ -39,7 +42,7 @@ pub(super) fn open_private_key() -> String {
     )
 }
 
-/// Adds the findings that follow from the facts.
+/// Adds the findings about the daemon's systemd unit.
 pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
     match &facts.unit {
         Ok(None) => {}

@@ -1,4 +1,5 @@
-//! Pure: judges whether the store proves a lock soon enough for the lock-delay, and finds the value that fits.
+//! Pure: checks whether the store confirms lock ownership quickly enough for the lock-delay, and
+//! suggests a longer lock-delay if not.
 
 use std::time::Duration;
 
@@ -8,17 +9,19 @@ use vip_store::access::StoreKind;
 use super::report::Findings;
 use crate::config::duration::Go;
 
-/// How long a daemon waits for most answers, whatever its lock-delay is.
+/// The upper limit on the daemon's timeout for most store requests, regardless of the lock-delay.
 const LONGEST_CALL: Duration = Duration::from_secs(2);
 
-/// Returns how long a proof may take. Behind a fence, a new leader's lease has to last for two answers in a row.
+/// Returns how long the store may take to confirm lock ownership. The limit with the nftables fence
+/// is halved, because a new leader's lease must last for two consecutive requests.
 pub(super) fn longest_answer(terms: &LeaseTerms) -> Duration {
     terms
         .longest_answer()
         .max(terms.longest_fenced_answer() / 2)
 }
 
-/// Adds the finding about how long the store's proof `took`. As for an endpoint, half of the allowed time is worth a warning.
+/// Adds a finding about `took`, the time that the store needed to confirm lock ownership. More than
+/// half of the allowed time gives a warning.
 pub(super) fn judge(kind: StoreKind, took: Duration, terms: LeaseTerms, findings: &mut Findings) {
     let (about, store) = (kind.into(), kind.name());
     let (allowed, ms) = (longest_answer(&terms), took.as_millis());
@@ -52,7 +55,8 @@ pub(super) fn judge(kind: StoreKind, took: Duration, terms: LeaseTerms, findings
     }
 }
 
-/// Returns the flags with which there is no warning, even if the daemons' own requests double the time.
+/// Returns the `--lock-delay` and `--ttl` flags that would avoid the warning, even if the daemons'
+/// own load doubles the store's latency.
 fn fitting_flags(took: Duration, terms: LeaseTerms) -> String {
     let needed = (took * 2).min(LONGEST_CALL) * 2;
     let with = |span: Duration| match terms.is_managed() {

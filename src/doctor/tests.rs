@@ -1,4 +1,4 @@
-//! Helpers for the tests of all judging modules.
+//! Shared helpers for the tests of `doctor`'s checks.
 
 use super::report::{Findings, Level};
 
@@ -20,7 +20,8 @@ pub(super) fn bad(judge: impl FnOnce(&mut Findings)) -> Vec<Bad> {
         .collect()
 }
 
-/// Panics unless this is the only finding.
+/// Asserts that `found` contains exactly one finding, with the given level and subject, whose text
+/// contains `words`.
 pub(super) fn assert_alone(found: &[Bad], level: Level, about: &str, words: &str) {
     let [(found_level, found_about, what)] = found else {
         panic!("{words}: {found:?}");

@@ -1,11 +1,12 @@
-//! Pure: the verdict of a group as findings.
+//! Pure: converts a group's verdict (whether a failover would work) into `doctor` findings.
 
 use vip_store::access::StoreKind;
 
 use super::report::{Finding, Findings, Subject};
 use crate::status::verdict::{Kind, Reason, State, Verdict};
 
-/// `is_new` says that no host has taken part yet. That nobody leads is no problem then.
+/// Adds the findings for a group's verdict. `is_new` is true if no host has joined the group yet,
+/// in which case having no leader is not a problem.
 pub(super) fn judge(verdict: &Verdict, is_new: bool, store: StoreKind, findings: &mut Findings) {
     if verdict.state == State::Ready {
         let unchecked = String::from_iter(
@@ -28,7 +29,7 @@ pub(super) fn judge(verdict: &Verdict, is_new: bool, store: StoreKind, findings:
 }
 
 pub(crate) fn add(reason: &Reason, store: StoreKind, findings: &mut Findings) {
-    // These kinds mean that something is failing already, before any machine is lost.
+    // These reasons describe a present failure, not just a risk, so they are reported as problems.
     const FAILS: &[Kind] = &[
         Kind::CutOff,
         Kind::NoAddress,
@@ -38,7 +39,7 @@ pub(crate) fn add(reason: &Reason, store: StoreKind, findings: &mut Findings) {
         Kind::StoreTrouble,
         Kind::Route,
     ];
-    // These kinds need attention even if their effect on clients is not known.
+    // These reasons are reported as problems even if their effect on clients is unknown.
     const URGENT: &[Kind] = &[Kind::StoreTrouble, Kind::NoLeader, Kind::TwoHolders];
     let (about, what) = (
         subject(reason, store),
@@ -57,7 +58,8 @@ pub(crate) fn add(reason: &Reason, store: StoreKind, findings: &mut Findings) {
     }
 }
 
-/// Calls no group ready on a host with a broken file. `others` are the reasons of other daemons there.
+/// Removes all "ready" findings, for use when a config file on this host is invalid. Also adds a
+/// problem for each of `others`, the config errors of the host's other daemons.
 pub(crate) fn withdraw_ready(others: &[Reason], findings: &mut Vec<Finding>) {
     findings.retain(|finding| !finding.is_ready);
     let mut problems = Findings::of(None);

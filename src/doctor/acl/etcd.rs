@@ -1,4 +1,5 @@
-//! Pure: the rights that the daemon's user needs in etcd, as the commands that make a role.
+//! Pure: lists the permissions that the daemon's etcd user needs, and generates the `etcdctl`
+//! commands that create a role with them.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -21,18 +22,18 @@ const HEADER: &str = "\
 etcdctl role add vip-elector
 ";
 
-/// The right to read and write a key, or all keys with a prefix.
+/// A read-write permission that the daemon needs, for one key or for a key prefix.
 #[derive(Clone, Debug)]
 pub(in crate::doctor) struct Need {
     pub(in crate::doctor) key: String,
     pub(in crate::doctor) is_prefix: bool,
     purpose: &'static str,
-    /// What happens without it; `None` if nobody leads then.
+    /// What happens if the user lacks the permission. `None` means that no host can become leader.
     pub(in crate::doctor) without: Option<&'static str>,
 }
 
 impl Need {
-    /// Returns the command that grants it.
+    /// Returns the `etcdctl` command that grants this permission.
     pub(in crate::doctor) fn command(&self) -> String {
         let flag = if self.is_prefix { "--prefix " } else { "" };
         grant(flag, "readwrite", &self.key)
@@ -76,7 +77,8 @@ pub(in crate::doctor) fn needs(config: &Config) -> Vec<Need> {
     needs
 }
 
-/// Returns the commands, each below a comment with its purpose.
+/// Returns a shell script that creates the etcd role. A comment above each grant states its
+/// purpose.
 pub(super) fn role(config: &Config) -> String {
     let mut text = String::from(HEADER);
     for need in needs(config) {

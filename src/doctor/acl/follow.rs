@@ -1,4 +1,5 @@
-//! Pure: the rights that a follower needs. It only reads.
+//! Pure: lists the Consul or etcd permissions that the daemon needs in Patroni mode, where it only
+//! reads.
 
 use vip_core::follow::Source;
 use vip_store::access::StoreKind;

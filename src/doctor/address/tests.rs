@@ -13,7 +13,7 @@ fn own(text: &str, interface: &str) -> OwnAddress {
     }
 }
 
-/// A standby of a group that another host leads.
+/// Returns the facts of a correctly configured standby, in a group led by web2.
 fn good() -> Facts {
     Facts {
         vip: vip("192.0.2.200", 24),
@@ -33,7 +33,7 @@ fn good() -> Facts {
     }
 }
 
-/// This host is web1.
+/// Returns the leadership as seen from the host web1.
 fn led_by(leader: Option<&str>) -> Leadership {
     Leadership {
         leader: leader.map(str::to_owned),
@@ -58,7 +58,7 @@ fn bad(facts: &Facts) -> Vec<Bad> {
     tests::bad(|findings| judge(facts, findings))
 }
 
-/// The address on one interface, added after another address that the host already had there.
+/// Returns an assignment of the VIP to `interface`, which already had another IP address.
 fn carried(interface: &str, ours: bool) -> Vec<VipCopy> {
     vec![VipCopy {
         interface: interface.to_owned(),
@@ -88,13 +88,14 @@ fn what_is_as_it_should_be() {
         networks: vec![own("2001:db8::1/64", "eth0")],
         ..good()
     };
-    // The kernel's default setting, with another interface in the same network.
+    // Two interfaces are in the VIP's subnet, with the kernel's default ARP settings.
     let two = Facts {
         networks: vec![own("192.0.2.2/24", "eth1"), own("192.0.2.1/24", "eth0")],
         configured_by: Some("NetworkManager"),
         ..good()
     };
-    // The daemon adds the address as a single host, whatever the netmask says.
+    // The prefix lengths may differ, because the daemon adds the VIP as a /32 regardless of the
+    // configured netmask.
     let wider = Facts {
         networks: vec![own("192.0.2.1/20", "eth0")],
         ..good()
@@ -104,7 +105,7 @@ fn what_is_as_it_should_be() {
         routed: true,
         ..good()
     };
-    // Consul does not say who leads.
+    // This host has the VIP, and the leader could not be read from Consul.
     let held = Facts {
         leadership: Leadership::default(),
         ..leading.clone()

@@ -337,7 +337,7 @@ fn only_versions_before_1_15_deregister_with_service_token() {
     );
 }
 
-/// Returns the subjects of the findings that claim a fault.
+/// Returns the subjects of all warnings and problems.
 fn faults(facts: &Facts) -> Vec<&'static str> {
     let found = bad(facts).into_iter();
     let faults = found.filter(|(level, ..)| *level > Level::Unknown);

@@ -13,7 +13,7 @@ use super::*;
 use crate::doctor::report::{Finding, Level};
 use crate::doctor::tests::{self, Bad};
 
-/// The group `k`, as the host web1 on the node n1 sees it.
+/// A test fixture: the group `k`, as seen by the host web1 on the Consul node n1.
 struct Case {
     read: Examined,
     own: Facts,
@@ -34,7 +34,8 @@ impl Case {
     }
 }
 
-/// Returns the session on a node. Without a node, the store does not show the session.
+/// Returns the ID of the session on `node`. For `None`, returns an ID that is missing from the
+/// store's session list.
 fn session_on(node: Option<&str>) -> SessionId {
     SessionId::new(node.unwrap_or("hidden"))
 }
@@ -46,7 +47,8 @@ fn contact() -> Contact {
     }
 }
 
-/// `lock` has the flags, the value and the holder's node; `candidates` the names and the nodes.
+/// Builds a test case. `lock` is the trigger key's flags, value and the holder's Consul node.
+/// `candidates` lists each host's name and node.
 fn facts(lock: Option<(u64, &str, Option<&str>)>, candidates: &[(&str, Option<&str>)]) -> Case {
     let entry = lock.map(|(flags, value, node)| Entry {
         value: Some(value.as_bytes().to_vec()),
@@ -168,7 +170,8 @@ fn a_guarded_lock_is_a_lock() {
     assert_eq!(found, [], "{flags:x}");
 }
 
-/// The session of web2 has ended. Its lock is guarded by a list of voters.
+/// Returns the leadership after the session of the leader web2 has ended, while the lock still
+/// refers to its voter list.
 fn lost(daemon: Option<GroupReport>) -> Leadership {
     let flags = guard_flags(ListNumber(NonZero::new(7).expect("not zero")));
     let entry = Entry {

@@ -1,4 +1,4 @@
-//! Applier: the checks that electors and followers have in common.
+//! Applier: the `doctor` checks that election mode and Patroni mode share.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,24 +13,25 @@ use crate::status::verdict::Verdict;
 /// A configuration to examine, with the facts that are gathered first.
 pub(in crate::doctor) struct Examination<'a> {
     pub(in crate::doctor) config: &'a Config,
-    /// The problems of the files that the configuration leaves out.
+    /// The errors in config files that were skipped when `config` was loaded.
     pub(in crate::doctor) mistakes: Option<&'a Problems>,
-    /// What the files say, if the daemon has refused to reload them and `config` is the active one.
+    /// The configuration on disk, if the daemon has refused to reload it. `config` is then the one
+    /// that the daemon still uses.
     pub(in crate::doctor) rejected: Option<&'a Config>,
     /// The user and the group that the health command runs as.
     pub(in crate::doctor) user: Option<(u32, u32)>,
-    /// The lines of the health command's scripts that would stop keepalived.
+    /// Describes each line in the health command's scripts that would stop keepalived.
     pub(in crate::doctor) stops: Vec<String>,
-    /// The addresses at which the store accepts writes without credentials.
+    /// The socket addresses at which the store accepts writes without credentials.
     pub(in crate::doctor) open_at: Vec<String>,
     pub(in crate::doctor) fence: fence::Facts,
 }
 
 impl Examination<'_> {
-    /// Checks this host's health, the fence, access to the store and the service. `reports` are
-    /// those of the running daemon.
+    /// Checks this host's health, leftover nftables fence entries, unauthenticated store access and
+    /// the systemd unit. `reports` are the running daemon's status reports.
     ///
-    /// Call this last: running the health check may cost this process its capabilities.
+    /// Call this last, because running the health check may drop this process's capabilities.
     pub(super) fn judge_local(
         &self,
         host: &host::Facts,
@@ -43,7 +44,8 @@ impl Examination<'_> {
         for (name, unit) in gather::health::units(config) {
             health::judge_unit(name, &unit, findings);
         }
-        // The verdict covers a follower without a health check.
+        // In Patroni mode without a health check, the group's failover verdict already reports the
+        // host's health.
         if config.follow.is_none() || config.probe.is_some() {
             let is_harmless = self.stops.is_empty();
             let facts = gather::health::look(config, host, reports, self.user, is_harmless)?;
@@ -56,7 +58,7 @@ impl Examination<'_> {
         Ok(())
     }
 
-    /// Returns the verdicts as `status` gives them, by trigger key.
+    /// Returns each group's failover verdict, as `vip-elector status` computes it, by trigger key.
     pub(super) fn verdicts(&self) -> BTreeMap<String, Verdict> {
         let verdicts = operate::verdicts(self.config);
         verdicts.into_iter().flatten().collect()

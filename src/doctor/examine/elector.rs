@@ -38,7 +38,8 @@ pub(in crate::doctor) fn run(
     configuration::judge_reload(config, examination.rejected, daemon, &mut findings);
     configuration::judge(config, examination.mistakes, daemon, &mut findings);
     store::judge(config, &facts, daemon, &mut findings);
-    // A running daemon reports expiring certificates in its verdict.
+    // Check for expiring certificates here only if no daemon runs, since a daemon reports them
+    // itself.
     if daemon.is_none() {
         let checked = runtime.block_on(Reach::of(config).check(checks::TIMEOUT));
         for certificate in checked.certificates {
@@ -49,11 +50,13 @@ pub(in crate::doctor) fn run(
     }
     runtime.shutdown_background();
 
-    // Only `status` recognises a VIP that was added manually.
+    // A VIP that vip-elector did not add may be a deliberate manual override, which only the code
+    // of `status` can recognise.
     let addresses = facts.groups.iter().flat_map(|group| &group.addresses);
     let mut copies = addresses.flatten().flat_map(|address| &address.vip_copies);
     let may_be_manual = is_private && copies.any(|copy| copy.ours == Some(false));
-    // A store without a leader had a short timeout. It is unreachable only after that of `status`.
+    // If the store had no Raft leader, the reads above used a short timeout. Retry with the longer
+    // timeout of `status` before reporting the store as unreachable.
     let is_unread = reads().any(|read| read.view.is_none());
     let retried = (is_unread || may_be_manual).then(|| examination.verdicts());
 
@@ -78,7 +81,8 @@ pub(in crate::doctor) fn run(
     if is_private {
         troubles.extend(private_etcd::passed_over_program());
     }
-    // The verdict of a running daemon has the same note, with the host's name before it.
+    // Drop a warning about an unused config file if the running daemon reports the same warning,
+    // prefixed with the host name.
     for stray in config.strays.iter().map(ToString::to_string) {
         if findings.has(|finding| finding.what != stray && finding.what.ends_with(&stray)) {
             findings.retain(|finding| finding.what != stray);

@@ -1,4 +1,4 @@
-//! Pure: the findings about one group of an elector.
+//! Pure: produces `doctor`'s findings for one group in election mode.
 
 use vip_store::access::StoreKind;
 use vip_store::admin::Ownership;
@@ -8,8 +8,8 @@ use crate::doctor::report::{Findings, Subject};
 use crate::doctor::{AS_ROOT, address, election, owner, verdict};
 use crate::status::verdict::{Kind, Verdict, removed};
 
-/// Appends the group's findings to those of the host, and removes advice that the verdict makes
-/// harmful.
+/// Appends one group's findings to `findings`, and removes advice that would be harmful in the
+/// situation that `verdict` describes.
 pub(super) fn judge(
     facts: &GroupFacts,
     verdict: &Verdict,
@@ -26,28 +26,34 @@ pub(super) fn judge(
         election::judge(key, &facts.group.trigger_value, read, host, &mut own);
     }
     let has = |kinds: &[Kind]| is_ours && verdict.reasons.iter().any(|reason| reason.is_any(kinds));
-    // A leader reports a second copy of its VIP under the same code.
+    // `Kind::ByHand` also covers a duplicate of the VIP on the leader, so check whether the group
+    // has a leader.
     let is_led = read.view.iter().any(|view| view.leader.is_some());
-    // A manually added VIP is no mistake, and must only be removed by the steps of the verdict.
+    // If an operator added the VIP manually while there is no leader, skip the VIP checks. The
+    // verdict gives the only safe steps for removing it.
     let is_manual = !is_led && has(&[Kind::ByHand]);
     let removed = read.daemon.as_ref().map_or(&[][..], removed::addresses_of);
     for address in facts.addresses.iter().filter(|_| !is_manual) {
         match address {
-            // The verdict names a retired VIP, and another machine may rightly have it.
+            // Skip a VIP that was removed from the group. The verdict already mentions it, and
+            // another machine may legitimately use it.
             Ok(address) if removed.contains(&address.vip.address) => {}
             Ok(address) => address::judge(address, &mut own),
             Err(why) => own.unknown(Subject::Address, why, AS_ROOT),
         }
     }
-    // The advice to switch the other machines on would cause a split brain.
+    // The etcd findings advise starting the other machines, which would cause split brain while the
+    // VIP is assigned manually.
     if is_manual {
         findings.remove(&[Subject::Etcd]);
     }
-    // The advice to stop whatever has the VIP would come too early.
+    // During initial setup or a migration from keepalived, it is too early to advise stopping the
+    // program that has the VIP.
     if has(&[Kind::BesideKeepalived, Kind::HalfSetUp]) {
         own.remove(&[Subject::Address, Subject::Rivals]);
     }
-    // The verdict, or a finding about this machine, says why nothing can be read.
+    // Omit the read errors: the verdict, or a finding about this machine, already explains why the
+    // private etcd cannot be read.
     if host.store.is_private && read.key.is_err() {
         own.remove(&[Subject::Lock, Subject::Candidates]);
     }

@@ -1,4 +1,5 @@
-//! Applier: judges an elector's store, and whether its speed and this host's pauses fit the leases.
+//! Applier: checks the store, and whether its latency and this host's pauses are short enough for
+//! the configured leases.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -54,7 +55,7 @@ pub(super) fn judge(
     if let Some((took, terms)) = facts.proof_took.zip(strictest) {
         speed::judge(config.store, took, terms, findings);
     }
-    // The groups of a process pause together.
+    // A process pause affects all groups at once, so only the shortest lock-delay needs checking.
     let direct = terms().map(|terms| terms.direct());
     if let Some((daemon, terms)) = daemon.zip(direct.min_by_key(LeaseTerms::lock_delay))
         && terms.is_managed()
@@ -67,7 +68,8 @@ pub(super) fn judge(
 /// Returns the lease parameters that a daemon on this host has for a group.
 fn expected_terms(config: &Config, group: &Group, takeover: &Option<Takeover>) -> LeaseTerms {
     match takeover {
-        // Most kernels have the fence, also where this user may not check that.
+        // If the current user may not test the nftables fence, assume that it works, as it does on
+        // most kernels.
         Some(Takeover::Quick | Takeover::Forbidden) if config.vouches() => direct_terms(group),
         Some(Takeover::KernelLacks { .. } | Takeover::Refused(_)) => unfenced_terms(config, group),
         Some(_) | None => terms(config, group),

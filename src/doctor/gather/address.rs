@@ -1,4 +1,4 @@
-//! Applier: asks the kernel about a virtual IP, its interface, and the other addresses there.
+//! Applier: queries the kernel about a VIP, its interface, and that interface's other IP addresses.
 
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
@@ -24,7 +24,7 @@ use crate::vip::kernel::marks_addresses;
 use crate::vip::route::{goes_by_gateway, needs_route};
 use crate::vip::unmarked::Evidence;
 
-/// Where other programs keep the addresses that they add at boot.
+/// The directories in which other programs configure the IP addresses that they add at boot.
 const CONFIGURATIONS: [&str; 10] = [
     "/etc/keepalived",
     "/etc/network",
@@ -43,12 +43,13 @@ const MOST_READ: u64 = 256 * 1024;
 
 pub(super) struct Network {
     pub(super) netlink: Arc<Netlink>,
-    /// `None` without `CAP_NET_RAW`.
+    /// Sends ARP and NDP probes; `None` without `CAP_NET_RAW`.
     asker: Option<Asker>,
     vips: BTreeSet<IpAddr>,
 }
 
-/// Opens the socket for all questions to the kernel. Each socket lists all addresses of the host once.
+/// Opens the netlink socket that all VIP checks share, because each new socket has to dump all of
+/// the host's IP addresses.
 pub(super) fn open(config: &Config) -> Result<Network, String> {
     let netlink = Arc::new(Netlink::open().map_err(|error| Chain(&error).to_string())?);
     Ok(Network {
@@ -62,12 +63,12 @@ pub(super) fn open(config: &Config) -> Result<Network, String> {
     })
 }
 
-/// Collects the facts about one virtual IP of a group. It asks the network who has the address only
-/// when it is known that nobody should have it.
+/// Collects the facts about one VIP. The network is probed for the VIP only if the group is known
+/// to have no leader.
 ///
 /// # Errors
 ///
-/// The kernel's error message, when the kernel does not show its interfaces and addresses.
+/// Returns the kernel's error message if the interfaces and IP addresses cannot be listed.
 pub(super) async fn look(
     network: &Result<Network, String>,
     group: &Group,
@@ -90,7 +91,7 @@ pub(super) async fn look(
     Ok(facts)
 }
 
-/// Returns all addresses of this host; `None` where they cannot be read.
+/// Returns all IP addresses of this host, or `None` if they cannot be read.
 pub(super) async fn addresses(network: &Result<Network, String>) -> Option<Vec<IpAddr>> {
     let netlink = &network.as_ref().ok()?.netlink;
     let all = |tables: &Tables| {
@@ -101,8 +102,11 @@ pub(super) async fn addresses(network: &Result<Network, String>) -> Option<Vec<I
     netlink.look(all).await.ok()
 }
 
-/// Returns the facts that the kernel's tables show at one instant; those from files and probes are
-/// left empty. `recorded` is needed only on kernels that cannot mark addresses.
+/// Builds the facts from one snapshot of the kernel's tables. Fields that come from files or probes
+/// are left empty.
+///
+/// `recorded` identifies the VIPs that vip-elector added, on kernels that cannot tag an IP address
+/// with a protocol ID.
 fn from_kernel(
     tables: &Tables,
     vip: &Vip,
@@ -116,13 +120,14 @@ fn from_kernel(
     let is_ours = |own: &Address| own.is_ours() || added == Some(own);
     let carried = tables.links().filter_map(|link| {
         let here: Vec<_> = tables.at(link.index, address).collect();
-        // A copy beside ours would stay when another host leads.
+        // If both vip-elector and another program added the VIP, report the other program's entry,
+        // which would remain after a failover.
         let shown = here.iter().find(|own| !is_ours(own)).or(here.first())?;
         Some(VipCopy {
             interface: link.name.clone(),
             prefix: shown.prefix,
-            // An unmarked address with a lifetime may still be ours if the record cannot be
-            // read.
+            // On kernels without protocol IDs, a VIP with a short lifetime may be ours even though
+            // no readable record shows that.
             ours: match is_ours(shown) {
                 false if !marks_addresses() && !shown.outlasts_leases() => None,
                 known => Some(known),
@@ -182,9 +187,10 @@ fn from_kernel(
     }
 }
 
-/// Returns whether this host had another address of the same family before this one. For an address
-/// on loopback, addresses on every interface count; for any other, only those on the same
-/// interface. Addresses that the kernel creates by itself do not count.
+/// Returns whether this host has an IP address of the same family that is older than `own`.
+///
+/// Only the interface `place` is searched, unless it is loopback, in which case all interfaces are.
+/// Loopback and link-local addresses, and those added by vip-elector, are ignored.
 fn has_older(tables: &Tables, place: &Link, own: &Address) -> bool {
     let is_loopback = |link: &Link| !link.has_neighbours();
     let links = tables
@@ -204,7 +210,8 @@ fn has_older(tables: &Tables, place: &Link, own: &Address) -> bool {
     })
 }
 
-/// Returns what daemons have recorded of the address, where the kernel marks none.
+/// Reads the files in which daemons record that they added the VIP. Returns nothing if the kernel
+/// can tag IP addresses with a protocol ID instead.
 fn records(group: &Group, vip: &Vip) -> Vec<Evidence> {
     if marks_addresses() {
         return Vec::new();
@@ -220,7 +227,8 @@ fn records(group: &Group, vip: &Vip) -> Vec<Evidence> {
 }
 
 impl Network {
-    /// Returns whether a machine has the address, as a first leader would find it; `None` if that cannot be told.
+    /// Probes whether another machine uses the VIP, as the daemon does before a group's first
+    /// election. Returns `None` if that cannot be determined.
     async fn answers(&self, vip: &Vip) -> Option<bool> {
         let is_vip = |other: &IpAddr| self.vips.contains(other);
         if let Some(asker) = &self.asker
@@ -240,8 +248,8 @@ fn arp_ignore(interface: &str) -> Option<u32> {
     fs::read_to_string(path).ok()?.trim().parse().ok()
 }
 
-/// Returns the lines in other programs' files that name the address, and the files that may not be
-/// read.
+/// Searches other programs' config files for `address`. Returns the first matching line number of
+/// each file, and the paths that could not be read for lack of permission.
 fn named_in(address: IpAddr) -> (Vec<(String, usize)>, Vec<String>) {
     let address = address.to_string();
     let (mut found, mut unread) = (Vec::new(), Vec::new());
@@ -273,14 +281,14 @@ fn named_in(address: IpAddr) -> (Vec<(String, usize)>, Vec<String>) {
     (found, unread)
 }
 
-/// Returns the path if reading it was forbidden. A file that does not exist or is not text cannot
-/// name an address.
+/// Returns the path if `error` is "permission denied". Other errors are ignored, because a missing
+/// or binary file cannot configure the VIP.
 fn forbidden(path: &Path, error: &io::Error) -> Option<String> {
     (error.kind() == ErrorKind::PermissionDenied).then(|| path.display().to_string())
 }
 
-/// Returns whether a line names the address as a whole, and not only a longer address that begins
-/// or ends like it. Comment lines do not count.
+/// Returns whether `line` contains `address` as a whole word, not as part of a longer IP address.
+/// Comment lines never match.
 fn names(line: &str, address: &str) -> bool {
     let line = line.trim_start();
     let part = |c: char| !(c.is_ascii_hexdigit() || c == '.' || c == ':');

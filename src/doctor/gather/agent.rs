@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use super::host::{SeenProcess, processes};
 use crate::doctor::agent::{Facts, flag};
 
-/// Finds the Consul agent and how it was started; `None` where no agent can be seen.
+/// Returns the local Consul agent's command line and config files, or `None` if no agent process is
+/// visible.
 pub(super) fn look() -> Option<Facts> {
     let is_agent = |process: &SeenProcess| {
         let command = process.arguments.get(1);
@@ -30,21 +31,19 @@ pub(super) fn look() -> Option<Facts> {
     })
 }
 
-/// Returns whether Consul would read this file: it reads only files with these extensions. A
-/// directory that could not be listed, and a file that cannot be found, also count, so that they
-/// are reported as unreadable.
+/// Returns whether `file` has an extension that Consul reads. Also returns true for a directory
+/// that could not be listed or a missing file, so that these are reported as unreadable.
 fn is_configuration(file: &Path) -> bool {
     let ending = file.extension().and_then(|ending| ending.to_str());
     matches!(ending, Some("hcl" | "json")) || file.is_dir() || !file.exists()
 }
 
-/// Returns the path through `/proc` under which this process finds a file of another process, which
-/// may have a different root directory, and whose relative paths begin at its own working
-/// directory.
+/// Resolves `path` as the process `pid` would, through its root or working directory in `/proc`.
 fn seen_by(pid: u32, path: &str) -> PathBuf {
     let from = if path.starts_with('/') { "root" } else { "cwd" };
     let seen = PathBuf::from(format!("/proc/{pid}/{from}")).join(path.trim_start_matches('/'));
-    // Only root may use these links of another user's process.
+    // Fall back to the plain path, because only root may follow the `/proc` links of another user's
+    // process.
     if seen.exists() { seen } else { path.into() }
 }
 

@@ -1,4 +1,5 @@
-//! Applier: asks Consul about itself, the token and the checks, and changes nothing there.
+//! Applier: queries Consul about its cluster, the ACL token and the health checks, without changing
+//! anything.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -17,11 +18,11 @@ use crate::doctor::acl;
 use crate::doctor::consul::{Endpoint, Facts, Right, has_leader};
 use crate::health::look_for_maintenance;
 
-/// A node name that no cluster has. A token that may create sessions on it may create them on every
-/// node.
+/// The name of a Consul node that does not exist. A token that may create sessions on this node may
+/// create them on any node.
 const ANY_NODE: &str = "vip-elector-doctor-no-such-node";
 
-/// Asks Consul for everything that all groups share.
+/// Collects the Consul facts that are the same for all groups.
 pub(super) async fn look(
     config: &Config,
     client: &Client,
@@ -77,8 +78,8 @@ pub(super) async fn look(
     }
 }
 
-/// Tests each rule that the token needs. `own_session` says whether the token may create sessions
-/// on this host's node.
+/// Tests each ACL rule that the token needs. `own_session` is the result of testing whether it may
+/// create sessions on this host's node.
 async fn rights(
     config: &Config,
     client: &Client,
@@ -89,7 +90,7 @@ async fn rights(
     let mut rights = Vec::new();
     for need in acl::needs(config) {
         let (resource, name) = (need.rule.resource(), need.rule.name());
-        // Sessions on its own node are enough for a host to lead.
+        // To become leader, a host only needs permission to create sessions on its own node.
         let has_enough = resource == "session_prefix" && *own_session == Verdict::Allowed;
         let verdict = match resource {
             "key" => client.may_write_keys(&[name.to_owned()], timeout).await,
@@ -129,8 +130,8 @@ fn keys_below(config: &Config, prefix: &str) -> Vec<String> {
     ]
 }
 
-/// Turns the number of visible entries into a verdict. Consul leaves out what a token may not see,
-/// and versions before 1.11 do not say so.
+/// Infers a read permission from the number of entries that Consul returned. Consul omits the
+/// entries that a token may not read, and versions before 1.11 do so silently.
 fn seen(count: Result<usize, Failure>) -> Verdict {
     match count {
         Ok(0) => Verdict::Denied("consul shows none".to_owned()),

@@ -1,4 +1,4 @@
-//! Applier: asks etcd about itself and the user's rights, and changes nothing there.
+//! Applier: queries etcd about its members and the user's permissions, without changing anything.
 
 use futures_util::{StreamExt, stream};
 use secrecy::ExposeSecret;
@@ -9,7 +9,7 @@ use crate::config::Config;
 use crate::doctor::acl;
 use crate::doctor::etcd::{Facts, has_leader};
 
-/// How many requests are under way at the same time.
+/// The maximum number of concurrent requests to etcd.
 const AT_ONCE: usize = 16;
 
 pub(super) async fn look(config: &Config, client: &Client) -> Facts {
@@ -25,7 +25,7 @@ pub(super) async fn look(config: &Config, client: &Client) -> Facts {
     if !has_leader(&facts.endpoints) {
         return facts;
     }
-    // The first round has also opened the connections and logged in, which made it slower.
+    // Measure the latency again, because the first requests also had to connect and log in.
     facts.endpoints = client.statuses(TIMEOUT).await;
     facts.members = client.voting_members(TIMEOUT).await.ok();
     let tries = acl::etcd::needs(config).into_iter().map(|need| async move {

@@ -1,4 +1,4 @@
-//! Applier: collects the facts about the fence, and about the lifetime behind it.
+//! Applier: finds VIPs left over in the nftables fence, and checks whether ntpd is running.
 
 use super::host::processes;
 use crate::config::{Config, KernelLease};
@@ -10,7 +10,7 @@ pub(in crate::doctor) async fn look(config: &Config) -> Facts {
         && config.kernel_lease == KernelLease::Auto
         && !config.address_options.is_witness;
     Facts {
-        // If this user may not read the fence, the finding about the takeover says so.
+        // Ignore errors: a lack of permission to read nftables is reported by the `takeover` check.
         leftovers: leftovers::find().await.unwrap_or_default(),
         disturbs_ntpd: renews
             && processes()

@@ -1,4 +1,4 @@
-//! Applier: collects the facts about a follower, and changes nothing.
+//! Applier: collects the facts about a host in Patroni mode, without changing anything.
 
 use std::time::Instant;
 

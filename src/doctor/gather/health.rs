@@ -1,5 +1,5 @@
-//! Applier: runs the health probe once, as the daemon does, and asks a running daemon how it judges
-//! this host's health.
+//! Applier: runs the health check once, as the daemon would, and reads the health state that a
+//! running daemon reports.
 
 use std::panic::resume_unwind;
 use std::{io, thread};
@@ -15,7 +15,10 @@ use crate::process::privileges::{self, FileRights};
 use crate::status::GroupReport;
 use crate::system::unit::{Unit, has_systemd};
 
-/// Reads the scripts of the health command, as the user of the daemon that has named it. Call this before any thread starts.
+/// Returns the lines in the health command's scripts that would stop keepalived.
+///
+/// The scripts are read with the permissions of the daemon's `user`. Call this before any thread is
+/// spawned.
 pub(in crate::doctor) fn stops_of_keepalived(
     config: &Config,
     user: Option<(u32, u32)>,
@@ -37,7 +40,8 @@ pub(in crate::doctor) fn stops_of_keepalived(
     }
 }
 
-/// Returns what systemd says about each unit of the health check, with its configured name.
+/// Returns the configured name and the systemd properties of each unit that the health check
+/// monitors.
 pub(in crate::doctor) fn units(config: &Config) -> Vec<(&str, Unit)> {
     let parts = config.probe.iter().flat_map(|probe| probe.what.parts());
     let units = parts.filter(|_| has_systemd()).filter_map(|part| {
@@ -49,8 +53,8 @@ pub(in crate::doctor) fn units(config: &Config) -> Vec<(&str, Unit)> {
     units.collect()
 }
 
-/// Runs the probe if it `is_harmless`, and adds what the daemon's `reports` say about this host's
-/// health.
+/// Collects the health facts from the daemon's `reports` and, if `is_harmless` is set, from one run
+/// of the health check.
 pub(in crate::doctor) fn look(
     config: &Config,
     host: &host::Facts,
@@ -59,7 +63,8 @@ pub(in crate::doctor) fn look(
     is_harmless: bool,
 ) -> io::Result<Facts> {
     let runs = host.daemon().is_some();
-    // In a group in which this host is drained, the daemon reports only that.
+    // Skip groups in which this host is drained, because their reports show "drained" instead of
+    // the health state.
     let report = reports.iter().find(|report| runs && !report.drained);
     let probe = config.probe.as_ref().filter(|_| is_harmless);
     let tried =
@@ -68,28 +73,30 @@ pub(in crate::doctor) fn look(
         probe: tried.transpose()?,
         is_daemons_user: host.is_daemons_user,
         runs,
-        // Only root is sure to have permission to ask the daemon.
+        // A missing report proves that the daemon is unresponsive only for root, since other users
+        // may lack permission to query it.
         is_silent: runs && reports.is_empty() && Uid::effective().is_root(),
         is_about_check: report.is_some_and(|report| is_of_check(&report.health)),
         daemon: report.and_then(|report| Some((report.healthy?, report.health.clone()))),
     })
 }
 
-/// Runs `work` on another thread, so that this one keeps its rights to examine another daemon.
+/// Runs `work` on a new thread, so that any privileges it drops remain available to the calling
+/// thread for examining other daemons.
 fn on_own_thread<T: Send>(work: impl Fn() -> T + Sync) -> T {
     thread::scope(
         |scope| match thread::Builder::new().spawn_scoped(scope, &work) {
             Ok(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
-            // At the limit of processes, the findings say so.
+            // If no thread can be spawned, run inline. The findings will report the process limit.
             Err(_) => work(),
         },
     )
 }
 
-/// Runs the probe as the process `daemon` would.
+/// Runs the health check under the same conditions as the process with the ID `daemon`.
 ///
-/// Afterwards this thread has no capabilities, unless it needed them to run the probe command as
-/// the daemon's user, and it may see the daemon's mounts instead of the host's.
+/// This normally drops the calling thread's capabilities, unless they are needed to switch to the
+/// daemon's user. It may also move the thread into the daemon's mount namespace.
 fn try_as_daemon(
     config: &Config,
     probe: &Probe,
@@ -102,15 +109,18 @@ fn try_as_daemon(
         .filter(|(user, _)| own.is_root() && *user != own.as_raw());
     let runtime = Builder::new_current_thread().enable_all().build()?;
     if let Some(pid) = daemon.filter(|_| probe.what.has_command() && own.is_root()) {
-        // If that is refused, the command runs outside, and is still compared with the daemon's result.
+        // If entering the daemon's mount namespace fails, the command runs in ours. Its result is
+        // still compared with the daemon's.
         let _ = privileges::enter_mounts_of(pid);
     }
-    // Check the process rather than the option, which a compromised daemon could forge.
+    // Inspect the daemon's actual privileges rather than its `--keep-privileges` option, which a
+    // compromised daemon could forge.
     let keeps = other_user.is_none() && daemon.is_some_and(privileges::is_unrestricted);
     if !keeps {
         privileges::forbid_new().map_err(io::Error::other)?;
     }
-    // Running a command as another user takes capabilities, and the command ends up without any.
+    // Keep the capabilities if they are needed to switch users. The command loses them in that
+    // switch.
     if !keeps && other_user.is_none() {
         privileges::drop_thread_capabilities();
     }

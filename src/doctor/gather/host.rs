@@ -1,5 +1,5 @@
-//! Applier: examines this host: processes, locks, sockets and clocks. It sends no requests, and
-//! takes no lock and no port.
+//! Applier: inspects this host's processes, file locks, sockets and clocks. It sends no requests,
+//! takes no locks and binds no ports.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -107,8 +107,10 @@ fn daemon_of(
     Ok(daemon.map(|daemon| daemon.shown.pid))
 }
 
-/// Returns whether one of `daemons` owns one of the `sockets`, or `None` if that cannot be known.
-/// `has_others` says that a daemon runs for other groups, and so may be the owner.
+/// Returns whether one of the processes in `daemons` owns one of the `sockets`, or `None` if that
+/// is unknown.
+///
+/// `has_others` is true if another vip-elector daemon is running, which could be the owner instead.
 fn daemon_has_port(daemons: &[u32], sockets: &[Socket], has_others: bool) -> Option<bool> {
     let has = Vec::from_iter(daemons.iter().map(|pid| sockets::is_owner(*pid, sockets)));
     match has.contains(&Some(true)) {
@@ -118,8 +120,8 @@ fn daemon_has_port(daemons: &[u32], sockets: &[Socket], has_others: bool) -> Opt
     }
 }
 
-/// Returns what keeps a dead leader from being replaced at once. The kernel is only asked whether it
-/// would make the fence.
+/// Determines whether the settings and the kernel allow a fast takeover from a dead leader. This
+/// only tests whether the nftables fence could be created.
 fn takeover(config: &Config) -> Option<Takeover> {
     let is_for_replicas = config.follow.as_ref().is_some_and(|it| it.is_for_replicas);
     if !config.manage_vip || config.address_options.is_witness || is_for_replicas {
@@ -174,7 +176,8 @@ impl SeenProcess {
     }
 }
 
-/// Returns whether an argument is the value of the flag before it, and not a command.
+/// Guesses whether a command-line argument is a flag's value, such as a path, rather than a
+/// subcommand.
 fn is_path(word: &str) -> bool {
     word.contains(['/', '.', ':', '='])
 }
@@ -211,12 +214,13 @@ pub(super) fn processes() -> Vec<SeenProcess> {
     entries.flatten().filter_map(process).collect()
 }
 
-/// The device and the inode of a file. The inode alone also names files on other file systems.
+/// The device and inode numbers of a file. An inode number alone is not unique across file systems.
 type FileId = (u64, u64);
 
-/// Returns the locked files, each with the process that holds the lock (`/proc/locks`,
-/// proc(5)). Trying to take a lock instead could keep a daemon that starts at that moment from
-/// getting it.
+/// Returns each locked file with the ID of the process that holds the lock, from `/proc/locks` (see
+/// proc(5)).
+///
+/// Testing a lock by acquiring it could make a daemon that starts at the same moment fail.
 fn locked_files() -> io::Result<Vec<(FileId, u32)>> {
     let table = fs::read_to_string("/proc/locks")?;
     Ok(table.lines().filter_map(flock).collect())
@@ -265,7 +269,8 @@ fn writable(directory: &Path) -> Result<(), String> {
         .map_err(|error| format!("{} cannot be written ({})", there.display(), error.desc()))
 }
 
-/// Returns the address of `listen` if the daemon runs and has no socket there. It only logs that, and goes on without HTTP.
+/// Returns the configured HTTP `listen` address if the running daemon has no socket there. A daemon
+/// that cannot bind it only logs the error and continues without HTTP.
 pub(in crate::doctor) fn unserved_listen(config: &Config, facts: &Facts) -> Option<SocketAddr> {
     let listen = config.listen?;
     (!sockets::is_owner(facts.daemon()?, &sockets::at("tcp", listen)?)?).then_some(listen)

@@ -19,7 +19,8 @@ use crate::daemon::store;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Returns the addresses beyond loopback at which anybody may write. An endpoint that does not answer has its own finding.
+/// Returns the non-loopback socket addresses at which the store accepts writes without credentials.
+/// Unreachable endpoints are reported separately.
 pub(in crate::doctor) async fn look(config: &Config) -> Vec<String> {
     if matches!(&config.follow, Some(follow) if follow.terms.source == Source::Patroni) {
         return Vec::new();
@@ -31,7 +32,8 @@ pub(in crate::doctor) async fn look(config: &Config) -> Vec<String> {
     Vec::from_iter(open)
 }
 
-/// Returns where other machines reach the server of an endpoint, each with the URL by which this host gets there.
+/// Returns the socket addresses at which other machines can reach the server behind `endpoint`,
+/// each with a URL for testing it from this host.
 async fn ways_from_the_network(endpoint: &Endpoint) -> Option<Vec<(SocketAddr, Url)>> {
     let Endpoint::Http(url) = endpoint else {
         return None;
@@ -48,7 +50,8 @@ async fn ways_from_the_network(endpoint: &Endpoint) -> Option<Vec<(SocketAddr, U
     let listeners = sockets.filter_map(|socket| socket.is_listening.then_some(socket.address));
     let ways = listeners.filter(is_outer).filter_map(|listener| {
         let mut url = url.clone();
-        // Another socket may ask for a certificate even if the loopback socket does not.
+        // Connect to this listener's own IP address: it may require a client certificate even if
+        // the loopback listener does not.
         if !listener.ip().is_unspecified() {
             url.set_ip_host(listener.ip()).ok()?;
         }
@@ -64,7 +67,8 @@ async fn takes_writes(config: &Config, url: Url) -> bool {
         partition: config.access.partition.clone(),
         ..Access::plain(vec![Endpoint::Http(url)])
     };
-    // No secret is sent, and the server's certificate need not name each of its addresses.
+    // Skipping TLS verification is safe because no credentials are sent. The server's certificate
+    // may not list all of its IP addresses.
     stranger.access.tls.verify = false;
     let group = config.groups.first();
     let key = format!(

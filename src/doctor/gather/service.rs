@@ -1,4 +1,5 @@
-//! Applier: finds the unit that uses this configuration, and opens its files with the rights of its user.
+//! Applier: finds the systemd unit that uses this configuration, and tests whether the unit's user
+//! can open the configured files.
 
 use std::ffi::CString;
 use std::fs;
@@ -14,10 +15,11 @@ use crate::doctor::service::{Facts, Obstacle, Tie};
 use crate::process::privileges::FileRights;
 use crate::system::unit::{DAEMONS, Unit, has_systemd, show};
 
-/// Stands for a dynamic user, who owns no file: the last ID that systemd gives to one.
+/// The user and group ID used to simulate `DynamicUser=yes`. It is the last ID in systemd's dynamic
+/// range, and should own no files.
 const DYNAMIC_ID: u32 = 65_519;
 
-/// Collects the facts. Call this while the process still has its capabilities.
+/// Collects the facts about the systemd unit. Call this before the process drops its capabilities.
 pub(in crate::doctor) fn look(config: &Config, host: &host::Facts) -> Facts {
     let daemon = host.daemon();
     let unit = find_unit(config, daemon);
@@ -43,7 +45,8 @@ pub(in crate::doctor) fn look(config: &Config, host: &host::Facts) -> Facts {
     let own = Uid::effective();
     let closed_files = match rights {
         _ if files.is_empty() || daemon.is_none() && known.is_none() => Some(Vec::new()),
-        // In a unit's sandbox, an attempt to change the user may end the process.
+        // Switch users only as root, or to our own user. Inside a systemd sandbox, the attempt
+        // could otherwise kill this process.
         Some(rights) if own.is_root() || rights.user().0 == own.as_raw() => {
             rights.during(try_all).ok()
         }
@@ -74,7 +77,8 @@ fn find_unit(config: &Config, daemon: Option<u32>) -> Result<Option<Unit>, Strin
         else {
             return Ok(None);
         };
-        // A daemon that was started by hand may be in the unit of a terminal.
+        // Compare the main PID, because a manually started daemon may be in the cgroup of a
+        // terminal's unit.
         return Ok(show(&[name])?
             .pop()
             .filter(|it| it.get("MainPID") == pid.to_string()));
@@ -101,7 +105,8 @@ fn find_unit(config: &Config, daemon: Option<u32>) -> Result<Option<Unit>, Strin
 }
 
 impl Unit {
-    /// Returns the lines by which systemd hands a stop of the store on to this unit.
+    /// Returns the dependencies, such as `Requires=`, that make systemd stop this unit when the
+    /// Consul or etcd unit stops.
     fn ties(&self) -> Vec<Tie> {
         let ties = ["Requires", "BindsTo", "PartOf"]
             .into_iter()
@@ -129,7 +134,8 @@ impl Unit {
             || self.get("PrivateTmp") == "yes" && is_in(&["/tmp", "/var/tmp"])
     }
 
-    /// Returns the rights that its next process would have; `None` if its user is not known.
+    /// Returns the file access rights that the unit's process would start with, or `None` if its
+    /// user does not exist.
     fn rights(&self) -> Option<FileRights> {
         let name = self.get("User");
         let account = name.parse().map_or_else(
@@ -163,7 +169,8 @@ impl Unit {
     }
 }
 
-/// Returns whether a unit is named like a store. Other programs only begin like one, as consul-template and etcd-backup do.
+/// Guesses from its name whether a systemd unit runs Consul or etcd. Related tools such as
+/// consul-template and etcd-backup do not match.
 fn is_store(unit: &str) -> bool {
     const STORES: [&str; 2] = ["consul", "etcd"];
     const ROLES: [&str; 5] = ["agent", "client", "daemon", "member", "server"];

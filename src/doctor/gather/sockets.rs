@@ -39,7 +39,7 @@ pub(super) fn is_owner(pid: u32, sockets: &[Socket]) -> Option<bool> {
     for file in fs::read_dir(format!("/proc/{pid}/fd")).ok()? {
         match fs::read_link(file.ok()?.path()) {
             Ok(target) if names.contains(&target) => return Some(true),
-            // A file that is not found has been closed meanwhile.
+            // Ignore `NotFound`, which means that the file descriptor was closed in the meantime.
             Err(error) if error.kind() != ErrorKind::NotFound => return None,
             Ok(_) | Err(_) => {}
         }
@@ -47,7 +47,8 @@ pub(super) fn is_owner(pid: u32, sockets: &[Socket]) -> Option<bool> {
     Some(false)
 }
 
-/// Parses a line of a table. An IP address consists of 32-bit words in this machine's byte order.
+/// Parses one line of a socket table such as `/proc/net/tcp`. The IP address is printed as 32-bit
+/// words in native byte order.
 fn parse(line: &str) -> Option<Socket> {
     let fields = Vec::from_iter(line.split_whitespace());
     let (ip, port) = fields.get(1)?.split_once(':')?;

@@ -1,4 +1,5 @@
-//! Applier: times the request with which a leader proves its lock.
+//! Applier: measures the latency of the store request with which a leader confirms that it holds
+//! the lock.
 
 use std::time::Duration;
 
@@ -10,11 +11,15 @@ use vip_store::any::Any;
 
 use crate::daemon::store::AdminClient;
 
-/// When the requests of a round are sent. They overlap as those of daemons do: on a slow disk, each waits for the one before it.
+/// The start times of the requests in one measurement round. The requests overlap, as those of real
+/// daemons do, so that they queue up on a slow disk.
 const STARTS_MS: [u64; 3] = [0, 10, 20];
 
-/// Returns how long a proof takes, up to `patience`; `None` if the store refuses it. The better of two rounds counts, so that
-/// one pause of this host does not.
+/// Measures how long the store takes to confirm a lock, with `patience` as the timeout. Returns
+/// `None` if the request fails before the timeout.
+///
+/// The faster of two rounds is used, so that a single pause of this host does not distort the
+/// result.
 pub(super) async fn look(store: &AdminClient, key: &str, patience: Duration) -> Option<Duration> {
     let round = || async {
         let proofs = STARTS_MS.map(|start| async move {
