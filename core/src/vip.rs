@@ -1,4 +1,5 @@
-//! Pure: what to do with the virtual IPs of a group, and when to announce them or ask for them.
+//! Pure: decides when to add, refresh, remove, announce and probe the virtual IPs (VIPs) of a
+//! group.
 
 pub(crate) mod aggregate;
 pub mod announce;

@@ -1,32 +1,32 @@
-//! Pure: combines the addresses of a group, so that they act as one.
+//! Pure: combines the VIPs of a group, so that the election can treat them as one.
 //!
 //! # The argument
 //!
-//! A group's addresses move together: a host holds all of them or none, except for those that
-//! [another machine has](crate::vip::duplicates). The election machine knows
-//! of only one address, so a report to it must be true for each of them:
+//! A group's VIPs move together: a host holds all of them or none, except for those that [another
+//! machine has](crate::vip::duplicates). The election knows of only one VIP, so the combined report
+//! must be safe for each of them:
 //!
-//! - *Held* is true if any address is up. A leader gives the lock away only after a report that
-//!   nothing is held, which means that the kernel has confirmed for each address that it is off.
-//! - *Bypassed* is true if somebody else has put any address on this host.
-//! - *Fenced* is true if every address has a fence.
-//! - A *blocker* of any address blocks the group. It ends a leader's tenure, and keeps a standby
-//!   from starting one.
-//! - An *answer* is as old as the oldest one: an order is answered only when every address has
-//!   carried it out.
+//! - `held` is true if any VIP is up. A leader gives the lock away only after a report that nothing
+//!   is held, so the kernel has then confirmed that every VIP is gone.
+//! - `is_bypassed` is true if another program has added any of the VIPs on this host.
+//! - `is_fenced` is true only if the fence covers every VIP.
+//! - A `blocker` of any VIP blocks the whole group. It makes a leader step down, and keeps a
+//!   standby from leading.
+//! - `version` is the lowest version of all reports, so a desired state is acknowledged only when
+//!   it has been applied to every VIP.
 //!
-//! While one address is blocked, [`order_for`] orders the others off, even before the machine knows
-//! of the blocker. So no address is up for longer than its own [`Reconciler`] allows: that one
-//! receives either the machine's order or one that asks for less. And no address stays off because
-//! a report of another one is missing: each report is kept until the next one, and each reconciler
-//! wakes up by itself when its blocker may be gone.
+//! While one VIP is blocked, [`order_for`] has the others removed, even before the election knows
+//! of the blocker. Each VIP's [`Reconciler`] thus receives either the election's desired state or
+//! `Absent`, so no VIP stays up for longer than the election allows. Nor does a VIP stay down
+//! because of an outdated report for another VIP: each report is kept until the next one, and each
+//! reconciler wakes by itself when its blocker may have cleared.
 //!
 //! [`Reconciler`]: crate::vip::reconcile::Reconciler
 
 use crate::election::target::{VipOrder, VipReport, VipTarget};
 
-/// Combines the last report of each address into one report for the group. Returns `None` until
-/// each address has made one.
+/// Combines the last report of each VIP into one report for the group. Returns `None` until every
+/// VIP has a report.
 pub(crate) fn report(last: &[Option<VipReport>]) -> Option<VipReport> {
     let known = last.iter().flatten();
     if last.is_empty() || known.clone().count() < last.len() {
@@ -41,9 +41,8 @@ pub(crate) fn report(last: &[Option<VipReport>]) -> Option<VipReport> {
     })
 }
 
-/// Returns the order for one address, given the last reports of the `others`. It is the machine's
-/// order, unless one of the others is blocked and this address should be held: then it is to be
-/// off.
+/// Returns the desired state for one VIP, given the last reports of the group's other VIPs. This is
+/// the election's desired state, except that the VIP is not held while another VIP is blocked.
 pub(crate) fn order_for<'a>(
     order: &VipOrder,
     mut others: impl Iterator<Item = &'a Option<VipReport>>,
@@ -71,7 +70,9 @@ mod tests {
     use crate::election::target::Blocker;
     use crate::election::time::Timestamp;
 
-    /// Parses a report: its version, `+` if held, `*` if bypassed, and `!` if the interface is down.
+    /// Parses the test notation for a report: its version, then `+` if the VIP is held, `*` if
+    /// there is a foreign copy, and `!` if the interface is down. Text without a version gives
+    /// `None`.
     fn said(text: &str) -> Option<VipReport> {
         let version = text.trim_end_matches(['+', '*', '!']).parse().ok()?;
         Some(VipReport {
@@ -128,7 +129,7 @@ mod tests {
             (held, "1 1!", VipTarget::Absent),
             (held, "1+! ?", VipTarget::Absent),
             (VipTarget::Absent, "1!", VipTarget::Absent),
-            // An address that an earlier process has left is removed by the kernel, not by us.
+            // A VIP left by an earlier process is not removed for a blocker; the kernel expires it.
             (VipTarget::Kept, "1!", VipTarget::Kept),
         ] {
             let others: Vec<_> = others.split_whitespace().map(said).collect();

@@ -1,4 +1,4 @@
-//! Pure: when an address is announced.
+//! Pure: schedules the gratuitous ARPs or neighbour advertisements that announce a VIP.
 
 use core::net::IpAddr;
 use core::time::Duration;
@@ -10,23 +10,24 @@ use crate::election::time::Timestamp;
 /// advertisements.
 const DEFAULT_INTERVAL: Duration = Duration::from_millis(1100);
 
-/// The number of gratuitous ARPs in a burst: each may be lost, and a switch may need a second
-/// before it forwards.
+/// The number of gratuitous ARPs in a burst. Several are needed because each may be lost, and a
+/// switch port may take a second to start forwarding.
 const ARP_BURST: u32 = 5;
 
 /// The number of unsolicited neighbour advertisements in a burst: `MAX_NEIGHBOR_ADVERTISEMENT` of
 /// RFC 4861 section 10.
 const NA_BURST: u32 = 3;
 
-/// The time between two refreshes, well below the 300 s after which switches forget a port.
+/// The interval between the periodic announcements that follow a burst. It is well below the 300 s
+/// after which switches forget a MAC address.
 const DEFAULT_REFRESH: Duration = Duration::from_secs(60);
 
-/// How often an address is announced.
+/// How often a VIP is announced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Announcing {
-    /// The number of announcements in a burst; at least 1. A burst is sent when the address is
-    /// added, and when earlier announcements are no longer true, for example because the interface
-    /// has another MAC address.
+    /// The number of announcements in a burst; at least 1. A burst is sent when the VIP is added,
+    /// and when earlier announcements have become outdated, for example because the interface's MAC
+    /// address has changed.
     pub count: u32,
     /// The time between two announcements of a burst.
     pub interval: Duration,
@@ -35,7 +36,7 @@ pub struct Announcing {
 }
 
 impl Announcing {
-    /// Returns the defaults for this address.
+    /// Returns the default settings for this VIP's address family.
     pub fn of(address: IpAddr) -> Self {
         let count = match address {
             IpAddr::V4(_) => ARP_BURST,
@@ -49,7 +50,8 @@ impl Announcing {
     }
 }
 
-/// When to announce one address: a burst at first, then a refresh at long intervals.
+/// The announcement schedule of one VIP: an initial burst, followed by single announcements at long
+/// intervals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Schedule {
     announcing: Announcing,
@@ -83,10 +85,11 @@ impl Schedule {
     }
 }
 
-/// Returns whether an announcement that comes `pause` after the last one is a refresh by ARP that may wait for
-/// those of other addresses. Who has asked for more refreshes than the default gets them on time.
+/// Returns whether an announcement, sent `pause` after the previous one, is a routine gratuitous
+/// ARP that may be queued behind those of other VIPs. Announcements that are configured to be more
+/// frequent than the default are never delayed.
 pub fn is_routine(address: IpAddr, pause: Duration) -> bool {
-    // The schedule reads the clock at another moment.
+    // Allow some slack, because the schedule and the caller read the clock at different moments.
     let pause = pause + Duration::from_millis(500);
     address.is_ipv4() && Some(pause) >= Announcing::of(address).refresh
 }

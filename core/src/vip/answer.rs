@@ -1,47 +1,47 @@
-//! Pure: whether the address of another leader answers this host, from single questions to it.
+//! Pure: decides from a series of probes whether the leader's VIP is reachable from this standby.
 
 use core::time::Duration;
 
 use crate::election::peer::Reachability;
 use crate::election::time::Timestamp;
 
-/// After how many questions in a row without an answer the address counts as silent. A handover, a restart
-/// of the leader's daemon or a busy machine costs fewer.
+/// How many probes in a row must go unanswered before the VIP is considered unreachable. A
+/// handover, a restart of the leader's daemon or a busy machine causes fewer misses.
 const MISSES: u32 = 5;
 
-/// How many of those may be seconds in which nobody has asked. So a silence is noticed as soon with a question
-/// every three seconds as with one each second.
+/// How many of the required misses may be seconds in which no probe was sent. An outage is thus
+/// detected as quickly with a probe every three seconds as with one every second.
 const UNASKED: u32 = 2;
 
-/// After how many answers in a row a silence is over. One may be an announcement that only looks like
-/// an answer.
+/// How many probes in a row must be answered before an unreachable VIP is considered reachable
+/// again. A single reply may really be an unrelated announcement of the VIP.
 const ANSWERS: u32 = 2;
 
-/// What one question has shown.
+/// The outcome of one probe of the VIP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The address answered.
+    /// The VIP answered the probe.
     Answered,
-    /// It did not.
+    /// The VIP did not answer the probe.
     Missed,
-    /// It could not be asked, or this host is cut off itself.
+    /// The probe could not be sent, or this host is itself cut off from the network.
     Unknown,
 }
 
-/// Counts the answers of one leader's address.
+/// Counts the answered and missed probes of one of the leader's VIPs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct AnswerCount {
     answers: u32,
     misses: u32,
-    /// When the first of these misses was asked.
+    /// When the first probe of the current series of misses was sent.
     missed_since: Option<Timestamp>,
-    /// When the last answered question was asked, unless a miss has followed.
+    /// When the last answered probe was sent. `None` once a miss has followed.
     answered_at: Option<Timestamp>,
     verdict: Option<Reachability>,
 }
 
 impl AnswerCount {
-    /// Counts a question that was asked at `asked_at`.
+    /// Records the outcome of a probe that was sent at `asked_at`.
     pub(crate) fn count(&mut self, asked_at: Timestamp, outcome: Outcome) {
         match outcome {
             Outcome::Answered => {
@@ -58,7 +58,8 @@ impl AnswerCount {
                     .answered_at
                     .take()
                     .map_or(Duration::ZERO, |at| asked_at.since(at));
-                // A question that is a little late has skipped no second.
+                // Count the seconds without a probe as misses, but allow for a probe that is
+                // slightly late.
                 let unasked = pause.saturating_sub(Duration::from_millis(250)).as_secs();
                 self.misses = self
                     .misses
@@ -72,13 +73,14 @@ impl AnswerCount {
         }
     }
 
-    /// Returns whether one more question without an answer would make the address count as silent. Only then
-    /// does it matter whether this host is cut off.
+    /// Returns whether one more unanswered probe would mark the VIP as unreachable. Only then does
+    /// the caller need to check whether this host is itself cut off.
     pub(crate) const fn is_in_doubt(&self) -> bool {
         self.misses + 1 >= MISSES
     }
 
-    /// Returns whether the last question contradicts the verdict, so that the next one should follow soon.
+    /// Returns whether the last probe contradicts the current verdict, so that the next probe
+    /// should be sent soon.
     pub(crate) const fn is_changing(&self) -> bool {
         match self.verdict {
             Some(Reachability::SilentSince(_)) => self.answers > 0,
@@ -86,7 +88,8 @@ impl AnswerCount {
         }
     }
 
-    /// Returns the verdict on a group with these addresses: it is silent if one of them is.
+    /// Combines the verdicts of a group's VIPs. The group is unreachable if any VIP is, and
+    /// reachable only if all are.
     pub(crate) fn verdict_of(all: &[Self]) -> Option<Reachability> {
         let silences = all.iter().filter_map(|one| match one.verdict? {
             Reachability::SilentSince(since) => Some(since),
@@ -99,7 +102,7 @@ impl AnswerCount {
             .or(is_known.then_some(Reachability::Answers))
     }
 
-    /// Returns whether the address answers, if that is known.
+    /// Returns whether the VIP is reachable, or `None` if that is unknown.
     pub(crate) const fn verdict(&self) -> Option<Reachability> {
         self.verdict
     }
@@ -109,8 +112,8 @@ impl AnswerCount {
 mod tests {
     use super::*;
 
-    /// Asks once a second: `a`nswered, `m`issed, or `u`nknown. Returns the verdict after each question, as a
-    /// number: when the silence began, or -1 if the address answers.
+    /// Feeds one probe outcome per second: `a` answered, `m` missed, or `u` unknown. Returns the
+    /// verdict after each: the second at which the VIP became unreachable, or -1 if it answers.
     fn verdicts(outcomes: &str) -> Vec<Option<i64>> {
         let mut count = AnswerCount::default();
         let at = |second| Timestamp::from_boot(Duration::from_secs(second));

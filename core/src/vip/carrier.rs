@@ -1,8 +1,8 @@
-//! Pure: how long a lost carrier is tolerated.
+//! Pure: tolerates a brief loss of an interface's carrier.
 //!
-//! When a port flaps, or a bond switches between two ports, the carrier is back before another host
-//! could take over. The lease still limits everything: an address that stays a moment longer goes
-//! when its lease ends.
+//! When a port flaps, or a bond switches between ports, the carrier returns before another host
+//! could take over. The delay does not affect safety, because the VIP is still removed when its
+//! lease ends.
 
 use core::time::Duration;
 
@@ -26,7 +26,8 @@ impl Carrier {
         }
     }
 
-    /// Records whether there is a carrier at `now`, and returns whether it still counts as present.
+    /// Records whether the interface has a carrier at `now`. Returns true if it does, or if the
+    /// loss is still within the tolerated delay.
     pub fn seen(&mut self, now: Timestamp, is_there: bool) -> bool {
         if is_there {
             self.returns = self.returns.wrapping_add(u32::from(self.lost_at.is_some()));
@@ -43,8 +44,8 @@ impl Carrier {
         (deadline > now).then_some(deadline)
     }
 
-    /// Returns how often the carrier has come back. Each time, a switch may have forgotten which
-    /// machines are behind the port.
+    /// Returns how many times the carrier has come back. Each time, the switch may have forgotten
+    /// the MAC addresses behind the port.
     pub const fn returns(&self) -> u32 {
         self.returns
     }
@@ -61,8 +62,8 @@ mod tests {
     #[test]
     fn a_short_loss_is_borne_and_a_long_one_is_not() {
         let mut carrier = Carrier::new(Duration::from_millis(300));
-        // The time in ms, whether there is a carrier, whether it counts as present, when that
-        // changes by itself, and how often the carrier has come back.
+        // The columns are the time in ms, whether there is a carrier, the expected result of
+        // `seen`, the expected deadline, and how many times the carrier has come back.
         for (now, is_there, counts, deadline, returns) in [
             (0, true, true, None, 0),
             (10, false, true, Some(310), 0),

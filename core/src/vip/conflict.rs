@@ -1,59 +1,64 @@
-//! Pure: how to react when another machine claims an address of ours.
+//! Pure: decides how to react when another machine claims a VIP that this host holds.
 //!
-//! This follows RFC 5227 section 2.4, except for its outcome: the store decides who holds the address.
-//! So a conflict neither makes a host give the address up nor makes it keep the address. It is
-//! logged, counted, and answered at intervals. Only the claims that a first leader gives way to do not come here.
+//! This follows RFC 5227 section 2.4, except that the store decides who holds the VIP. So a
+//! conflict makes this host neither give up nor keep the VIP. It is logged, counted, and answered
+//! with rate-limited announcements. The exception is a prepared first leader, which steps down for
+//! a claim; such claims are handled elsewhere.
 //!
-//! Clients that have gone to the other machine stay there after it has given the address up, which it does in
-//! silence. So it is asked until it no longer answers, and then the address is announced again.
+//! Clients that have switched to the other machine keep its MAC address after that machine drops
+//! the VIP, because it does so without notice. So this host probes until the machine stops
+//! replying, and then announces the VIP again.
 
 use core::time::Duration;
 
 use crate::election::time::Timestamp;
 
-/// The minimum time between two answers (RFC 5227 section 1.1).
+/// The minimum time between two announcements that defend the VIP (RFC 5227 section 1.1).
 const DEFEND_INTERVAL: Duration = Duration::from_secs(10);
 
-/// For how long claims are ignored after the address has come up. They may date from before that:
-/// frames of the last holder that were still queued, or its answers to questions. Our own burst of
-/// announcements answers them.
+/// For how long claims are ignored after the VIP was added. Early claims may be queued frames from
+/// the previous holder, or its replies to probes. This host's initial burst of announcements
+/// overrides them.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// For how long the address is announced after the other machine was last heard. Once would not do: a frame may be
-/// lost, and a switch may drop the questions, so that the machine only seems to be gone.
+/// For how long the VIP keeps being announced after the conflicting host was last heard. One
+/// announcement is not enough: it may be lost, or a switch may drop the probes, so that the host
+/// only seems to be gone.
 const AFTERMATH: Duration = Duration::from_secs(60);
 
-/// How many questions in a row a machine must have missed before it counts as gone. Frames get lost.
+/// How many probes in a row a conflicting host must miss before it is considered gone. Single
+/// frames may be lost.
 const MISSED: u32 = 8;
 
-/// How to react to a claim.
+/// How to react when another machine claims the VIP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// Do nothing.
     Ignore,
     /// Log and count the conflict.
     Tell,
-    /// Log and count the conflict, and announce the address once.
+    /// Log and count the conflict, and announce the VIP once.
     Defend,
 }
 
-/// Decides how to react to claims of one address that is held.
+/// Tracks address conflicts for one VIP that this host holds, and decides when to defend the VIP.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct AddressDefence {
     since: Timestamp,
     defended: Option<Timestamp>,
-    /// When another machine was last heard, until the conflict is over.
+    /// When a conflicting host was last heard. `None` if there is no ongoing conflict.
     heard: Option<Timestamp>,
-    /// Whether a claim has come since the last defence.
+    /// Whether a claim has arrived since this host last defended the VIP with an announcement.
     owes_defence: bool,
-    /// When an answer was last reported.
+    /// When a conflicting host's reply to a probe was last logged.
     told_answer: Option<Timestamp>,
-    /// How many questions have got no answer since the last one that did; `None` unless one did in this conflict.
+    /// How many probes have gone unanswered since the conflicting host's last reply. `None` if it
+    /// has not replied to any probe in this conflict.
     missed: Option<u32>,
 }
 
 impl AddressDefence {
-    /// Starts at `now`, when the address has come up.
+    /// Starts tracking conflicts for a VIP that was added at `now`.
     pub fn new(now: Timestamp) -> Self {
         Self {
             since: now,
@@ -61,12 +66,12 @@ impl AddressDefence {
         }
     }
 
-    /// Records that another machine claims the address, or only answers this host's question for it, and
-    /// returns how to react.
+    /// Records a frame in which another machine claims the VIP, and returns how to react.
+    /// `is_answer` is true if the frame is only a reply to this host's probe.
     pub fn hear(&mut self, now: Timestamp, is_answer: bool) -> Verdict {
         self.heard = Some(now);
         self.missed = (is_answer || self.missed.is_some()).then_some(0);
-        // No neighbour has heard an answer, so none has to be told where the address is.
+        // Only this host sees a reply to its probe, so the neighbours' caches need no correction.
         self.owes_defence |= !is_answer;
         if now.since(self.since) < GRACE || is_answer && !take_turn(&mut self.told_answer, now) {
             Verdict::Ignore
@@ -77,13 +82,13 @@ impl AddressDefence {
         }
     }
 
-    /// Returns whether clients may be with another machine.
+    /// Returns whether a conflict is ongoing, so that clients may be sending to another machine.
     pub const fn is_contested(&self) -> bool {
         self.heard.is_some()
     }
 
-    /// Returns whether to announce the address now, after the other machines were asked for it at `asked_at` and
-    /// have had time to answer.
+    /// Records that the probe sent at `asked_at` has had time to be answered. Returns whether to
+    /// announce the VIP now.
     pub fn follow_up(&mut self, now: Timestamp, asked_at: Timestamp) -> bool {
         let Some(heard) = self.heard else {
             return false;
@@ -117,7 +122,8 @@ impl AddressDefence {
     }
 }
 
-/// Returns whether the `last` time is [`DEFEND_INTERVAL`] ago, and then makes it `now`.
+/// Rate limiter: if `last` is unset or at least [`DEFEND_INTERVAL`] ago, sets it to `now` and
+/// returns true.
 fn take_turn(last: &mut Option<Timestamp>, now: Timestamp) -> bool {
     let is_due = last.is_none_or(|last| now.since(last) >= DEFEND_INTERVAL);
     if is_due {
@@ -134,7 +140,7 @@ mod tests {
     fn a_conflict_is_told_each_time_and_answered_each_ten_seconds() {
         let start = Timestamp::from_boot(Duration::from_secs(100));
         let mut guard = AddressDefence::new(start);
-        // Milliseconds since the address came up, and the expected reaction.
+        // The milliseconds since the VIP was added, and the expected reaction.
         for (at, expected) in [
             (0, Verdict::Ignore),
             (999, Verdict::Ignore),
@@ -160,7 +166,8 @@ mod tests {
         assert_eq!(guard.hear(later, false), Verdict::Defend);
     }
 
-    /// Asks every 600 ms for ten minutes, after a claim. Returns when the other machine first counts as gone.
+    /// Simulates a claim, followed by a probe every 600 ms for ten minutes. Returns the time in ms
+    /// at which the conflicting host is first considered gone.
     fn gone_at(answers: impl Fn(u64) -> bool) -> Option<u64> {
         let at = |ms| Timestamp::from_boot(Duration::from_millis(ms));
         let mut guard = AddressDefence::new(at(0));
@@ -182,7 +189,9 @@ mod tests {
         assert_eq!(gone_at(|_| false), None, "a switch drops the questions");
     }
 
-    /// Returns the seconds at which the address is announced, if another machine has it from second 5 until `gone`.
+    /// Returns the seconds at which this host announces the VIP, if another machine has it from
+    /// second 5 until `gone`. That machine claims the VIP at the seconds in `claims`, and otherwise
+    /// only replies to probes.
     fn announced(claims: &[u64], gone: u64) -> Vec<u64> {
         let mut guard = AddressDefence::new(Timestamp::ZERO);
         let announces = |second: &u64| {

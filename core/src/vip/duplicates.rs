@@ -1,31 +1,37 @@
-//! Pure: what follows when another machine has only some addresses of a group.
+//! Pure: decides which VIPs a leader withholds when another machine has only some of the group's
+//! VIPs.
 //!
-//! A printer with one address must not keep the others from being served. But what looks like a printer may be an old
-//! holder that this process has never met. So beside such a machine, a leader adds only what it has asked for in vain.
-//! Every leader asks for itself. What its predecessor has reported counts like an answer, in case that one is lost.
+//! A device that uses one VIP, such as a printer, must not keep the other VIPs from being served.
+//! But such a device may really be an old leader that this process has never seen. So while another
+//! machine has some VIPs, a leader adds only the VIPs for which its own probe went unanswered. Each
+//! new leader probes again. Duplicates that the previous leader has reported are treated as
+//! replies, in case the real reply is lost.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use core::net::IpAddr;
 
 use crate::election::status::Occupant;
 
-/// How often a withheld address is asked for within a lock-delay, at most.
+/// The maximum number of probes for a withheld VIP within one lock-delay. The VIP is added after
+/// more than this many unanswered probes in a row.
 pub const REPEATS: u32 = 4;
 
-/// What came back for an address that could be asked.
+/// The result of probing one VIP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reply {
-    /// Nothing.
+    /// No machine replied.
     Silence,
-    /// Only ARP or NDP: from a proxy, or from a holder that drops pings on this network.
+    /// There was an ARP or NDP reply, but none to a ping. The sender is an ARP proxy, or has the
+    /// VIP but drops pings.
     Claim,
-    /// The machine with this MAC has it, and is no known host.
+    /// The machine with this MAC address has the VIP, and is not a known host of the group.
     Stranger([u8; 6]),
-    /// A known host has it.
+    /// The machine with this MAC address has the VIP, and is a known host of the group.
     Host([u8; 6]),
 }
 
-/// Returns the machines that have an address, without the strangers unless they count.
+/// Returns the machines that have one of the probed VIPs. Machines that are not known hosts of the
+/// group are included only if `counts_strangers` is true.
 pub fn holders(
     replies: &[(IpAddr, Reply)],
     counts_strangers: bool,
@@ -39,22 +45,25 @@ pub fn holders(
         })
 }
 
-/// Returns whether somebody has each address that was asked.
+/// Returns whether other machines have all of the probed VIPs. Returns false if no VIP was probed.
 pub(crate) fn are_all_held(replies: &[(IpAddr, Reply)]) -> bool {
     !replies.is_empty() && holders(replies, true).count() == replies.len()
 }
 
-/// The addresses of one group that other machines have.
+/// Tracks which of a group's VIPs other machines have.
 #[derive(Debug, Default)]
 pub struct Duplicates {
-    /// Who has each, and how many questions of this tenure it has left unanswered since.
+    /// For each VIP in use elsewhere, the machine that has it, and how many of this tenure's probes
+    /// have gone unanswered since its last reply.
     taken: BTreeMap<IpAddr, (Occupant, u32)>,
-    /// What this leader must not add; `None` until its first question has ended.
+    /// The VIPs that this leader must not add. `None` until the first probe of its tenure has
+    /// finished.
     withheld: Option<BTreeSet<IpAddr>>,
 }
 
 impl Duplicates {
-    /// Records the question before a takeover. Returns the machine that holds back the lock and the whole group.
+    /// Records the result of the probe before a takeover. Returns the machine, if any, whose reply
+    /// keeps this host from taking the lock.
     pub(crate) fn before_lock(
         &mut self,
         replies: &[(IpAddr, Reply)],
@@ -63,10 +72,12 @@ impl Duplicates {
         let all_answer = replies.iter().all(|(_, reply)| *reply != Reply::Silence);
         let found = holders(replies, counts_strangers && all_answer).next();
         if self.has_asked() {
-            // A question that ends late must not free what a leader withholds.
+            // This host already leads. A probe that finishes so late must not unblock withheld
+            // VIPs.
             self.remember(replies);
         } else if found.is_some() || are_all_held(replies) {
-            // The election decides about a whole group, and has its own wait for silence.
+            // The election handles a machine that holds up the whole group, and has its own wait
+            // for unanswered probes.
             self.taken.clear();
         } else {
             self.remember(replies);
@@ -74,14 +85,16 @@ impl Duplicates {
         found
     }
 
-    /// Records a leader's question. `lacking` are the addresses that are not up on this host.
+    /// Records the result of a probe that this host sent as the leader. `lacking` lists the VIPs
+    /// that are not up on this host.
     pub(crate) fn while_leading(&mut self, replies: &[(IpAddr, Reply)], lacking: &[IpAddr]) {
         for (address, _) in replies {
             if let Some((_, silences)) = self.taken.get_mut(address) {
                 *silences += 1;
             }
         }
-        // A stranger with all addresses prevents no failover, as in a group of one.
+        // An unknown machine that has all the VIPs does not block a failover, just as in a group
+        // with a single VIP.
         if !self.taken.is_empty() || !are_all_held(replies) {
             self.remember(replies);
         }
@@ -96,7 +109,7 @@ impl Duplicates {
         });
     }
 
-    /// Replaces what this standby knows by what its leader reports.
+    /// On a standby, replaces the known duplicates with those that the leader reports.
     pub(crate) fn follow_leader(&mut self, reported: &[(IpAddr, [u8; 6])]) {
         if !self.has_asked() {
             let taken = reported
@@ -106,14 +119,15 @@ impl Duplicates {
         }
     }
 
-    /// Returns what a leader reports: each address that another machine has, with its MAC.
+    /// Returns the duplicates that a leader reports: each VIP that another machine has, with that
+    /// machine's MAC address.
     pub fn to_report(&self) -> impl Iterator<Item = (IpAddr, [u8; 6])> {
         self.taken
             .values()
             .map(|(occupant, _)| (occupant.address, occupant.mac))
     }
 
-    /// Makes the next tenure ask anew.
+    /// Resets the probe results of this tenure, so that this host probes again when it next leads.
     pub(crate) fn end_tenure(&mut self) {
         self.withheld = None;
         for (_, silences) in self.taken.values_mut() {
@@ -121,12 +135,13 @@ impl Duplicates {
         }
     }
 
-    /// Returns whether the first question of this tenure has ended.
+    /// Returns whether the first probe of this tenure has finished.
     pub(crate) const fn has_asked(&self) -> bool {
         self.withheld.is_some()
     }
 
-    /// Returns the machine because of which this leader does not add an address. It has another one if this was not asked.
+    /// If this leader withholds the VIP `address`, returns the machine that is the reason. For a
+    /// VIP that has not been probed yet, this is a machine that has another of the group's VIPs.
     pub(crate) fn withholds(&self, address: IpAddr) -> Option<Occupant> {
         self.withheld.as_ref()?.get(&address)?;
         let taken = self.taken.get(&address).or(self.taken.values().next());
@@ -150,7 +165,8 @@ mod tests {
         [10, 0, 0, number].into()
     }
 
-    /// A letter for each address: host, stranger, claim, `-` for silence, and `?` if it was not asked.
+    /// Parses one letter per VIP: `h` known host, `s` unknown machine, `c` only an ARP reply, `-`
+    /// no reply, and `?` not probed.
     fn replies(text: &str) -> Vec<(IpAddr, Reply)> {
         let reply = |letter| match letter {
             'h' => Some(Reply::Host([1; 6])),
@@ -165,7 +181,8 @@ mod tests {
             .collect()
     }
 
-    /// Returns which of three addresses may be added after these questions.
+    /// Records the leader's probes, given as space-separated `replies` strings. Returns one
+    /// character for each of three VIPs: `+` if it may be added, and `.` if it is withheld.
     fn lead(duplicates: &mut Duplicates, questions: &str) -> String {
         let all = [0, 1, 2].map(address);
         for question in questions.split(' ') {
@@ -201,7 +218,7 @@ mod tests {
             ("", "-s- ?s?", "+.+"),
             ("sss", "sss", "+++"),
             ("hh-", "---", "+++"),
-            // Answers were lost, or the question has failed.
+            // In the remaining cases, a reply was lost, or the leader's probe could not be sent.
             ("-s-", "---", "+.+"),
             ("-s-", "sss", "..."),
             ("-s-", "???", "..."),

@@ -1,8 +1,8 @@
-//! Pure: what a standby concludes from its questions for the addresses of its leader: whether they answer, and whether its
-//! own port is the dead one.
+//! Pure: evaluates a standby's probes of the leader's VIPs, to decide whether the VIPs are
+//! reachable, and whether this host's own network port is dead instead.
 //!
-//! Nothing here prolongs a lease or shortens a wait. It only makes a host no candidate, a leader look at its own port, or a
-//! voter stop vouching.
+//! Nothing here extends a lease or shortens a wait. The results can only withdraw this host's
+//! candidacy, make the leader check its own port, or make a voter stop vouching.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -14,77 +14,83 @@ use crate::election::peer::{Neighbours, Reachability};
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
-/// Who has answered for an address. The better proof is the greater one.
+/// Which kind of machine has answered for a VIP, ordered from the weakest to the strongest
+/// evidence.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Answerer {
-    /// No machine.
+    /// No machine has answered.
     #[default]
     Nobody,
     /// A machine that is not known as a host of the group, such as a gateway with proxy ARP.
     Anybody,
-    /// A host of the group, or the service behind the address.
+    /// A host of the group, or the service that listens on the VIP.
     Host,
 }
 
-/// What the leader has written about itself.
+/// What the leader reports about its network in the store.
 #[derive(Clone, Debug, Default)]
 pub struct LeaderReport {
-    /// From which Ethernet addresses it answers.
+    /// The MAC addresses from which the leader answers for its VIPs.
     pub macs: Vec<[u8; 6]>,
-    /// The addresses that it leaves to other machines.
+    /// The VIPs that the leader withholds, for example because another machine has them.
     pub left_out: Vec<IpAddr>,
-    /// Whether any machine answers it, if that is known.
+    /// Whether any machine on the network answers the leader, or `None` if that is unknown.
     pub reaches_neighbour: Option<bool>,
 }
 
-/// One question for an address, and what has come back.
+/// One probe of a VIP, and its result.
 #[derive(Clone, Debug)]
 pub struct Asked {
-    /// Who led when it was sent.
+    /// The session of the host that led when the probe was sent.
     pub leader: SessionId,
-    /// The position of the address in its group.
+    /// The index of the VIP within its group.
     pub number: usize,
-    /// When it was sent.
+    /// When the probe was sent.
     pub at: Timestamp,
-    /// Until when an answer counts.
+    /// Until when a reply to this probe is considered recent.
     pub counts_until: Timestamp,
-    /// The machines that have answered by ARP or NDP; `None` if nobody could be asked.
+    /// The MAC addresses of the machines that replied by ARP or NDP. `None` if the probe could not
+    /// be sent.
     pub machines: Option<Vec<[u8; 6]>>,
-    /// What the service behind the address has said, if it was asked.
+    /// Whether the service on the VIP responded, or `None` if the service was not probed.
     pub service: Option<Outcome>,
 }
 
-/// The addresses of one group, and which leader should have them.
+/// A standby's record of whether the current leader's VIPs answer its probes.
 #[derive(Debug, Default)]
 pub struct LeaderWatch {
     addresses: Vec<IpAddr>,
-    /// The last leader whose addresses were asked for, and how each has answered.
+    /// The last leader whose VIPs were probed. `records` has the results for each VIP.
     leader: Option<SessionId>,
     records: Vec<Record>,
-    /// Whether that leader still leads, as far as this host knows.
+    /// Whether `leader` still leads, as far as this host knows.
     is_followed: bool,
     reported: LeaderReport,
     finding: Option<(SessionId, Option<Reachability>)>,
     is_isolated: bool,
     is_missed: bool,
-    /// Whether the first served address has ever answered this host. On some networks the hosts do not reach each other.
+    /// Whether the first VIP that the leader serves has ever answered this host. On some networks
+    /// the hosts cannot reach each other at all.
     has_answered: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Record {
     count: AnswerCount,
-    /// The best answer to ARP or NDP from this leader. On some networks only a proxy ever answers, so its word is taken
-    /// until the leader has answered itself.
+    /// The strongest kind of ARP or NDP reply seen under this leader. On some networks only a proxy
+    /// ever replies, so a proxy's reply is accepted until the leader itself has replied.
     best: Answerer,
-    /// Whether no other machine has answered either. The address is then asked only once in a round.
+    /// Whether no other machine on the network has answered either. The VIP is then probed only
+    /// once per round.
     is_alone: bool,
-    /// The last answer, and until when it counts.
+    /// The kind of machine that sent the last reply, and until when that reply is considered
+    /// recent.
     last: Option<(Answerer, Timestamp)>,
 }
 
 impl LeaderWatch {
-    /// Watches the first [`MOST_ADDRESSES`] addresses, once there is a leader to follow.
+    /// Creates a watch for the first [`MOST_ADDRESSES`] VIPs. Probing begins once `follow` names a
+    /// leader.
     pub fn new(addresses: impl Iterator<Item = IpAddr>) -> Self {
         Self {
             addresses: addresses.take(MOST_ADDRESSES).collect(),
@@ -92,8 +98,8 @@ impl LeaderWatch {
         }
     }
 
-    /// Follows this leader from now on, or none. A standby that has to look again who leads pauses for a moment, and then goes
-    /// on counting.
+    /// Sets the leader whose VIPs are probed. `None` pauses the probes but keeps their results, so
+    /// that a standby which briefly does not know the leader can continue where it left off.
     pub fn follow(&mut self, leader: Option<&SessionId>) {
         if leader.is_some() && leader != self.leader.as_ref() {
             self.leader = leader.cloned();
@@ -102,21 +108,23 @@ impl LeaderWatch {
         self.is_followed = leader.is_some();
     }
 
-    /// Forgets what was found of the last leader, if it has this name. Returns whether it has.
+    /// Discards the results for the last leader if its session id is `name`. Returns whether they
+    /// were discarded.
     pub fn forget(&mut self, name: &str) -> bool {
         let is_forgotten = self.leader.take_if(|last| last.as_str() == name).is_some();
         self.finding.take_if(|_| is_forgotten);
         is_forgotten
     }
 
-    /// Returns the leader whose addresses have to be asked for.
+    /// Returns the leader whose VIPs should currently be probed, if any.
     pub fn leader(&self) -> Option<&SessionId> {
         self.leader.as_ref().filter(|_| self.is_followed)
     }
 
     /// Records the newest report of the leader.
     pub fn hear_report(&mut self, report: LeaderReport) {
-        // The leader may now answer from an Ethernet address that it does not report, as after a downgrade.
+        // Accept any reply again, because the leader may now answer from a MAC address that it does
+        // not report, for example after a downgrade.
         if report.macs != self.reported.macs {
             self.records
                 .iter_mut()
@@ -125,31 +133,35 @@ impl LeaderWatch {
         self.reported = report;
     }
 
-    /// Returns whether the answer of this machine ends a question. A proxy may be the first to answer.
+    /// Returns whether a reply from this MAC address completes a probe. If the leader's MAC
+    /// addresses are known, only they do, because a proxy may reply first.
     pub fn is_enough(&self, mac: &[u8; 6]) -> bool {
         self.reported.macs.is_empty() || self.reported.macs.contains(mac)
     }
 
-    /// Returns the numbers of the addresses that the leader should answer for: not those that it leaves to other machines.
+    /// Returns the indexes of the VIPs that the leader should answer for, which excludes those that
+    /// it withholds.
     pub fn served(&self) -> impl Iterator<Item = usize> {
         let is_served = |number: &usize| !self.reported.left_out.contains(&self.addresses[*number]);
         (0..self.addresses.len()).filter(is_served)
     }
 
-    /// Returns whether the next question for an address may decide that it is silent.
+    /// Returns whether one more unanswered probe would mark the VIP with this index as unreachable.
     pub fn is_in_doubt(&self, number: usize) -> bool {
         self.records[number].count.is_in_doubt()
     }
 
-    /// Returns whether [`record`](Self::record) has to know if other machines answer, on the network of the first served address.
+    /// Returns whether [`record`](Self::record) needs to know, for this probe, if other machines
+    /// answer on the network of the first VIP that the leader serves.
     pub fn needs_neighbours(&self, asked: &Asked) -> bool {
         self.leader() == Some(&asked.leader)
             && (self.may_be_cut_off(asked) || self.is_surprise(asked))
     }
 
-    /// Records a question. Returns whether the election has to learn of the [`finding`](Self::finding).
+    /// Records the result of a probe. Returns whether the election must be notified of the
+    /// [`finding`](Self::finding).
     pub fn record(&mut self, asked: &Asked, neighbours: Option<Neighbours>) -> bool {
-        // Another host may lead meanwhile, or none.
+        // Ignore the probe if the leader has changed since it was sent.
         if self.leader() != Some(&asked.leader) {
             return false;
         }
@@ -165,7 +177,8 @@ impl LeaderWatch {
             self.answer(asked)
         };
         let record = &mut self.records[asked.number];
-        // The question that finds a silence is not enough: this host's own port may have come back just after it.
+        // The leader's port is suspected only from the probe after the one that marks the VIP as
+        // unreachable. This host's own port may have come back just after that first probe.
         let stays_silent = matches!(record.count.verdict(), Some(Reachability::SilentSince(_)))
             && match found {
                 Ok(proxy) => proxy < record.best,
@@ -194,7 +207,7 @@ impl LeaderWatch {
         if is_first {
             self.is_missed = is_surprise && still_answers && has_others || stays_silent;
             self.has_answered |= found.is_ok();
-            // A few misses leave that as it is.
+            // A few missed probes do not change whether this host is considered isolated.
             if found != Err(Outcome::Missed) || may_be_cut_off {
                 self.is_isolated = may_be_cut_off && self.shows_dead_port(neighbours);
             }
@@ -202,32 +215,36 @@ impl LeaderWatch {
         let counts = Vec::from_iter(self.served().map(|number| self.records[number].count));
         let verdict = AnswerCount::verdict_of(&counts).filter(|_| !counts.is_empty());
         let before = self.finding.replace((asked.leader.clone(), verdict));
-        // An isolation is told in every round, because the election takes it only while it hears the leader.
+        // Isolation is reported in every round, because the election accepts the report only while
+        // it receives the leader's heartbeats.
         before != self.finding || is_first && (was_troubled || self.is_isolated || self.is_missed)
     }
 
-    /// Returns whether that question contradicts the verdict, so that the next one should follow soon.
+    /// Returns whether this probe contradicts the current verdict, so that the next probe should be
+    /// sent soon.
     pub fn asks_again(&self, asked: &Asked) -> bool {
         self.leader() == Some(&asked.leader) && self.records[asked.number].count.is_changing()
     }
 
-    /// Returns the leader that was last asked for, and whether its addresses answer. That is not known while this host
-    /// cannot ask, or is cut off itself.
+    /// Returns the last leader whose VIPs were probed, and whether they are reachable. The
+    /// reachability is `None` while this host cannot send probes, or is itself cut off.
     pub const fn finding(&self) -> Option<&(SessionId, Option<Reachability>)> {
         self.finding.as_ref()
     }
 
-    /// Returns whether nobody answers this host on the network of the first served address, although somebody should.
+    /// Returns whether this host appears to be cut off: no machine answers on the network of the
+    /// first VIP that the leader serves, although some machine should.
     pub const fn is_isolated(&self) -> bool {
         self.is_isolated
     }
 
-    /// Returns whether that address, which has answered before, has missed its last question while another machine answers.
+    /// Returns whether the first VIP that the leader serves has missed its last probe, although it
+    /// has answered before and another machine answers now.
     pub const fn is_missed(&self) -> bool {
         self.is_missed
     }
 
-    /// Returns who has lately answered for all served addresses.
+    /// Returns the weakest kind of recent reply among all VIPs that the leader serves.
     pub fn answerer(&self, now: Timestamp) -> Answerer {
         let of = |record: &Record| match (record.count.verdict(), record.last) {
             (Some(Reachability::Answers), Some((by, until))) if now < until => by,
@@ -239,7 +256,8 @@ impl LeaderWatch {
         records.map(of).min().unwrap_or_default()
     }
 
-    /// Returns who has answered by ARP or NDP.
+    /// Returns which kind of machine replied to the probe by ARP or NDP, or the probe's outcome if
+    /// none did.
     fn found(&self, asked: &Asked) -> Result<Answerer, Outcome> {
         let is_served = self.served().any(|number| number == asked.number);
         match asked.machines.as_deref().filter(|_| is_served) {
@@ -266,14 +284,17 @@ impl LeaderWatch {
         self.found(asked) == Err(Outcome::Missed) && (record.is_alone || record.count.is_in_doubt())
     }
 
-    /// Returns whether the first served address has missed a question, although it counts as answering.
+    /// Returns whether this is a missed probe of the first VIP that the leader serves, while that
+    /// VIP is still considered reachable.
     fn is_surprise(&self, asked: &Asked) -> bool {
         self.served().next() == Some(asked.number)
             && self.answer(asked) == Err(Outcome::Missed)
             && self.records[asked.number].count.verdict() == Some(Reachability::Answers)
     }
 
-    /// Of two hosts that know no third machine, either may have the dead port. So that counts only if the leader reaches one.
+    /// Returns whether the lack of replies from neighbours shows that this host's own port is dead.
+    /// If two hosts know no third machine, either may have the dead port, so this host is blamed
+    /// only if the leader reaches a neighbour.
     fn shows_dead_port(&self, neighbours: Option<Neighbours>) -> bool {
         match neighbours {
             Some(Neighbours::Nobody) => self.reported.reaches_neighbour != Some(false),
@@ -307,8 +328,10 @@ mod tests {
         watch
     }
 
-    /// Asks once a second, and the `l`eader answers, a `p`roxy, or nobody. Returns what follows from each question: the
-    /// address `a`nswers, is `m`issed or `s`ilent, the leader's port is `d`ead, this host is `i`solated, or `?`.
+    /// Feeds one probe per second, which is answered by the leader (`l`), by a proxy (`p`), or not
+    /// at all. Returns the state after each probe: `a` the VIP answers, `m` it has missed a probe,
+    /// `s` it is unreachable, `d` the leader's port is dead, `i` this host is isolated, or `?`
+    /// unknown.
     fn play(watch: &mut LeaderWatch, answers: &str, neighbours: Neighbours) -> String {
         let conclude = |(second, answer)| {
             let machines = [('l', LEADER), ('p', [2; 6])].into_iter();

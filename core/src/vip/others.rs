@@ -1,6 +1,9 @@
-//! Pure: what one group knows of the other machines on its network, and which of its addresses stay off because of them.
-//! [`duplicates`](super::duplicates) has the argument. An address that the group has removed stays off, too, and so does a new
-//! one until it is known to be free.
+//! Pure: tracks the other machines on a group's network, and decides which of the group's VIPs must
+//! not be added.
+//!
+//! A VIP is withheld if another machine has it; [`duplicates`](super::duplicates) has the argument.
+//! A VIP is also withheld if it has been removed from the group, or if it is new and not yet known
+//! to be free.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -14,38 +17,44 @@ use crate::election::machine::new_addresses::NewAddresses;
 use crate::election::status::Occupant;
 use crate::election::target::{VipOrder, VipReport, VipTarget};
 
-/// The election asks this before a takeover, and the VIP task while it leads.
+/// Decides which of a group's VIPs are withheld. The election consults this before a takeover, and
+/// the VIP task consults it while this host leads.
 #[derive(Debug, Default)]
 pub struct OtherMachines {
     addresses: Vec<IpAddr>,
     may_withhold: bool,
-    /// Those that the group has removed, and whether that has yet to be read.
+    /// The VIPs that have a tombstone, because they were removed from the group. `lacks_marks` is
+    /// true while a group with several VIPs has not read its tombstones yet.
     removed: Vec<IpAddr>,
     lacks_marks: bool,
     new_addresses: NewAddresses,
-    /// Those that are up on this host.
+    /// The VIPs that are up on this host.
     up: Vec<IpAddr>,
     duplicates: Duplicates,
-    /// The own addresses that other hosts have reported on this network. In a VRF, a host answers for no other.
+    /// The other hosts' own IP addresses on the VIP's network, from their reports. A host whose
+    /// interface is in a VRF answers there for no other address.
     host_addresses: BTreeSet<IpAddr>,
-    /// How many batches of the addresses have had their first question in this tenure, or needed none.
+    /// How many batches of VIPs have had their first probe in this tenure, or needed none.
     passed: usize,
-    /// The addresses whose first question is under way.
+    /// The VIPs whose first probe is in flight.
     new: Vec<IpAddr>,
 }
 
-/// The survey before a takeover.
+/// The parameters of the holder probe, which checks before a takeover whether another machine still
+/// has a VIP.
 #[derive(Debug)]
 pub struct HolderQuestion {
-    /// The own addresses of the hosts that are known.
+    /// The IP addresses of the group's known hosts.
     pub hosts: Vec<IpAddr>,
     counts_strangers: bool,
-    /// Whether a stranger with only some of the addresses leaves the others to this host.
+    /// Whether an unknown machine that has only some of the VIPs still lets this host lead with the
+    /// others.
     spares_others: bool,
 }
 
 impl OtherMachines {
-    /// Returns what is known at the start. A group with one address leaves none out.
+    /// Returns the initial state for a group with these VIPs. A group with a single VIP never
+    /// withholds it for a duplicate.
     pub fn new(addresses: Vec<IpAddr>, asks_before_adding: bool) -> Self {
         let may_withhold = asks_before_adding && addresses.len() > 1;
         Self {
@@ -55,14 +64,18 @@ impl OtherMachines {
         }
     }
 
-    /// Returns whether a leader of this group asks for its addresses before it adds them.
+    /// Returns whether this group's leader probes its VIPs before adding them, and withholds those
+    /// that are in use.
     pub const fn may_withhold(&self) -> bool {
         self.may_withhold
     }
 
-    /// Takes the election's `removed_addresses`. Returns whether that is news.
+    /// Records the election's `removed_addresses`, which is `None` until the tombstones have been
+    /// read. Returns whether anything changed.
     pub fn note_removed(&mut self, removed: Option<&[IpAddr]>) -> bool {
-        // Only an adopted session leads before the read. With a single address, it would not have the lock unless that was up.
+        // Only a process that has adopted a session leads before the tombstones are read. A single
+        // VIP need not wait for them, because the session would not hold the lock unless that VIP
+        // was already up.
         let lacks_marks = removed.is_none() && self.addresses.len() > 1;
         let removed = removed.unwrap_or_default();
         let is_news = self.lacks_marks != lacks_marks || self.removed != removed;
@@ -72,7 +85,8 @@ impl OtherMachines {
         is_news
     }
 
-    /// Takes the election's `new_addresses`. Returns whether that is news about who may have them.
+    /// Records the election's `new_addresses`. Returns whether the new VIPs, those still being
+    /// checked, or the machine that uses one have changed.
     pub fn note_new(&mut self, new: &NewAddresses) -> bool {
         let old = &self.new_addresses;
         let is_news =
@@ -83,41 +97,45 @@ impl OtherMachines {
         is_news
     }
 
-    /// Returns the addresses that are new to the group.
+    /// Returns the VIPs that are new to the group.
     pub const fn new_addresses(&self) -> &NewAddresses {
         &self.new_addresses
     }
 
-    /// Returns the addresses that the group has removed.
+    /// Returns the VIPs that have been removed from the group.
     pub fn removed(&self) -> &[IpAddr] {
         &self.removed
     }
 
-    /// Records the last report of each address, for [`leaves_out`](Self::leaves_out).
+    /// Records which VIPs are up according to their last reports, for
+    /// [`leaves_out`](Self::leaves_out).
     pub fn note_reports(&mut self, reports: &[Option<VipReport>]) {
         let all = self.addresses.iter().zip(reports);
         self.up.clear();
         self.up.extend(all.filter(|it| is_up(it.1)).map(|it| *it.0));
     }
 
-    /// Returns whether a leader goes without an address.
+    /// Returns whether the leader withholds this VIP, because it is in use elsewhere, removed, or
+    /// not yet known to be free.
     pub fn leaves_out(&self, address: IpAddr) -> bool {
         self.duplicates.withholds(address).is_some()
             || self.is_barred(address) && !self.up.contains(&address)
     }
 
-    /// Returns the machine that should give an address up for this leader. Whoever has a removed or a new one may keep it.
+    /// Returns the conflicting machine that keeps this leader from adding the VIP. A machine that
+    /// uses a removed or new VIP is not returned, because it may keep that VIP.
     pub fn rival_for(&self, address: IpAddr) -> Option<Occupant> {
         let found = self.duplicates.withholds(address);
         found.filter(|it| self.is_wanted(address) && self.is_wanted(it.address))
     }
 
-    /// Returns which addresses other machines have.
+    /// Returns the record of which VIPs other machines have.
     pub const fn duplicates(&self) -> &Duplicates {
         &self.duplicates
     }
 
-    /// Records what the leader reports as duplicates, and the hosts as their own addresses. A report goes when its host does.
+    /// Records the duplicates that the leader reports, and the other hosts' own IP addresses. The
+    /// addresses are accumulated, because a host's report disappears when the host fails.
     pub fn hear_reports(
         &mut self,
         of_leader: Option<&[(IpAddr, [u8; 6])]>,
@@ -132,7 +150,9 @@ impl OtherMachines {
         self.host_addresses.extend(hosts);
     }
 
-    /// Plans [`AskForHolder`](crate::election::machine::Action::AskForHolder) with its `hosts`. `met` is
+    /// Returns the parameters of the holder probe for
+    /// [`AskForHolder`](crate::election::machine::Action::AskForHolder), given that action's
+    /// `hosts`. `met` is the result of
     /// [`hosts_beside_duplicates`](crate::election::machine::Machine::hosts_beside_duplicates).
     pub fn holder_question(
         &self,
@@ -151,7 +171,8 @@ impl OtherMachines {
         }
     }
 
-    /// Records the replies to that. Returns the machine that holds back the lock, and with it the whole group.
+    /// Records the replies to a holder probe. Returns the machine, if any, whose reply keeps this
+    /// host from taking the lock.
     pub fn old_holder(
         &mut self,
         question: &HolderQuestion,
@@ -167,14 +188,18 @@ impl OtherMachines {
         }
     }
 
-    /// Makes the next tenure ask anew. The caller drops a question that is under way.
+    /// Resets the probe results of this tenure, so that this host probes again when it next leads.
+    /// The caller must cancel any probe in flight.
     pub fn end_tenure(&mut self) {
         self.duplicates.end_tenure();
         self.passed = 0;
     }
 
-    /// Returns what a leader has to ask for once its last question has ended, and whether that is a repetition; `None` if it
-    /// may add every address. The first question for an address is urgent, because its clients wait for it.
+    /// Returns the VIPs that the leader must probe next, and whether the probe is a repetition.
+    /// Returns `None` if no VIP needs a probe.
+    ///
+    /// Call this after the previous probe has finished. A VIP's first probe is urgent, because
+    /// clients are waiting for that VIP.
     pub fn next_question(&mut self) -> Option<(Vec<IpAddr>, bool)> {
         let open_among = |addresses: &[IpAddr]| {
             let is_open = |address: &IpAddr| !self.is_free(*address);
@@ -193,8 +218,9 @@ impl OtherMachines {
         }
     }
 
-    /// Records the replies to that. `reports` has the last report of each address. Returns the addresses that are withheld
-    /// after their first question, each with the machine that is the reason.
+    /// Records the replies to the probe from `next_question`. `reports` has the last report of each
+    /// VIP. Returns the VIPs that are withheld after their first probe, each with the conflicting
+    /// machine.
     pub fn record(
         &mut self,
         replies: &[(IpAddr, Reply)],
@@ -207,7 +233,8 @@ impl OtherMachines {
         self.new.iter().filter_map(withheld).collect()
     }
 
-    /// Returns the order for one address. It never asks for more than [`aggregate::order_for`] does.
+    /// Returns the desired state for the VIP at index `number`. The VIP is never held unless
+    /// [`aggregate::order_for`] would hold it too.
     pub fn order_for(
         &self,
         number: usize,
@@ -217,19 +244,21 @@ impl OtherMachines {
         let others = reports[..number].iter().chain(&reports[number + 1..]);
         let mut own = aggregate::order_for(order, others);
         if leads(&own) && self.stays_off(number, reports) {
-            // Not `Absent`: the first look may yet find the address of an adopted session.
+            // Use `Kept` instead of `Absent`, because the first read of the kernel may still find
+            // the VIP of an adopted session in place.
             own.target = VipTarget::Kept;
         }
         own
     }
 
-    /// Returns the report for the whole group, once there is one.
+    /// Returns the combined report for the whole group, or `None` if it is not available yet.
     pub fn report(&self, order: &VipOrder, reports: &[Option<VipReport>]) -> Option<VipReport> {
         let mut report = aggregate::report(reports)?;
         if self.addresses.len() > 1 && leads(order) {
-            // The order has not been carried out before that.
+            // The desired state has not been applied until the tenure's first probe has finished.
             (!self.may_withhold || self.duplicates.has_asked()).then_some(())?;
-            // An address that stays off needs no fence, and must not cost the others their fast takeover.
+            // A withheld VIP needs no fence, and must not disable the fast takeover for the other
+            // VIPs.
             let mut each = reports.iter().flatten().enumerate();
             report.is_fenced |= report.held
                 && each.all(|(number, own)| own.is_fenced || self.stays_off(number, reports));
@@ -237,7 +266,8 @@ impl OtherMachines {
         Some(report)
     }
 
-    /// Returns whether an address must not be added, because another machine has it or may have it.
+    /// Returns whether the VIP at this index is not up and must not be added, because it is
+    /// removed, or another machine has it or may have it.
     fn stays_off(&self, number: usize, reports: &[Option<VipReport>]) -> bool {
         let is_off = |address: &IpAddr| !self.is_free(*address) || self.is_barred(*address);
         self.addresses.get(number).is_some_and(is_off) && !is_up(&reports[number])
@@ -257,7 +287,7 @@ impl OtherMachines {
     }
 }
 
-/// Returns whether an order is that of a leader.
+/// Returns whether the desired state is that of a leader, which is to hold the VIP.
 pub const fn leads(order: &VipOrder) -> bool {
     matches!(order.target, VipTarget::HeldUntil(_))
 }
@@ -278,7 +308,7 @@ mod tests {
         [10, 0, 0, number as u8].into()
     }
 
-    /// Returns the numbers of the addresses that a leader may add.
+    /// Returns the indexes of the VIPs that a leader may add.
     fn ordered(others: &OtherMachines, count: usize) -> Vec<usize> {
         let terms = LeaseTerms::managed(Duration::from_secs(3), Duration::from_secs(10));
         let order = VipOrder {

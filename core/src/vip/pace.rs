@@ -1,17 +1,17 @@
-//! Pure: a rate limit for actions that are a burden to others.
+//! Pure: a rate limit for actions that put load on the network or on other programs.
 
 use core::time::Duration;
 
 use crate::election::time::Timestamp;
 
-/// A rate limit: a burst of actions, and then one at a time.
+/// A token-bucket rate limit: it allows a burst of actions, and then one action per `gap`.
 #[derive(Clone, Copy, Debug)]
 pub struct RateLimit {
     /// How many actions are allowed at once after a long enough pause.
     burst: u32,
     /// The average time between two actions in the long run.
     gap: Duration,
-    /// When the pause is long enough for another whole burst.
+    /// When the limit will have recovered enough to allow a whole burst again.
     rested: Timestamp,
 }
 
@@ -40,7 +40,7 @@ impl RateLimit {
 mod tests {
     use super::*;
 
-    /// Returns the times in ms at which `count` actions are allowed that are all wanted at `start`.
+    /// Requests `count` actions at `start`, and returns the time in ms at which each is allowed.
     fn sent_at(pace: &mut RateLimit, start: u64, count: usize) -> Vec<u64> {
         let mut now = Timestamp::from_boot(Duration::from_millis(start));
         let mut sent = Vec::new();

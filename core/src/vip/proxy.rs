@@ -1,27 +1,32 @@
-//! Pure: tells a machine that has an address from one that answers ARP or NDP for every address.
+//! Pure: distinguishes a machine that really has a VIP from a proxy that answers ARP or NDP for any
+//! address.
 
 use core::net::IpAddr;
 
-/// What else a machine has answered, besides the question for the address. What was not asked counts as not answered.
+/// The control requests that a machine has answered, in addition to the ARP or NDP request for the
+/// VIP. A request that was not sent is recorded as unanswered.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Answered {
-    /// The question for an address that only the asking host has. Some proxies spare that one.
+    /// The machine answered for an address that only the probing host has. Not every proxy does.
     pub for_own: bool,
-    /// Those for addresses that it is unlikely to have as well, such as the two of [`far_from`].
+    /// The machine answered for other addresses that it is unlikely to have, such as the two from
+    /// [`far_from`].
     pub for_others: bool,
-    /// A probe for the address, which comes from no address. Proxy ARP answers none.
+    /// The machine answered an ARP probe for the VIP, which has no sender address. Proxy ARP does
+    /// not answer those.
     pub to_probe: bool,
 }
 
 impl Answered {
-    /// Returns whether its answer says nothing about who has the address.
+    /// Returns whether the machine is a proxy, so that its reply does not show who has the VIP.
     pub const fn is_proxy(self) -> bool {
         self.for_own || self.for_others && !self.to_probe
     }
 }
 
-/// Returns two addresses that differ from this one and from each other by a third of the last byte's range, so that no
-/// machine is likely to have all three. A leader may have all virtual IPs, so the next address stands in for one of those.
+/// Returns two control addresses for detecting a proxy. Their last bytes differ from that of
+/// `address`, and from each other, by a third of the byte's range, so no real machine is likely to
+/// have all three. VIPs are skipped, because a leader may have all of them.
 pub fn far_from(address: IpAddr, is_vip: impl Fn(&IpAddr) -> bool) -> [IpAddr; 2] {
     let next = |distance: u8, taken: IpAddr| {
         let mut further = (0..=u8::MAX).map(|more| shifted(address, distance.wrapping_add(more)));
@@ -53,7 +58,7 @@ fn shifted(address: IpAddr, distance: u8) -> IpAddr {
 mod tests {
     use super::*;
 
-    /// Each row stands for something that a real network has.
+    /// Each row describes a kind of machine that exists on real networks.
     #[test]
     fn a_machine_is_told_by_what_else_it_answers() {
         for (what, for_own, for_others, to_probe, is_proxy) in [

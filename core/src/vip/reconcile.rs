@@ -1,26 +1,25 @@
-//! Pure: what to do so that the kernel's addresses match the order.
+//! Pure: decides the steps that make the kernel's state of one VIP match the desired state.
 //!
 //! # The argument
 //!
 //! After every step, [`Reconciler::next`] is called again with a new `now`. So the lease is checked
 //! before each add and refresh *and after it*: if an add was delayed past the end of the lease, the
-//! next step removes the address. A refresh never adds an address that is not there.
+//! next step removes the VIP. A refresh never adds a VIP that is absent.
 //!
-//! A takeover does not wait without need. An add relies on the last look at the kernel, however old
-//! that is. So do asking the neighbours before an add, and the removal of an address whose lifetime
-//! is not over. An old look is enough for an add because the add is exclusive: the kernel refuses
-//! it if the address is there with the same prefix length. If somebody has added the address with
-//! another prefix length, the result is the same as if they had done so a moment after us.
+//! To keep a takeover fast, three steps may rely on the last read of the kernel's state, however
+//! old: an add, the probe before an add, and the removal of a VIP whose lifetime has not ended. An
+//! old read is enough for an add because the add is exclusive: the kernel refuses it if the VIP
+//! exists with the same prefix length. If another program has added the VIP with a different prefix
+//! length, the result is the same as if it had done so just after this daemon.
 //!
-//! Every other step needs a look at the kernel since the last wait, or a step since then that the
-//! kernel has acknowledged. So does an add after the address was refused or removed. Asking the neighbours
-//! counts as a wait. The address is never reported as *off* without a look that follows its
+//! Every other step needs a read of the kernel since the task last waited, or a step since then
+//! that the kernel has acknowledged. So does an add after the VIP was refused or removed. A probe
+//! is treated as a wait. The VIP is never reported as absent without a read that follows its
 //! removal.
 //!
-//! Another program that changes the address may make the kernel keep it forever. The kernel would
-//! then no longer remove it by itself, so the address gets a limited lifetime again at once. If no
-//! lifetime is allowed, the address is removed: that is the case without a lease, and if the lease
-//! leaves no whole second.
+//! Another program may change the VIP's lifetime, so that the kernel would keep it forever. The
+//! reconciler then limits the lifetime again at once. If no lifetime is allowed, because there is
+//! no lease or too little of it is left for a lifetime of one second, the VIP is removed.
 
 mod observed;
 mod put_back;
@@ -42,99 +41,105 @@ use crate::vip::announce::Announcing;
 use crate::vip::announce::Schedule;
 use crate::vip::pace::RateLimit;
 
-/// How long before its end a lifetime is prolonged if no new confirm has prolonged it earlier: the
-/// kernel may be 20 ms early, and we may be late.
+/// How long before its end the VIP's lifetime is refreshed, if no new confirmation has caused an
+/// earlier refresh. The kernel may expire the VIP 20 ms early, and this task may run late.
 const REFRESH_AHEAD: Duration = Duration::from_millis(300);
 
-/// How long before its end a lifetime is prolonged by a new confirm; a long one when a third of it is left. The
-/// kernel looks at all addresses of an interface whenever it prolongs one, so that is not done more often.
+/// A new confirmation refreshes the VIP's lifetime only once at most this much of it is left, or a
+/// third if that is more. Refreshes are kept rare because the kernel scans all addresses of the
+/// interface for each one.
 const CONFIRMED_AHEAD: Duration = Duration::from_secs(3);
 
 /// The pause before a failed step is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// How often an add is tried before the host is reported as unable to hold the address.
+/// How many times an add is tried before this host is reported as unable to hold the VIP.
 const ADD_TRIES: u32 = 3;
 
-/// For how long a host that cannot hold the address is reported as unable.
+/// For how long this host is reported as unable to hold the VIP after the VIP was refused.
 const REFUSED_PAUSE: Duration = Duration::from_secs(5);
 
-/// How often to look for what the kernel does not notify us of, such as that an interface accepts IPv6 addresses again.
+/// How often to poll for changes that the kernel sends no notification for, such as IPv6 being
+/// enabled again on the interface.
 const BLIND_LOOKS: Duration = Duration::from_secs(1);
 
-/// For how long the result counts that no other machine has answered for the address.
+/// For how long an unanswered probe remains valid as evidence that no other machine has the VIP.
 const ASKED_LASTS: Duration = Duration::from_secs(1);
 
-/// Why the host is reported as unable after duplicate address detection has found another machine.
+/// The blocker's message after IPv6 duplicate address detection has found another machine with the
+/// VIP.
 const DUPLICATE: &str = "another machine has the address (IPv6 duplicate address detection found it); find it with \
     `ip -6 neighbour` or `ndisc6` on another host, and take the address off there";
 
-/// The rate limit for putting the address back, or in its place, after others have interfered: they
-/// may be a program that never stops.
+/// The rate limit for adding the VIP again after another program has removed or displaced it. That
+/// program may keep doing so forever.
 const PUT_BACK_PACE: RateLimit = RateLimit::new(5, Duration::from_millis(500));
 
-/// The rate limit for giving the address a limited lifetime again after others have made the kernel
-/// keep it for longer. Until that is done, the kernel would not remove the address by itself.
+/// The rate limit for limiting the VIP's lifetime again after another program has lengthened it.
+/// Until that is done, the kernel would not remove the VIP in time.
 const RESTORE_LIFETIME_PACE: RateLimit = RateLimit::new(20, Duration::from_millis(50));
 
-/// One step to take.
+/// One operation that the VIP task performs on the kernel or the network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Add the address, unless it is there.
+    /// Add the VIP. This fails if the VIP already exists with the same prefix length.
     Add {
         /// The prefix length.
         prefix: u8,
-        /// How long the kernel keeps the address.
+        /// How long the kernel keeps the VIP.
         lifetime: KernelLifetime,
     },
-    /// Prolong the lifetime of the address in place.
+    /// Set a new lifetime for the existing VIP, without removing it.
     Refresh {
         /// The prefix length.
         prefix: u8,
-        /// How long the kernel keeps the address from now on.
+        /// How long the kernel keeps the VIP from now on.
         lifetime: KernelLifetime,
     },
-    /// Remove the address.
+    /// Remove the VIP.
     Remove {
         /// The prefix length.
         prefix: u8,
     },
-    /// Tell the neighbours where the address is.
+    /// Announce the VIP by gratuitous ARP or an unsolicited neighbour advertisement.
     Announce,
-    /// Ask the neighbours whether one of them has the address. The step fails if one has.
+    /// Probe whether another machine has the VIP. The step fails if one does.
     Ask,
 }
 
-/// What the task has to do next.
+/// What the VIP task must do next.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Next {
-    /// Look at the kernel, and pass the result to [`Reconciler::looked`].
+    /// Read the kernel's state, and pass the result to [`Reconciler::looked`].
     Look,
     /// Take this step, and pass the result to [`Reconciler::done`].
     Do(Step),
-    /// Send the report, and wait.
+    /// Nothing is left to do: send the report, and wait for a change.
     Rest {
-        /// What is true now, for the election machine.
+        /// The VIP's current state, for the election.
         report: VipReport,
-        /// When to continue even if nothing has changed.
+        /// When to run the reconciler again even if nothing has changed.
         wake_at: Option<Timestamp>,
     },
 }
 
-/// Decides what to do about one address.
+/// Decides, step by step, how to bring one VIP into its desired state.
 #[derive(Debug)]
 pub struct Reconciler {
     announcing: Announcing,
-    /// What the last look has shown, updated with the steps that were acknowledged after it.
+    /// The last read of the kernel's state, updated with the steps that the kernel has acknowledged
+    /// since.
     seen: Option<Observed>,
-    /// Whether `seen` is from after the last wait.
+    /// Whether `seen` was read or updated since the task last waited.
     fresh: bool,
-    /// The lifetime that the kernel was last given.
+    /// The lifetime that the VIP was last given. `None` until the VIP is added or refreshed, and
+    /// again once it is no longer meant to be up.
     given_lifetime: Option<GivenLifetime>,
     announce: Option<Schedule>,
-    /// What was last announced: the hardware address, and the [`ObservedLink::moves`] at that time.
+    /// The MAC address and the value of [`ObservedLink::moves`] at the last announcement. A change
+    /// of either starts a new burst.
     announced_path: Option<([u8; 6], u32)>,
-    /// When the neighbours were last asked and none answered.
+    /// When the last probe of the VIP finished without a reply.
     asked: Option<Timestamp>,
     duplicates: Option<u32>,
     is_duplicate: bool,
@@ -146,20 +151,21 @@ pub struct Reconciler {
     lent_again: RateLimit,
 }
 
-/// A lifetime that the kernel was given.
+/// The lifetime that the VIP was given by the last add or refresh.
 #[derive(Clone, Copy, Debug)]
 struct GivenLifetime {
     confirmed_at: Timestamp,
     at: Timestamp,
-    /// `None` if the kernel never removes the address by itself.
+    /// When the lifetime ends. `None` if the kernel never removes the VIP by itself.
     ends: Option<Timestamp>,
-    /// Whether the kernel mutes the address at that instant.
+    /// Whether the fence mutes the VIP at `ends`.
     is_fenced: bool,
 }
 
 impl GivenLifetime {
-    /// Returns whether the kernel mutes the address no later than the lease ends, if it is to do so.
-    /// If not, the lease has become shorter, because another lock-delay holds from now on.
+    /// Returns whether this lifetime still suits `lease`: both or neither rely on the fence, and
+    /// the fence's deadline is not after the lease's end. If not, the lease's parameters have
+    /// changed, for example to a shorter lock-delay, and the VIP must be refreshed at once.
     fn fits(&self, lease: &Lease) -> bool {
         let is_late = || self.ends.is_none_or(|ends| ends > lease.end());
         self.is_fenced == lease.terms().is_fenced() && !(self.is_fenced && is_late())
@@ -167,7 +173,7 @@ impl GivenLifetime {
 }
 
 impl Reconciler {
-    /// Creates a reconciler that knows nothing of the address but how to announce it.
+    /// Creates a reconciler that has not read the kernel's state yet.
     pub fn new(announcing: Announcing) -> Self {
         Self {
             announcing,
@@ -188,7 +194,8 @@ impl Reconciler {
         }
     }
 
-    /// Starts a new pass after a wait. What was seen is from before the wait.
+    /// Starts a new pass after the task has waited, and marks the last read of the kernel as
+    /// possibly outdated.
     pub fn begin(&mut self) {
         self.fresh = false;
     }
@@ -212,13 +219,13 @@ impl Reconciler {
         }
     }
 
-    /// Returns the report of an address that is not up, and whose [`Step::Add`] has to wait.
+    /// Returns the report to send while the VIP is not up because its [`Step::Add`] has to wait.
     pub fn report_while_waiting(&self, now: Timestamp, order: &VipOrder) -> Option<VipReport> {
         Some(self.report(now, order, self.seen.as_ref()?))
     }
 
-    /// Whether the kernel has certainly not removed our address by itself, so that nobody else's
-    /// address can have taken its place.
+    /// Returns whether this daemon's VIP has certainly not expired yet, so that no other program's
+    /// copy can have replaced it.
     fn cannot_have_expired(&self, now: Timestamp) -> bool {
         let lasts = |ends: Timestamp| now + REFRESH_AHEAD < ends;
         self.given_lifetime
@@ -230,7 +237,8 @@ impl Reconciler {
     pub fn looked(&mut self, now: Timestamp, seen: Observed, own: OwnAddress) {
         let is_lent = self.given_lifetime.is_some();
         if self.put_back.record(now, own, is_lent, seen.is_held()) {
-            // NetworkManager removes our address first, and the host's own some milliseconds later.
+            // Delay the re-add: NetworkManager removes the VIP first, and the host's own address
+            // some milliseconds later.
             self.not_before = now + RETRY_PAUSE;
         }
         let before = self.duplicates.replace(seen.duplicates);
@@ -246,8 +254,8 @@ impl Reconciler {
     fn plan(&mut self, now: Timestamp, order: &VipOrder, seen: &Observed) -> Option<Step> {
         let ours = seen.vips.iter().find(|vip| vip.ours);
         if order.target == VipTarget::Kept {
-            // If somebody has made the kernel keep the address beyond any lease, the kernel will
-            // not remove it in time, and perhaps nobody else will.
+            // Remove the VIP only if another program has lengthened its lifetime. The kernel would
+            // then not remove it in time, and perhaps nothing else would.
             return ours
                 .filter(|vip| vip.state == VipState::Changed && self.may_act(now))
                 .map(|vip| Step::Remove { prefix: vip.prefix });
@@ -286,8 +294,9 @@ impl Reconciler {
         let prefix = vip.prefix;
         if vip.state == VipState::Changed && self.may_act(now) && self.lent_again.next(now) <= now {
             let refresh = |lifetime| Step::Refresh { prefix, lifetime };
-            // The kernel would not remove this address by itself. If the lease leaves no whole
-            // second for another lifetime, it is removed now.
+            // Another program has lengthened the lifetime, so the kernel would not remove the VIP
+            // in time. Limit the lifetime again, or remove the VIP if too little of the lease is
+            // left for that.
             let lifetime = lease.kernel_lifetime(now);
             return Some(lifetime.map_or(Step::Remove { prefix }, refresh));
         }
@@ -307,7 +316,8 @@ impl Reconciler {
         }
         match vip.state {
             VipState::Tentative | VipState::Duplicate => None,
-            // The next step adds it again, behind the addresses of others.
+            // The next step adds the VIP again, which places it after the interface's other
+            // addresses.
             VipState::Misplaced
                 if self.may_replace(now, lease, seen) && self.put_back_pace.next(now) <= now =>
             {
@@ -373,7 +383,7 @@ impl Reconciler {
         }
     }
 
-    /// Counts the steps that undo what others have done, for the rate limits.
+    /// Charges the rate limits for a step that undoes another program's change to the VIP.
     fn count_answer(&mut self, now: Timestamp, step: Step) {
         let was = |state| {
             let mut vips = self.seen.iter().flat_map(|seen| &seen.vips);
@@ -425,20 +435,22 @@ impl Reconciler {
         at.into_iter().filter(|at| *at > now).min()
     }
 
-    /// Returns when to prolong the address. After a new confirm, that is at once, unless the kernel keeps the
-    /// address for a while. Without one, it is shortly before the lifetime ends, or the last time at which the
-    /// lease still allows a whole second more, whichever is earlier.
+    /// Returns when to refresh the VIP's lifetime.
+    ///
+    /// After a new confirmation, that is at once, unless much of the lifetime is left. Without one,
+    /// it is shortly before the lifetime ends, or the last instant at which the lease still allows
+    /// a lifetime of one second, whichever is earlier.
     fn refresh_at(&self, lease: &Lease) -> Timestamp {
         match &self.given_lifetime {
             Some(given_lifetime) if !given_lifetime.fits(lease) => Timestamp::ZERO,
             Some(given_lifetime) if given_lifetime.confirmed_at >= lease.confirmed_at() => {
-                // An address that the kernel keeps forever needs no prolonging.
+                // A VIP with an unlimited lifetime needs no refresh.
                 let Some(ends) = given_lifetime.ends else {
                     return lease.end();
                 };
                 let last = lease.last_refresh().max(lease.confirmed_at());
-                // The last refresh is done. Another one would gain no more time than has passed
-                // since.
+                // The last planned refresh of this lease is done. Another one would gain only the
+                // time that has passed since.
                 if given_lifetime.at >= last {
                     return lease.end();
                 }
@@ -451,16 +463,18 @@ impl Reconciler {
         }
     }
 
-    /// Returns when to put the address behind the fence for the rest of a long lease: just before the kernel would end it
-    /// early. Until then the address does not depend on the fence, and it never does if that is known not to work.
+    /// Returns when to start relying on the fence for the rest of a long lease: just before the
+    /// VIP's lifetime would end ahead of the lease. Returns `None` if the lifetime reaches the end
+    /// of the lease, or if there is no working fence.
     fn fence_at(&self, lease: &Lease, seen: &Observed) -> Option<Timestamp> {
         let works = lease.terms().may_end_fenced() && !seen.lacks_fence;
         let ends = self.given_lifetime?.ends?;
         (works && ends < lease.end()).then(|| ends.before(REFRESH_AHEAD))
     }
 
-    /// Whether this lifetime would make the kernel keep the address longer than it does anyway.
-    /// After a new confirm it may not, because lifetimes are rounded down to whole seconds.
+    /// Returns whether a refresh with this lifetime is needed, because it would keep the VIP for
+    /// longer or the current lifetime no longer suits the lease. Even after a new confirmation it
+    /// may gain nothing, because lifetimes are rounded down to whole seconds.
     fn prolongs(&mut self, now: Timestamp, lease: &Lease, lifetime: KernelLifetime) -> bool {
         let Some(given_lifetime) = &mut self.given_lifetime else {
             return true;
@@ -507,7 +521,7 @@ impl Reconciler {
         self.asked.is_some_and(|at| now.since(at) < ASKED_LASTS)
     }
 
-    /// Whether the address could be added again at once if it were removed.
+    /// Returns whether the VIP could be added again immediately if it were removed now.
     fn may_replace(&self, now: Timestamp, lease: &Lease, seen: &Observed) -> bool {
         self.may_act(now) && seen.vips.len() == 1 && lease.kernel_lifetime(now).is_some()
     }

@@ -1,10 +1,14 @@
-//! Pure: finds out in a few rounds of questions whether the kernel of another machine has an address of a group.
+//! Pure: the holder probe, which finds out in a few rounds whether another machine's kernel has one
+//! of a group's VIPs.
 //!
-//! The question is a ping, because proxies and switches answer ARP and NDP for machines that are gone. Usually nobody
-//! replies, and that is all. A machine that does is an old holder only if two more things are true:
+//! The probe is a ping, because proxies and switches answer ARP and NDP even for machines that are
+//! gone. Usually no machine replies, which ends the probe. A machine that does reply is an old
+//! holder only if two more things are true:
 //!
-//! - It answers ARP or NDP for the address. A server behind a load balancer has the address, but draws no clients.
-//! - It replies for the own address of a known host, too, with the same MAC. That needs no daemon there, and no secret.
+//! - It answers ARP or NDP for the VIP. A server behind a load balancer has the VIP too, but
+//!   attracts no clients.
+//! - It also replies to a ping for a known host's own address, from the same MAC address. That
+//!   check needs neither a running daemon on the machine nor a secret.
 
 use alloc::collections::BTreeSet;
 use alloc::vec;
@@ -14,50 +18,52 @@ use core::net::IpAddr;
 use super::duplicates::{Reply, are_all_held, holders};
 use crate::election::status::Occupant;
 
-/// How many addresses of a group are asked for at once.
+/// The maximum number of a group's VIPs that are probed at once.
 pub const MOST_ADDRESSES: usize = 8;
 
-/// How many machines are kept that answer one question.
+/// The maximum number of machines whose replies to one probe are recorded.
 pub const MOST_MACHINES: usize = 256;
 
-/// The round by which a machine has to have answered both ways. A frame may be lost, or the address between two hosts.
+/// The last round in which a machine that answers pings can be confirmed by ARP or NDP. Retries are
+/// needed because a frame may be lost, or the VIP may be moving between two hosts.
 const LAST_CHANCE: u32 = 3;
 
 type Mac = [u8; 6];
 
-/// How a machine has answered.
+/// The kind of request that a machine has replied to.
 #[derive(Clone, Copy, Debug)]
 pub enum Way {
-    /// To the ping for a virtual IP.
+    /// A ping of the VIP.
     Ping,
-    /// By ARP or NDP, for a virtual IP.
+    /// An ARP or NDP request for the VIP.
     Claim,
-    /// To the ping for the own address of a known host.
+    /// A ping of a known host's own address.
     AsHost,
 }
 
-/// What a round asks for one address, besides its ping.
+/// The requests that one round sends for a VIP, in addition to pinging the VIP.
 #[derive(Clone, Copy, Debug)]
 pub struct SurveyQuestion {
-    /// Whether to ask for it by ARP or NDP.
+    /// Whether to send an ARP or NDP request for the VIP.
     pub asks_for_claim: bool,
-    /// Whether to ping the known hosts on its interface.
+    /// Whether to ping the known hosts' own addresses on the VIP's interface.
     pub pings_hosts: bool,
 }
 
-/// One search for the holders of a group's addresses.
+/// The state of one holder probe, which searches for other machines that have a group's VIPs.
 #[derive(Debug)]
 pub struct Survey {
     all: Vec<Heard>,
-    /// The machine that has held the group back so far.
+    /// The machine that the previous holder probe found, and that has delayed the takeover so far.
     last: Option<Occupant>,
     rounds: u32,
     is_over: bool,
-    /// Whether that machine has answered again, and counts as a host without another check.
+    /// Whether the machine in `last` has replied again, and is treated as a known host without
+    /// being checked again.
     is_held_back: bool,
 }
 
-/// Who has answered for one address, in any round.
+/// The MAC addresses that have replied for one VIP in any round, by kind of request.
 #[derive(Debug)]
 struct Heard {
     address: IpAddr,
@@ -68,7 +74,8 @@ struct Heard {
 }
 
 impl Survey {
-    /// Begins a survey of the first [`MOST_ADDRESSES`] addresses, which are numbered in this order.
+    /// Begins a holder probe of the first [`MOST_ADDRESSES`] VIPs. Other methods refer to a VIP by
+    /// its index in `addresses`.
     pub fn new(addresses: impl Iterator<Item = IpAddr>, last: Option<Occupant>) -> Self {
         let all = addresses.take(MOST_ADDRESSES).map(|address| Heard {
             address,
@@ -86,8 +93,8 @@ impl Survey {
         }
     }
 
-    /// Returns the next question for each address, or `None` at the end. `may_recheck` says whether the network can bear
-    /// another check of a machine that is known already.
+    /// Returns the next round's requests for each VIP, or `None` when the probe is finished.
+    /// `may_recheck` returns whether the rate limit allows checking an already known machine again.
     pub fn next_round(
         &mut self,
         may_recheck: impl FnOnce() -> bool,
@@ -109,12 +116,13 @@ impl Survey {
         Some(self.all.iter().map(question).collect())
     }
 
-    /// Records that the question for an address could be sent.
+    /// Records that the ping for the VIP at this index was sent successfully.
     pub fn note_asked(&mut self, number: usize) {
         self.all[number].is_asked = true;
     }
 
-    /// Records the answer of another machine to the questions for an address.
+    /// Records that the machine with this MAC address has replied to a request for the VIP at index
+    /// `number`.
     pub fn hear(&mut self, number: usize, way: Way, mac: Mac) {
         let heard = &mut self.all[number];
         let machines = match way {
@@ -127,7 +135,7 @@ impl Survey {
         }
     }
 
-    /// Returns the reply for each address that could be asked.
+    /// Returns the result for each VIP whose ping could be sent.
     pub fn replies(&self) -> Vec<(IpAddr, Reply)> {
         if let Some(last) = self.last.filter(|_| self.is_held_back) {
             return vec![(last.address, Reply::Host(last.mac))];
@@ -155,13 +163,15 @@ impl Survey {
             .is_some_and(|last| self.all.iter().any(|heard| has(last, heard)))
     }
 
-    /// Returns whether a machine has answered both ways for some address. That tells for its others, where either is enough.
+    /// Returns whether the machine has answered both a ping and ARP or NDP for the same VIP. For
+    /// its other VIPs, either kind of reply is then enough.
     fn is_holder(&self, mac: &Mac) -> bool {
         let mut all = self.all.iter();
         all.any(|heard| heard.by_ping.contains(mac) && heard.by_claim.contains(mac))
     }
 
-    /// Returns one address for each machine that has only answered pings so far.
+    /// Returns one VIP for each machine that has answered only pings so far, and so still needs an
+    /// ARP or NDP check.
     fn unconfirmed(&self) -> BTreeSet<IpAddr> {
         let machines = self.all.iter().flat_map(|heard| &heard.by_ping);
         machines
@@ -171,8 +181,9 @@ impl Survey {
             .collect()
     }
 
-    /// Returns the silent addresses if a stranger has others. They are about to be added, and that machine may have them,
-    /// too, and drop their pings.
+    /// If only unknown machines have replied, and not for all VIPs, returns the VIPs without a
+    /// reply. These are about to be added, and need an ARP or NDP check, because such a machine may
+    /// have them too and drop their pings.
     fn silent_beside_stranger(&self) -> Option<BTreeSet<IpAddr>> {
         let found = self.replies();
         let has_only_strangers =
@@ -188,8 +199,9 @@ mod tests {
 
     const MACHINE: Mac = [2; 6];
 
-    /// Plays a survey beside one machine. A word for each address says how it answers: to `p`ings, by `c`laims, or as a `h`ost.
-    /// Returns the replies and the number of rounds.
+    /// Runs a holder probe against one simulated machine, and returns the results and the number of
+    /// rounds. `machine` has one word per VIP, whose letters are the requests that it answers: `p`
+    /// ping, `c` ARP or NDP, and `h` ping of a known host's address.
     fn survey(machine: &str, was_found: bool, may_recheck: bool) -> (Vec<Reply>, usize) {
         let ways = Vec::from_iter(machine.split(' '));
         let address = |number: usize| IpAddr::from([10, 0, 0, number as u8]);

@@ -1,24 +1,27 @@
-//! Pure: when a standby asks for which address.
+//! Pure: schedules a standby's probes of the leader's VIPs, so that they stay within a switch's ARP
+//! rate limit.
 //!
-//! A switch with ARP inspection counts the frames of each port in each second, and a leader answers all of its
-//! standbys. So the hosts take turns: a round has one slot for each address and each of its standbys, and rounds are
-//! counted by the time of day. A slot costs a host one frame at most, whoever leads. Where clocks or groups differ
-//! between the hosts, that is still true on average.
+//! A switch with ARP inspection limits the ARP frames per second on each port, and a leader replies
+//! to all of its standbys. So the standbys take turns: a round has one slot for each pair of a VIP
+//! and a standby, and rounds are aligned to the wall clock. A slot makes each host send at most one
+//! frame, whichever host leads. If the hosts' clocks or groups differ, that still holds on average.
 
 use alloc::vec::Vec;
 use core::time::Duration;
 
-/// The shortest round.
+/// The minimum length of a round, in which each standby probes each VIP once.
 pub const ROUND: Duration = Duration::from_secs(1);
 
-/// A second has four of these slots. Of ten ARP frames, that leaves two for an announcement, one for the search for
-/// conflicts, and three for the kernel.
+/// The length of a slot for an ARP probe, which allows four probes per second. Of a limit of ten
+/// ARP frames per second, that leaves two for an announcement, one for conflict detection, and
+/// three for the kernel.
 pub const ARP_SLOT: Duration = Duration::from_millis(260);
 
-/// ARP inspection does not count NDP.
+/// The length of a slot for an NDP probe. It can be short, because ARP inspection does not limit
+/// NDP.
 pub const NDP_SLOT: Duration = Duration::from_millis(10);
 
-/// Which of the slots of an address is this host's.
+/// This host's position among the standbys that probe one VIP, which determines its time slot.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Seat {
     /// How many standbys come before this one.
@@ -26,8 +29,8 @@ pub struct Seat {
     pub standbys: u32,
 }
 
-/// Returns what this host asks for within one [`ROUND`] from the time of day `from`, in order: how long after `from`,
-/// and the index in `seats`.
+/// Returns this host's probes within one [`ROUND`] after the wall-clock time `from`, in order. Each
+/// is the delay after `from`, and the VIP's index in `seats`.
 pub fn due(seats: &[Seat], slot: Duration, from: Duration) -> Vec<(Duration, usize)> {
     let width = |seat: &Seat| slot * seat.standbys.max(seat.rank + 1);
     let round = seats.iter().map(width).sum::<Duration>().max(ROUND);

@@ -1,14 +1,17 @@
-//! Pure: what follows from an order while the VIP task waits for the kernel.
+//! Pure: keeps the fence and the election going while the VIP task is blocked in the kernel.
 //!
 //! # The argument
 //!
-//! Every change of an address waits for the kernel's lock for network configuration (rtnl), and so does its expiry. A
-//! driver may hold that lock for minutes, while packets flow as ever. So the fence follows each order by itself
-//! ([`mute_at`]): an address that is up goes on answering while its lease lasts, and one that the kernel removes or adds
-//! late is mute.
+//! Adding, refreshing, removing and expiring a VIP all wait for the kernel's lock for network
+//! configuration (rtnl). A driver may hold that lock for minutes, while packets keep flowing. So
+//! the fence follows each desired state independently of the VIP task ([`mute_at`]). A VIP that is
+//! up keeps answering while its lease lasts, and a VIP that the kernel removes or adds too late is
+//! muted.
 //!
-//! A leader whose address does not come up would keep the lock from hosts that could serve. [`Watchdog`] reports it as
-//! unable, and as held, because the add may still be carried out. So it does not release the lock, and is waited out.
+//! A leader whose VIP does not come up would keep the lock from hosts that could serve.
+//! [`Watchdog`] therefore reports a blocker. It also reports the VIP as held, because the kernel
+//! may still carry out the add. So the leader steps down without releasing the lock, and the other
+//! hosts wait for its lease to end.
 
 use alloc::borrow::ToOwned;
 
@@ -18,7 +21,8 @@ use crate::election::time::Timestamp;
 const NOT_ADDED: &str = "the kernel has not added the address within a lock-delay, because something holds its lock for \
     network configuration or for nftables; look for a hung driver, ethtool or nft in `dmesg` and `ps`";
 
-/// Returns when the fence has to mute the addresses. `None` leaves them the lease that an earlier process gave.
+/// Returns when the fence must mute the VIPs under this desired state. `None` means that the
+/// deadline set by the previous process stays.
 pub fn mute_at(order: &VipOrder) -> Option<Timestamp> {
     match &order.target {
         VipTarget::HeldUntil(lease) => Some(lease.end()),
@@ -27,17 +31,21 @@ pub fn mute_at(order: &VipOrder) -> Option<Timestamp> {
     }
 }
 
-/// Notices that the addresses of a leader do not come up.
+/// Detects that a leader's VIPs have not come up within one lock-delay.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Watchdog {
     deadline: Option<Timestamp>,
-    /// The version of the last order to remove them. An address that was up until then may be gone, and is not announced.
+    /// The version of the last desired state that removed the VIPs. Older reports are not trusted:
+    /// a VIP that was up then may be gone, and has not been announced in this tenure.
     removed_by: Option<u64>,
 }
 
 impl Watchdog {
-    /// Returns the report to make in place of the VIP task, if that is overdue. `last` is the newest report, and
-    /// `is_adding` says whether an add is under way. Call it for each order: they come several times in a lease.
+    /// Returns a report with a blocker, on behalf of the VIP task, if that task has not brought the
+    /// VIPs up in time.
+    ///
+    /// `last` is the task's newest report, and `is_adding` is true while an add is in flight. Call
+    /// this for every desired state; the election publishes several per lease.
     pub fn check(
         &mut self,
         now: Timestamp,
@@ -78,11 +86,11 @@ mod tests {
         for (version, held, is_adding, unable_at) in [
             (1, false, false, Some(3)),
             (2, true, true, Some(3)),
-            // That was in its last tenure.
+            // The VIP was reported as up only in the previous tenure.
             (0, true, false, Some(3)),
-            // It only waits for a refresh.
+            // The VIP is up, and only its refresh is pending.
             (1, true, false, None),
-            // The task has a reason of its own not to add it.
+            // The task has handled the desired state, and decided not to add the VIP.
             (2, false, false, None),
         ] {
             let last = VipReport {

@@ -1,4 +1,4 @@
-//! Pure: what a look at the kernel shows.
+//! Pure: the kernel's state of one VIP and its interface, as the reconciler sees it.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -6,37 +6,38 @@ use alloc::vec::Vec;
 use super::Step;
 use crate::election::target::Blocker;
 
-/// The interface and the address on it, as the kernel shows them.
+/// The result of one read of the kernel's state of a VIP and its interface.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Observed {
-    /// `None` where the interface is missing.
+    /// The state of the interface, or `None` if the interface does not exist.
     pub link: Option<ObservedLink>,
-    /// Every occurrence of the virtual IP on the interface.
+    /// Every copy of the VIP on the interface, whoever added it.
     pub vips: Vec<ObservedVip>,
-    /// The prefix length to add the address with.
+    /// The prefix length with which to add the VIP.
     pub prefix: u8,
-    /// Whether the neighbours are asked about the address before it is added.
+    /// Whether the daemon probes for another machine with the VIP before adding it.
     pub asks: bool,
-    /// Whether the kernel asks them before the address may be used (duplicate address detection).
+    /// Whether the kernel runs IPv6 duplicate address detection before the VIP becomes usable.
     pub detects: bool,
-    /// Whether the address is an IPv6 one, and the interface accepts none.
+    /// Whether the VIP is an IPv6 address, and IPv6 is disabled on the interface.
     pub lacks_ipv6: bool,
-    /// How often the kernel has found that another machine has the address.
+    /// How many times duplicate address detection has found another machine with the VIP.
     pub duplicates: u32,
-    /// Whether somebody has removed the fence, so that nothing mutes the address.
+    /// Whether the fence's nftables rules have been removed, so that nothing mutes the VIP.
     pub lacks_fence: bool,
-    /// An interface of this host on which somebody else has put the address. It answers there whatever our lease says.
+    /// The name of an interface on which another program has added the VIP, if any. That copy
+    /// answers regardless of the lease.
     pub bypass: Option<Arc<str>>,
 }
 
 impl Observed {
-    /// Whether our address is up.
+    /// Returns whether this daemon's own copy of the VIP is on the interface.
     pub fn is_held(&self) -> bool {
         self.vips.iter().any(|vip| vip.ours)
     }
 
-    /// Returns why the address cannot be held here, as far as a look at the kernel can tell.
-    /// `is_lent` says whether we have put the address up.
+    /// Returns why the kernel's state prevents this host from holding the VIP, if it does.
+    /// `is_lent` is true if this daemon has added the VIP and still means to hold it.
     pub fn blocker(&self, is_lent: bool) -> Option<Blocker> {
         let Some(link) = self.link else {
             return Some(Blocker::InterfaceMissing);
@@ -44,17 +45,17 @@ impl Observed {
         if !link.up {
             return Some(Blocker::InterfaceDown);
         }
-        // Once we have put the address up, a copy that somebody else has added is no reason to let
-        // another host have the address as well. Nor is it that somebody has removed the mark from
-        // ours.
+        // A foreign copy blocks only a host that has not added the VIP yet. If a leader stepped
+        // down for a foreign copy, its successor would put the VIP on a second host. The same
+        // applies if the daemon's own copy has lost its ownership tag.
         if !is_lent && !self.vips.is_empty() && !self.is_held() {
             return Some(Blocker::Foreign);
         }
         self.lacks_ipv6.then_some(Blocker::Ipv6Disabled)
     }
 
-    /// Returns what the kernel shows after a step that it has acknowledged. Returns `None` if only
-    /// another look can tell.
+    /// Returns the kernel's state after it has acknowledged `step`, or `None` if the state must be
+    /// read again.
     pub(super) fn after(mut self, step: Step) -> Option<Self> {
         match step {
             Step::Add { prefix, .. } if !self.detects => self.vips.push(ObservedVip {
@@ -69,7 +70,8 @@ impl Observed {
                 }
             }
             Step::Announce => {}
-            // Asking takes time, in which anything may happen.
+            // The result of these steps cannot be predicted. A probe, for one, takes time in which
+            // anything may change.
             Step::Add { .. } | Step::Remove { .. } | Step::Ask => return None,
         }
         Some(self)
@@ -79,37 +81,39 @@ impl Observed {
 /// The state of the interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ObservedLink {
-    /// Whether it is up and has a carrier. A carrier that was lost only just now still counts.
+    /// Whether the interface is up and has a carrier. A loss of the carrier is ignored for
+    /// `carrier-delay`.
     pub up: bool,
-    /// Its hardware address, which announcements contain.
+    /// The interface's MAC address, which announcements contain.
     pub mac: Option<[u8; 6]>,
-    /// How often the path to it has changed: a bond has switched to another port, or the carrier
-    /// has come back.
+    /// How many times the network path to the interface has changed, because a bond has switched
+    /// ports or the carrier has come back.
     pub moves: u32,
 }
 
-/// One occurrence of the virtual IP on the interface.
+/// One copy of the VIP on the interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ObservedVip {
-    /// Its prefix length.
+    /// The prefix length of this copy.
     pub prefix: u8,
-    /// Whether we have added it.
+    /// Whether this daemon added the copy.
     pub ours: bool,
-    /// Whether it can be used.
+    /// Whether the copy is usable, and whether it needs a correction.
     pub state: VipState,
 }
 
-/// Whether an address can be used.
+/// The state of one copy of the VIP on the interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VipState {
-    /// It can be used.
+    /// The VIP is usable.
     Usable,
-    /// It cannot be used yet: the kernel is checking whether another machine has it.
+    /// The VIP is not usable yet, because duplicate address detection is still running.
     Tentative,
-    /// It cannot be used: another machine has it.
+    /// The VIP is unusable, because duplicate address detection has found it on another machine.
     Duplicate,
-    /// It can be used, but somebody has changed its lifetime to longer than we gave it.
+    /// The VIP is usable, but another program has made its lifetime longer than the daemon set it.
     Changed,
-    /// It can be used, but its position or prefix length harms the addresses of others.
+    /// The VIP is usable, but its prefix length or its position in the interface's address list
+    /// harms the other addresses.
     Misplaced,
 }

@@ -1,51 +1,59 @@
-//! Pure: when an address that somebody else has removed is put back.
+//! Pure: decides when to add the VIP again after another program has removed it.
 //!
-//! A network manager that takes a connection down empties the interface. If an address appears there, NetworkManager
-//! makes a second profile of it, and the host comes up without its own address. So ours waits for the host's own.
+//! A network manager that takes a connection down removes all addresses from the interface. If an
+//! address then appears there, NetworkManager creates a second profile for it, and the host comes
+//! up without its own address. So the VIP is added again only once the host's own address is back,
+//! or after a timeout.
 //!
-//! This only delays an add. It removes no address, and extends no lease.
+//! This only delays an add. It never removes a VIP or extends a lease.
 
 use core::time::Duration;
 
 use super::{BLIND_LOOKS, REFUSED_PAUSE, RETRY_PAUSE};
 use crate::election::time::Timestamp;
 
-/// Why the host is reported as unable while it waits.
+/// The blocker's message while this host waits for its own address to return.
 pub(super) const EMPTIED: &str = "the interface has just lost this host's own address, as when its connection is taken \
     down; bring the connection up again";
 
-/// What a look at the kernel shows of the host's own addresses, and how long it may be without one.
+/// Whether the host's own (non-VIP) address is on the interface, and how long its absence is
+/// tolerated.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct OwnAddress {
-    /// Whether the interface has one in the family of the virtual IP.
+    /// Whether the interface has an own address of the same family as the VIP.
     pub is_there: bool,
-    /// The option `carrier-delay`: a leader keeps the lock for at least as long as without a carrier.
+    /// The option `carrier-delay`. A leader tolerates the loss of its own address for at least as
+    /// long as a loss of the carrier.
     pub carrier_delay: Duration,
 }
 
-/// How far the wait for the host's own address has come.
+/// The stage of the wait for the host's own address to return.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Wait {
-    /// The leader keeps the lock.
+    /// The loss is recent, so the leader keeps the lock.
     Tolerated,
-    /// Another host should lead.
+    /// The loss has lasted too long, so this host reports a blocker and another host should lead.
     Blocked,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct PutBack {
     own: OwnAddress,
-    /// When the own address went, if that was while ours was meant to be up.
+    /// When the host's own address disappeared, if that happened while the VIP was meant to be up.
     lost_at: Option<Timestamp>,
-    /// The chosen lock-delay of the last lease. Clients bear a pause of that length better than a move.
+    /// The configured lock-delay of the last lease. An outage of up to that length disturbs clients
+    /// less than moving the VIP.
     pub(super) lock_delay: Duration,
-    /// Whether our address is up, unless somebody else has removed it since the last look or step.
+    /// Whether the VIP was up at the last read of the kernel, or after the last step.
     pub(super) is_up: bool,
 }
 
 impl PutBack {
-    /// Returns whether the address is off and has to wait. The wait ends by itself: the interface may be meant to
-    /// stay without an address of its own, and no other host may be able to lead.
+    /// Returns the stage of the wait if the VIP is down and must wait for the host's own address,
+    /// and `None` otherwise.
+    ///
+    /// The wait times out, because the interface may be meant to have no address of its own, and no
+    /// other host may be able to lead.
     pub(super) fn wait(&self, now: Timestamp) -> Option<Wait> {
         let since = now.since(self.lost_at.filter(|_| !self.is_up)?);
         match since.checked_sub(self.own.carrier_delay.max(self.lock_delay)) {
@@ -54,7 +62,8 @@ impl PutBack {
         }
     }
 
-    /// Returns when to look again. The kernel wakes the task only for an address in the network of ours.
+    /// Returns when to read the kernel's state again during the wait. Polling is needed because
+    /// notifications wake the task only for addresses in the VIP's subnet.
     pub(super) fn look_at(&self, now: Timestamp) -> Option<Timestamp> {
         Some(match self.wait(now)? {
             Wait::Tolerated => now + RETRY_PAUSE,
@@ -62,8 +71,9 @@ impl PutBack {
         })
     }
 
-    /// Records a read of the kernel. `is_lent` says that our VIP is meant to be up. Returns whether
-    /// another program has just removed the VIP, while the host's own address is still there.
+    /// Records a read of the kernel's state. `is_lent` is true if the VIP is meant to be up.
+    /// Returns whether another program has just removed the VIP while the host's own address is
+    /// still there.
     pub(super) fn record(
         &mut self,
         now: Timestamp,

@@ -1,4 +1,4 @@
-//! The edge cases of the reconciler, on a small simulated kernel.
+//! Tests of the VIP reconciler's edge cases, on a small simulated kernel.
 
 mod properties;
 mod put_back;
@@ -125,7 +125,7 @@ fn every_confirm_prolongs_the_address() {
     );
 }
 
-/// Thousands of addresses would otherwise keep the kernel busy.
+/// With thousands of VIPs, a refresh after every confirmation would keep the kernel busy.
 #[test]
 fn an_address_that_the_kernel_keeps_for_long_is_not_prolonged_by_every_confirm() {
     let mut world = World::new();
@@ -165,8 +165,8 @@ fn a_fence_that_works_keeps_the_address_for_the_end_of_a_long_lease() {
     }
 }
 
-/// The kernel's part of the lease is about `D - margin - 1.3 s`, although lifetimes are whole
-/// seconds and timers are late.
+/// The VIP's lifetime should cover about the lock-delay minus the margin and the kernel's lateness
+/// of 1.3 s, although lifetimes are whole seconds and timers fire late.
 #[test]
 fn without_a_confirm_the_kernel_keeps_the_address_for_its_part_of_the_lease() {
     for late in [0, 1, 40] {
@@ -192,7 +192,7 @@ fn the_last_prolonging_is_the_last() {
     world.hold(strict());
     world.steps.clear();
     world.pass(ms(570));
-    // The reconciler is called again and again, as after each event of the kernel.
+    // Run the reconciler repeatedly, as each notification from the kernel would.
     for _ in 0..50 {
         world.pass(ms(1));
     }
@@ -241,7 +241,8 @@ fn whoever_fights_over_the_address_is_answered_a_few_times_a_second() {
     let mut world = World::new();
     let terms = LeaseTerms::managed(ms(10_000), ms(10_000));
     world.hold(terms);
-    // What somebody does each millisecond for ten seconds, and how many steps follow from it.
+    // Each case is a change that another program makes every millisecond for ten seconds, and the
+    // expected number of steps in response.
     type Fight = fn(&mut World);
     let fights: [(Fight, std::ops::Range<usize>); 2] = [
         (|world| world.ours_until = None, 20..80),
@@ -265,8 +266,8 @@ fn whoever_fights_over_the_address_is_answered_a_few_times_a_second() {
 fn a_refresh_that_was_late_is_followed_by_a_removal() {
     let mut world = World::new();
     let lease = world.hold(strict());
-    // Frozen between the check and the refresh, past the end of the lease, while the kernel removed
-    // the address.
+    // The daemon froze between the lease check and the refresh, so the refresh took effect after
+    // the lease had ended.
     world.now = lease.end() + ms(1);
     world.ours_until = Some(world.now + ms(2300));
     world.steps.clear();
@@ -302,7 +303,7 @@ fn an_interface_without_ipv6_is_known_before_anybody_leads() {
     world.lacks_ipv6 = true;
     world.settle();
     assert_eq!(world.report().blocker, Some(Blocker::Ipv6Disabled));
-    // The kernel does not notify us of this setting.
+    // The kernel sends no notification for this setting, so the reconciler must poll.
     world.lacks_ipv6 = false;
     world.pass(ms(1100));
     assert_eq!(world.report().blocker, None);
@@ -315,7 +316,7 @@ fn a_copy_by_somebody_else_is_no_reason_to_let_another_host_have_it_too() {
     world.foreign = Some(24);
     world.settle();
     assert!(world.report().held && world.report().blocker.is_none());
-    // Somebody has replaced our address with their own.
+    // Another program replaces the daemon's VIP with its own copy.
     world.ours_until = None;
     world.pass(ms(100));
     assert_eq!(world.report().blocker, None);
@@ -408,7 +409,8 @@ fn an_address_of_another_machine_is_left_to_it_for_a_while() {
         world.pass(ms(5000));
         assert_eq!(world.report().blocker, None);
     };
-    // The kernel removes a duplicate that has a limited lifetime, and marks one that has none.
+    // On a duplicate, the kernel removes a VIP that has a limited lifetime, and flags a permanent
+    // one.
     for marks in [false, true] {
         let mut world = World::new();
         world.detects = true;
@@ -441,13 +443,13 @@ fn who_asks_first_looks_at_the_lease_again() {
         lifetime: KernelLifetime::Seconds(1),
     };
     assert_eq!(world.steps, [Step::Ask, expected, Step::Announce]);
-    // Somebody has removed the address, which is no reason to ask again.
+    // Adding the VIP again after another program has removed it needs no new probe.
     world.steps.clear();
     world.ours_until = None;
     world.settle();
     assert!(!world.steps.contains(&Step::Ask), "{:?}", world.steps);
 
-    // Asking takes longer than the lease.
+    // If the probe takes longer than the lease, the VIP is not added.
     let mut world = World::new();
     world.asks = true;
     world.asking_takes = ms(4000);
@@ -485,8 +487,8 @@ fn a_takeover_waits_for_no_look_and_what_is_off_is_looked_at() {
     assert_eq!((world.steps.len(), world.looks), (2, 0));
     world.let_go();
     assert_eq!((world.steps.len(), world.looks), (3, 1));
-    // An old look is not enough to say that nothing has changed, nor to prolong an address that may
-    // be gone.
+    // Reporting that nothing has changed needs a fresh read of the kernel, and so does refreshing a
+    // VIP that may be gone.
     world.settle();
     assert_eq!(world.looks, 2);
     world.hold(strict());
@@ -510,8 +512,8 @@ fn what_has_come_in_the_place_of_an_address_that_ran_out_is_left_alone() {
     let mut world = World::new();
     let lease = world.hold(strict());
     world.steps.clear();
-    // Frozen past the end of the lifetime and of the lease, while somebody adds the address by
-    // hand.
+    // The daemon is frozen past the end of the VIP's lifetime and lease, while an operator adds the
+    // VIP manually.
     world.now = lease.end() + ms(1);
     world.ours_until = None;
     world.foreign = Some(32);
@@ -528,8 +530,7 @@ fn what_has_come_while_the_address_was_refused_is_left_alone() {
     world.duplicates += 1;
     world.settle();
     world.steps.clear();
-    // The host may try again at the very moment at which somebody adds the address with the prefix
-    // length of its network.
+    // Just when the host may retry, another program adds the VIP with the subnet's prefix length.
     world.now = world.now + ms(5000);
     world.foreign = Some(24);
     world.settle();
@@ -563,7 +564,7 @@ fn an_address_that_lasts_goes_where_the_kernel_may_not_have_it_for_a_second_more
     world.last_for_ever();
     world.settle();
     assert_eq!(world.steps, [Step::Remove { prefix: 32 }]);
-    // The next confirm puts it back.
+    // The next confirmation adds the VIP again.
     world.hold(strict());
     assert!(world.report().held);
 }
@@ -594,7 +595,7 @@ fn an_address_that_others_suffer_from_is_put_back_behind_them() {
     let expected = [Step::Remove { prefix: 32 }, add, Step::Announce];
     assert_eq!(world.steps, expected);
     assert!(world.report().held);
-    // But not if it could not be added again.
+    // A misplaced VIP is not removed if too little of the lease is left to add it again.
     world.pass(lease.last_refresh().since(world.now) + ms(200));
     world.steps.clear();
     world.state = VipState::Misplaced;
@@ -603,7 +604,7 @@ fn an_address_that_others_suffer_from_is_put_back_behind_them() {
     assert!(world.report().held);
 }
 
-/// This holds however often others move the address out of its place.
+/// The rate limit must never leave the VIP removed, however often another program misplaces it.
 #[test]
 fn what_is_taken_off_to_be_put_back_is_never_waited_for() {
     let mut world = World::new();

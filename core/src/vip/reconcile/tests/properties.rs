@@ -1,4 +1,4 @@
-//! Properties of the reconciler under random events in any order.
+//! Property tests of the VIP reconciler under random sequences of events.
 
 use proptest::prelude::*;
 
@@ -46,8 +46,8 @@ fn happenings() -> impl Strategy<Value = Vec<Happening>> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 2000, ..ProptestConfig::default() })]
 
-    /// Checks both safeguards, each on its own: the kernel removes the address before the span of
-    /// the lease is over, and a daemon that is awake has no address up without a live lease.
+    /// Checks both safeguards independently: the kernel removes the VIP before another host can get
+    /// the lock, and a running daemon never has the VIP up without a valid lease.
     #[test]
     fn the_address_never_outlives_the_span_of_its_lease(
         happenings in happenings(),
@@ -83,7 +83,7 @@ proptest! {
                 Happening::Answer(answered) => world.answered = answered,
                 Happening::LastsForEver => {
                     world.last_for_ever();
-                    // The kernel notifies the task of this at once.
+                    // The kernel notifies the task of a changed lifetime at once.
                     world.settle();
                 }
                 Happening::Misplaced if world.state == VipState::Usable => {
@@ -94,8 +94,8 @@ proptest! {
             if let Some(until) = world.ours_until {
                 prop_assert!(until <= span_ends, "the kernel has it until {until:?}, past {span_ends:?}");
             }
-            // The kernel notifies the task at once when an address changes. A freeze and a change
-            // of the link are noticed sooner or later.
+            // The kernel notifies the task at once when an address changes. After a freeze or a
+            // change of the link, the task may run only later.
             if !matches!(happening, Happening::Freeze(_) | Happening::Link(_)) {
                 world.settle();
                 let live = match world.order.target {

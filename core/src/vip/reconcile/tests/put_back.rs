@@ -1,8 +1,10 @@
-//! When an address that somebody else has removed is put back, on an interface with an address of the host's own.
+//! Tests of when the VIP is added again after another program has removed it, on an interface that
+//! also has the host's own address.
 
 use super::*;
 
-/// A leader that has chosen this lock-delay, in milliseconds. Its present lease outlasts each test.
+/// Returns a leader whose configured lock-delay is `lock_delay` milliseconds. Its current lease
+/// outlasts each test.
 fn leader(lock_delay: u64) -> World {
     let terms = LeaseTerms::managed(ms(30_000), ms(30_000)).with_fence();
     let mut world = World::new();
@@ -11,7 +13,8 @@ fn leader(lock_delay: u64) -> World {
     world
 }
 
-/// A leader whose interface was emptied as NetworkManager does it: our address first.
+/// Returns a leader whose interface has lost all addresses, in NetworkManager's order: the VIP
+/// first, then the host's own.
 fn emptied(lock_delay: u64) -> World {
     let mut world = leader(lock_delay);
     world.ours_until = None;
@@ -22,7 +25,7 @@ fn emptied(lock_delay: u64) -> World {
     world
 }
 
-/// Returns whether the address is up, and whether the host is reported as unable.
+/// Returns whether the VIP is up, and whether the host reports a blocker.
 fn state(world: &mut World) -> (bool, bool) {
     let report = world.report();
     (report.held, report.blocker.is_some())
@@ -92,7 +95,8 @@ fn an_address_that_is_still_there_stays() {
     assert_eq!(state(&mut world), (true, false), "the loss is long ago");
 }
 
-/// What looks like the host's own address may be another one of the keepalived that is being replaced.
+/// An address that seems to be the host's own may be another VIP of the keepalived that is being
+/// replaced, and so never return.
 #[test]
 fn a_first_add_does_not_wait() {
     let mut world = World::new();

@@ -1,4 +1,5 @@
-//! A small simulated kernel: one interface with one address, and a reconciler that works on it.
+//! A small simulated kernel with one interface and one VIP, together with the reconciler under
+//! test.
 
 use super::*;
 use crate::vip::reconcile::put_back::OwnAddress;
@@ -12,37 +13,37 @@ pub(super) const UP: Option<ObservedLink> = Some(ObservedLink {
     moves: 0,
 });
 
-/// One interface with one address. Lifetimes are whole seconds, and the kernel removes an expired
-/// address as late as it may.
+/// A simulated kernel with one interface and one VIP. Lifetimes are whole seconds, and an expired
+/// VIP is removed as late as a real kernel may remove it.
 pub(super) struct World {
     pub(super) now: Timestamp,
     reconciler: Reconciler,
     pub(super) order: VipOrder,
     pub(super) link: Option<ObservedLink>,
-    /// When the kernel removes our address at the latest. `None` if the address is not there.
+    /// When the kernel removes the daemon's VIP at the latest. `None` if the VIP is absent.
     pub(super) ours_until: Option<Timestamp>,
-    /// The prefix length of somebody else's copy of the address, if there is one.
+    /// The prefix length of another program's copy of the VIP, if there is one.
     pub(super) foreign: Option<u8>,
     pub(super) has_own_address: bool,
     pub(super) refuses: bool,
     /// Whether the kernel runs duplicate address detection.
     pub(super) detects: bool,
     pub(super) lacks_ipv6: bool,
-    /// The state of our address.
+    /// The state of the daemon's copy of the VIP.
     pub(super) state: VipState,
-    /// How often the kernel has found that another machine has the address.
+    /// How many times duplicate address detection has found another machine with the VIP.
     pub(super) duplicates: u32,
     pub(super) lacks_fence: bool,
-    /// Whether the neighbours are asked before an add, how long that takes, and whether one
-    /// answers.
+    /// Whether the VIP is probed before an add. The next two fields are how long the probe takes,
+    /// and whether a machine replies.
     pub(super) asks: bool,
     pub(super) asking_takes: Duration,
     pub(super) answered: bool,
-    /// How late the task wakes up.
+    /// How late the VIP task wakes up after each timer.
     pub(super) late: Duration,
     pub(super) steps: Vec<Step>,
     pub(super) looks: u32,
-    /// The last report, and when to continue.
+    /// The reconciler's last report, and the time at which it asked to be woken.
     pub(super) rest: Option<(VipReport, Option<Timestamp>)>,
 }
 
@@ -120,7 +121,7 @@ impl World {
         }
     }
 
-    /// Does what the task does in one pass.
+    /// Runs the reconciler until it has nothing left to do, as the VIP task does in one pass.
     pub(super) fn settle(&mut self) {
         self.reconciler.begin();
         for _ in 0..20 {
@@ -200,7 +201,7 @@ impl World {
         Ok(())
     }
 
-    /// Simulates somebody who makes the kernel keep our address forever.
+    /// Simulates another program making the daemon's VIP permanent.
     pub(super) fn last_for_ever(&mut self) {
         if self.ours_until.is_some() {
             self.ours_until = Some(FOR_EVER);
@@ -213,7 +214,7 @@ impl World {
         self.rest.clone().unwrap().0
     }
 
-    /// Lets time pass, and wakes up whenever the reconciler asks for it.
+    /// Advances the clock by `time`, and runs the reconciler at each wake-up time that it requests.
     pub(super) fn pass(&mut self, time: Duration) {
         let end = self.now + time;
         loop {
