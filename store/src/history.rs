@@ -219,7 +219,7 @@ impl History {
                 Event::Ended(why) => self.end(host, why),
                 Event::Drained => {
                     let by = requesters.drain.iter().map(|by| format!(" by {by}"));
-                    self.end(
+                    self.end_as_planned(
                         host,
                         &format!("{host} was drained{}", String::from_iter(by)),
                     );
@@ -228,7 +228,7 @@ impl History {
                     let note = requesters.switchover.iter();
                     let note = note.filter(|(index, _)| Some(*index) == *request);
                     let by = String::from_iter(note.map(|(_, by)| format!(" by {by}")));
-                    self.end(host, &format!("a switchover was asked for{by}"));
+                    self.end_as_planned(host, &format!("a switchover was asked for{by}"));
                 }
                 Event::Deposed {
                     leader,
@@ -290,6 +290,13 @@ impl History {
             Some(moved) => extend(&mut moved.cause, &fell_silent(leader)),
             None => self.end(leader, &fell_silent(leader)),
         }
+    }
+
+    /// Records that `host` handed over on request. A cause that is still pending for it belongs to a
+    /// silence that it survived as leader, and so to no move.
+    fn end_as_planned(&mut self, host: &str, why: &str) {
+        self.ended.take_if(|(leader, _)| leader == host);
+        self.end(host, why);
     }
 
     fn end(&mut self, host: &str, why: &str) {

@@ -75,6 +75,21 @@ fn late_cause_from_witness_is_not_added_to_next_move() {
 }
 
 #[test]
+fn planned_move_does_not_inherit_silence_that_leader_survived() {
+    for (event, cause) in [
+        (Event::Switchover(None), "a>b a switchover was asked for"),
+        (Event::Drained, "a>b a was drained"),
+    ] {
+        let writes: [(_, &[_]); 3] = [
+            ("c", &[deposed("a", 4)]),
+            ("a", &[event]),
+            ("b", &[began(9, Some("a"), Sign::None)]),
+        ];
+        assert_eq!(after(&writes), [cause]);
+    }
+}
+
+#[test]
 fn move_is_failover_only_if_previous_leader_failed() {
     for (from, cause, is_failover) in [
         (Some("a"), Some("a fell silent"), true),
