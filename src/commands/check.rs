@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::time::SystemTime;
 
+use anyhow::Context;
 use vip_base::calendar::rfc3339;
 use vip_base::file;
 use vip_core::election::candidate::GroupRead;
@@ -73,9 +74,10 @@ fn describe_units(host_name: &str) -> anyhow::Result<Vec<String>> {
                 .all(|file| file.exists())
         {
             let environment = |name: &str| unit.variable(name).map(str::to_owned);
-            let config = load(config::load, &cli, &environment, host_name)?;
-            let (name, text) = (unit.get("Id"), describe(&cli, &config)?);
-            texts.push(format!("with the flags of {name}:\n{text}"));
+            let origin = format!("with the flags of {}", unit.get("Id"));
+            let config = load(config::load, &cli, &environment, host_name);
+            let text = describe(&cli, &config.with_context(|| origin.clone())?)?;
+            texts.push(format!("{origin}:\n{text}"));
         }
     }
     Ok(texts)

@@ -404,7 +404,13 @@ fn a_service_that_could_not_start_says_why() {
         folder.path().display(),
         std::env::var("PATH").unwrap()
     );
-    for (command, why) in [("status", true), ("doctor", true), ("check-config", false)] {
+    let advice = "vip-elector check-config --config-dir=/etc/vip";
+    let checked = "with the flags of vip-elector.service: config-dir \"/etc/vip\"";
+    for (command, why, expected) in [
+        ("status", true, advice),
+        ("doctor", true, advice),
+        ("check-config", false, checked),
+    ] {
         let mut program = Command::new(env!("CARGO_BIN_EXE_vip-elector"));
         let program = program.arg(command).env("PATH", &path);
         let output = program.env("RUNTIME_DIRECTORY", folder.path()).output();
@@ -415,10 +421,7 @@ fn a_service_that_could_not_start_says_why() {
             why,
             "{text}"
         );
-        assert!(
-            text.contains("vip-elector check-config --config-dir=/etc/vip"),
-            "{text}"
-        );
+        assert!(text.contains(expected), "{text}");
         assert!(!text.contains("secret"), "{text}");
     }
 }
