@@ -49,13 +49,11 @@ pub(super) fn take_problems(verdict: &mut Verdict) -> Vec<Problem> {
     problems.collect()
 }
 
-/// Adds a reason to the first fault that has one with the same code or remedy, or about the loss of
+/// Adds a reason to the first fault that has one with the same code, or about the loss of
 /// the same machine. Returns whether there is such a fault.
 fn add_to_related(faults: &mut [Vec<Reason>], reason: &Reason) -> bool {
     let is_related = |other: &Reason| {
-        other.code == reason.code
-            || other.remedy == reason.remedy
-            || other.machine.is_some() && other.machine == reason.machine
+        other.code == reason.code || other.machine.is_some() && other.machine == reason.machine
     };
     let fault = faults.iter_mut().find(|fault| fault.iter().any(is_related));
     fault.map(|fault| fault.push(reason.clone())).is_some()

@@ -11,7 +11,7 @@ use vip_core::election::session::SessionId;
 use vip_core::election::voters::{ListNumber, MachineId, Voters};
 use vip_elector::peers::wire::Key;
 use vip_store::admin::Admin;
-use vip_store::connection::{BindingSettings, Connection};
+use vip_store::connection::BindingSettings;
 
 use super::calls::{LIMIT, SESSION_NAME, ask, candidates, holder, lead, lock, refusal, session};
 use super::{Host, Server};
