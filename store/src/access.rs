@@ -1,4 +1,4 @@
-//! Pure: how to reach the store, as configured.
+//! Pure: the configured endpoints, credentials and TLS settings for connecting to the store.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -12,7 +12,7 @@ pub enum StoreKind {
     /// Consul.
     #[default]
     Consul,
-    /// etcd, by its API v3.
+    /// etcd, through its v3 API.
     Etcd,
 }
 
@@ -40,7 +40,7 @@ impl Endpoint {
         matches!(self, Self::Http(url) if url.scheme() == "https")
     }
 
-    /// Returns the IP address of the endpoint, if it is written as one.
+    /// Returns the endpoint's IP address; `None` for a host name or a Unix socket.
     pub fn ip(&self) -> Option<IpAddr> {
         match self {
             Self::Http(url) => match url.host()? {
@@ -60,9 +60,9 @@ pub struct Access {
     pub endpoints: Vec<Endpoint>,
     /// The ACL token, sent as `X-Consul-Token`.
     pub token: Option<SecretString>,
-    /// The file that the token was read from, if any. Its content may change at any time.
+    /// The file that `token` was read from, if any. The file may change at any time.
     pub token_file: Option<PathBuf>,
-    /// `user[:password]` for HTTP basic authentication at Consul, or a user of etcd.
+    /// `user[:password]`, for HTTP basic authentication with Consul or for logging in to etcd.
     pub http_auth: Option<SecretString>,
     /// The TLS settings for `https://` endpoints.
     pub tls: Tls,
@@ -73,7 +73,8 @@ pub struct Access {
 }
 
 impl Access {
-    /// Returns access to these endpoints without any secret, with the system's trust store.
+    /// Returns settings for these endpoints with no credentials, which use the system's trust
+    /// store.
     pub fn plain(endpoints: Vec<Endpoint>) -> Self {
         Self {
             endpoints,

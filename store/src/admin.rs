@@ -1,7 +1,8 @@
-//! What the commands of operators need from a store: to read groups, and to write drains, switchovers and
-//! forced failovers.
+//! The store interface for operator commands: reads the state of groups, and writes drains,
+//! switchover requests and forced failovers.
 //!
-//! A command only writes a request. The daemons, which watch their groups anyway, carry it out.
+//! A command only writes a request into the store. The daemons, which already watch their groups'
+//! keys, carry the request out.
 
 mod edit;
 mod group;
@@ -27,19 +28,22 @@ use crate::servers::{Servers, StoreHealth};
 
 const SWITCHOVER: &str = "ask for a switchover";
 
-/// How old a read may be.
+/// The consistency level of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Freshness {
-    /// A majority of the store's servers has confirmed that nothing is newer.
+    /// A linearizable read: a quorum of the store's servers has confirmed that the data is current.
     Confirmed,
-    /// It is what the store's leader knows, which may just have been replaced.
+    /// A read from the raft leader without a quorum check. The data may be stale if that server has
+    /// just lost its leadership.
     Recent,
 }
 
-/// One kind of store, as `status`, `doctor` and the commands that move leaders see it.
+/// The store operations used by `status`, `doctor` and the commands that move the VIP. Consul and
+/// etcd each implement this trait.
 ///
-/// A `group` is named by its trigger key, and a `host` by its trigger value. Each request to the store ends
-/// within `timeout`. Every error is a [`Failure`]; a method only names the kinds that mean something special.
+/// A `group` argument is the group's trigger key, and a `host` argument is the host's trigger value
+/// (its name in the group). Each request to the store ends within `timeout`. Every error is a
+/// [`Failure`]; the methods document only the failure kinds that have a special meaning.
 #[expect(async_fn_in_trait, reason = "a command runs on one thread")]
 pub trait Admin {
     /// Reads the lock of a group.
@@ -50,20 +54,22 @@ pub trait Admin {
         timeout: Duration,
     ) -> Result<TriggerKey, Failure>;
 
-    /// Reads the candidates, drains and requests of a group.
+    /// Reads a group's candidates, drains and switchover request.
     async fn read_entries(&self, group: &str, timeout: Duration) -> Result<GroupEntries, Failure> {
         self.watch_entries(group, 0, Duration::ZERO, timeout).await
     }
 
-    /// Reads several groups with few requests, and returns them in the same order. The lock and the entries of
-    /// one group are from the same moment, and [confirmed](Freshness::Confirmed).
+    /// Reads several groups in batches, and returns their states in the order of `groups`. Each
+    /// group's lock and entries come from one snapshot, which a quorum has
+    /// [confirmed](Freshness::Confirmed).
     async fn read_groups(
         &self,
         groups: &[&str],
         timeout: Duration,
     ) -> Result<Vec<GroupState>, Failure>;
 
-    /// Returns the lock of a group when it has changed since `index`, or after `wait`.
+    /// Waits until a group's lock has changed since `index`, or until `wait` has elapsed, and
+    /// returns the lock.
     async fn watch_lock(
         &self,
         group: &str,
@@ -72,8 +78,8 @@ pub trait Admin {
         timeout: Duration,
     ) -> Result<LockRead, Failure>;
 
-    /// Returns the entries of a group when one has changed since `index`, or after `wait`. With index 0, it
-    /// returns at once.
+    /// Waits until a key below the group's trigger key has changed since `index`, or until `wait`
+    /// has elapsed, and returns those entries. Returns immediately if `index` is 0.
     async fn watch_entries(
         &self,
         group: &str,
@@ -82,10 +88,11 @@ pub trait Admin {
         timeout: Duration,
     ) -> Result<GroupEntries, Failure>;
 
-    /// Returns the hosts that are drained in all their groups.
+    /// Returns the hosts that are drained in all their groups, each with who drained it and when.
     async fn read_host_drains(&self, timeout: Duration) -> Result<BTreeMap<String, Note>, Failure>;
 
-    /// Finds out whether a trigger key, which was seen in this state, belongs to another program.
+    /// Checks whether a trigger key belongs to another program, such as Patroni. `lock` is the
+    /// state in which the key was last read.
     async fn ownership(
         &self,
         group: &str,
@@ -93,32 +100,34 @@ pub trait Admin {
         timeout: Duration,
     ) -> Result<Ownership, Failure>;
 
-    /// Replaces the state of each lock that belongs to another program by [`LockState::NotALock`].
+    /// Sets the state of each lock that belongs to another program to [`LockState::NotALock`].
     async fn mark_foreign(
         &self,
         locks: Vec<(&str, &mut LockState)>,
         timeout: Duration,
     ) -> Result<(), Failure>;
 
-    /// Lists the live sessions of all hosts, as far as this client may see them.
+    /// Lists the live sessions of all hosts that this client is allowed to see.
     async fn list_sessions(&self, timeout: Duration) -> Result<Vec<Session>, Failure>;
 
-    /// Lists what the daemons of all hosts have registered about themselves, in a store that has a place for it.
+    /// Lists the status records that the daemons of all hosts have registered with their liveness
+    /// checks.
     async fn list_daemons(&self, timeout: Duration) -> Result<Vec<Instance>, Failure>;
 
-    /// Lists the store's own servers, and which of them are up.
+    /// Lists the Consul or etcd servers, and whether each is up.
     async fn servers(&self, timeout: Duration) -> Result<Servers, Failure>;
 
-    /// Lists the servers, and checks whether they could commit with one another. A server that needs
-    /// more than `commit_limit` for a commit is slow.
+    /// Lists the store's servers, and checks for problems that would keep them from committing
+    /// writes. A server is reported as slow if a commit takes longer than `commit_limit`.
     async fn store_health(
         &self,
         commit_limit: Duration,
         timeout: Duration,
     ) -> Result<StoreHealth, Failure>;
 
-    /// Carries out each edit on its own, with few requests. Returns for each the index of what it
-    /// wrote, or `Changed` if its conditions do not hold. `doing` describes them in messages.
+    /// Applies the edits in batches; each edit succeeds or fails independently. Returns the index
+    /// of each write, or `Changed` if the edit's conditions do not hold. `doing` describes the
+    /// edits in error messages.
     async fn edit(
         &self,
         doing: &str,
@@ -126,7 +135,8 @@ pub trait Admin {
         timeout: Duration,
     ) -> Vec<Result<u64, Failure>>;
 
-    /// Writes what a host adds to the verdict of each of these groups.
+    /// Writes this host's report for each of the given groups. Other hosts use the reports to
+    /// assess whether a failover would work.
     async fn write_reports(
         &self,
         reports: &[(&str, &[u8])],
@@ -138,10 +148,11 @@ pub trait Admin {
         edit_all(self, "write this host's report", &edits, timeout).await
     }
 
-    /// Returns the store's name for this host, if it has one and shows it.
+    /// Returns this host's Consul node name; `None` on etcd, or if the token may not read the name.
     async fn own_node(&self, timeout: Duration) -> Option<String>;
 
-    /// Reads one of the health checks that the store runs on a node; `None` if it shows no such check.
+    /// Reads a health check of a Consul node; `None` if the check is missing or hidden from the
+    /// token.
     async fn read_check(
         &self,
         node: &str,
@@ -149,12 +160,12 @@ pub trait Admin {
         timeout: Duration,
     ) -> Result<Option<Check>, Failure>;
 
-    /// Lists the health checks that the store runs on a node.
+    /// Lists the health checks of a Consul node.
     async fn list_checks(&self, node: &str, timeout: Duration) -> Result<Vec<Check>, Failure>;
 
-    /// Asks the leader of a group to hand over to the host `to`, or else to the best candidate. Returns the index
-    /// of the request. Fails with `Changed` if there is a request already. The history will name `by`
-    /// as the requester.
+    /// Requests that a group's leader hand over to the host `to`, or to the best candidate if `to`
+    /// is `None`. Returns the index of the request, or fails with `Changed` if a request already
+    /// exists. The history records `by` as the requester.
     async fn ask_for_switchover(
         &self,
         group: &str,
@@ -169,7 +180,8 @@ pub trait Admin {
         asked.unwrap_or_else(|| Err(unavailable(SWITCHOVER, "the store returned no result")))
     }
 
-    /// Does the same for several groups, each with its next leader, with few requests. Returns a result for each.
+    /// Requests switchovers for several groups in batches. Each item of `orders` is a group and its
+    /// switchover target. Returns one result for each item.
     async fn ask_for_switchovers(
         &self,
         orders: &[(&str, Option<&str>)],
@@ -184,7 +196,8 @@ pub trait Admin {
         self.edit(SWITCHOVER, &edits, timeout).await
     }
 
-    /// Withdraws the request with this index. Fails with `Changed` if it is gone.
+    /// Withdraws the switchover request that was written at `index`. Fails with `Changed` if that
+    /// request no longer exists.
     async fn withdraw_switchover(
         &self,
         group: &str,
@@ -195,8 +208,8 @@ pub trait Admin {
         edit_all(self, "withdraw the switchover request", &[edit], timeout).await
     }
 
-    /// Drains a host in one group. Fails with `Changed`, and writes nothing, if one of the hosts that are to
-    /// stand in for it is drained in this group.
+    /// Drains a host in one group. `stand_ins` are the hosts expected to lead in its place: if one
+    /// of them is already drained in this group, fails with `Changed` and writes nothing.
     async fn drain(
         &self,
         group: &str,
@@ -209,7 +222,8 @@ pub trait Admin {
         edit_all(self, &format!("drain {host}"), &[edit], timeout).await
     }
 
-    /// Drains a host in each of these groups. After a failure, it may be drained in some of them.
+    /// Drains a host in each of `groups`. After a failure, the host may be drained in only some of
+    /// them.
     async fn drain_each(
         &self,
         groups: &[&str],
@@ -222,8 +236,9 @@ pub trait Admin {
         edit_all(self, &format!("drain {host}"), &edits, timeout).await
     }
 
-    /// Drains a host in all its groups, whichever they are. Fails with `Changed`, and writes nothing, if one of the
-    /// hosts that are to stand in for it is drained in the same way.
+    /// Drains a host in all its groups, with one host-wide key. `stand_ins` are the hosts expected
+    /// to lead in its place: if one of them already has a host-wide drain, fails with `Changed` and
+    /// writes nothing.
     async fn drain_everywhere(
         &self,
         host: &str,
@@ -236,7 +251,8 @@ pub trait Admin {
         edit_all(self, &doing, &[edit], timeout).await
     }
 
-    /// Ends the drains of a host in each of these groups. After a failure, some of them may have ended.
+    /// Undrains a host in each of `groups`. After a failure, the host may still be drained in some
+    /// of them.
     async fn resume_each(
         &self,
         groups: &[&str],
@@ -248,14 +264,16 @@ pub trait Admin {
         edit_all(self, &format!("resume {host}"), &edits, timeout).await
     }
 
-    /// Ends what [`drain_everywhere`](Self::drain_everywhere) did, if that was done.
+    /// Removes the host-wide drain written by [`drain_everywhere`](Self::drain_everywhere), if any.
     async fn resume_everywhere(&self, host: &str, timeout: Duration) -> Result<(), Failure> {
         let edit = Edit::delete(all_groups(), host_drain_key(host));
         let doing = format!("resume {host} in all its groups");
         edit_all(self, &doing, &[edit], timeout).await
     }
 
-    /// Writes in each of these groups that a host belongs to it. If that was known, it ends the host's pause after setbacks.
+    /// Records in each of `groups` that the host belongs to the group. Rewriting an existing record
+    /// ends the host's hold-down, during which it lets others lead first after repeated VIP
+    /// failures.
     async fn enrol(&self, groups: &[&str], host: &str, timeout: Duration) -> Result<(), Failure> {
         let enrol = |&group| Edit::put(group, known_key(group, host), describe_known());
         let edits = Vec::from_iter(groups.iter().map(enrol));
@@ -263,7 +281,8 @@ pub trait Admin {
         edit_all(self, &doing, &edits, timeout).await
     }
 
-    /// Deletes that again, and the host's report. After a failure, it may be deleted in some of the groups.
+    /// Deletes a host's membership record and its report in each of `groups`. After a failure, they
+    /// may be deleted in only some of the groups.
     async fn retire(&self, groups: &[&str], host: &str, timeout: Duration) -> Result<(), Failure> {
         for key_of in [report_key, known_key] {
             let delete = |&group| Edit::delete(group, key_of(group, host));
@@ -294,15 +313,18 @@ pub trait Admin {
         is_held: bool,
         timeout: Duration,
     ) -> Result<(), Failure> {
-        // The key is emptied rather than deleted: in a group without any record, no VIP counts as new.
+        // Empty the key rather than deleting it: in a group without any VIP record, no VIP would be
+        // treated as newly configured.
         let content: &[u8] = if is_held { b"held" } else { b"" };
         let key = held_key(group, address);
         self.set_mark(group, &key, Some(content), timeout).await
     }
 
-    /// Takes the guard and the list of voters from free locks, so that hosts wait only for the lock-delay. Each group
-    /// comes with the index at which its lock was seen, or `None` if it was missing. Returns a result for each:
-    /// `Changed` if the lock is no longer as it was seen.
+    /// Forces a failover in each group: deletes the voter list and the free lock's reference to it,
+    /// so that hosts wait only for the lock-delay before they take over.
+    ///
+    /// Each item of `locks` is a trigger key and the index at which its lock was read (`None` if
+    /// the lock was missing). Returns one result for each: `Changed` if the lock has changed since.
     async fn force_failovers(
         &self,
         locks: &[(&str, Option<u64>)],
@@ -310,7 +332,7 @@ pub trait Admin {
     ) -> Vec<Result<(), Failure>>;
 }
 
-/// Carries out the edits, and returns the first failure. The other edits may have succeeded.
+/// Applies the edits, and returns the first failure. The other edits may have succeeded.
 async fn edit_all(
     store: &(impl Admin + ?Sized),
     doing: &str,
@@ -321,7 +343,7 @@ async fn edit_all(
     results.into_iter().try_for_each(|result| result.map(drop))
 }
 
-/// Returns the scope of the keys that drain a host in all its groups.
+/// Returns the key prefix of the host-wide drain keys, without the trailing slash.
 fn all_groups() -> &'static str {
     HOST_DRAINS.trim_end_matches('/')
 }

@@ -1,4 +1,4 @@
-//! Driver: the store that is chosen at run time. Each call is passed on to it.
+//! Driver: dispatches each store call to Consul or etcd, whichever was chosen at run time.
 
 mod history;
 
@@ -23,7 +23,7 @@ use crate::follow::{Key, Reader};
 use crate::servers::{Servers, StoreHealth};
 use crate::{Outcome, Store, consul, etcd};
 
-/// Something that each store has.
+/// Holds either the Consul or the etcd implementation of a type.
 #[derive(Clone, Debug)]
 pub enum Any<C, E> {
     Consul(C),
@@ -43,7 +43,7 @@ impl AnyConnection {
     }
 }
 
-/// Evaluates the same expression for whichever store it is.
+/// Evaluates the same expression for whichever variant an `Any` holds.
 macro_rules! either {
     ($any:expr, $store:ident => $then:expr) => {
         match $any {
@@ -53,7 +53,8 @@ macro_rules! either {
     };
 }
 
-/// Implements asynchronous methods by passing them on. The future of etcd is boxed, so that Consul's gets no larger.
+/// Implements async methods by delegating to the Consul or etcd variant. The etcd future is boxed,
+/// so that it does not enlarge the future used with Consul.
 macro_rules! pass_on {
     ($($name:ident($($argument:ident: $type:ty),*) -> $result:ty;)+) => {$(
         async fn $name(&self, $($argument: $type),*) -> $result {
@@ -125,7 +126,7 @@ impl<C: Connection, E: Connection> Connection for Any<C, E> {
         match (self, access) {
             (Self::Consul(consul), Any::Consul(access)) => consul.replace_access(access),
             (Self::Etcd(etcd), Any::Etcd(access)) => etcd.replace_access(access),
-            // A reload that changes the store is refused before.
+            // Unreachable: a reload that changes the kind of store is rejected earlier.
             (_, _) => {}
         }
     }
@@ -138,7 +139,7 @@ impl<C: Connection, E: Connection> Connection for Any<C, E> {
     }
 
     fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
-        // Boxed, or the program would have the code of each task once for each store.
+        // Box the future, or the binary would contain each task's code once for each store.
         let work: BoxFuture<'static, ()> = Box::pin(work);
         either!(self, store => store.spawn(work));
     }

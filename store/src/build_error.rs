@@ -29,7 +29,7 @@ pub enum BuildError {
     /// The CAs, the client certificate or its key cannot be used.
     #[error("{0} (CONSUL_CACERT, CONSUL_CAPATH, CONSUL_CLIENT_CERT, CONSUL_CLIENT_KEY)")]
     Certificates(String),
-    /// The store is etcd. All other variants are Consul's.
+    /// An error in the etcd settings. All other variants apply to Consul.
     #[error(transparent)]
     Etcd(#[from] etcd::BuildError),
 }

@@ -1,6 +1,8 @@
-//! Driver: asks the endpoints of a store which cluster they belong to, and keeps requests from all clusters but one.
+//! Driver: checks that all configured endpoints belong to one store cluster, and blocks requests to
+//! endpoints of any other cluster.
 //!
-//! A server that was set up anew as a cluster of its own knows nothing of the leader, and would give the lock to a second one.
+//! A server that was reinstalled as a separate cluster knows nothing about the current leader, and
+//! would grant the lock to a second host.
 
 mod votes;
 
@@ -19,13 +21,16 @@ pub(crate) use self::votes::Cluster;
 use self::votes::Votes;
 use crate::explanation::Explanation;
 
-/// How long the first requests wait for endpoints that are silent. A leader that restarts has 0.6 s to prove its lock.
+/// How long the first requests wait for unresponsive endpoints to identify their cluster. It is
+/// short because a restarting leader has only 0.6 s to confirm its lock.
 const FIRST_WAIT: Duration = Duration::from_millis(200);
 
-/// How often an endpoint is asked at most, and how long it has to answer.
+/// The minimum interval between two cluster identity queries to one endpoint, and the timeout of
+/// each query.
 pub(crate) const PACE: Duration = Duration::from_secs(1);
 
-/// What the endpoints of one transport have said. They are known by their place in the configuration.
+/// Tracks which store cluster each endpoint belongs to. Endpoints are identified by their index in
+/// the configuration.
 pub(crate) struct Clusters {
     votes: Mutex<Votes>,
     follows_majority: AtomicBool,
@@ -51,19 +56,21 @@ impl Clusters {
         })
     }
 
-    /// Has the cluster count that most endpoints name now, whichever has counted before.
+    /// From now on, trusts whichever cluster most endpoints currently report, even if another
+    /// cluster was trusted before.
     pub(crate) fn follow_majority(&self) {
         self.follows_majority.store(true, Ordering::Relaxed);
     }
 
-    /// Goes on from the transport that a reload replaces.
+    /// Carries over the cluster choice from `last`, which a configuration reload replaces.
     pub(crate) fn inherit(&self, last: &Self) {
         if !std::ptr::eq(self, last) {
             lock(&self.votes).inherit(&lock(&last.votes));
         }
     }
 
-    /// Starts a question to each endpoint for which one is due. A question [records](Self::record) its answer.
+    /// Spawns a cluster identity query for each endpoint that has not been queried within `PACE`.
+    /// `question` creates the query, which must [record](Self::record) its result.
     pub(crate) fn ask(self: &Arc<Self>, question: impl Fn(usize) -> BoxFuture<'static, ()>) {
         for (number, last) in lock(&self.questions).iter_mut().enumerate() {
             if last.asked_at.is_some_and(|at| at.elapsed() < PACE) {
@@ -72,7 +79,8 @@ impl Clusters {
             last.asked_at = Some(Instant::now());
             let (clusters, question) = (Arc::clone(self), question(number));
             tokio::spawn(async move {
-                // An endpoint that does not answer keeps its vote. The requests that go there say why it fails.
+                // An endpoint that times out keeps the cluster it last reported. Ordinary requests
+                // to that endpoint report the failure.
                 let _ = timeout(PACE, question).await;
                 lock(&clusters.questions)[number].has_ever_ended = true;
                 clusters.question_ended.notify_waiters();
@@ -80,7 +88,8 @@ impl Clusters {
         }
     }
 
-    /// Records the cluster that an endpoint has named.
+    /// Records the cluster that the endpoint with this index has reported, and logs when a conflict
+    /// between endpoints begins, changes or ends.
     pub(crate) fn record(&self, number: usize, cluster: &Cluster) {
         let mut votes = lock(&self.votes);
         let before = votes.conflict();
@@ -95,7 +104,8 @@ impl Clusters {
         }
     }
 
-    /// Waits until the first questions have shown whether this endpoint may be used, or have had their time.
+    /// Waits until the initial cluster identity queries show whether this endpoint may be used, but
+    /// no longer than `FIRST_WAIT` after the first call.
     pub(crate) async fn first_answers(&self, number: usize) {
         let until = *self.first_asked_at.get_or_init(Instant::now) + FIRST_WAIT;
         while Instant::now() < until {
@@ -110,12 +120,13 @@ impl Clusters {
         }
     }
 
-    /// Returns whether the endpoint is known to belong to the cluster that counts.
+    /// Returns whether the endpoint is known to belong to the trusted cluster.
     pub(crate) fn is_ours(&self, number: usize) -> bool {
         lock(&self.votes).is_ours(number)
     }
 
-    /// Returns why the endpoint must not be used, if so.
+    /// Returns an explanation if the endpoint must not be used because it belongs to another
+    /// cluster.
     pub(crate) fn refusal(&self, number: usize) -> Option<Explanation> {
         let why = lock(&self.votes).refusal(number)?;
         Some(Explanation::from(why).with(Cause::OtherCluster))

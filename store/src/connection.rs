@@ -1,4 +1,5 @@
-//! What a daemon needs from its store: each group's access to it, and what concerns the whole host.
+//! The store interface for the daemon: creates a client for each group, and makes host-wide
+//! requests.
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -17,20 +18,20 @@ use vip_core::election::voters::MachineId;
 use crate::Store;
 use crate::reason::NotLeadingReason;
 
-/// A daemon's connection to its store. Clones share it.
+/// A daemon's connection to its store. Clones share the same connection.
 pub trait Connection: Clone + Send + Sync + 'static {
-    /// How many locks [`prove_abandoned`](Self::prove_abandoned) takes at most.
+    /// The maximum number of locks in one call of [`prove_abandoned`](Self::prove_abandoned).
     const LOCKS_PER_PROOF: usize;
 
-    /// One group's access to the store. Dropping it removes the group.
+    /// The store client of one group. Dropping it removes the group from the connection.
     type Group: GuardedStore;
 
     /// The endpoints and credentials of a configuration, ready for use.
     type Access: Send + 'static;
 
-    /// Adds a group, with the session that the previous process has left for it. At the start of the
-    /// process, all groups must be added before any of them makes a call, so that several groups can
-    /// adopt the same session.
+    /// Adds a group, and returns its store client. `previous` is the session left by the previous
+    /// daemon process. At startup, all groups must be added before any of them makes a call, so
+    /// that several groups can adopt the same session.
     fn bind(
         &self,
         settings: BindingSettings,
@@ -38,15 +39,20 @@ pub trait Connection: Clone + Send + Sync + 'static {
         previous: &PreviousSession,
     ) -> Self::Group;
 
-    /// Records a proof for each of these locks that is abandoned, before its group runs. A missing key is
-    /// first marked as abandoned, unless it is another program's or its last leader has left a list of voters.
-    /// After a failure nothing is proven, and the groups find out themselves.
+    /// Reads these locks before their groups start, and sets `proof` for each lock that is
+    /// abandoned (free, but not cleanly released), so that its lock-delay starts early.
     ///
-    /// No other process of this host may be able to run for these groups: it could vouch for the last leader.
+    /// A missing key is first created as an abandoned lock, unless it belongs to another program or
+    /// its last leader has left a voter list. After a failure no proof is set, and each group reads
+    /// its lock itself.
+    ///
+    /// The caller must ensure that no other process on this host can run these groups, since such a
+    /// process could still extend the last leader's lease.
     fn prove_abandoned(&self, locks: &[ProvenLock]) -> impl Future<Output = ()> + Send;
 
-    /// Returns the hosts that are drained for all of their groups: at once if `index` is 0, otherwise
-    /// when they may have changed since that index, or after `wait`.
+    /// Returns the hosts that are drained in all their groups. Returns immediately if `index` is 0;
+    /// otherwise blocks until the drains may have changed since `index`, or until `wait` has
+    /// elapsed.
     fn watch_host_drains(
         &self,
         index: u64,
@@ -54,31 +60,34 @@ pub trait Connection: Clone + Send + Sync + 'static {
         timeout: Duration,
     ) -> impl Future<Output = Result<HostDrains, Failure>> + Send;
 
-    /// Returns the address of the store's own leader; `None` if it has none, or does not name it by an address.
-    /// It is the unspecified address if all that is known is that no endpoint says that it leads.
+    /// Returns the IP address of the store's raft leader; `None` if there is no leader, or it is
+    /// not identified by an IP address. Returns `0.0.0.0` if all that is known is that no
+    /// configured endpoint reports being the leader.
     fn store_leader(
         &self,
         timeout: Duration,
     ) -> impl Future<Output = Result<Option<IpAddr>, Failure>> + Send;
 
-    /// Returns the address that answered the newest consistent read; `None` before the first one, and if
-    /// the answer did not come over the network.
+    /// Returns the server address that answered the latest consistent read; `None` before the first
+    /// such read, or if the response came through a Unix socket.
     fn answered_from(&self) -> Option<SocketAddr>;
 
-    /// Uses these endpoints and credentials for later requests. Sessions and locks stay.
+    /// Uses these endpoints and credentials for later requests. Existing sessions and locks are
+    /// kept.
     fn replace_access(&self, access: Self::Access);
 
-    /// Keeps the credentials the same as in their files, for as long as it is polled.
+    /// Reloads the credentials whenever their files change, for as long as the future is polled.
     fn follow_credentials(self) -> impl Future<Output = ()> + Send + 'static;
 
-    /// Starts a task that makes many requests, on the thread that sends them.
+    /// Spawns a request-heavy task on the thread that sends the requests to the store.
     fn spawn(&self, work: impl Future<Output = ()> + Send + 'static);
 }
 
-/// A group's access to the store that writes nothing new once its key is known to be another program's.
+/// A group's store client that refuses new writes once the trigger key is known to belong to
+/// another program.
 pub trait GuardedStore: Store {
-    /// Waits until the key turns out to be another program's, and returns the message for the operator. The
-    /// group has to be stopped then.
+    /// Waits until the trigger key turns out to belong to another program, and returns the error
+    /// message for the operator. The caller must then stop the group.
     fn until_foreign(&self) -> BoxFuture<'static, String>;
 }
 
@@ -87,36 +96,40 @@ pub trait GuardedStore: Store {
 pub struct BindingSettings {
     /// The trigger key, without a leading slash.
     pub key: String,
-    /// The trigger value.
+    /// The trigger value: this host's name in the group.
     pub value: String,
     /// The TTL of the session.
     pub ttl: Duration,
-    /// The lock-delay that this host's candidate entry says. Who finds no list of voters waits for it.
+    /// The lock-delay published in this host's candidate entry. Other hosts wait this long before a
+    /// takeover if there is no voter list.
     pub lock_delay: Duration,
-    /// The lock-delay that the store keeps after the end of a session.
+    /// The lock-delay that the store itself enforces after the session is invalidated.
     pub session_lock_delay: Duration,
     /// The id of a check of the node or of one of its services. The session ends when the check
     /// becomes critical.
     pub check_id: Option<String>,
     /// The priority as a candidate; higher is better.
     pub priority: i32,
-    /// Where this host listens for heartbeats as a candidate; `None` if it does not. Code that
-    /// changes this must also have the candidate registered again.
+    /// Where this host listens for heartbeats as a candidate; `None` if it does not listen. After
+    /// changing this value, the sender must have the candidate entry registered again.
     pub contact: watch::Receiver<Option<Contact>>,
-    /// How long after the last [`PassLivenessCheck`](vip_core::election::call::Call::PassLivenessCheck)
-    /// our own check ends the session; `None` if there is no such check.
+    /// The TTL of the daemon's liveness check: the session ends this long after the last
+    /// [`PassLivenessCheck`](vip_core::election::call::Call::PassLivenessCheck). `None` if there is
+    /// no liveness check.
     pub liveness_ttl: Option<Duration>,
-    /// The machine that this host runs on, if it vouches for leaders. The key of a session that ends
-    /// stays then, so that its leader can take it again.
+    /// This host's machine ID, if the host is a voter (a peer that extends the leader's lease). If
+    /// set, the trigger key is kept when its session ends, so that the leader can reacquire the
+    /// lock.
     pub machine: Option<MachineId>,
-    /// Whether it only does that, and is no candidate.
+    /// Whether this host is a witness, which only extends the leader's lease and never leads.
     pub witness: bool,
 }
 
 impl BindingSettings {
     /// Returns whether the sessions of both groups are created with the same settings.
     pub(crate) fn can_share_session(&self, theirs: &Self) -> bool {
-        // Names every field, so that the code for a new field does not compile without a decision.
+        // Destructure every field, so that adding a field forces a decision about whether it
+        // affects session sharing.
         let BindingSettings {
             key: _,
             value: _,
@@ -137,18 +150,19 @@ impl BindingSettings {
     }
 }
 
-/// Returns why a host would not lead at present.
+/// A callback that returns why this host currently cannot lead; `None` if it can.
 pub type ReasonSource = Arc<dyn Fn() -> Option<NotLeadingReason> + Send + Sync>;
 
-/// What a group tells the other hosts beside its [`BindingSettings`].
+/// The information that a group publishes to the other hosts, in addition to its
+/// [`BindingSettings`].
 pub struct Published {
-    /// The checksum of the virtual IPs that this host would hold, if it manages any.
+    /// The checksum of the VIPs that this host would hold as leader, if it manages any.
     pub addresses: Option<AddressesId>,
-    /// These addresses themselves.
+    /// The VIPs that this host would hold as leader.
     pub vips: Arc<[IpAddr]>,
-    /// Returns why this host would not lead at present.
+    /// Returns why this host currently cannot lead.
     pub reason: ReasonSource,
-    /// Returns since when this host has had its present role.
+    /// Returns when this host took on its current role.
     pub since: Box<dyn Fn() -> SystemTime + Send + Sync>,
 }
 
@@ -164,20 +178,21 @@ impl Default for Published {
     }
 }
 
-/// A lock that is looked at, and what is found.
+/// A lock for `Connection::prove_abandoned` to read, with a slot for the result.
 #[derive(Clone, Debug)]
 pub struct ProvenLock {
     /// The trigger key.
     pub key: Arc<str>,
-    /// Set if the lock is abandoned.
+    /// The result of the read and its time. Set only if the lock is abandoned (free, but not
+    /// cleanly released).
     pub proof: Arc<OnceLock<LockProof>>,
 }
 
 /// The hosts that an operator has drained for all of their groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostDrains {
-    /// Their trigger values.
+    /// The trigger values of the drained hosts.
     pub hosts: BTreeSet<String>,
-    /// The index from which the next watch goes on.
+    /// The index to pass to the next watch.
     pub index: u64,
 }

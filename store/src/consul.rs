@@ -1,10 +1,10 @@
 //! A thin, typed client for Consul's HTTP API.
 //!
-//! From the outside in: [`ConsulGroup`] carries out the calls of the election. It uses the typed calls
-//! of [`session`], [`kv`], [`txn`], [`service`] and [`agent`]. All of these go through [`Client`],
-//! which sends them over its current [`Transport`]. Errors come back as a
-//! [`Failure`](vip_core::election::call::Failure); they are classified in `error.rs` and nowhere else.
-//! Every call is limited in time, and every answer in size.
+//! [`ConsulGroup`] executes the election's calls, using the typed requests in [`session`], [`kv`],
+//! [`txn`], [`service`] and [`agent`]. All requests go through [`Client`], which sends them over
+//! its current [`Transport`]. Errors are returned as a
+//! [`Failure`](vip_core::election::call::Failure), and are classified only in `error.rs`. Every
+//! call has a timeout, and every response a size limit.
 
 mod admin;
 pub mod agent;

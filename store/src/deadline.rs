@@ -1,25 +1,25 @@
-//! Driver: by when a request must have its answer.
+//! Driver: converts the timeout of a store call into a deadline shared by all its requests.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// How much earlier than its timeout a call ends. The caller waits no longer than the timeout, and
-/// must get the reason for the failure before that.
+/// How long before its timeout a call gives up. The caller waits no longer than the timeout, and
+/// must receive the cause of the failure before then.
 const REPORTING_MARGIN: Duration = Duration::from_millis(10);
 
 /// The time at which a call must end, however many requests it needs.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Deadline {
     pub(crate) at: Instant,
-    /// The whole timeout; the message names it if it was not enough.
+    /// The original timeout, for error messages.
     pub(crate) given: Duration,
 }
 
 impl Deadline {
     /// Returns the deadline of a call that starts now.
     pub(crate) fn within(timeout: Duration) -> Self {
-        // No call takes a day, and a longer time might overflow.
+        // Cap the timeout at one day, which no call needs, so that the addition cannot overflow.
         let given = timeout.min(Duration::from_secs(24 * 60 * 60));
         Self {
             at: Instant::now() + given - REPORTING_MARGIN.min(given / 20),

@@ -1,20 +1,20 @@
-//! Pure: the keys below the trigger key, and their format; and the key that drains a host everywhere.
+//! Pure: the names and formats of the keys below a trigger key, and of the host-wide drain key.
 //!
 //! ```text
-//! <trigger key>/candidates/<trigger value>   a candidate, as JSON; held by its host's session
-//! <trigger key>/drain/<trigger value>        this host must not lead, whatever the key contains
-//! <trigger key>/held/<IP address>            a leader has had this address, unless the key is empty
-//! <trigger key>/history                      the last moves; see `history.rs`
-//! <trigger key>/hosts/<trigger value>        this host belongs to the group; has the time of the write
-//! <trigger key>/members/<trigger value>      a host that is no candidate now, as JSON; held by no session
-//! <trigger key>/removed/<IP address>         no host adds this address, whatever the key contains
-//! <trigger key>/reports/<trigger value>      what this host adds to the verdict, as JSON
+//! <trigger key>/candidates/<trigger value>   a host that can lead, as JSON; held by its session
+//! <trigger key>/drain/<trigger value>        the host must not lead; any content
+//! <trigger key>/held/<IP address>            a leader has held this VIP, unless the key is empty
+//! <trigger key>/history                      the recent changes of leader; see `history.rs`
+//! <trigger key>/hosts/<trigger value>        the host belongs to the group; has the write time
+//! <trigger key>/members/<trigger value>      a host that cannot lead now, as JSON; no session
+//! <trigger key>/removed/<IP address>         tombstone: no host may add this VIP; any content
+//! <trigger key>/reports/<trigger value>      the host's input to the failover verdict, as JSON
 //! <trigger key>/switchover                   the trigger value of the host that should lead;
 //!                                            empty for the best candidate; or `store/quorum-ends`
-//! <trigger key>/switchover-by                who wrote the last such request, as JSON
-//! <trigger key>/witnesses/<trigger value>    a host that vouches and never leads, like a candidate
-//! <trigger key>/voters                       the hosts that vouch for the leader, as JSON
-//! vip-elector/drain/<trigger value>          this host must not lead in any group
+//! <trigger key>/switchover-by                who wrote the last switchover request, as JSON
+//! <trigger key>/witnesses/<trigger value>    a host that never leads; same format as a candidate
+//! <trigger key>/voters                       the hosts that extend the leader's lease, as JSON
+//! vip-elector/drain/<trigger value>          the host must not lead in any group
 //! ```
 
 use std::collections::BTreeMap;
@@ -37,31 +37,33 @@ use vip_core::election::voters::{Host, ListNumber, MachineId, UNLISTED_WAIT, Vot
 use crate::text::json;
 use crate::text::{is_name, shorten};
 
-/// How many candidates of a group are read at most. If there are more, those that come later by name
-/// are left out.
+/// The maximum number of candidates that are read for a group. Further candidates, in name order,
+/// are ignored.
 pub(crate) const MAX_CANDIDATES: usize = GroupRead::MAX_CANDIDATES;
 
-/// How many known hosts of a group are read at most.
+/// The maximum number of host records (keys below `hosts/`) that are read for a group.
 pub const MAX_KNOWN: usize = 2 * MAX_CANDIDATES;
 
-/// The longest candidate entry that is read, in bytes. Without its virtual IPs, an entry has less than 400.
+/// The maximum size of a candidate entry that is read, in bytes. An entry without its VIPs takes
+/// less than 400 bytes.
 const MAX_ENTRY: usize = 1024;
 
 /// How many bytes of an entry the VIPs may take. Every reader, including 0.8, ignores a candidate
 /// whose entry is longer than [`MAX_ENTRY`].
 const MAX_VIPS: usize = 600;
 
-/// The longest list of voters that is read, in bytes. It has room for [`MAX_CANDIDATES`] hosts with
-/// the longest names.
+/// The maximum size of a voter list that is read, in bytes. It fits [`MAX_CANDIDATES`] hosts with
+/// names of the maximum length.
 const MAX_VOTERS: usize = 160 * 1024;
 
 /// The longest report of a host that is read, in bytes.
 pub const MAX_REPORT: usize = 4096;
 
-/// The longest wait that a list of voters can ask for.
+/// The upper limit for a voter list's `unlisted_wait`: how long hosts that are not on the list must
+/// wait before they take over.
 const MAX_UNLISTED_WAIT: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// The longest time in a list of voters, in bytes.
+/// The maximum length of the `since` timestamp in a voter list, in bytes.
 const MAX_TIME: usize = 32;
 
 /// The longest trigger value, in bytes.
@@ -82,32 +84,33 @@ pub(crate) fn witness_key(trigger_key: &str, value: &str) -> String {
     format!("{trigger_key}/{WITNESSES}{value}")
 }
 
-/// Returns the key of a member's entry.
+/// Returns the key of the entry that a host writes while it runs but cannot lead.
 pub(crate) fn member_key(trigger_key: &str, value: &str) -> String {
     format!("{trigger_key}/{MEMBERS}{value}")
 }
 
-/// Returns the key that says that a host belongs to a group.
+/// Returns the key that records that a host belongs to a group.
 pub(crate) fn known_key(trigger_key: &str, value: &str) -> String {
     format!("{trigger_key}/{HOSTS}{value}")
 }
 
-/// Returns the content of that key. Consul would take a write of the same content for no change.
+/// Returns the content for a `hosts/` key: the current time. The content must vary, because Consul
+/// does not treat a write of identical content as a change.
 pub(crate) fn describe_known() -> Vec<u8> {
     rfc3339(SystemTime::now()).into_bytes()
 }
 
-/// Returns the key of what a host adds to the verdict.
+/// Returns the key of a host's report, from which other hosts assess whether a failover would work.
 pub(crate) fn report_key(trigger_key: &str, value: &str) -> String {
     format!("{trigger_key}/{REPORTS}{value}")
 }
 
-/// Returns the key that says whether a group has held an address.
+/// Returns the key that records whether a group has held this VIP.
 pub fn held_key(trigger_key: &str, address: IpAddr) -> String {
     format!("{trigger_key}/{HELD}{address}")
 }
 
-/// Returns the key whose existence says that a group has given an address up.
+/// Returns the key of a VIP's tombstone, which exists if the VIP has been removed from the group.
 pub fn removed_key(trigger_key: &str, address: IpAddr) -> String {
     format!("{trigger_key}/{REMOVED}{address}")
 }
@@ -122,8 +125,8 @@ pub fn request_key(trigger_key: &str) -> String {
     format!("{trigger_key}/{SWITCHOVER}")
 }
 
-/// Returns the key that says who has asked for a switchover. It is written in one transaction with
-/// the request, so it describes only the request that has the same index.
+/// Returns the key that records who requested a switchover. It is written in the same transaction
+/// as the request, so it applies only to the request with the same index.
 pub(crate) fn requester_key(trigger_key: &str) -> String {
     format!("{trigger_key}/{SWITCHOVER}-by")
 }
@@ -149,7 +152,7 @@ pub struct Entry {
     pub value: Vec<u8>,
     /// The session that holds the key.
     pub session: Option<SessionId>,
-    /// The index of its last change.
+    /// The store index of the key's last modification.
     pub index: u64,
 }
 
@@ -170,13 +173,14 @@ pub(crate) fn describe(candidate: &Candidate, vips: &[IpAddr], since: SystemTime
     })
 }
 
-/// Returns all these addresses if there is room, or else none: by some of them, hosts might seem to differ.
+/// Returns `vips` if their JSON fits into `MAX_VIPS` bytes, and otherwise an empty list. A
+/// truncated list could make hosts appear to have different VIPs.
 fn named(vips: &[IpAddr]) -> &[IpAddr] {
     let fits = json(&vips).len() <= MAX_VIPS;
     if fits { vips } else { &[] }
 }
 
-/// Returns the content of a member's entry.
+/// Returns the content of a `members/` entry, which a host writes while it cannot lead.
 pub(crate) fn describe_member(contact: Contact, machine: Option<MachineId>) -> Vec<u8> {
     json(&WireMember {
         peer: contact.address,
@@ -185,7 +189,8 @@ pub(crate) fn describe_member(contact: Contact, machine: Option<MachineId>) -> V
     })
 }
 
-/// Returns the content of the list of voters. `since` is when the leader that writes it began to lead.
+/// Returns the content of the voter list. `since` is when the leader that writes the list began to
+/// lead.
 pub(crate) fn describe_voters(
     voters: &Voters,
     vips: &[IpAddr],
@@ -209,8 +214,8 @@ pub(crate) fn describe_voters(
     })
 }
 
-/// Reads the keys below the trigger key. Also returns which of them were left out, each with the
-/// reason.
+/// Parses the keys below the trigger key. Also returns a message for each ignored key, with its
+/// name and the reason.
 pub fn read(
     trigger_key: &str,
     index: u64,
@@ -242,8 +247,9 @@ pub fn read(
     (group, ignored)
 }
 
-/// Adds the key with this name below the trigger key to `group`. Keys about VIPs go into `marks`.
-/// Returns why the key is ignored if it is malformed, or one too many.
+/// Parses one key into `group`; `name` is relative to the trigger key. The `held/` and `removed/`
+/// keys of VIPs go into `marks` instead. Returns an error if the key is malformed, or if there are
+/// too many keys of its kind.
 fn add(
     group: &mut GroupRead,
     marks: &mut Vec<(String, Arc<[u8]>)>,
@@ -280,7 +286,8 @@ fn add(
         let (value, index) = (trigger_value(value)?.to_owned(), entry.index);
         group.known.push(KnownHost { value, index });
     } else if let Some(value) = name.strip_prefix(REPORTS) {
-        // The verdict names a host whose report it lacks.
+        // Skip invalid reports silently: the failover verdict already names any host whose report
+        // is missing.
         if is_trigger_value(value)
             && entry.value.len() <= MAX_REPORT
             && group.reports.len() < MAX_KNOWN
@@ -288,9 +295,10 @@ fn add(
             group.reports.push((value.to_owned(), entry.value.into()));
         }
     } else if let Some(address) = name.strip_prefix(REMOVED).or(name.strip_prefix(HELD)) {
-        // As for drains, only the length of the answer limits their number: none may be overlooked.
+        // Like drains, these keys must never be skipped, so only the response size limits their
+        // number.
         address.parse::<IpAddr>().map_err(|why| why.to_string())?;
-        // Of the content, it only counts whether there is any.
+        // Keep at most one byte, since it only matters whether the key is empty.
         let content = entry.value.iter().take(1).copied().collect();
         marks.push((name.to_owned(), content));
     } else if let Some(value) = name.strip_prefix(DRAIN) {
@@ -378,8 +386,11 @@ fn candidate(value: &str, session: SessionId, entry: &Entry) -> Result<Candidate
     })
 }
 
-/// Reads the list of voters. If it cannot be read, it names nobody, so that every host waits until
-/// the last leader has certainly given up. Also returns that leader's virtual IPs, and what is wrong with the list.
+/// Parses the voter list. Also returns the VIPs of the leader that wrote it, and the parse error,
+/// if any.
+///
+/// A malformed list is treated as having no voters, so that every host waits until the last leader
+/// has certainly given up the VIP.
 fn voters(entry: &Entry) -> (VotersRead, Vec<IpAddr>, Option<String>) {
     let (wire, problem) = match parse::<WireVoters>(entry, MAX_VOTERS) {
         Ok(wire) => (wire, None),
@@ -488,8 +499,9 @@ struct WireMember {
     machine: Option<String>,
 }
 
-/// The list of voters: its number, how long others wait, since when the leader leads, and the machine and the
-/// address of each host. The time is only for people.
+/// The JSON format of the voter list: its number, the times that other hosts must wait, and each
+/// voter's machine ID (`hosts`) and heartbeat address (`peers`). `since`, the time at which the
+/// leader began to lead, is only for display.
 #[derive(Default, Deserialize, Serialize)]
 struct WireVoters {
     number: u32,
@@ -506,8 +518,9 @@ struct WireVoters {
     vips: Vec<IpAddr>,
 }
 
-/// The fields of a candidate entry that are read. The session is not one of them, because the store
-/// itself says more reliably which session holds the entry. The time is only for people.
+/// The fields of a candidate entry that the election reads. `session` is omitted, because the store
+/// reports more reliably which session holds the entry. `since` is omitted, because it is only for
+/// display.
 #[derive(Deserialize)]
 struct WireCandidateRead {
     priority: i32,

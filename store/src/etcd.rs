@@ -1,9 +1,10 @@
-//! Driver: etcd as a store, through gRPC on the HTTP client.
+//! Driver: the etcd store, accessed by gRPC over the HTTP client.
 //!
-//! Start with [`lock`], which says how three keys make the same lock as Consul has. [`changes`] has the transaction for
-//! each change of it. `group.rs` carries out the other calls of an election, and `watch.rs` its watches, which `events.rs` wakes.
-//! All of these go through [`Client`], which asks the members by its current [`Transport`]. Every read is linearizable, every
-//! call is limited in time, and every answer in size.
+//! Start with [`lock`], which explains how three keys emulate Consul's lock. [`changes`] builds the
+//! transaction for each change of the lock. `group.rs` executes the election's other calls, and
+//! `watch.rs` its watches, which `events.rs` wakes. All requests go through [`Client`], which sends
+//! them to the etcd members over its current [`Transport`]. Every read is linearizable, every call
+//! has a timeout, and every response a size limit.
 
 mod admin;
 mod backend;

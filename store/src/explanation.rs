@@ -15,8 +15,8 @@ pub(crate) fn join(parts: impl IntoIterator<Item = Explanation>) -> Explanation 
     Explanation::new(texts.join("; "), causes.concat())
 }
 
-/// Returns the failure `cannot {doing}: {why}`. Its message is one line of limited length,
-/// whatever text from a server it quotes.
+/// Returns a failure with the message `cannot {doing}: {why}`. The message is reduced to one line
+/// of limited length, since `why` may quote arbitrary text from a server.
 pub(crate) fn failure(kind: FailureKind, doing: &str, why: impl Into<Explanation>) -> Failure {
     let why = why.into();
     Failure {

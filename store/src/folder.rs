@@ -1,24 +1,25 @@
-//! Pure: a cache of the keys in one folder of the store. It is updated from listings, and finds out
-//! which groups have changed.
+//! Pure: caches the keys of all groups under one key prefix (a "folder"). The cache is updated from
+//! recursive listings of the prefix, and reports which groups have changed.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 
-/// How many groups are updated in one step. Elections may look at the cache between two steps.
+/// How many groups are updated in one step. The cache is unlocked between steps, so that elections
+/// can read it.
 const STEP: usize = 64;
 
 /// The kind of server that a listing comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Source {
-    /// Any server, which may be far behind.
+    /// Any server (a stale read), which may lag far behind the raft leader.
     Any,
-    /// The raft leader. Its listing counts even if its index is lower than before.
+    /// The raft leader. Its listing is accepted even if its index is lower than the cached one.
     Leader,
 }
 
-/// A key in a listing. Its content is only read if the key has changed, which most keys have not.
+/// A key in a listing. Its content is decoded only if the key has changed, which is rare.
 pub(crate) trait ListedKey {
-    /// What the cache keeps of a key.
+    /// The decoded content that the cache stores for a key.
     type Content: Clone + PartialEq;
 
     /// Returns the full name of the key.
@@ -31,14 +32,14 @@ pub(crate) trait ListedKey {
     fn content(&self) -> Result<Self::Content, String>;
 }
 
-/// The keys of all groups in one folder, as the newest listing shows them.
+/// The cached keys of all groups under one key prefix, as of the latest listing.
 #[derive(Debug)]
 pub(crate) struct Folder<C> {
-    /// The name of the folder, with a slash at the end.
+    /// The key prefix, with a trailing slash.
     folder: String,
     /// The index of the newest listing; 0 before the first one.
     index: u64,
-    /// How often the index has become lower, which happens when the store is restored from a
+    /// How many times the index has gone backwards, which happens when the store is restored from a
     /// snapshot.
     falls: u64,
     /// How many listings have been recorded.
@@ -47,18 +48,19 @@ pub(crate) struct Folder<C> {
     groups: BTreeMap<String, Group<C>>,
 }
 
-/// A group in the folder.
+/// The cached keys of one group.
 #[derive(Debug)]
 struct Group<C> {
     /// How many groups of this process use this trigger key.
     members: usize,
     key: Option<Known<C>>,
-    /// The index of the trigger key's last change, as far as listings show it; 0 before the first
+    /// The index of the trigger key's last change, according to the listings; 0 before the first
     /// listing.
     key_at: u64,
     below: Vec<Known<C>>,
     below_at: u64,
-    /// Whether the listing that is being recorded changes the trigger key, or the keys below it.
+    /// Whether the listing being applied has changed the trigger key. `below_is_new` is the same
+    /// for the keys below it.
     key_is_new: bool,
     below_is_new: bool,
 }
@@ -68,27 +70,29 @@ struct Known<C> {
     /// The full name of the key.
     key: String,
     content: C,
-    /// The index of its last change.
+    /// The store index of the key's last modification.
     index: u64,
-    /// The number of the last listing that showed the key.
+    /// The sequence number of the last listing that contained the key.
     listing: u64,
 }
 
-/// A listing that is being recorded. A group is changed as a whole, in one of the steps.
+/// A listing that is being applied to the cache in steps. All keys of one group are updated in the
+/// same step.
 #[derive(Debug)]
 pub(crate) struct Update<'a, L> {
     index: u64,
     source: Source,
-    /// The keys by the last part of their trigger keys, and whether each is below its trigger key.
+    /// The listed keys, sorted by group. Each item has the last segment of the group's trigger key,
+    /// whether the key is below the trigger key, and the key itself.
     entries: Vec<(&'a str, bool, &'a L)>,
     /// The last group that was updated.
     last: Option<String>,
-    /// What has changed so far.
+    /// The changes found by the steps so far.
     pub(crate) changes: ListingChanges,
 }
 
 impl<'a, L: ListedKey> Update<'a, L> {
-    /// Prepares the update of a folder with this name.
+    /// Prepares an update from a listing of the key prefix `folder`.
     pub(crate) fn new(folder: &str, index: u64, entries: &'a [L], source: Source) -> Self {
         let of_group = |listed: &'a L| {
             let rest = listed.name().strip_prefix(folder)?;
@@ -98,7 +102,8 @@ impl<'a, L: ListedKey> Update<'a, L> {
             })
         };
         let mut entries: Vec<_> = entries.iter().filter_map(of_group).collect();
-        // They are sorted by their full names, in which a slash does not come first.
+        // The listing is sorted by full key name, which differs from the order of group names
+        // because some characters sort before `/`.
         entries.sort_by_key(|(name, ..)| *name);
         Self {
             index,
@@ -110,7 +115,8 @@ impl<'a, L: ListedKey> Update<'a, L> {
     }
 }
 
-/// Returns the keys of a group, which are sorted by the groups' names.
+/// Returns the keys of `group`, each with whether it is below the trigger key. `entries` must be
+/// sorted by group name.
 fn entries_of<'a, L>(
     entries: &[(&'a str, bool, &'a L)],
     group: &str,
@@ -122,12 +128,13 @@ fn entries_of<'a, L>(
     own.map(|(_, is_below, listed)| (*is_below, *listed))
 }
 
-/// What has changed with a listing.
+/// The result of applying a listing to the cache.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct ListingChanges {
     /// The trigger keys of the groups that have changed.
     pub(crate) changed: Vec<String>,
-    /// Why a listed key cannot be read, if there is one. The cache keeps such a key as it was.
+    /// The error for the first listed key that could not be decoded, if any. The cache keeps such a
+    /// key's previous content.
     pub(crate) unreadable: Option<String>,
 }
 
@@ -142,7 +149,8 @@ impl<C: Clone + PartialEq> Folder<C> {
         }
     }
 
-    /// Adds a group. Returns how many trigger keys of this folder are in use now.
+    /// Adds a group by its trigger key. Returns how many trigger keys under this prefix are now in
+    /// use.
     pub(crate) fn enter(&mut self, key: &str) -> usize {
         if let Some(name) = key.strip_prefix(&self.folder) {
             self.groups.entry(name.to_owned()).or_default().members += 1;
@@ -150,7 +158,8 @@ impl<C: Clone + PartialEq> Folder<C> {
         self.groups.len()
     }
 
-    /// Removes a group. Returns how many trigger keys of this folder are still in use.
+    /// Removes a group by its trigger key. Returns how many trigger keys under this prefix are
+    /// still in use.
     pub(crate) fn depart(&mut self, key: &str) -> usize {
         if let Some(name) = key.strip_prefix(&self.folder)
             && let Some(group) = self.groups.get_mut(name)
@@ -171,7 +180,7 @@ impl<C: Clone + PartialEq> Folder<C> {
         self.groups.len()
     }
 
-    /// Returns the largest number of keys below a trigger key, which is about the number of its hosts.
+    /// Estimates the number of hosts, as the largest number of keys below any one trigger key.
     pub(crate) fn hosts(&self) -> usize {
         let counts = self.groups.values().map(|group| group.below.len());
         counts.max().unwrap_or_default()
@@ -181,9 +190,9 @@ impl<C: Clone + PartialEq> Folder<C> {
         self.falls
     }
 
-    /// Carries out a step of an update from a listing. Returns whether it was the last one. No other update
-    /// may begin before that. Ignores a listing with a lower index than before, unless it comes from the raft
-    /// leader.
+    /// Applies a listing to the next `STEP` groups, and returns whether the update is complete. No
+    /// other update may begin until then. A listing whose index is lower than the cached one is
+    /// ignored, unless it comes from the raft leader.
     pub(crate) fn step<L: ListedKey<Content = C>>(&mut self, update: &mut Update<'_, L>) -> bool {
         let index = update.index;
         let fell = index < self.index;
@@ -224,7 +233,7 @@ impl<C: Clone + PartialEq> Folder<C> {
         self.group(key).map_or(0, |group| group.key_at)
     }
 
-    /// Returns the index and the content of the trigger key, as a read of this key alone would show
+    /// Returns the cached index and content of the trigger key, as a single-key read would return
     /// them.
     pub(crate) fn key(&self, key: &str) -> (u64, Option<C>) {
         let group = self.group(key);
@@ -271,8 +280,8 @@ impl<C> Default for Group<C> {
 }
 
 impl<C: Clone + PartialEq> Group<C> {
-    /// Records a key from a listing. If its index is the same as before, its content is, too,
-    /// unless the store's index has fallen (`fell`): then the store gives the same indexes again.
+    /// Records a key from a listing. A key with an unchanged index is not decoded again, unless the
+    /// store's index has gone backwards (`fell`), since a restored store reuses indexes.
     fn see(
         &mut self,
         listed: &impl ListedKey<Content = C>,
@@ -322,8 +331,8 @@ impl<C: Clone + PartialEq> Group<C> {
         Ok(())
     }
 
-    /// Removes the keys that the listing does not show, after all of its keys have been recorded.
-    /// Returns whether the group has changed.
+    /// Removes the cached keys that were absent from the listing; called after all listed keys have
+    /// been recorded. Returns whether the group has changed.
     fn settle(&mut self, index: u64, listing: u64) -> bool {
         let first = self.key_at == 0;
         let gone = |known: &mut Known<C>| known.listing != listing;
@@ -349,7 +358,7 @@ impl<C: Clone + PartialEq> Group<C> {
 mod tests {
     use super::*;
 
-    /// Name, index and content. The content `?` cannot be read.
+    /// A listed key for tests: name, index and content. The content `?` fails to decode.
     struct Key(&'static str, u64, &'static str);
 
     impl ListedKey for Key {
@@ -417,7 +426,7 @@ mod tests {
         assert_eq!(take(&mut tree, 9, &second, Source::Any), ["vip/b"]);
         assert_eq!((tree.key_at("vip/a"), tree.below_at("vip/a")), (5, 7));
         assert_eq!((tree.key_at("vip/b"), tree.below_at("vip/b")), (9, 7));
-        // A change elsewhere in the folder only raises the index.
+        // A change to an unrelated key under the prefix raises the index, but changes no group.
         assert!(take(&mut tree, 10, &second, Source::Any).is_empty());
     }
 
@@ -500,8 +509,8 @@ mod tests {
         assert_eq!(rest.changes.changed, names);
     }
 
-    /// After a snapshot was restored, the store gives the same indexes again, so an equal index
-    /// proves nothing.
+    /// After a snapshot restore, the store reuses indexes, so an equal index does not imply equal
+    /// content.
     #[test]
     fn where_the_index_has_fallen_the_same_index_may_be_another_value() {
         let mut tree = tree();

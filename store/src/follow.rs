@@ -1,29 +1,33 @@
-//! What a follower needs of a store: it only reads.
+//! The read-only store interface for Patroni mode, in which the daemon follows Patroni's leader
+//! key.
 
 use std::future::Future;
 use std::time::Duration;
 
 use vip_core::election::call::Failure;
 
-/// A key of another program.
+/// A key read from the store, such as one of Patroni's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Key {
     pub name: String,
     pub value: Vec<u8>,
-    /// The index of its last change.
+    /// The store index of the key's last modification.
     pub index: u64,
 }
 
-/// Reads the keys of another program. A missing key is an answer, and one that may not be read is a failure.
+/// Reads the keys of another program, such as Patroni. A missing key yields `Ok(None)`, whereas a
+/// key that the client may not read yields an error.
 pub trait Reader: Sync {
-    /// Returns the state that the key had at some instant between the request and the answer.
+    /// Reads a key linearizably: returns the state that it had at some instant between the request
+    /// and the response.
     fn prove_key(
         &self,
         key: &str,
         timeout: Duration,
     ) -> impl Future<Output = Result<Option<Key>, Failure>> + Send;
 
-    /// Returns the index to go on with: at once if `index` is 0, otherwise when the key may have changed, or after some seconds.
+    /// Blocks until the key may have changed since `index`, or for a few seconds, and returns the
+    /// index for the next watch. Returns immediately if `index` is 0.
     fn watch_key(
         &self,
         key: &str,
@@ -38,13 +42,13 @@ pub trait Reader: Sync {
         timeout: Duration,
     ) -> impl Future<Output = Result<Option<Key>, Failure>> + Send;
 
-    /// Returns the keys with a prefix, which ends with a slash.
+    /// Returns all keys that start with `prefix`, which must end with a slash.
     fn read_below(
         &self,
         prefix: &str,
         timeout: Duration,
     ) -> impl Future<Output = Result<Vec<Key>, Failure>> + Send;
 
-    /// Keeps the token the same as in its file, for as long as it is polled.
+    /// Reloads the token whenever its file changes, for as long as the future is polled.
     fn follow_token_file(&self) -> impl Future<Output = ()> + Send;
 }

@@ -1,7 +1,9 @@
-//! Pure: the last moves of a group, as the key `<trigger key>/history` has them. No election depends on it.
+//! Pure: a group's recent changes of leader ("moves"), as stored in `<trigger key>/history`. The
+//! election does not depend on the history.
 //!
-//! A new leader adds the move with what it has seen. The old one adds why it has stopped leading, before or after that.
-//! If a third host has deposed the old leader, only that host knows the cause, and adds it.
+//! The new leader appends the move, with the cause that it observed. The old leader adds why it
+//! stopped leading; the two writes may come in either order. If a third host has deposed the old
+//! leader, only that host knows the cause, and adds it.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -10,13 +12,14 @@ use vip_base::calendar::{self, rfc3339};
 
 use crate::text::{cut, printable};
 
-/// How many moves of a group are kept.
+/// How many changes of leader are kept in a group's history.
 pub const MOVES: usize = 50;
 
 /// The longest history that is read or written, in bytes.
 const MAX_BYTES: usize = 16 * 1024;
 
-/// How many bytes the groups of a process share. Each change of a lock makes Consul send them all to every host.
+/// The total size limit for the histories of all groups of a process, in bytes. Consul resends all
+/// of them to every host whenever a lock changes.
 const SHARED_BYTES: usize = 64 * 1024;
 
 /// The longest name or cause, in characters.
@@ -24,20 +27,20 @@ const MAX_TEXT: usize = 400;
 
 const NO_REASON: &str = "not known: the last leader has left no reason";
 
-/// A host has begun to lead.
+/// One entry of the history: a host has become the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Move {
-    /// When, in RFC 3339 by the clock of that host.
+    /// When the host became the leader, in RFC 3339 format and by that host's clock.
     pub at: String,
-    /// The leader before, if one is known. It is the same host if nobody has led in between.
+    /// The previous leader, if known. It equals `to` if the same host has become the leader again.
     pub from: Option<String>,
     pub to: String,
-    /// Why, as a sentence, if that is known.
+    /// Why the leader changed, as a sentence, if known.
     pub cause: Option<String>,
 }
 
 impl Move {
-    /// Returns the cause for people.
+    /// Returns the cause for display, or a placeholder if the cause is unknown.
     pub fn why(&self) -> &str {
         self.cause.as_deref().unwrap_or(NO_REASON)
     }
@@ -50,47 +53,49 @@ impl Move {
     }
 }
 
-/// What a host has to add to a history.
+/// A leadership event that a host records in the group's history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     Began {
         at: SystemTime,
-        /// The last leader that the host has seen, and when it first saw it.
+        /// The previous leader that this host observed, and when this host first saw it lead.
         after: Option<(String, SystemTime)>,
         sign: Sign,
     },
     /// The host has stopped leading, for this reason.
     Ended(String),
-    /// The same, by a drain. Only the drain's key says whose it is.
+    /// The host has stopped leading because it was drained. Who drained it is looked up in the
+    /// drain key.
     Drained,
-    /// The same, by the switchover request with this index.
+    /// The host has stopped leading because of the switchover request with this store index.
     Switchover(Option<u64>),
-    /// The host has ended the tenure of another host without taking the lock itself.
+    /// The host has ended another host's leadership, without taking the lock itself.
     Deposed {
         leader: String,
-        /// When that leader was last heard.
+        /// When the last heartbeat from the deposed leader arrived.
         silent_since: SystemTime,
     },
 }
 
-/// Who has asked a leader to step down, as far as the store says.
+/// The users who requested a drain or a switchover, as recorded in the store.
 #[derive(Default)]
 pub(crate) struct Requesters {
     pub(crate) drain: Option<String>,
-    /// The index of the last request that has named its author, and that author. Version 0.8 and
-    /// requests that are written manually name none, and leave an older note in place.
+    /// The index and the author of the last switchover request that recorded an author. Version 0.8
+    /// and manually written requests record none, so this may describe an older request.
     pub(crate) switchover: Option<(u64, String)>,
 }
 
-/// What a new leader has seen of the end of the last one. A later variant says more than an earlier one.
+/// What a new leader observed about how the previous leadership ended. Later variants are more
+/// informative, and take precedence.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Sign {
     #[default]
     None,
-    /// The session of this host's previous process had the lock.
+    /// The lock was held by the session of this host's previous daemon process.
     Adopted,
     Released,
-    /// The lock was free, and nobody had released it.
+    /// The lock became free without a clean release, as when its session expires.
     Lost,
     Silent,
     Forced,
@@ -108,16 +113,18 @@ impl Sign {
     }
 }
 
-/// The content of the key.
+/// A group's history of leader changes, as stored in its `history` key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
-    /// Newest last.
+    /// The changes of leader, oldest first.
     pub moves: Vec<Move>,
-    /// A leader whose successor has not written yet, and why it has stopped leading.
+    /// A former leader and why it stopped leading, kept until its successor appends the move.
     ended: Option<(String, Option<String>)>,
 }
 
-/// Names and causes repeat, so a move has the milliseconds since 1970, and the places of from, to and cause in `texts`.
+/// The JSON format of a history. Names and causes repeat, so they are stored once in `texts`. Each
+/// move is a Unix time in milliseconds, followed by the indexes of its `from`, `to` and `cause` in
+/// `texts`.
 #[derive(Default, Serialize, Deserialize)]
 struct Wire {
     texts: Vec<String>,
@@ -126,13 +133,14 @@ struct Wire {
     ended: Option<(String, Option<String>)>,
 }
 
-/// Returns the key of a group's history. On etcd, a name between `holder` and `lock` would be read with each proof.
+/// Returns the key of a group's history. The name must not sort between `holder` and `lock`, or
+/// etcd would return the history with every read of the lock.
 pub fn key(trigger_key: &str) -> String {
     format!("{trigger_key}/history")
 }
 
 impl History {
-    /// Returns `None` if this is no history.
+    /// Parses the content of a history key; `None` if it is malformed or too long.
     pub(crate) fn parse(content: &[u8]) -> Option<Self> {
         let content = Some(content).filter(|it| it.len() <= MAX_BYTES)?;
         let wire: Wire = serde_json::from_slice(content).ok()?;
@@ -157,7 +165,8 @@ impl History {
         })
     }
 
-    /// Returns the newest moves that one of so many groups has room for, and always the last one.
+    /// Serializes the newest moves that fit into this group's share of `SHARED_BYTES`, given the
+    /// number of `groups` in the process. The latest move is always included.
     pub(crate) fn to_bytes(&self, groups: usize) -> Vec<u8> {
         let room = MAX_BYTES.min(SHARED_BYTES / groups.max(1));
         let mut wire = Wire {
@@ -189,7 +198,8 @@ impl History {
         fitting
     }
 
-    /// Returns the move that this event of a host has led to.
+    /// Returns the move that was recorded for a host's `Began` event; `None` if it is not recorded,
+    /// or for any other event.
     pub fn move_of(&self, host: &str, event: &Event) -> Option<&Move> {
         let Event::Began { at, .. } = event else {
             return None;
@@ -200,7 +210,8 @@ impl History {
 
     /// Adds the events of a host, oldest first.
     pub(crate) fn add(&mut self, host: &str, events: &[Event], requesters: &Requesters) {
-        // A write that was not answered may have been carried out.
+        // Skip the events that are already recorded: an earlier write may have succeeded although
+        // its response was lost.
         let written = events
             .iter()
             .rposition(|it| self.move_of(host, it).is_some());
@@ -238,7 +249,8 @@ impl History {
         }
     }
 
-    /// Returns the place of the first move that was written before the host could write that it has led from `at` on.
+    /// Returns the index at which to insert a move that `host` records late: that of the first move
+    /// by another host after `at`. `None` if there is no such move.
     fn successor(&self, host: &str, at: &str) -> Option<usize> {
         let moves = self.moves.iter().enumerate().rev();
         let later = moves.take_while(|(_, it)| it.to != host && *it.at > *at);
@@ -257,8 +269,8 @@ impl History {
         if sign == Sign::Adopted && last.is_none_or(|it| it.to == host) {
             return;
         }
-        // The Go tool records no moves, and a host that was cut off has missed some. So the previous
-        // leader comes from the history or from what this host saw, whichever is newer.
+        // The Go implementation records no moves, and a partitioned host has missed some. So take
+        // the previous leader from the history or from this host's observation, whichever is newer.
         let seen = after.filter(|(_, since)| last.is_none_or(|it| it.at <= rfc3339(*since)));
         let from = seen
             .map(|(name, _)| name)
@@ -282,8 +294,8 @@ impl History {
         );
     }
 
-    /// Records that `leader` fell silent at `since`. It may lead again by now, so the time
-    /// identifies the move.
+    /// Records that `leader` stopped responding at `since`. That host may be the leader again by
+    /// now, so the move to annotate is found by its time.
     fn depose(&mut self, leader: &str, since: &str) {
         let mut later = self.moves.iter_mut().filter(|moved| *moved.at > *since);
         match later.find(|moved| moved.from.as_deref() == Some(leader)) {

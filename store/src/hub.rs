@@ -1,9 +1,9 @@
-//! Driver: the access to the store that all groups of a process share.
+//! Driver: batches the store calls of all groups in a process into shared requests.
 //!
-//! A [`Hub`] sends the requests that [`Sharing`] makes from the calls of all groups. It has no task
-//! of its own: each call spawns a task that sends the requests that are due. All calls that groups make
-//! before that task first runs can go into the same request. In this way, calls that are due at the same
-//! instant are combined. Calls that have waited for another request are sent when that is answered.
+//! A [`Hub`] sends the requests that [`Sharing`] builds from the groups' calls. It has no permanent
+//! task: a call spawns a task that sends all requests that are due. Calls made before that task
+//! first runs can share a request, so simultaneous calls are combined. Calls that are queued behind
+//! another request are sent when its response arrives.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -21,11 +21,11 @@ use vip_core::sharing::{Batch, BatchKind, LocalGroupId, SessionClass, Sharing, T
 
 use crate::{Backend, Group, Outcome, Store};
 
-/// How long a task on another thread waits for further calls. It would otherwise send the first one alone, while
-/// the other groups that are due are still making theirs.
+/// How long the sending task waits for further calls if it runs on a separate thread. Without this
+/// delay, it would send the first call alone while other groups are still making theirs.
 const GATHER: Duration = Duration::from_millis(1);
 
-/// The access to the store for all groups of a process. Clones share it.
+/// Batches the store calls of all groups in a process. Clones share the same state.
 pub struct Hub<B: Backend>(Arc<Inner<B>>);
 
 struct Inner<B: Backend> {
@@ -36,18 +36,18 @@ struct Inner<B: Backend> {
 struct State<G> {
     sharing: Sharing,
     groups: BTreeMap<LocalGroupId, Arc<G>>,
-    /// The first group of each session class. The sessions of the class are created with its
-    /// settings.
+    /// The first group of each session class (a set of groups that can share a session). The
+    /// class's sessions are created with that group's settings.
     classes: Vec<Arc<G>>,
     waiting: BTreeMap<Ticket, oneshot::Sender<Outcome>>,
     next_id: u64,
-    /// Groups that have ended. Some may still have to detach from a session.
+    /// Groups that have been removed, but may still have to detach from a shared session.
     departed: Vec<LocalGroupId>,
     /// Whether a task has been spawned that will send the requests that are due.
     sending: bool,
 }
 
-/// One group's access to the store. Dropping it removes the group.
+/// The store client of one group. Dropping it removes the group from the hub.
 pub struct GroupClient<B: Backend> {
     hub: Hub<B>,
     id: LocalGroupId,
@@ -75,9 +75,9 @@ impl<B: Backend> Hub<B> {
         Self(Arc::new(Inner { backend, state }))
     }
 
-    /// Adds a group, with the session that the previous process has left for it. At the start of
-    /// the process, all groups must be added before any of them makes a call, so that several
-    /// groups can adopt the same session.
+    /// Adds a group, and returns its store client. `previous` is the session left by the previous
+    /// daemon process. At startup, all groups must be added before any of them makes a call, so
+    /// that several groups can adopt the same session.
     pub fn enter(&self, mut group: B::Group, previous: &PreviousSession) -> GroupClient<B> {
         let mut state = self.state();
         state.next_id += 1;
@@ -129,7 +129,7 @@ impl<B: Backend> Hub<B> {
         }
     }
 
-    /// Forgets the groups that have ended and need not detach from any session any more.
+    /// Drops the state of removed groups that have finished detaching from their shared sessions.
     fn forget_departed(state: &mut State<B::Group>) {
         let State {
             sharing,

@@ -1,15 +1,14 @@
-//! The interface to the store through which hosts elect their leaders.
+//! The clients for Consul and etcd, the stores through which hosts elect their leaders.
 //!
-//! The driver of a group only uses the trait [`Store`]. All groups of a process share their access
-//! to the store: [`vip_core::sharing`] combines their calls into fewer requests, and [`hub`] sends these
-//! requests through a [`Backend`]. There is one backend for each kind of store; they are
-//! in [`crate::consul`] and `etcd`. What a daemon needs beside the calls of its elections is in
-//! [`connection::Connection`].
+//! A group's election uses only the trait [`Store`]. All groups of a process share one connection:
+//! [`vip_core::sharing`] combines their calls into fewer requests, and [`hub`] sends these requests
+//! through a [`Backend`]. The backends are in [`crate::consul`] and `etcd`. The daemon's other
+//! store operations are in [`connection::Connection`].
 //!
-//! The commands of operators use the trait [`admin::Admin`].
+//! Operator commands use the trait [`admin::Admin`].
 //!
-//! The keys below a trigger key have the same format in every store; `entries.rs` reads and writes
-//! it. `folder.rs` caches what a store that can list keys has shown about many groups at once.
+//! The keys below a trigger key have the same format in every store; `entries.rs` parses and
+//! serializes them. `folder.rs` caches listings of a key prefix that contains many groups.
 #![forbid(unsafe_code)]
 
 pub mod access;
@@ -51,31 +50,32 @@ use vip_core::election::call::{Answer, Call, Change, Failure};
 /// The result of a call.
 pub type Outcome = Result<Answer, Failure>;
 
-/// One group's access to the store.
+/// The store client through which one group's election makes its calls.
 pub trait Store: Send + Sync + 'static {
     /// The name of the store in messages.
     const NAME: &'static str;
 
-    /// Returns that name, also where the store is chosen at run time.
+    /// Returns the name of the store in messages. Unlike `NAME`, this is also specific if the store
+    /// is chosen at run time.
     fn name(&self) -> &'static str {
         Self::NAME
     }
 
-    /// Carries out one call within `timeout`. The driver drops the future after that time, too.
+    /// Executes one call within `timeout`. The caller also drops the future after that time.
     fn call(&self, call: Call, timeout: Duration) -> impl Future<Output = Outcome> + Send;
 
-    /// Returns the result of a call that needs no request, because another group has just made the same.
+    /// Returns the cached result if another group has just made the same call, so that no request
+    /// is needed.
     fn known(&self, call: &Call, timeout: Duration) -> Option<Outcome> {
         let _ = (call, timeout);
         None
     }
 }
 
-/// One kind of store, for all groups of a process. Clones share its connections.
+/// The Consul or etcd client that serves all groups of a process. Clones share its connections.
 ///
-/// A backend carries out a [`Change`] as a whole or not at all, whatever the change writes. If a
-/// store keeps more data for the lock than the trigger key, such as a list of hosts, the backend
-/// writes that data in the same transaction.
+/// A backend must apply each [`Change`] atomically. If a change writes other keys in addition to
+/// the trigger key, such as the voter list, they must be written in the same transaction.
 pub trait Backend: Clone + Send + Sync + 'static {
     /// The name of the store in messages.
     const NAME: &'static str;
@@ -86,7 +86,8 @@ pub trait Backend: Clone + Send + Sync + 'static {
     /// Starts a task that carries out a request.
     fn spawn(&self, work: impl Future<Output = ()> + Send + 'static);
 
-    /// Returns whether these tasks run on another thread than the groups.
+    /// Returns whether tasks started by `spawn` run on a different thread than the groups'
+    /// elections.
     fn has_own_thread(&self) -> bool;
 
     /// Prepares the watches of a group.
@@ -133,18 +134,19 @@ pub trait Group: Send + Sync + 'static {
     /// Returns the trigger key.
     fn key(&self) -> &str;
 
-    /// Returns whether the sessions of both groups are created with the same settings, so that one
+    /// Returns whether both groups create their sessions with the same settings, so that one
     /// session can serve both.
     fn can_share_session(&self, other: &Self) -> bool;
 
-    /// Makes this group the first one of a new session class. `earlier` is the number of classes
-    /// whose first group has the same trigger key.
+    /// Called when this group becomes the first of a new session class (a set of groups that can
+    /// share a session). `earlier` is the number of existing classes whose first group has the same
+    /// trigger key.
     fn begins_class(&mut self, earlier: usize);
 
-    /// Adds a group to the session class whose first group is this one.
+    /// Called on the first group of a session class when `other` starts to share its sessions.
     fn add_to_class(&self, other: &Self);
 
-    /// Removes a group from the session class whose first group is this one. The removed group may
-    /// be this one itself.
+    /// Called on the first group of a session class when `other` stops sharing its sessions.
+    /// `other` may be this group itself.
     fn remove_from_class(&self, other: &Self);
 }

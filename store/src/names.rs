@@ -1,9 +1,9 @@
-//! Driver: looks up the addresses of host names, and remembers them.
+//! Driver: resolves host names in the background, and caches their addresses.
 //!
-//! getaddrinfo(3) takes 5 s for each dead name server, and no request has that much time. So names
-//! are looked up in the background, and a look-up continues after the request that needed it has
-//! given up. The result is kept: a new connection uses it at once, while the name is looked up
-//! again. For each name, only one thread waits for a name server.
+//! getaddrinfo(3) blocks for 5 s for each dead name server, which is longer than a request can
+//! wait. So a lookup continues after the request that needed it has timed out. A new connection
+//! uses the cached addresses immediately, while the name is resolved again. For each name, at most
+//! one thread waits for a name server.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,23 +18,24 @@ use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 use vip_base::lock::lock;
 
-/// The shortest time from one look-up of a name to the next.
+/// The minimum interval between two DNS lookups of the same name.
 const LOOKUP_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The time in which a healthy name server answers.
 const HEALTHY_LOOKUP_TIME: Duration = Duration::from_millis(200);
 
-/// How long an agent may be silent before another one is asked. It is longer than Consul is without
-/// a raft leader, because the other agent does not know our liveness check.
+/// How long a Consul agent may be unresponsive before another address of the same host name is
+/// tried. It exceeds the duration of a raft election, because switching is costly: another agent
+/// does not have this daemon's liveness check.
 const MAX_AGENT_SILENCE: Duration = Duration::from_secs(10);
 
-/// How many names may be looked up at the same time. Each look-up needs a thread, and the number of
-/// threads is limited.
+/// Limits the number of concurrent DNS lookups, since each occupies one of a limited number of
+/// threads.
 static TURNS: Semaphore = Semaphore::const_new(4);
 
 const FOR_EVER: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// A host that is configured by name. Clones share what is known about it.
+/// A host name and its cached addresses. Clones share the cache.
 #[derive(Clone)]
 pub struct NamedHost(Arc<Inner>);
 
@@ -45,14 +46,14 @@ struct Inner {
 
 #[derive(Default)]
 struct Known {
-    /// The addresses, with port 0. A connection tries the first one first. After the first
-    /// successful look-up there is always at least one.
+    /// The resolved addresses, with port 0, in the order in which connections try them. Never empty
+    /// after the first successful lookup.
     addresses: Vec<SocketAddr>,
     /// Why the last look-up found no address; `None` if it found one.
     trouble: Option<String>,
     begun_at: Option<Instant>,
     under_way: bool,
-    /// When a request was last answered, or another address was put first.
+    /// When a request last got a response, or when `record_request` last rotated the addresses.
     answered_at: Option<Instant>,
 }
 
@@ -65,8 +66,8 @@ impl Known {
 }
 
 impl NamedHost {
-    /// Returns the host with this name. All callers share one host while it is used or looked up.
-    /// So a reload neither forgets the addresses nor starts another look-up.
+    /// Returns the cache entry for `name`. All callers share one entry while it is in use or being
+    /// resolved, so a configuration reload neither loses the addresses nor starts another lookup.
     pub fn of(name: &str) -> Self {
         static ALL: Mutex<BTreeMap<String, Weak<Inner>>> = Mutex::new(BTreeMap::new());
         let mut all = lock(&ALL);
@@ -82,10 +83,12 @@ impl NamedHost {
         Self(inner)
     }
 
-    /// Returns the known addresses if at least one of them is not in `tried`. Otherwise waits for
-    /// the result of a look-up, but not longer than `until`. If some addresses were tried, it waits
-    /// only for [`HEALTHY_LOOKUP_TIME`], because they may work the next time. Returns no address if there is no
-    /// new one.
+    /// Returns the cached addresses if at least one is not in `tried`. Otherwise starts a DNS
+    /// lookup, and waits for it no later than `until`. Returns an empty list if there is still no
+    /// untried address.
+    ///
+    /// If `tried` is not empty, the wait is limited to [`HEALTHY_LOOKUP_TIME`], because the tried
+    /// addresses may work on the next attempt.
     pub(crate) async fn addresses(&self, tried: &[SocketAddr], until: Instant) -> Vec<SocketAddr> {
         let has_new = |known: &Known| known.addresses.iter().any(|one| !tried.contains(one));
         if !has_new(&self.0.known.borrow()) {
@@ -105,7 +108,7 @@ impl NamedHost {
         }
     }
 
-    /// Returns what is wrong with the name service, if anything is.
+    /// Returns an error message if the last DNS lookup failed, or if a lookup is still in flight.
     pub(crate) fn trouble(&self) -> Option<String> {
         let known = self.0.known.borrow();
         let trouble = match &known.trouble {
@@ -119,7 +122,8 @@ impl NamedHost {
         ))
     }
 
-    /// Makes later connections try another address first, if `first` is still the first one.
+    /// Moves the address `first` to the end of the list, if it is still at the front, so that later
+    /// connections try another address first.
     pub(crate) fn turn_from(&self, first: SocketAddr) {
         self.0.known.send_if_modified(|known| {
             known.turn_from(first);
@@ -127,8 +131,8 @@ impl NamedHost {
         });
     }
 
-    /// Records whether a request was answered while `first` was the first address. If there has
-    /// been no answer for [`MAX_AGENT_SILENCE`], puts another address first.
+    /// Records whether a request to the address `first` got a response. If there has been no
+    /// response for [`MAX_AGENT_SILENCE`], moves that address to the end of the list.
     pub(crate) fn record_request(&self, first: SocketAddr, answered: bool) {
         self.0.known.send_if_modified(|known| {
             let since = *known.answered_at.get_or_insert_with(Instant::now);
@@ -142,18 +146,18 @@ impl NamedHost {
         });
     }
 
-    /// Waits until the name has none of its current addresses any more.
+    /// Waits until DNS no longer returns any of the addresses that are currently cached.
     pub(crate) async fn wait_until_moved(&self) {
         let mut known = self.0.known.subscribe();
         let before = known.borrow().addresses.clone();
         let stays = |known: &Known| known.addresses.iter().any(|one| before.contains(one));
-        // This cannot fail, because `self` has the sender.
+        // This cannot fail, because `self` owns the channel's sender.
         let _ = known
             .wait_for(|known| !before.is_empty() && !stays(known))
             .await;
     }
 
-    /// Starts a look-up, unless there is one already or the last one started just now.
+    /// Starts a DNS lookup, unless one is in flight or was started within `LOOKUP_INTERVAL`.
     fn look_up(&self) {
         let begins = self.0.known.send_if_modified(|known| {
             let was_just_now = known
@@ -176,8 +180,8 @@ impl NamedHost {
         }
     }
 
-    /// Records the result of a look-up. Known addresses keep their order, so that a name server
-    /// that shuffles them does not send us from one agent to the next.
+    /// Records the result of a DNS lookup. Cached addresses keep their order, so that round-robin
+    /// DNS does not make the client switch between agents.
     fn learn(&self, found: io::Result<Vec<SocketAddr>>) {
         let trouble = match found {
             Ok(found) if !found.is_empty() => {
@@ -206,7 +210,8 @@ impl NamedHost {
     }
 }
 
-/// A look-up that is under way. Dropped when the look-up or its runtime ends.
+/// A guard that clears the `under_way` flag when the DNS lookup ends, or when its runtime shuts
+/// down.
 struct UnderWay(NamedHost);
 
 impl Drop for UnderWay {
@@ -215,7 +220,7 @@ impl Drop for UnderWay {
     }
 }
 
-/// Each new connection starts a look-up, to check whether the host still has the same addresses.
+/// Each new connection triggers a background DNS lookup, to detect changed addresses.
 impl Resolve for NamedHost {
     fn resolve(&self, _: Name) -> Resolving {
         self.look_up();

@@ -1,4 +1,5 @@
-//! Pure: the other programs that a trigger key may belong to. Each store finds out in its own way whether it does.
+//! Pure: describes the other programs, such as Patroni, that a trigger key may belong to. The
+//! detection is specific to each store.
 
 mod guard;
 
@@ -10,14 +11,16 @@ pub(crate) use self::guard::{Guarded, OwnerLooks};
 /// The program that a key seems to belong to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Owner {
-    /// The key is `leader`, with `initialize` and `config` beside it.
+    /// The key is named `leader`, and has the sibling keys `initialize` and `config`.
     Patroni,
-    /// A session that is none of ours holds the key without the lock flag. Contains its name, or its id.
+    /// Another program's session holds the key, without Consul's lock flag. Contains the session's
+    /// name, or its ID if the name is unknown.
     Session(String),
 }
 
 impl Owner {
-    /// Returns whose the key seems to be, and what to use instead.
+    /// Returns two texts for the operator: which program the key seems to belong to, and what to do
+    /// instead.
     pub(crate) fn words(&self, key: &str) -> (String, &'static str) {
         match self {
             Self::Patroni => (
@@ -42,7 +45,8 @@ impl Owner {
         format!("leaving the trigger key alone: {whose}; {instead}")
     }
 
-    /// Describes the key for the election and the commands, which leave alone what is not a lock.
+    /// Describes the foreign key as `NotALock`, so that neither the election nor commands write to
+    /// it.
     fn not_a_lock(&self, key: &str, delete: String) -> NotALock {
         NotALock {
             mark: match self {
@@ -54,7 +58,8 @@ impl Owner {
         }
     }
 
-    /// `delete` is the command that deletes the key.
+    /// Returns the `NotALock` state for a key that belongs to this owner, with the index of `seen`.
+    /// `delete` is the shell command that deletes the key.
     pub(crate) fn lock_state(&self, key: &str, seen: &LockState, delete: String) -> LockState {
         LockState::NotALock {
             index: seen.index().unwrap_or_default(),
@@ -63,8 +68,9 @@ impl Owner {
     }
 }
 
-/// Returns the keys that Patroni would have beside this one, if it has the name of Patroni's leader key. They
-/// stay while Patroni is stopped and the leader key is missing.
+/// Returns the sibling keys `initialize` and `config` if `key` ends with `/leader`, like Patroni's
+/// leader key. Patroni leaves these keys in place even while it is stopped and its leader key is
+/// missing.
 pub fn patroni_siblings(key: &str) -> Option<[String; 2]> {
     let folder = key.strip_suffix("/leader")?;
     Some(["initialize", "config"].map(|name| format!("{folder}/{name}")))

@@ -26,10 +26,10 @@ use crate::tls::{Certificates, Server};
 /// The longest answer that is read, in bytes.
 const MAX_ANSWER: usize = 1 << 20;
 
-/// How many names of hosts are remembered.
+/// The maximum number of host names in the DNS cache.
 const MAX_NAMES: usize = 256;
 
-/// Remembers where the members are. A name server may be lost together with the store.
+/// Caches the addresses of the Patroni members, because DNS may fail at the same time as the store.
 #[derive(Clone, Default)]
 struct Names(Arc<Mutex<BTreeMap<String, NamedHost>>>);
 
@@ -45,7 +45,7 @@ impl Resolve for Names {
     }
 }
 
-/// Asks any member's Patroni.
+/// An HTTP client for the REST API of any Patroni member.
 #[derive(Clone)]
 pub struct Api {
     names: Names,
@@ -61,7 +61,7 @@ impl Api {
         let client = Certificates::new(Server::Patroni, tls, reread).and_then(|certificates| {
             let builder = pool::builder(Some(&certificates))
                 .http1_only()
-                // Patroni closes each connection. One that a proxy keeps open could only go bad.
+                // Patroni closes every connection. One that a proxy keeps open would only go stale.
                 .pool_max_idle_per_host(0)
                 .dns_resolver(names.clone());
             Ok((
@@ -72,7 +72,8 @@ impl Api {
         Self { names, client }
     }
 
-    /// Returns the addresses of a host, which may be written as one; none if they are not found in time.
+    /// Resolves `host`, which may also be an IP address literal. Returns an empty list if the
+    /// lookup fails or times out.
     pub async fn addresses(&self, host: &str, timeout: Duration) -> Vec<IpAddr> {
         if let Ok(address) = host.trim_matches(['[', ']']).parse() {
             return vec![address];
@@ -100,13 +101,14 @@ impl Api {
         self.get(base, path, timeout, Status::parse).await
     }
 
-    /// Asks for the members. The answer may come from a cache, and takes one of Patroni's threads while the store is silent.
+    /// Fetches the member list from `/cluster`. Patroni may answer from its cache; while the store
+    /// is unreachable, the request ties up one of Patroni's threads.
     pub async fn cluster(&self, base: &Url, timeout: Duration) -> Result<Cluster, Failure> {
         let parse = |status, body: &[u8]| Cluster::parse(body).filter(|_| status == 200);
         self.get(base, "/cluster", timeout, parse).await
     }
 
-    /// Asks for the times of the cluster's configuration.
+    /// Fetches the cluster's `ttl` and `loop_wait` from `/config`.
     pub async fn times(&self, base: &Url, timeout: Duration) -> Result<Times, Failure> {
         let parse = |status, body: &[u8]| documents::times(body).filter(|_| status == 200);
         self.get(base, "/config", timeout, parse).await
@@ -136,7 +138,8 @@ impl Api {
             of_tls.flatten().unwrap_or_else(|| innermost(&error).into())
         })?;
         let mut body = Vec::new();
-        // Patroni ends an answer by closing the connection, and does not tell TLS so. JSON shows whether it is whole.
+        // Ignore read errors: Patroni ends a response by closing the connection without a TLS
+        // `close_notify`. JSON parsing detects a truncated body.
         while let Ok(Some(chunk)) = response.chunk().await {
             body.extend_from_slice(&chunk);
             if body.len() > MAX_ANSWER {

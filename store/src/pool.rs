@@ -1,8 +1,9 @@
-//! Driver: the connections to one server, which are replaced when they are of no use.
+//! Driver: the connection pool for one server, which is replaced when requests stop succeeding.
 //!
-//! TCP cannot tell: a balancer acknowledges everything for a server that hangs or has lost its majority, and gives only new
-//! connections to another one. So the rule does not ask for the cause. If requests have gone unserved for 2 s,
-//! the next one gets a new connection. Those under way keep theirs, so a server that is only slow loses nothing.
+//! TCP cannot detect the problem: a load balancer keeps acknowledging data for a server that hangs
+//! or has lost its quorum, and routes only new connections to another server. So, whatever the
+//! cause, once requests have failed for 2 s, the next request gets a new connection. Requests in
+//! flight keep their connections, so a server that is merely slow can still answer them.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -14,14 +15,17 @@ use vip_base::lock::lock;
 
 use crate::tls::Certificates;
 
-/// No call of an election waits for longer.
+/// How long requests may keep failing before their connections are replaced. No election call waits
+/// longer than this.
 pub(crate) const USELESS_AFTER: Duration = Duration::from_secs(2);
 
-/// Returns what all clients have in common. Only one with certificates can speak TLS.
+/// Returns an HTTP client builder with the settings common to all clients. The client can use TLS
+/// only if `certificates` is given.
 pub fn builder(certificates: Option<&Certificates>) -> ClientBuilder {
     let builder = Client::builder()
         .user_agent(concat!("vip-elector/", env!("CARGO_PKG_VERSION")))
-        // A token must not follow a redirect, and its target is not what was to be asked.
+        // Never follow redirects: they could leak the token, and their target is not the configured
+        // server.
         .redirect(redirect::Policy::none())
         .no_proxy()
         // Connections stay open until one side closes them, so that a takeover does not have to open one.
@@ -42,11 +46,12 @@ pub struct Pool {
     recovery: Arc<Notify>,
 }
 
-/// The connections of a pool until they are replaced.
+/// One generation of a pool's connections: an HTTP client, and a record of whether its requests
+/// succeed.
 #[derive(Clone)]
 pub struct Connections {
     pub client: Client,
-    /// Whether they have replaced others for this request.
+    /// Whether the pool has replaced its connections just now, for the request that got this value.
     pub(crate) are_replaced: bool,
     record: Arc<Mutex<Record>>,
 }
@@ -56,18 +61,19 @@ struct Record {
     served_at: Option<Instant>,
     unserved_since: Option<Instant>,
     is_useless: bool,
-    /// Who is told when connections that have replaced others serve their first request.
+    /// Notified when these connections, having replaced failed ones, complete their first request.
     recovery: Option<Arc<Notify>>,
 }
 
-/// A request that has gone unserved, unless something was served by the time that this is dropped.
+/// A guard for a request in flight. When dropped, it records a failure, unless any request on the
+/// same connections has succeeded since this one was sent.
 pub struct Waiting(Option<(Instant, Arc<Mutex<Record>>)>);
 
 impl Pool {
-    /// Prepares connections without opening one.
+    /// Creates the pool without opening a connection.
     ///
     /// # Errors
-    /// When the builder gives no client.
+    /// When the HTTP client cannot be built.
     pub fn new(
         builder: impl Fn() -> ClientBuilder + Send + Sync + 'static,
     ) -> reqwest::Result<Self> {
@@ -86,7 +92,8 @@ impl Pool {
     pub fn connections(&self) -> Connections {
         let mut current = lock(&self.current);
         let are_replaced = lock(&current.record).is_useless;
-        // The builder has worked before, and uses nothing outside of the process.
+        // This should not fail: the same builder has succeeded before, and depends on nothing
+        // outside the process.
         if are_replaced && let Ok(client) = (self.builder)().build() {
             (current.client, current.record) = (client, Arc::default());
             lock(&current.record).recovery = Some(Arc::clone(&self.recovery));
@@ -97,19 +104,20 @@ impl Pool {
         }
     }
 
-    /// Waits until connections that have replaced others serve their first request.
+    /// Waits until connections that have replaced failed ones complete their first request.
     pub(crate) async fn recovered(&self) {
         self.recovery.notified().await;
     }
 }
 
 impl Connections {
-    /// Begins a request that a server answers at once if it is of use, and only then.
+    /// Starts tracking a request. Use this only for requests that a healthy server answers
+    /// immediately, and that an unhealthy server cannot answer.
     pub fn waiting(&self) -> Waiting {
         Waiting(Some((Instant::now(), Arc::clone(&self.record))))
     }
 
-    /// Records that such a request was served, also if nobody waits for it any more.
+    /// Records that a tracked request has succeeded, even if its caller has stopped waiting.
     pub fn served(&self) {
         let mut record = lock(&self.record);
         record.recovery.take().inspect(|it| it.notify_waiters());
@@ -121,7 +129,8 @@ impl Connections {
 }
 
 impl Waiting {
-    /// Ends a request that any server would have refused. It says nothing about this one.
+    /// Stops tracking a request without recording a failure. Used for errors that any server would
+    /// return, such as a denied permission.
     pub(crate) fn refused(mut self) {
         self.0 = None;
     }
@@ -146,7 +155,8 @@ mod tests {
 
     use super::*;
 
-    /// Lets each request take a second, and returns those that got new connections.
+    /// Simulates requests of one second each with the space-separated `outcomes`, and returns the
+    /// indexes of those that got new connections.
     async fn replaced(outcomes: &str) -> Vec<usize> {
         let (pool, mut replaced) = (Pool::new(|| builder(None)).unwrap(), Vec::new());
         for (number, outcome) in outcomes.split(' ').enumerate() {

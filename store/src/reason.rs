@@ -1,11 +1,13 @@
-//! Pure: what a host that cannot lead tells the others through the store.
+//! Pure: the reason that a host publishes in the store when it cannot lead.
 
 use std::time::Duration;
 
-/// How long the words of a reason stay in the store at least. A check may print something new at each run.
+/// The minimum interval between store writes that only change a reason's wording. A health check
+/// may print different output on every run.
 const REWORDED_AFTER: Duration = Duration::from_secs(10);
 
-/// Returns whether the present reason has to replace the one that was written `age` ago.
+/// Returns whether the `present` reason must be written over the one that was `written` `age` ago.
+/// A new reason is due immediately, and a reworded one after `REWORDED_AFTER`.
 pub(crate) fn is_due(
     written: Option<&NotLeadingReason>,
     age: Duration,
@@ -15,27 +17,28 @@ pub(crate) fn is_due(
         || written != present && age >= REWORDED_AFTER
 }
 
-/// Why a host would not lead, as it tells the other hosts.
+/// Why a host cannot lead, as published to the other hosts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NotLeadingReason {
     /// The reason as a single line; if it is too long for the store, it is cut off when it is written.
     pub why: String,
     /// Codes for the states in `why` that other hosts act on. Version 0.8 writes none.
     pub codes: Vec<String>,
-    /// Since when the reason applies, even if its wording has changed since; in RFC 3339.
+    /// When the reason first applied, in RFC 3339 format. A change of wording does not reset it.
     pub since: String,
 }
 
-/// What a host says about itself.
+/// The status that a host has published about itself in the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostReason {
-    /// Its trigger value.
+    /// The host's trigger value (its name in the group).
     pub host: String,
-    /// The group that it speaks of. A process that takes part in several may name only one of them.
+    /// The trigger key of the group that this status is for. A daemon with several groups may
+    /// publish it for only one of them.
     pub group: String,
-    /// Whether its daemon lives, as far as the store knows.
+    /// Whether the host's daemon is running, according to its liveness check in the store.
     pub is_alive: bool,
-    /// Why it would not lead, if it says so.
+    /// Why the host cannot lead, if it has published a reason.
     pub why: Option<String>,
     /// See [`NotLeadingReason::codes`].
     pub codes: Vec<String>,

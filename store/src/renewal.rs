@@ -1,6 +1,7 @@
-//! Driver: certificates and passwords whose files are read again after they have failed.
+//! Driver: reloads certificates and passwords from their files after they have been rejected.
 //!
-//! Only a failure causes a look, so a file that is being written cannot replace what still works.
+//! Only a failure triggers a reload, so a half-written file cannot replace credentials that still
+//! work.
 
 use std::fmt;
 use std::sync::{Arc, Mutex};
@@ -19,7 +20,7 @@ const READ_INTERVAL: Duration = Duration::from_secs(1);
 
 type Read<T> = dyn Fn() -> Result<T, String> + Send + Sync;
 
-/// Reads a value from its files again, or says what is wrong with them. May block.
+/// A callback that reloads a value from its files, or returns an error message. May block.
 #[derive(Clone)]
 pub struct Reread<T>(pub Arc<Read<T>>);
 
@@ -29,24 +30,27 @@ impl<T> fmt::Debug for Reread<T> {
     }
 }
 
-/// What of an [`Access`](crate::access::Access) can be read again.
+/// The callbacks that reload the credentials of an [`Access`](crate::access::Access) from their
+/// files.
 #[derive(Clone, Debug, Default)]
 pub struct Renewal {
     pub tls: Option<Reread<Tls>>,
-    /// Gives `user:password`.
+    /// Reloads `user:password`.
     pub login: Option<Reread<SecretString>>,
 }
 
-/// Returns what replaces this value, or `None` if the files are the same.
+/// A callback that takes the current value and returns the reloaded one; `None` if the files are
+/// unchanged.
 type Next<T> = Box<dyn Fn(&T) -> Result<Option<T>, String> + Send + Sync>;
 
-/// The value that is in use.
+/// A credential that can be reloaded from its files while it is in use.
 pub(crate) struct Renewable<T> {
-    /// What the log calls it.
+    /// The name of the credential in log messages.
     name: &'static str,
     current: Mutex<Arc<T>>,
     next: Option<Next<T>>,
-    /// When the files were last read. It is locked meanwhile, so that a disk that hangs takes only one thread.
+    /// When the files were last read. The mutex is held during a read, so that a hanging disk
+    /// blocks only one thread.
     read_at: Arc<tokio::sync::Mutex<Option<Instant>>>,
     last_trouble: Mutex<Option<String>>,
 }
@@ -71,7 +75,8 @@ impl<T: Send + Sync + 'static> Renewable<T> {
         Arc::clone(&lock(&self.current))
     }
 
-    /// Has another thread read the files, if that is due.
+    /// Reloads the files on a blocking thread, unless a reload is in progress or has finished
+    /// within `READ_INTERVAL`.
     pub(crate) fn renew(self: &Arc<Self>) {
         if self.next.is_some()
             && let Ok(mut read_at) = Arc::clone(&self.read_at).try_lock_owned()
@@ -85,7 +90,7 @@ impl<T: Send + Sync + 'static> Renewable<T> {
         }
     }
 
-    /// Does the same, waits for it, and returns whether the value has changed.
+    /// Calls `renew`, waits for the reload, and returns whether the value has changed.
     pub(crate) async fn renewed(self: &Arc<Self>) -> bool {
         let old = self.current();
         self.renew();

@@ -1,5 +1,5 @@
-//! Pure: checks secrets from files and variables: each must be the value alone, in a form that can
-//! be sent.
+//! Pure: validates tokens and passwords from files and environment variables. Each must be the bare
+//! value, without surrounding syntax, and valid in a request.
 
 use std::io;
 
@@ -8,7 +8,7 @@ use secrecy::{ExposeSecret, SecretString};
 use thiserror::Error;
 use vip_base::encoding::decode;
 
-/// Why a file contains no usable secret. The messages continue the file's name.
+/// Why a file contains no usable secret. Each message is written to follow the file's name.
 #[derive(Debug, Error)]
 pub enum TokenFileError {
     /// The file does not exist, or this user may not read it.
@@ -47,7 +47,7 @@ pub fn parse(bytes: &[u8]) -> Result<SecretString, TokenFileError> {
     Ok(token)
 }
 
-/// Reads `user:password` from a file's content, in the same way.
+/// Reads `user:password` from a file's content: one line, which may be surrounded by whitespace.
 pub fn parse_http_auth(bytes: &[u8]) -> Result<SecretString, TokenFileError> {
     let auth = alone(bytes, "user:password")?;
     check_http_auth(auth.expose_secret())?;
@@ -65,7 +65,8 @@ fn alone(bytes: &[u8], wanted: &'static str) -> Result<SecretString, TokenFileEr
     Ok(SecretString::from(text))
 }
 
-/// Checks that a secret stands alone, and was not copied together with the syntax around it.
+/// Checks that the text is the bare secret, rather than JSON, a quoted value or a `NAME=value`
+/// assignment.
 fn is_alone(text: &str) -> Result<(), TokenFileError> {
     let stands_between = |(first, last)| text.starts_with(first) && text.ends_with(last);
     let what = if [('{', '}'), ('[', ']'), ('"', '"'), ('\'', '\'')]

@@ -1,25 +1,27 @@
-//! Pure: the servers of a store, as far as they decide whether it survives the loss of a machine.
+//! Pure: the state of the store's servers, used to assess whether the store would survive the loss
+//! of a machine.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// How many servers are known at most. Neither store works with so many.
+/// The maximum number of servers that are read. Neither Consul nor etcd works with this many.
 pub(crate) const MAX_SERVERS: usize = 64;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Servers {
-    /// Those that have a vote.
+    /// The servers that vote in raft.
     pub voters: Vec<Server>,
-    /// Why the store takes no writes, or why that could not be asked.
+    /// The active etcd alarms, which block writes; `Err` if they could not be queried.
     pub alarms: Result<Vec<String>, String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Server {
     pub name: String,
-    /// Where the other servers reach it; empty if its name could not be looked up.
+    /// The addresses at which the other servers reach this server; empty if its host name could not
+    /// be resolved.
     pub addresses: Vec<IpAddr>,
-    /// `None` if that could not be found out.
+    /// Whether the server is up; `None` if that could not be determined.
     pub is_up: Option<bool>,
 }
 
@@ -33,29 +35,33 @@ impl Server {
     }
 }
 
-/// The servers, and what would keep those that are up from committing with one another. The lists have their names.
+/// The store's servers, and the problems that could keep them from committing writes. Servers are
+/// identified by name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreHealth {
     pub servers: Servers,
     pub raft_leader: Option<String>,
-    /// They run, but do not reach a raft leader. So they are not up.
+    /// The servers that are running but cannot reach a raft leader. They are not considered up.
     pub leaderless: Vec<String>,
-    /// They have committed none of several entries in time.
+    /// The servers through which no test commit has completed within the time limit.
     pub slow: Vec<String>,
-    /// They follow the raft leader, but do not hear every other server that is up.
+    /// The raft followers that have lost their connection to another server that is up.
     pub deaf: Vec<String>,
-    /// Why more servers may be slow.
+    /// Why commit latency could not be checked on all servers, in which case `slow` may be
+    /// incomplete.
     pub disks_unchecked: Option<String>,
-    /// Why more servers may be deaf.
+    /// Why the links between servers could not all be checked, in which case `deaf` may be
+    /// incomplete.
     pub links_unchecked: Option<String>,
-    /// The places of the endpoints through which this client has not reached the raft leader.
+    /// The indexes of the configured endpoints through which this client could not reach the raft
+    /// leader.
     pub failed_endpoints: Vec<usize>,
-    /// The TCP port on which each server listens for the others, if the store shows it.
+    /// The TCP port on which each server listens for the other servers, if the store reports it.
     pub peer_ports: BTreeMap<String, u16>,
 }
 
 impl From<Servers> for StoreHealth {
-    /// Takes every server that is up for sound.
+    /// Assumes that every server that is up is healthy.
     fn from(servers: Servers) -> Self {
         Self {
             servers,

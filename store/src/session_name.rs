@@ -1,5 +1,6 @@
-//! Pure: what daemons call their sessions: `vip-elector <trigger key> <trigger value> <process>-<group>`.
-//! The last word has a random number of the process and one of its group.
+//! Pure: builds and parses session names, which have the format
+//! `vip-elector <trigger key> <trigger value> <process>-<group>`. `<process>` and `<group>` are
+//! random numbers that identify the daemon process and its group.
 
 use std::borrow::Cow;
 
@@ -13,7 +14,8 @@ pub fn session_name(key: &str, value: &str, process: u64, group: u64) -> String 
     format!("{PROGRAM} {key} {value} {process:016x}-{group:016x}")
 }
 
-/// Returns the trigger value of the host whose session has this name, if it is one of this group.
+/// Extracts the trigger value from a session name; `None` if the session does not belong to the
+/// group with trigger key `key`.
 pub fn value_of<'a>(key: &str, name: &'a str) -> Option<&'a str> {
     let rest = name.strip_prefix(PROGRAM)?.strip_prefix(' ')?;
     let rest = rest.strip_prefix(&*one_word(key))?.strip_prefix(' ')?;
@@ -21,14 +23,15 @@ pub fn value_of<'a>(key: &str, name: &'a str) -> Option<&'a str> {
     is_trigger_value(value).then_some(value)
 }
 
-/// Returns what the session names of a process have in common, and no other process's: any of its
-/// groups may have named the session that they share.
+/// Extracts the `<process>` number from a session name. Only this part identifies the process,
+/// because any of its groups may have named a shared session.
 pub(crate) fn process_of(name: &str) -> &str {
     let last = name.rsplit_once(' ').map_or(name, |(_, last)| last);
     last.split_once('-').map_or(last, |(process, _)| process)
 }
 
-/// Returns a key without spaces, so that its end cannot be taken for the beginning of the trigger value.
+/// Escapes the spaces in a trigger key, since a space separates the key from the trigger value in a
+/// session name.
 fn one_word(key: &str) -> Cow<'_, str> {
     match key.contains(' ') {
         true => key.replace(' ', "%20").into(),

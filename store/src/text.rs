@@ -1,5 +1,5 @@
-//! Pure: checks text from outside, such as names in the store's answers, before it goes into log
-//! lines, paths and files.
+//! Pure: validates and sanitizes untrusted text, such as names in the store's responses, before it
+//! goes into log lines, paths and files.
 
 use std::error::Error;
 
@@ -11,7 +11,7 @@ const MAX_SESSION: usize = 64;
 /// The longest node name that is accepted, in bytes. No real one is longer.
 const MAX_NODE: usize = 256;
 
-/// How many characters of a text from outside are shown at most.
+/// The maximum number of characters of untrusted text that a message quotes.
 pub(crate) const SHOWN: usize = 200;
 
 /// Checks a session id.
@@ -51,7 +51,7 @@ pub(crate) fn is_name(text: &str, most: usize) -> bool {
     !text.trim().is_empty() && text.len() <= most && !text.chars().any(char::is_control)
 }
 
-/// Returns a text from outside as one short line.
+/// Converts untrusted text into one printable line, truncated to `SHOWN` characters.
 pub fn shorten(text: &[u8]) -> String {
     let text = String::from_utf8_lossy(&text[..text.len().min(4 * SHOWN)]);
     let printable = printable(&text);
@@ -59,8 +59,8 @@ pub fn shorten(text: &[u8]) -> String {
     cut(&words.join(" "), SHOWN)
 }
 
-/// Quotes a name for the shell, unless it is safe without quotes. Every name in a command that a
-/// message advises goes through this function.
+/// Quotes a name for the shell, unless it is safe without quotes. Messages that suggest a shell
+/// command must pass every name through this function.
 pub fn shell_word(text: &str) -> String {
     let is_safe = |c: char| c.is_alphanumeric() || "/_-.,:@=+%".contains(c);
     match !text.is_empty() && text.chars().all(is_safe) {
@@ -94,7 +94,7 @@ pub(crate) fn json(value: &impl serde::Serialize) -> Vec<u8> {
     serde_json::to_vec(value).unwrap_or_default()
 }
 
-/// Returns the text of an error's innermost cause, which says the most.
+/// Returns the message of an error's root cause, which is the most specific one.
 pub fn innermost(error: &(dyn Error + 'static)) -> String {
     shorten(root_cause(error).to_string().as_bytes())
 }

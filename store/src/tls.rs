@@ -27,7 +27,8 @@ use crate::explanation::Explanation;
 use crate::renewal::{Renewable, Reread};
 use crate::text::innermost;
 
-/// Whom a client trusts and what it shows. Each new connection uses what was last read from the files.
+/// The trusted CAs and the client certificate of a TLS client. Each new connection uses the most
+/// recently loaded files.
 #[derive(Clone)]
 pub struct Certificates {
     server: Server,
@@ -35,7 +36,7 @@ pub struct Certificates {
     config: Arc<ClientConfig>,
 }
 
-/// The content of the files, ready for use.
+/// The parsed CA certificates and client certificate.
 struct Files {
     read: Tls,
     /// `None` if verification is off.
@@ -44,12 +45,13 @@ struct Files {
 }
 
 impl Certificates {
-    /// May read the system's trust store.
+    /// Loads the certificates, and builds the TLS client configuration. May read the system's trust
+    /// store.
     ///
     /// # Errors
-    /// Says what cannot be used.
+    /// Returns a message that names the unusable certificate or key.
     pub fn new(server: Server, tls: &Tls, reread: Option<Reread<Tls>>) -> Result<Self, String> {
-        // It reads a file, which the first handshake should not wait for.
+        // Initialize OpenSSL now: it reads a file, which would otherwise delay the first handshake.
         openssl::init();
         let first = Files::new(server, tls.clone())?;
         let files = Renewable::new("certificates", first, reread, move |old, new| {
@@ -62,7 +64,7 @@ impl Certificates {
             .dangerous()
             .with_custom_certificate_verifier(Arc::clone(&files) as _)
             .with_client_cert_resolver(Arc::clone(&files) as _);
-        // A session that is resumed would go on with the certificates from before a renewal.
+        // A resumed TLS session would keep using the certificates from before a renewal.
         config.resumption = Resumption::disabled();
         let protocol = if server == Server::Etcd {
             "h2"
@@ -77,7 +79,7 @@ impl Certificates {
         })
     }
 
-    /// Does the same if one of the endpoints speaks TLS.
+    /// Calls `new` if any endpoint uses TLS, and otherwise returns `None`.
     pub(crate) fn if_needed(
         server: Server,
         endpoints: &[Endpoint],
@@ -90,7 +92,7 @@ impl Certificates {
             .transpose()
     }
 
-    /// Returns the trusted CAs on which the last handshake has rested.
+    /// Returns the trusted CAs that signed the most recently accepted server chain.
     pub(crate) fn signers(&self) -> Vec<X509> {
         self.files
             .current()
@@ -104,17 +106,20 @@ impl Certificates {
         ClientConfig::clone(&self.config)
     }
 
-    /// Says why a request has failed and what to do, if the cause may lie in TLS. The files are read again then.
+    /// Returns an explanation with advice if a request may have failed because of TLS. In that
+    /// case, also starts a reload of the certificate files.
     pub fn failed(&self, error: &reqwest::Error) -> Option<Explanation> {
         self.explain(error).inspect(|_| self.files.renew())
     }
 
-    /// Waits for that reading, and returns whether another try would use other certificates.
+    /// Reloads the certificate files if `error` may be caused by TLS. Returns whether they have
+    /// changed, so that a retry could succeed.
     pub async fn renewed_after(&self, error: &reqwest::Error) -> bool {
         self.explain(error).is_some() && self.files.renewed().await
     }
 
-    /// Reads the files again because an answer has refused this host, as a proxy does with an old certificate.
+    /// Starts a reload of the certificate files. Called after an HTTP-level rejection, which is how
+    /// a proxy refuses an outdated client certificate.
     pub(crate) fn refused(&self) {
         self.files.renew();
     }
@@ -131,7 +136,8 @@ impl Certificates {
 
 impl Files {
     fn new(server: Server, read: Tls) -> Result<Self, String> {
-        // Patroni's members are also asked with the store's CA, which need not have signed theirs.
+        // Always trust the system's CAs for Patroni: its client may be given the store's CA, which
+        // need not have signed Patroni's certificates.
         let with_system = read.roots.is_empty() || server == Server::Patroni;
         let trust = read.verify.then(|| Trust::new(&read.roots, with_system));
         let identity = read.identity.as_ref().map(identity::load).transpose();
@@ -167,8 +173,8 @@ impl ResolvesClientCert for Renewable<Files> {
     }
 }
 
-// Without verification, the signatures are not checked either: they would only prove that a stranger has his own key, and his
-// certificate may be of a kind that cannot be read.
+// If verification is off, handshake signatures are not checked either. They would only prove that
+// an unauthenticated server has the key for its own certificate, whose format may be unsupported.
 impl ServerCertVerifier for Renewable<Files> {
     fn verify_server_cert(
         &self,
@@ -213,7 +219,8 @@ impl ServerCertVerifier for Renewable<Files> {
     }
 }
 
-/// Puts the name to verify into the URL, in place of the host. The error is a name that cannot stand there.
+/// Replaces the host of an HTTPS URL with the configured TLS server name, if any. Returns that name
+/// as the error if it is not a valid domain name.
 pub(crate) fn with_server_name(url: &Url, tls: &Tls) -> Result<Url, String> {
     let mut base = url.clone();
     if let Some(name) = tls.server_name.as_ref().filter(|_| url.scheme() == "https") {
@@ -225,7 +232,8 @@ pub(crate) fn with_server_name(url: &Url, tls: &Tls) -> Result<Url, String> {
     Ok(base)
 }
 
-/// Makes the connections for such a URL still go to the endpoint's address.
+/// Makes the client connect to the endpoint's `ip`, although `with_server_name` has replaced the
+/// host in the URL `base`.
 pub(crate) fn connecting_to(
     ip: Option<IpAddr>,
     base: &Url,

@@ -1,4 +1,4 @@
-//! Driver: from when to when the certificates of a connection are valid.
+//! Driver: determines the validity periods of a connection's client, CA and server certificates.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -18,12 +18,13 @@ pub struct Validity {
 }
 
 impl Validity {
-    /// Returns that of the client certificate, or of the one in its chain that ends first.
+    /// Returns the validity period of the certificate in the client's chain that expires first.
     pub fn of_client(tls: &Tls) -> Option<Self> {
         all_in(&tls.identity.as_ref()?.certificate).min()
     }
 
-    /// Returns that of the CA that ends last: a bundle keeps the old one beside the new one.
+    /// Returns the validity period of the configured CA that expires last, since a bundle may
+    /// contain both an old CA and its replacement. `None` if verification is off.
     pub fn of_ca(tls: &Tls) -> Option<Self> {
         tls.roots
             .iter()
@@ -32,16 +33,18 @@ impl Validity {
             .filter(|_| tls.verify)
     }
 
-    /// Returns that of the CA on which the last handshake has rested. Others in the same file may last longer.
+    /// Returns the validity period of the CA that signed the most recently accepted server chain.
+    /// Other CAs in the same file may expire later.
     pub fn of_ca_in_use(certificates: &Certificates) -> Option<Self> {
         certificates.signers().iter().filter_map(Self::of).max()
     }
 
-    /// Returns that of the certificate which a server shows now. A connection that is open may outlive it, so this makes
-    /// another one. It sends no token or password.
+    /// Returns the validity period of the certificate that the server currently presents. Opens a
+    /// new connection, because an existing one may outlive its certificate. Sends no token or
+    /// password.
     ///
     /// # Errors
-    /// Says what is wrong, if the cause lies in TLS.
+    /// Returns an explanation if the connection fails because of TLS.
     pub async fn of_server(
         endpoint: &Endpoint,
         tls: &Tls,

@@ -1,4 +1,5 @@
-//! Pure: what a host writes with a change, and where. It is the same in every store.
+//! Pure: computes the key names and contents that a host writes for a `Change`. They are the same
+//! for Consul and etcd.
 
 use std::net::IpAddr;
 use std::time::{Duration, SystemTime};
@@ -13,40 +14,42 @@ use crate::connection::{BindingSettings, Published};
 use crate::entries;
 use crate::explanation::unavailable;
 
-/// The host that makes a change to a group: what it writes about itself, and where.
+/// The settings and state of the host that makes a change, from which the written keys and contents
+/// are built.
 #[derive(Clone, Copy, Debug)]
 pub struct Writer<'a> {
     /// The trigger key, without a leading slash.
     pub key: &'a str,
-    /// The trigger value.
+    /// The trigger value: the host's name in the group.
     pub value: &'a str,
     /// The priority as a candidate; higher is better.
     pub priority: i32,
-    /// The lock-delay that its entry says.
+    /// The lock-delay to publish in the host's candidate entry.
     pub lock_delay: Duration,
-    /// Where it listens for heartbeats, if it does.
+    /// Where the host listens for heartbeats; `None` if it does not listen.
     pub contact: Option<Contact>,
-    /// The machine that it runs on, if it vouches for leaders.
+    /// The host's machine ID, if the host is a voter (a peer that extends the leader's lease).
     pub machine: Option<MachineId>,
-    /// Whether it only vouches, and is no candidate.
+    /// Whether the host is a witness, which only extends the leader's lease and never leads.
     pub witness: bool,
-    /// The id of the virtual IPs that it would hold.
+    /// The checksum of the VIPs that the host would hold as leader.
     pub addresses: Option<AddressesId>,
-    /// The virtual IPs that its entry and its lists of voters name.
+    /// The VIPs to publish in the host's candidate entry and voter lists.
     pub vips: &'a [IpAddr],
-    /// Since when it leads. Only a list of voters says that.
+    /// When the host became the leader. Set only for a change that writes a voter list.
     pub leads_since: Option<SystemTime>,
 }
 
 impl<'a> Writer<'a> {
-    /// Returns what this host says about itself at this moment.
+    /// Captures this host's current settings and state for writing `change`.
     pub(crate) fn of(
         settings: &'a BindingSettings,
         published: &'a Published,
         change: &Change,
     ) -> Self {
         let writes_list = matches!(change, Change::SetVoters { voters, .. } if voters.is_some());
-        // Copied first, so that the channel is not locked while `since` runs.
+        // Copy the value first, so that the watch channel is not locked while the `since` callback
+        // runs.
         let contact = *settings.contact.borrow();
         Self {
             key: &settings.key,
@@ -62,7 +65,8 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Returns this host's candidate entry. A demoted host announces a lower priority.
+    /// Returns this host's candidate entry. `is_demoted` lowers the priority, for a host whose
+    /// health check fails.
     fn candidate(&self, session: &SessionId, is_demoted: bool) -> Candidate {
         Candidate {
             value: self.value.to_owned(),
@@ -87,15 +91,17 @@ pub(crate) struct Texts {
     pub(crate) entry_key: String,
     pub(crate) request_key: String,
     pub(crate) voters_key: String,
-    /// The key of the entry that a handover checks or a takeover deletes, or of a member's entry. Otherwise empty.
+    /// The key of the additional entry that the change affects: the successor's in a handover, the
+    /// old leader's in a takeover, or a `members/` entry. Empty for other changes.
     pub(crate) other_key: String,
-    /// The content of the entry, the list or the value that is written. Otherwise empty.
+    /// The content to write: an entry, a voter list or the trigger key's value. Empty if the change
+    /// needs none.
     pub(crate) content: Vec<u8>,
 }
 
 impl Texts {
-    /// A candidate's entry says `now` as the time of its registration. Fails if the host is to register as a
-    /// member, and has no contact.
+    /// Computes the keys and the content for `change`. `now` becomes the registration time in a
+    /// candidate entry. Fails for `RegisterMember` if the host has no heartbeat address.
     pub(crate) fn new(
         writer: &Writer<'_>,
         change: &Change,

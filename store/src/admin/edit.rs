@@ -1,4 +1,4 @@
-//! Pure: the writes by which commands and daemons change the keys outside the lock.
+//! Pure: describes writes to keys other than the lock, such as drains and switchover requests.
 
 use crate::admin::Note;
 
@@ -13,7 +13,8 @@ pub struct Edit<'a> {
     pub(crate) content: Option<Vec<u8>>,
     /// The index that the key must still have; 0 if the key must be missing.
     pub(crate) index: Option<u64>,
-    /// Other keys that must be missing. A store checks as many as fit into one transaction.
+    /// Other keys that must not exist for the edit to succeed. Only as many are checked as fit into
+    /// one transaction.
     pub(crate) missing: Vec<String>,
     /// A second key and its content, which are written first in the same transaction.
     pub(crate) annotation: Option<(String, Vec<u8>)>,
@@ -38,8 +39,8 @@ impl<'a> Edit<'a> {
         }
     }
 
-    /// Returns an edit that drains `host` unless one of its stand-ins is drained. `key_of` returns
-    /// the key that drains a host.
+    /// Returns an edit that drains `host`, unless one of `stand_ins` (the hosts expected to lead in
+    /// its place) is drained. `key_of` returns a host's drain key.
     pub(super) fn drain(
         scope: &'a str,
         key_of: impl Fn(&str) -> String,
@@ -53,7 +54,7 @@ impl<'a> Edit<'a> {
         }
     }
 
-    /// Makes the edit depend on the key's index.
+    /// Makes the edit a compare-and-swap: it succeeds only if the key still has this index.
     pub(crate) const fn if_at(mut self, index: u64) -> Self {
         self.index = Some(index);
         self

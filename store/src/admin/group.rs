@@ -1,4 +1,4 @@
-//! Pure: a group as the commands of operators read it from any store.
+//! Pure: the state of a group as operator commands read it, independent of the kind of store.
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -17,47 +17,48 @@ use crate::history::{self, History, Move};
 pub struct GroupState {
     /// The state of the lock.
     pub lock: LockState,
-    /// What is written below it.
+    /// The keys below the trigger key.
     pub entries: GroupEntries,
 }
 
-/// What a trigger key holds.
+/// The content of a group's trigger key.
 #[derive(Clone, Debug)]
 pub struct TriggerKey {
     /// The state of the lock.
     pub lock: LockState,
     /// The value as vip-manager sees it; empty if there is none.
     pub value: String,
-    /// `Some` if the key lacks the mark of a lock, whether or not a session holds it.
+    /// `Some` if the trigger key is a plain key rather than a lock (on Consul, if it lacks the lock
+    /// flag), whether or not a session holds it.
     pub regular: Option<RegularKey>,
 }
 
-/// A key that is not marked as a lock, in the terms of its store.
+/// Describes, for error messages, a trigger key that is a plain key rather than a lock.
 #[derive(Clone, Debug)]
 pub struct RegularKey {
-    /// The mark that it has.
+    /// What shows that the key is not a lock, such as `flags 0` or `without a lease`.
     pub mark: String,
-    /// The mark that a lock has.
+    /// What a lock would have instead, such as Consul's lock flag.
     pub lock_mark: String,
-    /// The command that deletes it.
+    /// The shell command that deletes the key.
     pub delete: String,
 }
 
-/// Whose a trigger key is.
+/// Which program a trigger key belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ownership {
-    /// Nothing shows another program.
+    /// There is no evidence that another program uses the key.
     Ours,
-    /// It seems to be another program's.
+    /// The key seems to belong to another program.
     Foreign {
-        /// Which program that is, and what shows it.
+        /// A message that names the other program and the evidence.
         whose: String,
-        /// What to use instead.
+        /// Advice on what the operator should do instead of using this key.
         instead: &'static str,
     },
-    /// This client may not read the keys that Patroni would have beside it.
+    /// Unknown: this client may not read the sibling keys that would identify the key as Patroni's.
     Hidden {
-        /// The rights that it lacks, as the store writes them.
+        /// The missing permissions, in the store's ACL syntax.
         rights: Vec<String>,
     },
 }
@@ -65,17 +66,19 @@ pub enum Ownership {
 /// What hosts and operators have written below a trigger key.
 #[derive(Clone, Debug)]
 pub struct GroupEntries {
-    /// What the election makes of it.
+    /// The entries as parsed for the election.
     pub read: GroupRead,
-    /// The trigger value and the session of each candidate's entry, also of one that the election ignores.
+    /// The trigger value and session of each candidate entry, including entries that the election
+    /// ignores.
     pub registered: Vec<(String, SessionId)>,
-    /// Since when each candidate or witness has been one, by trigger value.
+    /// When each candidate or witness registered, by trigger value.
     pub since: BTreeMap<String, String>,
-    /// Since when the leader leads that has written the list of voters.
+    /// When the leader that wrote the voter list began to lead.
     pub led_since: Option<String>,
-    /// The note of each drain, by trigger value. A drain without a readable note still counts in `read`.
+    /// The author and time of each drain, by trigger value. A drain whose content cannot be parsed
+    /// is missing here, but is still listed in `read`.
     pub notes: BTreeMap<String, Note>,
-    /// The newest move on record.
+    /// The most recent change of leader in the group's history.
     pub last_move: Option<Move>,
 }
 
@@ -91,7 +94,7 @@ pub struct Note {
 }
 
 impl GroupEntries {
-    /// Reads the keys below the trigger key `group`, which the store has shown at `index`.
+    /// Parses the keys below the trigger key `group`, which were read from the store at `index`.
     pub(crate) fn parse(group: &str, index: u64, keys: Vec<(String, Entry)>) -> Self {
         let candidates = entries::candidate_key(group, "");
         let registered = below(&keys, &candidates)
@@ -113,7 +116,7 @@ impl GroupEntries {
 }
 
 impl Note {
-    /// Returns the note of a command that `by` runs now.
+    /// Returns a `Note` with the author `by` and the current time.
     pub fn now(by: &str) -> Self {
         Self {
             by: by.to_owned(),
@@ -121,13 +124,14 @@ impl Note {
         }
     }
 
-    /// Returns the content of the note's key.
+    /// Serializes the note as JSON, for storing in a key.
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         // Strings always serialise.
         serde_json::to_vec(self).unwrap_or_default()
     }
 
-    /// Reads the keys below [`HOST_DRAINS`]. A key without a readable note still drains its host.
+    /// Parses the keys below [`HOST_DRAINS`] into a map from host to author and time. A key with
+    /// malformed content still drains its host.
     pub(crate) fn of_host_drains(keys: &[(String, Entry)]) -> BTreeMap<String, Self> {
         below(keys, HOST_DRAINS)
             .filter(|(host, _)| is_trigger_value(host))
@@ -145,7 +149,7 @@ impl Note {
     }
 }
 
-/// Returns the time that an entry says.
+/// Returns the `since` field of a JSON entry.
 fn time(content: &[u8]) -> Option<String> {
     #[derive(Deserialize)]
     struct Since {
@@ -155,7 +159,7 @@ fn time(content: &[u8]) -> Option<String> {
     Some(since)
 }
 
-/// Returns the keys that have the prefix, each with the rest of its name.
+/// Returns the entries whose keys start with `prefix`, with the prefix stripped from each key.
 fn below<'a>(
     keys: &'a [(String, Entry)],
     prefix: &'a str,

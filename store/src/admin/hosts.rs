@@ -1,6 +1,6 @@
-//! Pure: what a store knows about hosts apart from their entries in a group.
+//! Pure: the sessions, daemon records and health checks that a store keeps about hosts.
 //!
-//! `status` uses it to say where a host runs, and why it is no candidate.
+//! `status` uses them to show which node a host runs on, and why a host cannot lead.
 
 use std::time::Duration;
 
@@ -13,43 +13,43 @@ use crate::reason::{HostReason, NotLeadingReason};
 /// The name under which daemons register their liveness checks.
 pub const LIVENESS_SERVICE: &str = "vip-elector";
 
-/// The right without which Consul hides the sessions of other nodes, as a rule of its policies.
+/// The Consul ACL rule that a token needs to see the sessions of other nodes.
 pub const READ_SESSIONS: &str = r#"session_prefix "" { policy = "read" }"#;
 
 /// A live session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Session {
-    /// Its id.
+    /// The session ID.
     pub id: SessionId,
-    /// The name that its creator gave it; see [`crate::session_name`].
+    /// The name given to the session at its creation; see [`crate::session_name`].
     pub name: String,
-    /// The node that it belongs to: the store's name for a host.
+    /// The Consul node that the session belongs to.
     pub node: String,
-    /// How long nobody can lock its keys after its death.
+    /// How long the store refuses to lock the session's keys after the session is invalidated.
     pub lock_delay: Duration,
-    /// The checks of services that end the session when they become critical.
+    /// The IDs of the service checks that invalidate the session when they become critical.
     pub checks: Vec<String>,
 }
 
-/// What a daemon has registered about itself, with its liveness check.
+/// The status record that a daemon registers in the store together with its liveness check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Instance {
-    /// Its id, unique on its node. It names a group and the host.
+    /// The service ID, which is unique on its node and contains the trigger key and trigger value.
     pub id: String,
-    /// The name of its node.
+    /// The name of the node that the daemon runs on.
     pub node: String,
-    /// Whether the daemon says that it leads.
+    /// Whether the daemon reports that it is the leader.
     pub leads: bool,
-    /// Since when the daemon has led, or has not.
+    /// When the daemon last changed between leading and not leading.
     pub since: Option<String>,
-    /// Why the daemon would not lead; `None` if it gives no reason or an empty one.
+    /// Why the daemon cannot lead; `None` if it reports no reason or an empty one.
     pub not_leading: Option<NotLeadingReason>,
-    /// Whether neither its own check nor its node's is critical. On a lost node, nothing can change
-    /// the first one any more.
+    /// Whether neither the daemon's liveness check nor its node's `serfHealth` check is critical.
+    /// Both are needed, because the liveness check of an unreachable node keeps its last state.
     pub alive: bool,
 }
 
-/// A health check that the store runs.
+/// A Consul health check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Check {
     /// The id of the check, unique on its node.
@@ -60,9 +60,9 @@ pub struct Check {
     pub service: Option<String>,
     /// The state of the check.
     pub state: CheckState,
-    /// What the check printed last.
+    /// The output of the check's last run.
     pub output: String,
-    /// The notes of the check. For maintenance, they contain the reason.
+    /// The check's `Notes` field. For a maintenance check, it contains the reason.
     pub notes: String,
 }
 
@@ -78,10 +78,11 @@ pub enum CheckState {
     Critical,
 }
 
-/// Returns the id of the service whose check is the liveness check of a group on a host.
+/// Returns the ID of the Consul service that carries the liveness check for trigger key `key` and
+/// host `value`.
 ///
-/// A process that gives the same group a second service numbers it, because sessions may still be
-/// bound to the check of the first one.
+/// `number` is normally 1. A process that registers another service for the same group passes a
+/// higher number, because sessions may still be bound to the first service's check.
 pub(crate) fn service_id(key: &str, value: &str, number: usize) -> String {
     match number {
         1 => format!("{LIVENESS_SERVICE}/{key}/{value}"),
@@ -90,7 +91,8 @@ pub(crate) fn service_id(key: &str, value: &str, number: usize) -> String {
 }
 
 impl Instance {
-    /// Returns what the host says about itself; `None` if the ID is not one of ours.
+    /// Converts this record into the host's reason for not leading; `None` if the service ID does
+    /// not have vip-elector's format.
     pub fn into_reason(self) -> Option<HostReason> {
         let (group, host) = place(&self.id)?;
         let (why, codes) = self.not_leading.map(|said| (said.why, said.codes)).unzip();
@@ -103,8 +105,8 @@ impl Instance {
         })
     }
 
-    /// Returns the trigger value of the host that it belongs to, if it is a liveness check of this
-    /// group, and its number.
+    /// Returns the host's trigger value and the service's sequence number (see `service_id`);
+    /// `None` if the service does not belong to the group with trigger key `key`.
     pub fn host_of(&self, key: &str) -> Option<(&str, usize)> {
         let rest = self.id.strip_prefix(LIVENESS_SERVICE)?.strip_prefix('/')?;
         let rest = rest.strip_prefix(key)?;
@@ -118,13 +120,13 @@ impl Instance {
         is_trigger_value(value).then_some((value, number))
     }
 
-    /// Returns the trigger value of the host that it belongs to, whatever the group.
+    /// Returns the trigger value of the host that registered this service, for any group.
     pub fn host(&self) -> Option<&str> {
         self.id.rsplit_once('/').map(|(_, value)| value)
     }
 }
 
-/// Returns the group and the host that the id of a service names.
+/// Parses a service ID into its trigger key and trigger value.
 fn place(id: &str) -> Option<(&str, &str)> {
     let rest = id.strip_prefix(LIVENESS_SERVICE)?.strip_prefix('/')?;
     let (group, host) = rest.rsplit_once('/')?;

@@ -1,4 +1,4 @@
-//! Driver: reads and writes the histories of many groups with few requests, in either store.
+//! Driver: reads and writes the leader histories of many groups in batches, in Consul or etcd.
 
 use std::time::Duration;
 
@@ -15,7 +15,8 @@ use crate::history::{Event, History, Requesters, key};
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 impl AnyAdmin {
-    /// Returns the history of each group; `None` where the key has something else.
+    /// Returns the history of each group: empty if its history key is missing, and `None` if the
+    /// key's content cannot be parsed.
     pub async fn read_histories(&self, groups: &[&str]) -> Result<Vec<Option<History>>, Failure> {
         let mut all = Vec::new();
         for some in groups.chunks(OPERATIONS) {
@@ -26,8 +27,11 @@ impl AnyAdmin {
         Ok(all)
     }
 
-    /// Adds a host's events to each of up to [`OPERATIONS`] groups, of a process with so many `groups`. Each of `news` is
-    /// a trigger key, a trigger value and the events. A result is `Changed` if another host has written meanwhile.
+    /// Appends a host's events to the histories of up to [`OPERATIONS`] groups.
+    ///
+    /// Each item of `news` is a trigger key, a trigger value and the events. `groups` is the number
+    /// of groups in the process, which limits the size of each history. A result is `Changed` if
+    /// another host has written that history concurrently.
     pub async fn add_to_histories(
         &self,
         news: &[(&str, &str, &[Event])],
@@ -78,7 +82,8 @@ impl AnyAdmin {
         results
     }
 
-    /// Returns who has drained each host, if any was drained.
+    /// Returns the user who drained the host, for each item of `news`. Returns an empty list if no
+    /// event is a drain.
     async fn drainers(&self, news: &[(&str, &str, &[Event])]) -> Vec<Option<String>> {
         let Some((_, drained, _)) = news
             .iter()
@@ -103,8 +108,8 @@ impl AnyAdmin {
         .collect()
     }
 
-    /// Returns for each group who has last asked for a switchover, and at which index. Returns
-    /// nothing if no event is a switchover.
+    /// Returns the index and the author of each group's last switchover request. Returns an empty
+    /// list if no event is a switchover.
     async fn switchover_requesters(
         &self,
         news: &[(&str, &str, &[Event])],
@@ -134,7 +139,7 @@ impl AnyAdmin {
     }
 }
 
-/// Returns who has written a [`Note`].
+/// Returns the author stored in a key that contains a [`Note`].
 fn author(key: &Key) -> Option<String> {
     let note: Note = serde_json::from_slice(&key.value).ok()?;
     Some(note.by).filter(|by| !by.is_empty())

@@ -1,18 +1,21 @@
-//! Pure: which cluster counts, if the endpoints of a store name different ones.
+//! Pure: chooses which store cluster to trust when the configured endpoints report different ones.
 //!
-//! Each endpoint has one vote, and the cluster with the most votes counts; in a tie, none does. So hosts with the same endpoints
-//! agree, in whatever order they name them. A vote for the cluster that counts stays when its endpoint dies or names another
-//! one: the leader may still be there. Only a follower's votes move with their endpoints, because Patroni does.
+//! Each endpoint has one vote, and the cluster with the most votes is chosen; in a tie, none is.
+//! Hosts with the same endpoints therefore agree, in whatever order they list them.
+//!
+//! A vote for the chosen cluster persists when its endpoint dies or reports another cluster,
+//! because the leader may still hold the lock in the chosen one. Only in Patroni mode do votes
+//! change with their endpoints, since Patroni also moves to the new cluster.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
-/// What tells one cluster from another.
+/// The identity of a store cluster.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Cluster {
-    /// etcd's id.
+    /// An etcd cluster ID.
     Id(u64),
-    /// The addresses of Consul's servers. It has no id.
+    /// The addresses of Consul's servers, since Consul has no cluster ID.
     Servers(BTreeSet<String>),
 }
 
@@ -20,7 +23,9 @@ impl Cluster {
     fn is(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Id(one), Self::Id(other)) => one == other,
-            // Servers come and go. One of three is too few: a cluster still lists a server that was set up anew, alone.
+            // Servers can be replaced, so two lists that overlap by half are the same cluster. One
+            // of three is too few: a cluster still lists a server that was reinstalled as a cluster
+            // of its own.
             (Self::Servers(one), Self::Servers(other)) => {
                 one.intersection(other).count() * 2 >= one.len().max(other.len())
             }
@@ -45,16 +50,17 @@ impl fmt::Display for Cluster {
     }
 }
 
-/// The endpoints, in the order of the configuration.
+/// The cluster reported and voted for by each endpoint, in configuration order.
 pub(super) struct Votes(Vec<Endpoint>);
 
 #[derive(Clone)]
 struct Endpoint {
     label: String,
     vote: Option<Cluster>,
-    /// The cluster that it has last named.
+    /// The cluster that the endpoint last reported.
     named: Option<Cluster>,
-    /// Its last answer itself. The list of servers in `named` follows those of the other endpoints.
+    /// The endpoint's last response, unmodified. In contrast, the server list in `named` is also
+    /// updated from the responses of other endpoints.
     answer: Option<Cluster>,
 }
 
@@ -69,7 +75,8 @@ impl Votes {
         Self(labels.map(endpoint).collect())
     }
 
-    /// Goes on from the votes before a reload, so that a cluster which most endpoints have named still counts.
+    /// Carries over the votes from before a configuration reload, so that a cluster reported by a
+    /// majority of the old endpoints stays the chosen one.
     pub(super) fn inherit(&mut self, last: &Self) {
         let labels =
             |votes: &Self| Vec::from_iter(votes.0.iter().map(|endpoint| endpoint.label.clone()));
@@ -97,7 +104,7 @@ impl Votes {
     pub(super) fn record(&mut self, number: usize, cluster: &Cluster) {
         let last = self.0[number].answer.replace(cluster.clone());
         if matches!(cluster, Cluster::Servers(_)) && last.as_ref() == Some(cluster) {
-            // A server that is cut off repeats an old list, which must not replace a newer one.
+            // A partitioned server repeats its old server list, which must not replace a newer one.
             return;
         }
         if !self.counts(self.0[number].vote.as_ref()) {
@@ -109,12 +116,13 @@ impl Votes {
         }
     }
 
-    /// Frees an endpoint to vote for the next cluster that it names.
+    /// Clears an endpoint's vote, so that it votes for the next cluster that it reports.
     pub(super) fn withdraw(&mut self, number: usize) {
         self.0[number].vote = None;
     }
 
-    /// Keeps up with a Consul whose servers change: one by one, or all at once if most endpoints say so.
+    /// Updates the stored Consul server lists after a membership change. Servers may be replaced
+    /// one by one, or all at once if a majority of the endpoints reports the new list.
     fn follow_servers(&mut self, cluster: &Cluster) {
         let naming = self
             .0
@@ -133,23 +141,24 @@ impl Votes {
         }
     }
 
-    /// Returns whether this endpoint has answered, and those that have not cannot change the choice.
+    /// Returns whether this endpoint has responded and the chosen cluster has an absolute majority,
+    /// so that outstanding responses cannot change the choice.
     pub(super) fn is_settled_for(&self, number: usize) -> bool {
         let has_majority = |cluster| self.votes_for(cluster) * 2 > self.0.len();
         self.0[number].named.is_some() && self.chosen().is_some_and(has_majority)
     }
 
-    /// Returns whether the endpoint is known to belong to the cluster that counts.
+    /// Returns whether the endpoint is known to belong to the chosen cluster.
     pub(super) fn is_ours(&self, number: usize) -> bool {
         self.counts(self.0[number].named.as_ref())
     }
 
-    /// Returns why the endpoint must not be used, if it is known to belong to a cluster that does not count.
+    /// Returns an error message if the endpoint has reported a cluster that is not the chosen one.
     pub(super) fn refusal(&self, number: usize) -> Option<String> {
         (self.0[number].named.is_some() && !self.is_ours(number)).then(|| self.describe())
     }
 
-    /// Returns why any endpoint must not be used.
+    /// Returns an error message if any endpoint has reported a cluster that is not the chosen one.
     pub(super) fn conflict(&self) -> Option<String> {
         (0..self.0.len()).find_map(|number| self.refusal(number))
     }
@@ -203,12 +212,14 @@ impl Votes {
 mod tests {
     use super::*;
 
-    /// Each letter is an endpoint.
+    /// Creates `Votes` with one endpoint for each character of `labels`.
     fn votes(labels: &str) -> Votes {
         Votes::new(labels.chars().map(String::from))
     }
 
-    /// Returns the endpoints that are ours after these answers. An answer is an endpoint, then an id or a letter for each server.
+    /// Records the space-separated `answers`, and returns the labels of the endpoints in the chosen
+    /// cluster. Each answer is an endpoint's label, followed by a numeric etcd cluster ID or by one
+    /// letter for each Consul server.
     fn ours(votes: &mut Votes, answers: &str) -> String {
         for (label, name) in answers.split(' ').map(|answer| answer.split_at(1)) {
             let servers = Cluster::Servers(name.chars().map(String::from).collect());

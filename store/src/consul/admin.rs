@@ -1,6 +1,6 @@
-//! Driver: Consul as the store of the operators' commands.
+//! Driver: implements `Admin`, the store interface for operator commands, for Consul.
 //!
-//! The transactions that write are in `edits.rs`.
+//! The write transactions are in `edits.rs`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -46,8 +46,9 @@ impl Admin for Client {
         timeout: Duration,
     ) -> Result<Vec<GroupState>, Failure> {
         let read = Client::read_groups(self, groups, timeout).await?;
-        // A transaction does not say that it has hidden keys. A request for the keys of one group does,
-        // and each leader has one below its trigger key.
+        // A transaction silently omits keys that the ACL hides. A leader always has an entry below
+        // its trigger key, so if none is visible, repeat the read as a prefix query, which reports
+        // the missing permission.
         let is_bare = |keys: &GroupKeys| {
             let entry = keys.key.entry.as_ref();
             entry.is_some_and(|key| key.session.is_some()) && keys.below.entries.is_empty()
@@ -73,7 +74,8 @@ impl Admin for Client {
         Ok(read.await?.lock(group))
     }
 
-    /// If the token may not read the entries, Consul before 1.11 shows none; with later versions, this fails.
+    /// If the token may not read the entries, Consul before 1.11 returns an empty list; with later
+    /// versions, this call fails.
     async fn watch_entries(
         &self,
         group: &str,
@@ -142,7 +144,8 @@ impl Admin for Client {
         self.instances(LIVENESS_SERVICE, timeout).await
     }
 
-    /// The agent's settings name the node, and so do its checks. A token may be allowed to read only one of them.
+    /// Reads the node name from the agent's settings, or else from its checks, since a token may be
+    /// allowed to read only one of the two.
     async fn own_node(&self, timeout: Duration) -> Option<String> {
         match self.agent_settings(timeout).await {
             Ok(agent) => Some(agent.node),
@@ -177,7 +180,8 @@ impl Admin for Client {
             .zip(edits);
         let indexes = results.map(|(keys, edit)| match keys?.last() {
             Some((_, entry)) => Ok(entry.modify_index),
-            // Only the index of a new switchover request is used.
+            // A missing index is an error only when creating a switchover request; no caller uses
+            // the index of other edits.
             None if edit.index == Some(0) => Err(unavailable(doing, UNSHOWN)),
             None => Ok(0),
         });

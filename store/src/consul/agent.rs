@@ -1,4 +1,4 @@
-//! Asks an agent about itself and about the checks of its node.
+//! Queries a Consul agent for its node name and its node's health checks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,12 +12,12 @@ use crate::consul::request::{Operation, Request};
 use crate::deadline::Deadline;
 use crate::text as name;
 
-/// How much longer than other answers the list of an agent's checks may be, in bytes. Each check has up
-/// to 4 KiB of output.
+/// The extra response size allowed for an agent's list of checks, in bytes. Each check has up to 4
+/// KiB of output.
 const ROOM_FOR_CHECKS: usize = 3 * 1024 * 1024;
 
-/// The types of the checks whose state is the exit status of a program. For them, `warning` means 1, with which most
-/// programs fail.
+/// The check types whose state comes from a program's exit status. For these, `warning` means exit
+/// status 1, which is how most programs report failure.
 const SCRIPTS: [&str; 2] = ["script", "docker"];
 
 /// The intervals of an agent's script checks, by check ID, formatted as Go formats durations.
@@ -46,8 +46,8 @@ impl Client {
         name::node(wire.config.node_name).map_err(|why| reply.invalid_answer(&why))
     }
 
-    /// Returns the name of the agent's node, taken from the checks that the agent runs; `None` if
-    /// the token sees none of them. Needs no other right than to read one of these checks.
+    /// Returns the agent's node name, taken from its health checks; `None` if the token can see no
+    /// check. Needs only the permission to read one check.
     ///
     /// # Errors
     /// See [`Failure`].
@@ -65,8 +65,8 @@ impl Client {
             .transpose()
     }
 
-    /// Returns the agent's checks that the token may read, and which of them are scripts. The agent answers
-    /// without the servers, though sometimes slowly.
+    /// Returns the agent's checks that the token may read, and the intervals of the script checks
+    /// among them. The agent can answer without reaching the servers, though sometimes slowly.
     pub(super) async fn checks_and_scripts(
         &self,
         timeout: Duration,
@@ -74,7 +74,8 @@ impl Client {
         let doing = "ask the agent for its checks".to_owned();
         let mut request = Request::get(Operation::ReadChecks, "agent/checks", doing);
         request.extra_bytes = ROOM_FOR_CHECKS;
-        // A slow answer must not turn other requests away from this agent.
+        // Treat this like a blocking query, so that a slow response does not make other requests
+        // switch to another endpoint.
         request.waits = true;
         let reply = self.send(&request, Deadline::within(timeout)).await?;
         let checks: BTreeMap<String, WireCheck> = reply.json()?;
@@ -130,8 +131,8 @@ impl Client {
             Some(node) => Request::get(Operation::ReadChecks, "health/node", doing).segment(node),
             None => Request::get(Operation::ReadChecks, "agent/checks", doing),
         };
-        // The filter only keeps the answer small. An id with quotes goes without it, because not
-        // all versions of Consul can escape them.
+        // The filter only reduces the response size. Omit it for an ID with quotes or backslashes,
+        // which not all Consul versions can escape.
         let request = if id.contains(['"', '\\']) {
             request
         } else {

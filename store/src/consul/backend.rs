@@ -1,4 +1,4 @@
-//! Driver: Consul as the store for all groups of a process.
+//! Driver: implements `Backend` for Consul, serving all groups of a process.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::consul::client::Client;
 use crate::consul::watches::FolderWatches;
 use crate::{Backend, Group, Outcome};
 
-/// Consul as a store: the client and the watches of all groups.
+/// The Consul client and the key watches that all groups of a process share.
 #[derive(Clone)]
 pub struct ConsulBackend {
     client: Client,

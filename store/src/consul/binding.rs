@@ -30,19 +30,19 @@ pub struct ConsulGroup {
     settings: BindingSettings,
     liveness: Option<Liveness>,
     published: Published,
-    /// The node that the sessions belong to; known as soon as a session or our liveness check was
-    /// found there. It is kept, so that another endpoint does not tie a session to another host's
-    /// health. It is only forgotten when the agent of that node is gone and no session is left
-    /// there.
+    /// The Consul node that this group's sessions belong to, learned from a session or from the
+    /// liveness check. It is cached so that switching endpoints does not bind a session to another
+    /// host's health. It is cleared only when that node's agent is gone and no session is left on
+    /// the node.
     session_node: Mutex<Option<String>>,
     /// When Consul last refused a session for an unknown node; `None` once a session was created.
     node_lost_at: Mutex<Option<Instant>>,
-    /// The sessions that are in use. Their node must have the liveness check.
+    /// The sessions in use. While there are any, the liveness check must stay on their node.
     sessions: Mutex<BTreeSet<SessionId>>,
 }
 
 impl ConsulGroup {
-    /// Returns a binding that sends the calls of a group through `client`.
+    /// Creates the state for one group, whose calls are sent through `client`.
     pub fn new(client: Client, settings: BindingSettings, published: Published) -> Self {
         let liveness = Liveness::of(&settings);
         if let Some(liveness) = &liveness {
@@ -83,8 +83,8 @@ impl ConsulGroup {
                 let deadline = Deadline::within(timeout);
                 let created = self.create(&name, liveness, timeout).await;
                 if let (Err(_), Some(liveness)) = (&created, &self.liveness) {
-                    // Without a session nothing passes the check, which would otherwise update the
-                    // service.
+                    // Update the service's published status here. That normally happens when the
+                    // liveness check is refreshed, which requires a session.
                     liveness.update_service(deadline).await;
                 }
                 created.map(Answer::Created)
@@ -168,8 +168,7 @@ impl ConsulGroup {
         })
     }
 
-    /// Returns what a listing of the keys below the trigger key contains, and logs the entries that
-    /// are ignored.
+    /// Parses a listing of the keys below the trigger key, and logs the entries that are ignored.
     pub(super) fn group(&self, read: PrefixRead) -> GroupRead {
         let key = &self.settings.key;
         let (group, ignored) = read.group(key);
@@ -216,9 +215,9 @@ impl crate::Group for ConsulGroup {
         self.settings.can_share_session(&other.settings)
     }
 
-    /// Gives the service of the liveness check another name if an earlier class with the same
-    /// trigger key already uses its name. A session that other groups still use may be bound to the
-    /// check of that service.
+    /// Renames the liveness service if an earlier set of session-sharing groups with the same
+    /// trigger key already uses its name. A session that other groups still use may be bound to
+    /// that service's check.
     fn begins_class(&mut self, earlier: usize) {
         if let Some(liveness) = self.liveness.as_mut().filter(|_| earlier > 0) {
             liveness.rename(&self.settings, earlier + 1);

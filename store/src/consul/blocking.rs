@@ -57,7 +57,8 @@ const fn watch_timeout(wait: Duration) -> Duration {
         .saturating_add(SLACK)
 }
 
-/// Returns the longest wait with which the answer comes before the client's own timeout.
+/// Returns the longest `wait` parameter with which Consul still responds before the client's
+/// `timeout`.
 fn longest_wait(timeout: Duration) -> Duration {
     let slack = SLACK.min(timeout / 4);
     (timeout - slack) * 16 / 17

@@ -1,4 +1,4 @@
-//! Driver: sends requests to one endpoint after the other, within their timeout.
+//! Driver: sends requests to Consul, failing over between endpoints within each request's timeout.
 
 pub(super) mod borrowed_token;
 
@@ -30,20 +30,20 @@ use crate::deadline::Deadline;
 use crate::explanation::{self, unavailable};
 use crate::renewal::Renewal;
 
-/// A client for Consul. Clones share connections, secrets and the choice of endpoint.
+/// A client for Consul. Clones share connections, credentials and the preferred endpoint.
 ///
 /// Endpoints are tried in order, starting with the one that worked last. A call moves on to the
-/// next endpoint only if it could not connect, so that nothing is ever sent twice. If an answer is
-/// missing for another reason, the *next* call starts with another endpoint. The same happens while
-/// an answer takes more than half of the call's time.
+/// next endpoint only if it could not connect, so that no request is sent twice. If a response is
+/// missing for another reason, or takes more than half of the call's timeout, *later* calls start
+/// with another endpoint.
 ///
-/// The [`Transport`] can be replaced at any time; calls that are under way finish on the old one. A
-/// request that Consul denied has not been carried out, so it is sent once more if there is another
-/// token by then.
+/// The [`Transport`] can be replaced at any time; calls in flight finish on the old one. A request
+/// that Consul has denied had no effect, so it is retried once if the token has changed meanwhile.
 #[derive(Clone)]
 pub struct Client {
     shared: Arc<Shared>,
-    /// The label of the only endpoint that this client may ask; `None` if it may ask all of them.
+    /// The label of the single endpoint that this client is restricted to; `None` if it may use all
+    /// endpoints.
     only: Option<String>,
 }
 
@@ -52,11 +52,12 @@ struct Shared {
     token_reloads: ReloadRequests,
     token_trials: tokio::sync::Mutex<Trials>,
     may_elect: Option<MayElect>,
-    /// The address that gave the newest answer to a consistent read.
+    /// The server address that answered the latest consistent read.
     answered_from: Mutex<Option<SocketAddr>>,
     /// When a connection was last refused or broke, by the label of its endpoint.
     interruptions: Mutex<BTreeMap<String, Instant>>,
-    /// The thread that sends all requests, if it is not the one that makes them.
+    /// The dedicated thread that sends all requests; `None` if they are sent from the caller's
+    /// thread.
     thread: Option<RuntimeThread>,
 }
 
@@ -70,7 +71,7 @@ impl Client {
         Ok(Self::of(transport, None))
     }
 
-    /// Returns a client for a transport that is prepared already.
+    /// Creates a client from an existing transport.
     pub(super) fn over(
         way: Transport,
         thread: Option<RuntimeThread>,
@@ -135,8 +136,8 @@ impl Client {
         &self.shared.token_reloads
     }
 
-    /// Returns a client for each endpoint, in order, that asks only this endpoint. This matters
-    /// because agents do not share all that they know.
+    /// Returns one client for each endpoint, in configuration order, each restricted to its
+    /// endpoint. This is needed for agent-local state, such as TTL checks.
     pub fn clients_per_endpoint(&self) -> Vec<Self> {
         let only = |endpoint: &Endpoint| Self {
             shared: Arc::clone(&self.shared),
@@ -145,20 +146,20 @@ impl Client {
         self.transport().endpoints().iter().map(only).collect()
     }
 
-    /// Returns the label of the only endpoint that this client may ask, if there is such a limit.
+    /// Returns the label of the endpoint that this client is restricted to, if any.
     pub fn label(&self) -> Option<&str> {
         self.only.as_deref()
     }
 
-    /// Returns the address that answered the newest consistent read. At that time, a raft leader
-    /// with a majority was behind this address. `None` before the first such read, and if the
-    /// answer came through a Unix socket.
+    /// Returns the server address that answered the latest consistent read, and so could reach a
+    /// raft leader with a quorum at that time. `None` before the first such read, or if the
+    /// response came through a Unix socket.
     pub(crate) fn answered_from(&self) -> Option<SocketAddr> {
         *lock(&self.shared.answered_from)
     }
 
-    /// Returns when a connection to an endpoint that this client may ask was last refused or broke, for
-    /// any request of any clone. The agent may have restarted then.
+    /// Returns when a connection to one of this client's endpoints was last refused or broken,
+    /// which suggests an agent restart. Requests from all clones are taken into account.
     pub(crate) fn interrupted_at(&self) -> Option<Instant> {
         let interruptions = lock(&self.shared.interruptions);
         match &self.only {
@@ -167,17 +168,17 @@ impl Client {
         }
     }
 
-    /// Returns whether there is still an endpoint that this client may ask.
+    /// Returns false if this client is restricted to an endpoint that is no longer configured.
     pub(super) fn has_endpoint(&self) -> bool {
         self.span(&self.transport()).is_some()
     }
 
-    /// Returns whether a thread is there only to send the requests.
+    /// Returns whether requests are sent from a dedicated thread.
     pub(crate) fn has_own_thread(&self) -> bool {
         self.shared.thread.is_some()
     }
 
-    /// Starts a task that makes many requests, on the thread that sends them.
+    /// Spawns a request-heavy task on the thread that sends the requests to Consul.
     pub(crate) fn spawn<F>(&self, work: F) -> JoinHandle<F::Output>
     where
         F: Future<Output: Send> + Send + 'static,
@@ -200,7 +201,7 @@ impl Client {
         };
         let (client, sent) = (self.clone(), request.clone());
         let send = async move { client.send_from_here(&sent, deadline).await };
-        // The set ends the request if nobody waits for it any more.
+        // Use a `JoinSet`, which aborts the request if this future is dropped.
         let mut one = JoinSet::new();
         one.spawn_on(send, thread.runtime());
         match one.join_next().await {
@@ -240,8 +241,8 @@ impl Client {
         }
     }
 
-    /// Returns the current transport if its secrets differ from the denied ones. If they do not,
-    /// asks for a reload of the token file first.
+    /// Returns the current transport if its credentials differ from those of the `denied`
+    /// transport. If they are still the same, reloads the token file first and compares again.
     async fn with_other_secrets(
         &self,
         denied: &Transport,
@@ -309,8 +310,8 @@ impl Client {
         Err(unavailable(&request.doing, why))
     }
 
-    /// Returns the index of the first endpoint to try, and how many to try. `None` if this client
-    /// may not ask any of them.
+    /// Returns the index of the first endpoint to try, and how many endpoints to try. `None` if
+    /// this client is restricted to an endpoint that is no longer configured.
     fn span(&self, way: &Transport) -> Option<(usize, usize)> {
         let endpoints = way.endpoints();
         match &self.only {

@@ -1,4 +1,5 @@
-//! Driver: tells Consul's clusters apart by their servers. No other answer shows the cluster, so each endpoint is asked regularly.
+//! Driver: identifies each endpoint's Consul cluster by its list of raft peers. Other responses do
+//! not identify the cluster, so each endpoint is polled.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +13,8 @@ use crate::consul::transport::Transport;
 use crate::deadline::Deadline;
 use crate::explanation::Explanation;
 
-/// Returns why the endpoint with this index must get no request, if so.
+/// Returns an explanation if the endpoint with index `at` must not be used, because it belongs to
+/// another cluster or the check has timed out.
 pub(super) async fn refusal(way: &Transport, at: usize, deadline: Deadline) -> Option<Explanation> {
     let clusters = way.clusters()?;
     clusters.ask(|at| ask_for_servers(way.clone(), at).map(drop).boxed());
@@ -22,7 +24,8 @@ pub(super) async fn refusal(way: &Transport, at: usize, deadline: Deadline) -> O
     }
 }
 
-/// Needs no right, and no raft leader.
+/// Fetches and records the raft peers of the endpoint with index `at`. The request needs neither an
+/// ACL permission nor a raft leader.
 async fn ask_for_servers(way: Transport, at: usize) -> Option<()> {
     let doing = "ask for the servers".to_owned();
     let request = Request::get(Operation::ReadChecks, "status/peers", doing).query("stale", "");
@@ -34,7 +37,7 @@ async fn ask_for_servers(way: Transport, at: usize) -> Option<()> {
         Deadline::within(PACE),
     );
     let servers: BTreeSet<String> = reply.await.ok()?.json().ok()?;
-    // A server that waits to join a cluster lists none.
+    // A server that has not joined a cluster yet returns an empty list.
     if !servers.is_empty() {
         way.clusters()?.record(at, &Cluster::Servers(servers));
     }

@@ -1,7 +1,8 @@
-//! Driver: limits the opening of each connection to its share of the call's time.
+//! Driver: applies a per-request connect timeout, which is a share of the call's total timeout.
 //!
-//! Only here can "could not connect" be distinguished from "no answer". In the first case nothing
-//! has reached a server, so any call may go to the next endpoint. In the second case it may not.
+//! Only this layer can distinguish a failure to connect from a missing response. After a failure to
+//! connect, nothing has reached a server, so the call may safely be retried at the next endpoint.
+//! After a missing response, it may not.
 
 use std::error::Error;
 use std::future::{Future, pending};
@@ -21,8 +22,8 @@ pub(super) async fn with_share<F: Future>(share: Duration, request: F) -> F::Out
     SHARE.scope(share, request).await
 }
 
-/// Limits the opening of one connection (TCP and TLS) to the share of the request that needs it.
-/// The attempt also ends when the host's name gets another address meanwhile.
+/// Applies the current request's connect timeout to one connection attempt (TCP and TLS). Also
+/// aborts the attempt if the host name resolves to different addresses meanwhile.
 pub(super) fn bounded<F, C>(
     connecting: F,
     host: Option<NamedHost>,
@@ -30,8 +31,8 @@ pub(super) fn bounded<F, C>(
 where
     F: Future<Output = Result<C, BoxError>> + Send,
 {
-    // The share is read here and not in the future below, because the pool may finish a connection
-    // in its own task, outside the scope.
+    // Read the task-local timeout here rather than in the future below, because the pool may finish
+    // connecting in its own task, where the value is not set.
     let share = SHARE.try_with(Duration::clone).unwrap_or(Duration::MAX);
     let moves = async move {
         match host {
@@ -52,7 +53,7 @@ where
 /// Why an attempt to open a connection was given up.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum NotOpened {
-    /// Its share of the time was over.
+    /// The connect timeout has elapsed.
     #[error("no connection within {} ms", .0.as_millis())]
     TooSlow(Duration),
     /// The host's name has another address now.
@@ -60,7 +61,7 @@ pub(super) enum NotOpened {
     Moved,
 }
 
-/// Returns why a connection was given up, if the error says so.
+/// Returns why the connection attempt was aborted, if `error` was caused by `bounded`.
 pub(super) fn given_up(error: &reqwest::Error) -> Option<&NotOpened> {
     let mut causes = successors(error.source(), |&cause| cause.source());
     causes.find_map(|cause| cause.downcast_ref())

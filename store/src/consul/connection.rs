@@ -20,7 +20,7 @@ use crate::entries::HOST_DRAINS;
 use crate::hub::{GroupClient, Hub};
 use crate::owner::Guarded;
 
-/// A client, and the requests that the groups of a process share through it.
+/// A daemon's connection to Consul: the client, and the request batching that its groups share.
 #[derive(Clone)]
 pub struct ConsulConnection {
     client: Client,
@@ -38,7 +38,7 @@ impl ConsulConnection {
         }
     }
 
-    /// Returns the client, for what only Consul has.
+    /// Returns the underlying client, for Consul-specific requests.
     pub const fn client(&self) -> &Client {
         &self.client
     }

@@ -1,4 +1,4 @@
-//! Driver: the transactions for the writes of commands.
+//! Driver: builds and sends the Consul transactions for the writes of operator commands.
 
 use std::time::Duration;
 
@@ -29,7 +29,8 @@ impl Client {
         self.transact_in_batches(&parts, timeout).await
     }
 
-    /// Carries out any number of parts, as many in each transaction as fit. Returns a result for each.
+    /// Packs the parts into as few transactions as the operation limit allows, and sends them.
+    /// Returns one result for each part.
     pub(super) async fn transact_in_batches(
         &self,
         parts: &[Part<'_>],
@@ -44,8 +45,9 @@ impl Client {
     }
 }
 
-/// Returns the transaction that takes the guard and the voter list from a free lock. `index` is the
-/// index at which the lock was seen; `None` if it was missing.
+/// Returns the transaction for a forced failover: it deletes the voter list `list`, and resets the
+/// free lock's flags, which referred to that list. `index` is the index at which the lock was read;
+/// `None` if the lock was missing.
 pub(super) fn forced_failover<'a>(key: &'a str, index: Option<u64>, list: &'a str) -> Part<'a> {
     let operations = vec![
         index.map_or(Op::CheckNotExists(key), |index| Op::CheckIndex(key, index)),

@@ -24,11 +24,12 @@ const KEEPALIVE_RETRIES: u32 = 3;
 /// The address of one Consul agent, and the connections to it.
 pub(super) struct Endpoint {
     label: String,
-    /// `None` if it does not speak TLS.
+    /// The TLS certificates; `None` if the endpoint does not use TLS.
     pub(super) certificates: Option<Certificates>,
     pub(super) base: Url,
     usual: Pool,
-    /// A connection keeps a buffer of up to 400 KiB after a long answer. In one pool, all would have one in the end.
+    /// A separate pool for large prefix listings. A connection keeps a buffer of up to 400 KiB
+    /// after a long response, so in a shared pool every connection would end up with one.
     for_folders: Pool,
     /// The name of the host and its addresses; `None` if the endpoint is an IP address or a path.
     pub(super) host: Option<NamedHost>,
@@ -98,7 +99,8 @@ impl Endpoint {
         }
     }
 
-    /// Says why a connection has failed.
+    /// Explains a connection error for the operator. A TLS error also starts a reload of the
+    /// certificates.
     pub(super) fn failed(&self, error: &reqwest::Error) -> Explanation {
         let of_tls = self.certificates.as_ref().and_then(|it| it.failed(error));
         of_tls.unwrap_or_else(|| Explanation::foreign(error::explain(error)))

@@ -17,7 +17,8 @@ use crate::consul::request::{Operation, Request};
 use crate::explanation::{self, Explanation};
 use crate::text::{innermost, root_cause, shorten};
 
-/// Accepts an answer, or returns the failure that its status and text mean for the request.
+/// Returns `Ok` if the response is acceptable for the request, and otherwise the failure that its
+/// status and body indicate.
 pub(super) fn classify(
     request: &Request,
     status: StatusCode,
@@ -100,18 +101,21 @@ fn kind_of(operation: Operation, status: StatusCode, body: &[u8]) -> Option<Fail
     let body = String::from_utf8_lossy(body);
     let says = |words: &str| body.contains(words);
     match operation {
-        // A missing key and a transaction that was rolled back are answers, not failures.
+        // A missing key and a rolled-back transaction are valid responses, which the caller
+        // interprets.
         Operation::ReadKey | Operation::ReadGroup if status == StatusCode::NOT_FOUND => {
             return None;
         }
         Operation::Transact | Operation::TransactGroup if status == StatusCode::CONFLICT => {
             return None;
         }
-        // Consul 1.7 with ACLs says this; later versions report success.
+        // Consul 1.7 with ACLs returns this error for a missing session; later versions report
+        // success.
         Operation::DestroySession | Operation::DeposeSession if says("Unknown session") => {
             return None;
         }
-        // Versions after 1.11 say this, and 1.8 with ACLs. Without ACLs, 1.8 reports success.
+        // Consul after 1.11, and 1.8 with ACLs, return this error for a missing service. Without
+        // ACLs, 1.8 reports success.
         Operation::RemoveService if says("Unknown service") => return None,
         // Both mean that there is no such check. The first text comes from Consul with ACLs or
         // after 1.11, the second one from older versions without ACLs.
@@ -144,7 +148,8 @@ fn kind_of(operation: Operation, status: StatusCode, body: &[u8]) -> Option<Fail
     } else if creating && says("is in critical state") {
         FailureKind::CheckCritical
     } else if creating && (says("Missing check ") || says(NO_NODE)) {
-        // The agent will register a node that is still missing, just as it does with a check.
+        // Treat a missing node like a missing check, since the agent will register either one at
+        // its next sync.
         FailureKind::CheckMissing
     } else if (creating && says("Invalid Session TTL")) || (status.is_client_error() && !busy) {
         FailureKind::Refused
@@ -153,7 +158,7 @@ fn kind_of(operation: Operation, status: StatusCode, body: &[u8]) -> Option<Fail
     })
 }
 
-/// Consul's message when it does not know the node that a session shall belong to.
+/// Consul's error message for creating a session on a node that it does not know.
 const NO_NODE: &str = "Missing node registration";
 
 pub(super) fn denies(words: &str) -> bool {
@@ -204,10 +209,10 @@ fn hint(
     }
 }
 
-/// Classifies a rollback by the reasons that Consul gives for the failed operations.
+/// Classifies a rolled-back transaction by the errors that Consul reports for its operations.
 ///
-/// If there are several reasons, the most informative one counts: a dead session before the state
-/// of the lock, and the state of the lock before a key that has changed.
+/// If there are several errors, the most informative one wins: an invalid session over the state of
+/// the lock, and the state of the lock over a changed key.
 pub(super) fn sort_rollback(request: &Request, reasons: &[String]) -> Failure {
     let kinds: Vec<FailureKind> = reasons.iter().map(|said| kind_of_rollback(said)).collect();
     let kind = [
@@ -226,8 +231,8 @@ pub(super) fn sort_rollback(request: &Request, reasons: &[String]) -> Failure {
     refusal(request, StatusCode::CONFLICT, kind, &words, &said)
 }
 
-/// Classifies one reason. Only looks at the beginning and the end of the sentence, because the
-/// key's name in the middle may contain any text.
+/// Classifies the error of one transaction operation. Only matches the start and the end of the
+/// message, because the key name in the middle may contain any text.
 fn kind_of_rollback(said: &str) -> FailureKind {
     if said.starts_with("Permission denied") || said.starts_with("ACL not found") {
         FailureKind::Denied
@@ -257,7 +262,8 @@ fn kind_of_rollback(said: &str) -> FailureKind {
     }
 }
 
-/// Returns the failure for a request that the ACL refuses although the status does not say so.
+/// Returns a `Denied` failure, for a response that the ACL has filtered although its HTTP status is
+/// not an error.
 pub(super) fn denied(request: &Request, why: &str) -> Failure {
     let why = format!("{why}; the token needs {}", request.right());
     explanation::failure(FailureKind::Denied, &request.doing, why)
@@ -273,8 +279,8 @@ pub(super) fn explain(error: &(dyn Error + 'static)) -> String {
     }
 }
 
-/// Returns advice for a Unix socket. Connections to an IP address fail with other errors than these
-/// two of `connect(2)`.
+/// Returns advice for `ENOENT` or `EACCES` from `connect(2)`. These errors indicate a Unix socket,
+/// since connections to an IP address fail with others.
 fn about_socket(error: &io::Error) -> Option<&'static str> {
     if error.kind() == io::ErrorKind::NotFound {
         Some("no socket is there: start consul, or write the path of its unix socket")

@@ -79,7 +79,8 @@ pub(super) enum AttemptError {
 }
 
 impl AttemptError {
-    /// Returns whether an agent that restarts causes this. One that is only silent does not.
+    /// Returns whether the connection was refused or broken, as happens during an agent restart. A
+    /// timeout is not an interruption.
     pub(super) fn is_interruption(&self) -> bool {
         matches!(self, Self::NotConnected(_) | Self::Broken(_))
     }
@@ -93,8 +94,8 @@ impl AttemptError {
     }
 }
 
-/// Sends a request to one endpoint within its share of the time. Tries all addresses that belong to
-/// the endpoint's name, until something may have been sent.
+/// Sends a request to one endpoint; `share` is the time allowed for connecting. If the endpoint's
+/// name has several addresses, tries each in turn, but stops once the request may have been sent.
 pub(super) async fn send_to_endpoint(
     way: &Transport,
     endpoint: &Endpoint,
@@ -119,12 +120,12 @@ pub(super) async fn send_to_endpoint(
         let left = until.saturating_duration_since(Instant::now());
         let share = left / u32::try_from(untried).unwrap_or(u32::MAX);
         match attempt(way, endpoint, request, share, deadline).await {
-            // All of them were tried, one after the other.
+            // The HTTP client has already tried all addresses.
             Err(AttemptError::NotConnected(why)) => {
                 last = Some(why);
                 tried.extend(addresses);
             }
-            // Only the first one was tried.
+            // After a connect timeout, only the first address has been tried.
             Err(AttemptError::ConnectTimeout(why)) => {
                 last = Some(why);
                 host.turn_from(*first);
@@ -220,14 +221,15 @@ async fn exchange(
         }
         (_, _) => {}
     }
-    // A proxy says so of a password, and of a client certificate.
+    // A proxy returns 401 for a wrong password, and 400 for a bad client certificate. Reload the
+    // rejected credential.
     if status == StatusCode::UNAUTHORIZED {
         way.renew_login().await;
     } else if let (StatusCode::BAD_REQUEST, Some(certificates)) = (status, &endpoint.certificates) {
         certificates.refused();
     }
     accepted.map_err(|failure| match status {
-        // A proxy says so when its own connection to the agent was refused or broke.
+        // A proxy returns 502 when its own connection to the agent was refused or broken.
         StatusCode::BAD_GATEWAY => AttemptError::Broken(failure),
         _ => AttemptError::Failed(failure),
     })?;

@@ -1,4 +1,4 @@
-//! Driver: Consul as a follower's [`Reader`].
+//! Driver: implements [`Reader`], the read-only store interface for Patroni mode, for Consul.
 
 use std::time::Duration;
 

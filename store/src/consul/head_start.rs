@@ -1,9 +1,12 @@
-//! Driver: proves which locks are abandoned before the groups that want them run.
+//! Driver: reads the locks at startup, before their groups run, so that lock-delays start early.
 //!
-//! An abandoned lock may be taken a lock-delay after a proof that it is one. It takes seconds until
-//! thousands of groups have started, and the proofs are made meanwhile. Such a proof is as good as one
-//! that a group makes itself before its process is frozen for a while. For that, no other process of this host may
-//! run for the group any more when the proof is made: it could vouch for the last leader.
+//! A host may take an abandoned lock (free, but not cleanly released) one lock-delay after a
+//! consistent read has shown that state. Starting thousands of groups takes seconds, so these reads
+//! are made in the meantime. This is as safe as if a group had made the read itself, and its
+//! process had then been paused.
+//!
+//! No other process on this host may still be running the group at the time of the read, since such
+//! a process could extend the last leader's lease.
 
 use std::time::Duration;
 
@@ -21,20 +24,21 @@ use crate::consul::request::Operation;
 use crate::consul::txn::{KeyLookup, Op, Part, Write};
 use crate::entries;
 
-/// How many locks are looked at together.
+/// How many locks are read in one transaction.
 pub const LOCKS: usize = OPERATIONS;
 
 /// How long one request may take.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How often to look at the same locks.
+/// The maximum number of attempts for one batch of locks, if other hosts write them concurrently.
 const LOOKS: u32 = 4;
 
-/// How many operations it takes to mark a missing key.
+/// The number of transaction operations needed to create a missing key as an abandoned lock.
 const TO_MARK: usize = 2;
 
-/// Looks at some locks, at most [`LOCKS`], and marks those that are missing as abandoned. If Consul refuses
-/// that or does not answer, nothing is proven: the groups find out themselves, and say so.
+/// Reads up to [`LOCKS`] locks, creates the missing ones as abandoned, and sets `proof` for each
+/// abandoned lock. Errors are ignored: each group then reads its lock itself, and reports the
+/// error.
 pub async fn prove(client: &Client, locks: &[ProvenLock]) {
     let keys: Vec<&str> = locks.iter().map(|lock| &*lock.key).collect();
     let Ok(foreign) = client.patroni_keys(&keys, TIMEOUT).await else {
@@ -49,7 +53,8 @@ pub async fn prove(client: &Client, locks: &[ProvenLock]) {
     }
 }
 
-/// Returns whether this is all that can be done. If not, another host is marking the same keys.
+/// Makes one attempt to read the locks and create the missing ones. Returns false if a conflict, as
+/// with another host creating the same keys, calls for a retry.
 async fn look(client: &Client, locks: &[ProvenLock]) -> bool {
     let keys: Vec<&str> = locks.iter().map(|lock| &*lock.key).collect();
     let Ok(read) = client.read_together(&keys, TIMEOUT).await else {
@@ -72,8 +77,8 @@ async fn look(client: &Client, locks: &[ProvenLock]) -> bool {
     true
 }
 
-/// Marks missing keys as abandoned, except those whose last leader has left a list of voters. Returns
-/// whether none of them has changed meanwhile.
+/// Creates missing trigger keys as abandoned locks, except where the last leader has left a voter
+/// list. Returns false if any write failed because its key or a voter list exists.
 async fn mark(client: &Client, locks: &[&ProvenLock]) -> bool {
     let lists: Vec<String> = locks
         .iter()
@@ -96,7 +101,7 @@ async fn mark(client: &Client, locks: &[&ProvenLock]) -> bool {
         is_undisturbed &= !matches!(&keys, Err(why) if why.kind == FailureKind::Changed);
         let written = keys.into_iter().flatten();
         if let Some((_, entry)) = written.into_iter().find(|(key, _)| **key == *lock.key) {
-            // Consul does not repeat the value.
+            // Consul omits the value from the response to a write, so fill it in.
             let value = Some(VACANT.into());
             lock.record(Entry { value, ..entry }, answered);
         }
@@ -113,7 +118,7 @@ const fn vacant(key: &str) -> Write<'_> {
 }
 
 impl ProvenLock {
-    /// Records what a read or a write has shown, if the lock is abandoned.
+    /// Sets `proof` if `entry` is an abandoned lock. `answered` is when Consul's response arrived.
     fn record(&self, entry: Entry, answered: Timestamp) {
         let index = entry.modify_index;
         let entry = Some(entry);

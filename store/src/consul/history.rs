@@ -1,4 +1,4 @@
-//! Driver: the requests for the histories of groups.
+//! Driver: reads and writes the groups' leader histories in Consul.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::consul::txn::KeyLookup;
 use crate::follow::{Key, Reader};
 
 impl Client {
-    /// Reads as many keys as a transaction has room for.
+    /// Reads the keys in one transaction, so their number must not exceed the operation limit.
     pub(crate) async fn read_keys(
         &self,
         keys: &[String],
@@ -27,14 +27,14 @@ impl Client {
             results.push(match found {
                 KeyLookup::Key(entry) => Ok(Some(named((key.clone(), entry)))),
                 KeyLookup::Missing => Ok(None),
-                // A request for this key alone is told which right is missing.
+                // Read a hidden key on its own, to get an error that names the missing permission.
                 KeyLookup::Hidden => self.read_key(key, timeout).await,
             });
         }
         results
     }
 
-    /// Writes the key of each group if it still has its index.
+    /// Writes each group's history key with compare-and-swap on the index at which it was read.
     pub(crate) async fn replace_histories(
         &self,
         writes: &[(&str, Key)],

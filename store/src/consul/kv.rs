@@ -67,13 +67,13 @@ pub struct PrefixRead {
 }
 
 impl PrefixRead {
-    /// Returns what hosts and operators have written below a trigger key. Also returns a text for
-    /// each entry that had to be ignored, with the reason.
+    /// Parses the keys below a trigger key. Also returns a message for each ignored key, with the
+    /// reason.
     pub fn group(self, trigger_key: &str) -> (GroupRead, Vec<String>) {
         entries::read(trigger_key, self.index, self.into_entries())
     }
 
-    /// Returns the keys in the form that all stores have in common.
+    /// Converts the keys into the store-independent `entries::Entry` type.
     pub(super) fn into_entries(self) -> Vec<(String, entries::Entry)> {
         let entries = self.entries.into_iter().map(|(name, entry)| {
             let entry = entries::Entry {
@@ -120,15 +120,16 @@ impl Client {
         let request = below(prefix, consistency).blocking(index, wait, timeout);
         let reply = self.send(&request, Deadline::within(timeout)).await?;
         if reply.status == StatusCode::NOT_FOUND {
-            // Consul before 1.11 does not say when it has hidden all of them.
+            // An empty result may mean that the ACL hides all keys. Consul reports that only since
+            // 1.11.
             reply.unless_hidden(&request)?;
         }
         prefix_read(&reply, index)
     }
 
-    /// Does the same as [`watch_prefix`](Self::watch_prefix) for a folder with the keys of several
-    /// groups. The answer may have `room` more bytes than usual. Keys that the token may not read
-    /// are missing from it.
+    /// Like [`watch_prefix`](Self::watch_prefix), but for a prefix that contains several groups.
+    /// `room` raises the response size limit by that many bytes. Keys that the token may not read
+    /// are omitted.
     ///
     /// # Errors
     /// See [`Failure`].
@@ -150,9 +151,8 @@ impl Client {
         })
     }
 
-    /// Does the same as [`watch_folder`](Self::watch_folder), but returns only the index. The
-    /// answer has only the names of the groups' keys, so it costs Consul and us much less than a
-    /// listing.
+    /// Like [`watch_folder`](Self::watch_folder), but returns only the index. It requests only key
+    /// names, which is much cheaper than a full listing for both Consul and this client.
     ///
     /// # Errors
     /// See [`Failure`].
@@ -178,7 +178,7 @@ impl Client {
     }
 
     /// Waits until the key has changed since `index`, but no longer than `wait` and only as long as
-    /// `timeout` allows. That it returns does not prove a change.
+    /// `timeout` allows. It may also return although nothing has changed.
     ///
     /// # Errors
     /// See [`Failure`].
@@ -207,8 +207,8 @@ fn below(prefix: &str, consistency: Consistency) -> Request {
     consistently(request, consistency)
 }
 
-/// A listing of a folder, as Consul sent it. It is not converted as a whole, because most of its
-/// content is known already.
+/// The raw response to a recursive listing of a key prefix. Keys are decoded on demand, because
+/// most are already cached.
 pub(super) struct Listing {
     /// The index for the next blocking read (`X-Consul-Index`). Never 0.
     pub(super) index: u64,
@@ -229,7 +229,7 @@ impl Listing {
         self.reply.body.len()
     }
 
-    /// Returns the failure for a key that cannot be right.
+    /// Returns the failure for a listing that contains a malformed key.
     pub(super) fn absurd(&self, why: &str) -> Failure {
         self.reply.invalid_answer(why)
     }
@@ -278,8 +278,8 @@ fn key_read(reply: &Reply, previous: Option<u64>) -> Result<KeyRead, Failure> {
     Ok(KeyRead { index, entry })
 }
 
-/// A key as `/v1/kv` and `/v1/txn` send it. Its texts are borrowed from the answer, unless they
-/// contain escapes.
+/// A key in the JSON format of `/v1/kv` and `/v1/txn`. Strings are borrowed from the response,
+/// unless they contain escapes.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct WireEntry<'a> {
@@ -295,7 +295,7 @@ pub(super) struct WireEntry<'a> {
     pub(super) modify_index: u64,
 }
 
-/// A text that is borrowed even inside an `Option`.
+/// A wrapper that lets serde borrow a string even inside an `Option`.
 #[derive(Debug, Deserialize)]
 struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
 
@@ -316,14 +316,16 @@ impl ListedKey for WireEntry<'_> {
 }
 
 impl WireEntry<'_> {
-    /// Returns the key with its name.
+    /// Decodes the entry, and returns it with its key name.
     pub(super) fn named(self) -> Result<(String, Entry), String> {
         let entry = self.entry()?;
         Ok((self.key.into_owned(), entry))
     }
 
+    /// Decodes the value, and validates the session ID.
+    ///
     /// # Errors
-    /// Returns what is wrong with the key.
+    /// Returns a message if either is malformed.
     pub(super) fn entry(&self) -> Result<Entry, String> {
         let value = self
             .value

@@ -23,17 +23,17 @@ impl KeyRead {
     }
 }
 
-/// The upper half of the flags that mark a lock which is guarded by a list of voters. The lower half
-/// is the number of the list. Programs that know only [`LOCK_FLAG`] leave such a key alone.
+/// The upper 32 bits of the flags of a lock that has a voter list (a "guarded" lock); the lower 32
+/// bits are the list's number. Programs that know only [`LOCK_FLAG`] do not touch such a key.
 const GUARD: u64 = 0x7669_7076 << u32::BITS;
 
-/// Returns the flags of a lock that is guarded by the list with this number.
+/// Returns the Consul flags for a lock that refers to the voter list with this number.
 pub const fn guard_flags(list: ListNumber) -> u64 {
     // Widening: `u64::from` is not const.
     GUARD | list.0.get() as u64
 }
 
-/// Returns the number of the list by which a lock with these flags is guarded.
+/// Extracts the voter list's number from a lock's flags; `None` if they refer to no list.
 fn guarding_list(flags: u64) -> Option<ListNumber> {
     let number = u32::try_from(flags ^ GUARD).ok()?;
     NonZero::new(number).map(ListNumber)
@@ -83,7 +83,8 @@ pub(crate) fn delete_command(key: &str) -> String {
     format!("consul kv delete {}", shell_word(key))
 }
 
-/// The message contains the words of the Go tool, because monitoring looks for them.
+/// Describes a trigger key that is not a lock. The message keeps the wording of the Go
+/// implementation, because monitoring rules match it.
 fn not_a_lock(key: &str, flags: u64) -> NotALock {
     let delete = delete_command(key);
     NotALock {

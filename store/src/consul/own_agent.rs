@@ -1,8 +1,9 @@
-//! Driver: asks this host's own agent for its checks, whichever endpoints lead to it.
+//! Driver: polls this host's own Consul agent for its health checks, through any endpoint that
+//! reaches it.
 //!
-//! The own agent is the one behind the first endpoint, in the configured order, that has ever
-//! answered. Later endpoints are asked only while that one fails, and count only if they name the
-//! same node: other nodes have checks with the same IDs.
+//! The host's own agent is taken to be the one at the first endpoint, in configuration order, that
+//! has ever responded. Later endpoints are queried only while that one fails. Their responses are
+//! used only if they name the same node, because other nodes have checks with the same IDs.
 
 use std::collections::BTreeMap;
 use std::future;
@@ -17,44 +18,45 @@ use crate::admin::Check;
 use crate::consul::agent::Scripts;
 use crate::consul::client::Client;
 
-/// While the servers are silent, an agent with ACLs waits 7 s for them (`rpc_hold_timeout`) before it
-/// goes by what it remembers of the token.
+/// The request timeout. While the servers are unreachable, an agent with ACLs waits 7 s for them
+/// (`rpc_hold_timeout`) before it falls back to its cached copy of the token.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 type Reply = Result<(Vec<Check>, Scripts), Failure>;
 
-/// An answer of the own agent.
+/// A response from this host's own Consul agent.
 pub struct Answer {
-    /// `None` if the agent refuses to show its checks.
+    /// The agent's health checks; `None` if the agent has refused the request.
     pub shown: Option<Vec<Check>>,
     /// Whether the agent may have restarted since its previous answer.
     pub was_interrupted: bool,
 }
 
-/// The requests to the own agent: at most one at a time through each endpoint.
+/// Polls this host's own Consul agent for its checks, with at most one request in flight for each
+/// endpoint.
 pub struct OwnAgent {
     client: Client,
     requests: JoinSet<(Client, Reply)>,
-    /// By the label of the endpoint.
+    /// The request state of each endpoint, by its label.
     endpoints: BTreeMap<String, Endpoint>,
     node: Option<String>,
-    /// When the request was sent that got the last answer.
+    /// The send time of the request that produced the last accepted response.
     last_asked: Instant,
-    /// The scripts among the checks of that answer.
+    /// The script checks in the last accepted response.
     scripts: Scripts,
 }
 
 #[derive(Default)]
 struct Endpoint {
-    /// When the request that is under way was sent.
+    /// When the request in flight was sent; `None` if there is none.
     asked: Option<Instant>,
     has_answered: bool,
-    /// Whether the last request brought no answer of the own agent.
+    /// Whether the last request failed, or was answered by another node's agent.
     fails: bool,
 }
 
 impl OwnAgent {
-    /// Sends nothing yet.
+    /// Creates the poller without sending a request.
     pub fn new(client: Client) -> Self {
         Self {
             client,
@@ -66,7 +68,8 @@ impl OwnAgent {
         }
     }
 
-    /// Asks the agent, unless it still owes an answer.
+    /// Sends a request for the agent's checks, unless one is still in flight. Later endpoints are
+    /// queried only while earlier ones fail.
     pub fn ask(&mut self) {
         for client in self.client.clients_per_endpoint() {
             let endpoint = entry(&mut self.endpoints, &client);
@@ -97,7 +100,8 @@ impl OwnAgent {
         future::pending().await
     }
 
-    /// Returns the answer, if there is one and it is the own agent's.
+    /// Converts a request's result into an `Answer`; `None` if there was no response, or it came
+    /// from another node's agent.
     fn accept(&mut self, client: &Client, result: Reply) -> Option<Answer> {
         let (shown, scripts) = match result {
             Ok((shown, scripts)) => (Some(shown), scripts),
@@ -120,7 +124,8 @@ impl OwnAgent {
             return None;
         }
         self.scripts = scripts;
-        // The last answer may have been written at any time after its request was sent.
+        // Compare with the previous request's send time, since the agent may have produced that
+        // response at any moment afterwards.
         let interrupted_at = client.interrupted_at();
         Some(Answer {
             shown,

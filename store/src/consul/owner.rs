@@ -20,8 +20,8 @@ use crate::entries;
 use crate::owner::{Owner, patroni_siblings, unmarked_holder};
 use crate::text::shorten;
 
-/// How the names of the sessions of this program and of the Go tool begin. The second is the default of
-/// Consul's Go client, whose locks have the same flag as ours.
+/// The session name prefixes of this program and of its Go predecessor. The second prefix is the
+/// default of Consul's Go client, whose locks have the same flag as ours.
 const OUR_SESSIONS: [&str; 2] = ["vip-elector", "Consul API Lock"];
 
 impl Client {
@@ -44,11 +44,11 @@ impl Client {
         Ok(owners)
     }
 
-    /// Returns those of the keys that are Patroni's, as far as the token may see. Keys with another name cost no
-    /// request.
+    /// Returns those of `keys` that belong to Patroni, as far as the token can see. Only keys that
+    /// end with `/leader` cause a request.
     ///
-    /// A transaction leaves out what the token may not read. A plain read would be denied, and the agent would
-    /// log an error each time.
+    /// Uses a transaction, which omits keys that the token may not read. A plain read would be
+    /// denied, and the agent would log an error each time.
     pub(super) async fn patroni_keys<'a>(
         &self,
         keys: &[&'a str],
@@ -59,7 +59,8 @@ impl Client {
             .iter()
             .filter_map(|key| Some((*key, patroni_siblings(key)?)))
             .collect();
-        // One after the other, because many programs have a `config`, and it may be large.
+        // Read `config` only where `initialize` exists, because many programs have a `config` key,
+        // and it may be large.
         for sibling in 0..2 {
             let mut found = Vec::new();
             for some in suspects.chunks(OPERATIONS) {
@@ -76,8 +77,9 @@ impl Client {
         Ok(suspects.into_iter().map(|(key, _)| key).collect())
     }
 
-    /// Judges a session that holds the key without the lock flag. It may be a leader of ours whose key somebody
-    /// has written over.
+    /// Checks a session that holds the key without the lock flag, and returns the owner if the
+    /// session belongs to another program. It may instead be a vip-elector leader whose key was
+    /// overwritten by a plain write.
     async fn foreign_holder(
         &self,
         key: &str,
@@ -93,7 +95,8 @@ impl Client {
         if OUR_SESSIONS.iter().any(|ours| name.starts_with(ours)) {
             return Ok(None);
         }
-        // The token may not see the sessions of other nodes, but a leader of ours has an entry.
+        // The token may be unable to see other nodes' sessions, but a vip-elector leader's session
+        // also holds a candidate entry.
         let (prefix, fresh) = (entries::prefix(key), Consistency::Consistent);
         let below = self.watch_prefix(&prefix, 0, Duration::ZERO, fresh, deadline.left());
         let below = match below.await {
@@ -120,8 +123,8 @@ impl Client {
     }
 }
 
-/// Returns whether the token may not see what was asked for. A token that Consul does not know shows nothing
-/// about that: the next one may see it.
+/// Returns whether the request was denied because the token lacks a permission. An unknown token is
+/// excluded, since its replacement may have the permission.
 fn is_hidden(failure: &Failure) -> bool {
     failure.kind == FailureKind::Denied && !failure.has(&Cause::UnknownToken)
 }

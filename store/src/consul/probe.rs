@@ -1,10 +1,10 @@
-//! Asks what the servers are like and what a token may do. This never changes anything, whatever
-//! the answers are.
+//! Queries Consul's servers and agent, and tests the token's permissions, without changing
+//! anything.
 //!
-//! Consul has no API that says what a token may do. So it is tried, with writes that can never be
-//! carried out; Consul checks the ACL before it notices that. They want a key that is missing and
-//! has an index, a session with a TTL of one millisecond, and a service that does not exist but has
-//! an index.
+//! Consul has no API that lists a token's permissions. So they are tested with writes that can
+//! never succeed, since Consul checks the ACL before it validates a write. The test writes require
+//! a key to be both missing and at a given index, create a session with a TTL of 1 ms, or update a
+//! nonexistent service at a given index.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -44,33 +44,33 @@ impl Verdict {
     }
 }
 
-/// What Consul says about the token.
+/// Consul's metadata about the ACL token.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Token {
-    /// When it expires, in RFC 3339; `None` if it never does.
+    /// When the token expires, in RFC 3339 format; `None` if it never expires.
     pub expiration_time: Option<String>,
 }
 
 /// The settings of an agent that the life of a session depends on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AgentSettings {
-    /// The name of its node.
+    /// The agent's node name.
     pub node: String,
     /// The version of Consul.
     pub version: String,
-    /// Whether it is a server.
+    /// Whether the agent is a Consul server.
     pub server: bool,
-    /// Whether it leaves the cluster on SIGTERM, which ends all sessions of its node.
+    /// Whether the agent leaves the cluster on SIGTERM, which invalidates all sessions of its node.
     pub leaves_on_terminate: Option<bool>,
-    /// The checks from its configuration files.
+    /// The checks defined in the agent's configuration files.
     pub checks: Vec<CheckSettings>,
 }
 
 /// The definition of a check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CheckSettings {
-    /// The id that the definition gives.
+    /// The check's ID.
     pub id: String,
     /// The time from one run to the next, formatted as Go formats durations; `0s` if it does not
     /// run by itself.
@@ -104,8 +104,8 @@ impl Client {
         Ok(peers.len())
     }
 
-    /// Returns what Consul says about our token; `None` if Consul has no ACL. Needs no right, only
-    /// a token that Consul knows.
+    /// Returns the metadata of the client's token; `None` if ACLs are disabled. Needs a valid
+    /// token, but no permission.
     ///
     /// # Errors
     /// See [`Failure`].
@@ -141,7 +141,7 @@ impl Client {
         self.try_session(Some(node), timeout).await
     }
 
-    /// Does the same; `None` is the node of the agent.
+    /// Like `may_create_session`, but `node` may be `None` for the agent's own node.
     pub(super) async fn try_session(
         &self,
         node: Option<&str>,
@@ -157,7 +157,7 @@ impl Client {
         };
         match self.create_session(new, timeout).await {
             Ok(session) => {
-                // No tested version of Consul gets here.
+                // No tested Consul version accepts this invalid session, but clean up if one does.
                 let _ = self.destroy_session(&session, timeout).await;
                 (Verdict::Allowed, None)
             }
@@ -199,8 +199,8 @@ impl Client {
         );
         match self.send(&request, Deadline::within(timeout)).await {
             Ok(_) => Verdict::Allowed,
-            // A rollback is the expected result, but for this kind of operation it counts as a
-            // failure.
+            // The expected rollback arrives as an error for `Operation::WriteService`, so classify
+            // it by its cause.
             Err(failure)
                 if failure.has(&Cause::NoPermission) || failure.has(&Cause::UnknownToken) =>
             {
@@ -263,8 +263,8 @@ impl Client {
     }
 }
 
-/// Returns the verdict for an answer. `hoped` is the kind of failure that is expected if the ACL
-/// has allowed the request.
+/// Converts the result of a permission test into a `Verdict`. `hoped` lists the failure kinds that
+/// are expected if the ACL has allowed the request.
 fn verdict(answer: Result<(), Failure>, hoped: &[FailureKind]) -> Verdict {
     match answer {
         Ok(()) => Verdict::Allowed,

@@ -7,8 +7,8 @@ use crate::text::shorten;
 /// The check that shows whether Consul's gossip still reaches the node.
 pub(super) const SERF_HEALTH: &str = "serfHealth";
 
-/// Returns [`Cause::CriticalCheck`] or [`Cause::MissingCheck`] if `text` contains Consul's words
-/// for such a refusal.
+/// Returns [`Cause::CriticalCheck`] or [`Cause::MissingCheck`] if `text` contains Consul's error
+/// for a session refused because of such a check.
 pub fn refused_check(text: &str) -> Option<Cause> {
     let id = |before: &str, after: &str| {
         let (id, _) = text.split_once(before)?.1.split_once(after)?;
@@ -19,7 +19,8 @@ pub fn refused_check(text: &str) -> Option<Cause> {
         .or_else(|| id("Missing check '", "' registration").map(Cause::MissingCheck))
 }
 
-/// Returns the short form of a refusal, worded like the health of a host that polls the check.
+/// Returns a short summary of a session refusal, such as `check 'db' is critical`. The wording
+/// matches what a host reports when it polls the check directly.
 pub(super) fn summary(refusal: &Cause, hint: Option<&str>) -> Option<Cause> {
     let (id, state) = if let Cause::CriticalCheck(id) = refusal {
         (id, "critical")

@@ -1,15 +1,15 @@
-//! Driver: lets a denied request ask for a new look at the token file.
+//! Driver: lets a denied request trigger a reload of the token file.
 
 use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
-/// The shortest time between two checks of the file that are caused by denied requests. A request
-/// waits for such a check no longer than twice this time.
+/// The minimum interval between token file reloads that denied requests trigger. A request waits at
+/// most twice this time for a reload.
 pub(super) const RELOAD_PAUSE: Duration = Duration::from_millis(100);
 
-/// Lets a denied request ask for a check of the token file.
+/// The channels through which a denied request triggers a token file reload, and waits for it.
 #[derive(Default)]
 pub(super) struct ReloadRequests {
     pub(super) wanted: Notify,
@@ -17,8 +17,8 @@ pub(super) struct ReloadRequests {
 }
 
 impl ReloadRequests {
-    /// Asks for a check, and returns when it is done. Does not wait longer than `patience`, nor
-    /// longer than a request should wait.
+    /// Triggers a reload of the token file, and waits for it, but no longer than `patience` or
+    /// twice `RELOAD_PAUSE`.
     pub(super) async fn ask(&self, patience: Duration) {
         let mut done = self.done.subscribe();
         self.wanted.notify_one();

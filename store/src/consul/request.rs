@@ -72,9 +72,10 @@ pub(super) struct Request {
     about: Option<String>,
     segments: Vec<String>,
     query: Vec<(&'static str, String)>,
-    /// How many more bytes than usual the answer may have.
+    /// How many bytes the response may exceed the default size limit by.
     pub(super) extra_bytes: usize,
-    /// Whether Consul may wait for news before it answers.
+    /// Whether the response may legitimately be slow, as for a blocking query. The delay then does
+    /// not make the client switch endpoints.
     pub(super) waits: bool,
 }
 
@@ -108,7 +109,7 @@ impl Request {
         }
     }
 
-    /// Allows the answer to have this many more bytes than usual.
+    /// Raises the response size limit by `bytes`.
     pub(super) fn with_room(mut self, bytes: usize) -> Self {
         self.extra_bytes = bytes;
         self
@@ -121,12 +122,12 @@ impl Request {
         self
     }
 
-    /// Returns the ACL rules that it needs.
+    /// Returns the ACL rules that this request needs, for error messages.
     pub(super) fn right(&self) -> String {
         self.operation.right(self.about.as_deref())
     }
 
-    /// Returns the trigger key or the node that it is about.
+    /// Returns the trigger key or the node that this request concerns.
     pub(super) fn subject(&self) -> Option<&str> {
         self.about.as_deref()
     }
@@ -136,7 +137,8 @@ impl Request {
         self.segments.first().is_none_or(|first| first != "status")
     }
 
-    /// Returns whether it may need the right to our own session or to a trigger key.
+    /// Returns whether the request may need a permission that the election depends on: for this
+    /// host's session or for a trigger key.
     pub(super) const fn is_vital(&self) -> bool {
         matches!(
             self.operation,
@@ -148,14 +150,14 @@ impl Request {
         )
     }
 
-    /// Appends text from outside to the path. A slash in it separates segments; everything else is
-    /// encoded.
+    /// Appends untrusted text to the URL path. Slashes separate segments; all other special
+    /// characters are percent-encoded.
     pub(super) fn path(mut self, rest: &str) -> Self {
         self.segments.extend(rest.split('/').map(String::from));
         self
     }
 
-    /// Appends text from outside to the path as a single segment: a slash in it is encoded as well.
+    /// Appends untrusted text to the URL path as a single segment, percent-encoding slashes too.
     pub(super) fn segment(mut self, one: &str) -> Self {
         self.segments.push(one.to_owned());
         self
@@ -173,7 +175,8 @@ impl Request {
         self.query.iter().any(|(name, _)| *name == "consistent")
     }
 
-    /// Returns whether this request is answered at once by an agent that reaches a raft leader, and by no other.
+    /// Returns whether a prompt response shows that the agent reaches a raft leader. That is not so
+    /// for blocking queries, stale reads and agent-local requests.
     pub(super) fn needs_majority(&self) -> bool {
         let is_local = self
             .segments
@@ -182,7 +185,7 @@ impl Request {
         !self.waits && !is_local && self.query.iter().all(|(name, _)| *name != "stale")
     }
 
-    /// Returns whether the answer has the keys of several groups, and all below them.
+    /// Returns whether this is a recursive listing of a key prefix that contains several groups.
     pub(super) fn lists_folder(&self) -> bool {
         self.extra_bytes > 0 && self.query.iter().any(|(name, _)| *name == "recurse")
     }

@@ -1,4 +1,4 @@
-//! Driver: a client that tries whether its token is good for an election.
+//! Driver: creates a client that tests whether its token has the permissions for an election.
 
 use std::time::Duration;
 
@@ -11,17 +11,19 @@ use crate::consul::client::borrowed_token::KEYS;
 use crate::consul::probe::Verdict;
 use crate::consul::transport::Transport;
 
-/// How long Consul may take to say whether it allows something.
+/// The timeout of one permission test.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Client {
-    /// Prepares the client for a transport. It leaves out vip-manager's token if only that works.
+    /// Creates a client for a transport. If the token comes from vip-manager's config file and only
+    /// requests without it are allowed, the client omits the token.
     pub fn of(way: Transport, thread: Option<RuntimeThread>) -> Self {
         Self::over(way, thread, Some(|way, keys| may_elect(way, keys).boxed()))
     }
 }
 
-/// Returns whether Consul allows a session and these keys; `None` if it does not answer. Changes nothing.
+/// Tests whether the transport's token may create a session and write `keys`; `None` if Consul does
+/// not respond. Changes nothing in Consul.
 async fn may_elect(way: Transport, keys: &[String]) -> Option<bool> {
     let client = Client::over(way, None, None);
     let keys = async {
@@ -37,7 +39,8 @@ async fn may_elect(way: Transport, keys: &[String]) -> Option<bool> {
     match (keys, session) {
         (Verdict::Denied(_), _) | (_, Verdict::Denied(_)) => Some(false),
         (Verdict::Unknown(_), _) => None,
-        // Another version of Consul may refuse the impossible session in words that we do not know.
+        // Accept `Unknown` for the session: another Consul version may reject the deliberately
+        // invalid test session with an unrecognized message.
         (Verdict::Allowed, Verdict::Allowed | Verdict::Unknown(_)) => Some(true),
     }
 }

@@ -1,4 +1,5 @@
-//! Driver: finds out which of Consul's servers are up: raft says who votes, and the agent's gossip who lives.
+//! Driver: determines which Consul servers are up, from the raft peer list and the agent's gossip
+//! member list.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -14,7 +15,7 @@ use crate::deadline::Deadline;
 use crate::servers::{MAX_SERVERS, Server, Servers};
 use crate::text::shorten;
 
-/// The `Status` of a member that lives.
+/// The `Status` value of a live gossip member.
 const ALIVE: u8 = 1;
 
 #[derive(Deserialize)]
@@ -39,7 +40,8 @@ pub(super) async fn of(client: &Client, timeout: Duration) -> Result<Servers, Fa
     // This needs only the right to read nodes. Agents before 1.16 ignore the filter.
     let members = request("agent/members").query("filter", r#"Tags["role"] == "consul""#);
     let members: Vec<Member> = match read(client, members, deadline).await {
-        // An empty list means that the token lacks that right, which a timeout does not show.
+        // Return timeouts as errors, because an empty member list is taken to mean that the token
+        // may not read nodes.
         Err(failure) if failure.kind == FailureKind::Unavailable => return Err(failure),
         members => members.unwrap_or_default(),
     };
@@ -48,7 +50,8 @@ pub(super) async fn of(client: &Client, timeout: Duration) -> Result<Servers, Fa
         let there = members
             .iter()
             .filter(|it| it.addr == peer.ip() && it.tags.get("port") == Some(&port));
-        // A server that was replaced stays listed for days.
+        // Prefer a live member, because a replaced server at the same address stays listed for
+        // days.
         let member = there.max_by_key(|it| it.status == ALIVE);
         Server {
             name: member.map_or_else(|| peer.to_string(), |it| shorten(it.name.as_bytes())),
@@ -67,7 +70,8 @@ async fn read<T: DeserializeOwned>(
     mut request: Request,
     deadline: Deadline,
 ) -> Result<T, Failure> {
-    // A slow answer must not turn the election away from this agent.
+    // Treat this like a blocking query, so that a slow response does not make the election switch
+    // to another endpoint.
     request.waits = true;
     client.send(&request, deadline).await?.json()
 }

@@ -1,4 +1,5 @@
-//! Registers services with an agent, passes their checks, and lists the services of all nodes.
+//! Registers services with a Consul agent, refreshes their TTL checks, and lists the services of
+//! all nodes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -37,13 +38,14 @@ pub(crate) struct NewService<'a> {
     pub check: &'a str,
     /// Since when the service has had this tag.
     pub since: &'a str,
-    /// Why the owner would not lead, if there is a reason.
+    /// Why the host that registers the service cannot lead, if there is a reason.
     pub not_leading: Option<&'a NotLeadingReason>,
     /// The notes of the check, for people.
     pub notes: &'a str,
     /// How long after the last pass the check becomes critical.
     pub ttl: Duration,
-    /// How long after that Consul removes the service. Consul accepts one minute or more.
+    /// How long the check may stay critical before Consul removes the service. The minimum is one
+    /// minute.
     pub abandoned_after: Duration,
 }
 
@@ -68,7 +70,7 @@ impl Client {
         if wire.is_empty() {
             reply.unless_hidden(&request)?;
         }
-        // If a node's name cannot be printed on one line, the service is not ours.
+        // Skip services whose node name is invalid; vip-elector cannot have registered them.
         let named = wire.into_iter().filter_map(|one| one.instance().ok());
         Ok(named.collect())
     }
@@ -96,7 +98,8 @@ impl Client {
             .map(drop)
     }
 
-    /// Returns whether the agent has a service with this tag and content. It does not ask the servers.
+    /// Returns whether the agent already has the service `new`, with the same tag and metadata. The
+    /// agent answers without contacting the servers.
     pub(super) async fn has_service(
         &self,
         new: NewService<'_>,
@@ -114,8 +117,8 @@ impl Client {
         }))
     }
 
-    /// Passes a check with a TTL. Always sends the same text, so that the agent informs the servers
-    /// only when the state changes.
+    /// Marks a TTL check as passing. The check's output is always the same, so that the agent syncs
+    /// to the servers only when the state changes.
     ///
     /// # Errors
     /// See [`Failure`]; `CheckMissing` if the agent has no such check.
@@ -192,9 +195,10 @@ fn body(new: NewService<'_>) -> Vec<u8> {
             name: new.name,
             notes: new.notes,
             ttl: format!("{}ms", new.ttl.as_millis()),
-            // Otherwise the agent first reports the check as critical to the servers. If the agent
-            // has forgotten the service and the servers have not, this ends a session that is bound
-            // to the check (Consul 1.8.7: always; with this status, never).
+            // Without this initial status, the agent first syncs the check as critical. If the
+            // agent has lost the service but the servers still have it, that invalidates any
+            // session bound to the check (on Consul 1.8.7 it always did, and with this status
+            // never).
             status: "passing",
             deregister_critical_service_after: format!("{}ms", new.abandoned_after.as_millis()),
         },
@@ -385,7 +389,7 @@ mod tests {
         );
         for (why, written) in [
             ("disk\nfull", "disk full".to_owned()),
-            // At most 200 characters of it, and at most 512 bytes.
+            // The reason is truncated to 200 characters, and to 512 bytes.
             (&"x".repeat(1000), format!("{}…", "x".repeat(200))),
             (&"…".repeat(300), "…".repeat(170)),
         ] {

@@ -23,32 +23,32 @@ pub struct NewSession<'a> {
     pub name: &'a str,
     /// The TTL. Consul accepts 10 s to 24 h, and lets the session live for up to twice as long.
     pub ttl: Duration,
-    /// How long nobody can lock the keys of this session after its death.
+    /// How long Consul refuses to lock this session's keys after the session is invalidated.
     pub lock_delay: Duration,
     /// The node that the session belongs to; `None` for the agent's own node.
     pub node: Option<&'a str>,
     /// The checks that end the session when they become critical, in addition to `serfHealth`.
     pub checks: &'a [BoundCheck<'a>],
-    /// What happens to its keys when it dies.
+    /// What happens to the session's keys when the session is invalidated.
     pub keys: KeysAtEnd,
 }
 
-/// What happens to the keys of a session that dies.
+/// What happens to a session's keys when it is invalidated (Consul's `Behavior`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum KeysAtEnd {
-    /// They are deleted.
+    /// The keys are deleted.
     Delete,
-    /// They stay, and are free.
+    /// The keys are kept, and their locks are released.
     Release,
 }
 
 /// The id of a check of the session's node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BoundCheck<'a> {
-    /// One that belongs to the node.
+    /// A node check.
     Node(&'a str),
-    /// One that belongs to a service of the node.
+    /// A check of one of the node's services.
     Service(&'a str),
 }
 
@@ -197,8 +197,8 @@ impl Client {
         if sessions.is_empty() {
             reply.unless_hidden(request)?;
         }
-        // If the id or the node's name cannot be printed on one line, the session is not ours. It
-        // must not hide those that are.
+        // Skip sessions with an invalid ID or node name. They are not vip-elector's, and must not
+        // make the whole listing fail.
         let named = sessions.into_iter().filter_map(|wire| wire.session().ok());
         Ok(named.collect())
     }
@@ -229,8 +229,9 @@ fn body(new: NewSession<'_>, tenancy: &Tenancy) -> Vec<u8> {
     })
 }
 
-/// Formats a duration so that no version of Consul can read it as seconds or nanoseconds. Rounds
-/// up, because a lock-delay that is too short would break the lease.
+/// Formats a duration with an explicit `ms` unit, so that no Consul version can misread it as
+/// seconds or nanoseconds. Rounds up, because a shortened lock-delay could end before the leader's
+/// lease.
 fn milliseconds(duration: Duration) -> String {
     format!("{}ms", duration.as_nanos().div_ceil(1_000_000))
 }
@@ -284,7 +285,8 @@ struct WireBound {
 
 impl WireSession {
     fn session(self) -> Result<Session, String> {
-        // Consul allows no longer lock-delay, and nobody should wait for one that cannot exist.
+        // Clamp the value to the range that Consul allows, so that a bogus response cannot cause a
+        // longer wait.
         let lock_delay = self.lock_delay.clamp(0.0, MAX_LOCK_DELAY.as_nanos() as f64);
         Ok(Session {
             id: name::session(&self.id)?,

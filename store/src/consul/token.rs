@@ -1,7 +1,7 @@
-//! Driver: keeps a client's token the same as in the token file.
+//! Driver: reloads a client's Consul token when the token file changes.
 //!
-//! The file is checked once a second, and also at once when Consul has denied a request. While the
-//! file cannot be used, the last token stays in use.
+//! The file is checked once a second, and immediately after Consul has denied a request. While the
+//! file is unusable, the last token stays in use.
 
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
@@ -26,8 +26,9 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// writes a file in place empties it first, and a check may see the empty file.
 const LOOKS_BEFORE_A_WARNING: u32 = 2;
 
-/// Follows the token file for ever. It also runs while the token does not come from a file, because
-/// that may change. It can be aborted at any point without losing anything.
+/// Polls the token file forever, and updates the client's token. It also runs while no token file
+/// is configured, because a reload may add one. It can be aborted at any point without losing
+/// anything.
 pub(crate) async fn follow(client: Client) {
     let mut seen = TokenFileState::default();
     let mut denied = false;
@@ -46,7 +47,7 @@ pub(crate) async fn follow(client: Client) {
     }
 }
 
-/// What is known about the file.
+/// The token file's path, its metadata at the last read, and its latest error.
 #[derive(Default)]
 struct TokenFileState {
     file: PathBuf,
@@ -55,15 +56,15 @@ struct TokenFileState {
 }
 
 impl TokenFileState {
-    /// Checks the file, and replaces the token if it has changed. Another thread reads the file,
-    /// because a disk may be slow and a lease does not wait.
+    /// Checks the file, and replaces the token if it has changed. The file is read on a blocking
+    /// thread, so that a slow disk cannot delay the renewal of the leader's lease.
     async fn look(&mut self, file: PathBuf, denied: bool, client: &Client) {
         if self.file != file {
             *self = Self::default();
             self.file.clone_from(&file);
         }
-        // Two changes within one tick of the clock may have the same stamp. So the file is always
-        // read after a denied request.
+        // Two writes within one clock tick may leave the same metadata, so always read the file
+        // after a denied request.
         let known = self.stamp.clone().filter(|_| !denied);
         let reading = tokio::task::spawn_blocking(move || read(&file, known));
         // The thread cannot panic, and nothing aborts it.
@@ -107,7 +108,9 @@ impl TokenFileState {
     }
 }
 
-/// Returns whether a token is the beginning of a UUID, and would replace a whole one. Other tokens do not show where they end.
+/// Returns whether `token` looks like a truncated UUID while the old token has a full UUID's
+/// length, which suggests a half-written file. Truncation cannot be detected in other token
+/// formats.
 fn is_cut_off(token: &SecretString, old_length: usize) -> bool {
     const UUID: &str = "00000000-0000-0000-0000-000000000000";
     let shape = token
@@ -125,7 +128,7 @@ struct Stamp {
     changed: (i64, i64),
 }
 
-/// Reads the token; `None` if the file still has the stamp `known`.
+/// Reads the token file; `None` if its metadata still equals `known`.
 fn read(
     path: &Path,
     known: Option<Stamp>,

@@ -1,6 +1,7 @@
-//! Driver: what requests to Consul need: endpoints, secrets, and what is part of every request.
+//! Driver: the endpoints, credentials and common parameters of requests to Consul.
 //!
-//! A transport is prepared and replaced as a whole. A request keeps the one with which it began.
+//! A transport is built and replaced as a whole. A request keeps using the transport with which it
+//! began.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -32,13 +33,14 @@ pub struct Transport {
     tenancy: Arc<Tenancy>,
 }
 
-/// vip-manager's token, which is left out if only requests without it work.
+/// The Consul token from vip-manager's config file. It is omitted if only requests without it are
+/// allowed.
 #[derive(Clone)]
 pub(super) struct BorrowedToken {
     pub(super) token: HeaderValue,
     /// The trigger keys of all groups.
     pub(super) keys: Arc<[String]>,
-    /// Whether Consul has said which of the two works.
+    /// Whether the permission test has decided between sending this token and sending none.
     is_tried: bool,
 }
 
@@ -108,17 +110,19 @@ impl Transport {
         })
     }
 
-    /// Returns vip-manager's token if there is no other one, whether it is sent or not.
+    /// Returns the token from vip-manager's config file, whether or not it is sent; `None` if the
+    /// token has another source.
     pub(super) const fn borrowed(&self) -> Option<&BorrowedToken> {
         self.borrowed.as_ref()
     }
 
-    /// Returns whether it is still open if vip-manager's token is sent.
+    /// Returns whether it has yet to be decided if vip-manager's token should be sent.
     pub(super) fn awaits_choice(&self) -> bool {
         self.borrowed().is_some_and(|borrowed| !borrowed.is_tried)
     }
 
-    /// Returns the same transport with this token, and no choice.
+    /// Returns a copy that always uses `token`, without the choice between vip-manager's token and
+    /// none.
     pub(super) fn only_with(&self, token: Option<HeaderValue>) -> Self {
         Self {
             token,
@@ -127,7 +131,8 @@ impl Transport {
         }
     }
 
-    /// Returns the same transport after the choice between vip-manager's token and none.
+    /// Returns a copy that uses `token`, and records that the choice between vip-manager's token
+    /// and none has been made.
     pub(super) fn with_choice(&self, token: Option<HeaderValue>) -> Self {
         let tried = |borrowed| BorrowedToken {
             is_tried: true,
@@ -140,7 +145,8 @@ impl Transport {
         }
     }
 
-    /// Keeps the cluster of the transport that this one replaces, and its choice if that was about the same token.
+    /// Carries over state from `last`, the transport being replaced: the trusted cluster and, if
+    /// vip-manager's token is unchanged, the decision whether to send it.
     pub(super) fn after(self, last: &Self) -> Self {
         if let Some((new, old)) = self.clusters().zip(last.clusters()) {
             new.inherit(old);
@@ -177,11 +183,11 @@ impl Transport {
     }
 
     pub(super) fn authorization(&self) -> Option<HeaderValue> {
-        // Any header can carry base64.
+        // This cannot fail, because Base64 is always a valid header value.
         basic(&self.login.as_ref()?.current()).ok()
     }
 
-    /// Reads the password's file again.
+    /// Reloads the HTTP basic authentication password from its file.
     pub(super) async fn renew_login(&self) {
         if let Some(login) = &self.login {
             login.renewed().await;
@@ -211,7 +217,8 @@ impl Transport {
         &self.endpoints.endpoints
     }
 
-    /// Returns what the endpoints have said of their clusters, if they are compared.
+    /// Returns the tracker of which cluster each endpoint belongs to; `None` if there is only one
+    /// endpoint.
     pub(super) const fn clusters(&self) -> Option<&Arc<Clusters>> {
         self.clusters.as_ref()
     }

@@ -1,4 +1,4 @@
-//! Transactions: several operations on keys in one raft commit, all of them or none.
+//! Consul transactions, which apply several key operations atomically in one raft commit.
 
 mod changes;
 mod reads;
@@ -54,7 +54,7 @@ pub enum Op<'a> {
 /// The new content of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Write<'a> {
-    /// Its name, without a leading slash.
+    /// The key's name, without a leading slash.
     pub key: &'a str,
     /// The value, at most 512 kB.
     pub value: &'a [u8],
@@ -91,7 +91,7 @@ impl<'a> Op<'a> {
 /// Keys with their names, as they are after a transaction.
 pub(crate) type Keys = Vec<(String, Entry)>;
 
-/// The part of one group in a transaction that several groups may share.
+/// One group's operations within a transaction that several groups may share.
 #[derive(Clone, Debug)]
 pub(super) struct Part<'a> {
     /// The kind of request, which decides the right that is needed.
@@ -149,7 +149,8 @@ impl Client {
     ) -> Vec<Result<Keys, Failure>> {
         let deadline = Deadline::within(timeout);
         let mut results: Vec<Option<Result<_, Failure>>> = parts.iter().map(|_| None).collect();
-        // Each round but the last one settles at least one part.
+        // Every round but the last produces a result for at least one part, so this many rounds
+        // suffice.
         for _ in 0..=parts.len() {
             let open: Vec<(usize, &Part<'_>)> = parts
                 .iter()
@@ -170,7 +171,8 @@ impl Client {
         results.into_iter().zip(parts).map(settled).collect()
     }
 
-    /// Sends one transaction, and returns the results of the parts that are settled by it.
+    /// Sends one transaction, and returns the results of the parts whose outcome is final. Parts
+    /// that were rolled back only because another part failed get no result.
     async fn transact_once(
         &self,
         parts: &[(usize, &Part<'_>)],
@@ -232,7 +234,8 @@ impl Client {
     }
 }
 
-/// Returns the parts that Consul names in a rollback, with its reasons.
+/// Returns a failure for each part whose operations Consul lists as errors in a rolled-back
+/// transaction.
 fn refused(
     parts: &[(usize, &Part<'_>)],
     errors: &[WireError],

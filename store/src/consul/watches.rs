@@ -1,11 +1,12 @@
-//! Driver: watches of keys. Groups whose trigger keys are in the same folder share two open reads
-//! of that folder.
+//! Driver: watches the groups' keys in Consul. Groups whose trigger keys have the same parent
+//! prefix (a "folder") share two blocking queries on that prefix.
 //!
-//! An open read is a blocking read that Consul has not answered yet. It occupies a connection. An
-//! agent accepts 200 connections from one address
+//! Each pending blocking query (an "open read") occupies a connection. An agent accepts 200
+//! connections from one address
 //! (<https://developer.hashicorp.com/consul/docs/agent/config/config-files#http_max_conns_per_client>),
-//! and all processes of a host share them. So a process has at most [`MAX_OPEN_READS`] open reads, and polls
-//! for everything else. The result of a watch is only a hint, and no lease depends on it.
+//! which all processes of a host share. So a process has at most [`MAX_OPEN_READS`] pending
+//! queries, and polls for everything else. A watch's result is only a hint; the leader's lease
+//! never depends on it.
 
 mod refresh;
 mod stream;
@@ -32,24 +33,24 @@ use crate::consul::client::Client;
 use crate::consul::kv::{Entry, KeyRead, Listing, PrefixRead};
 use crate::folder::{Folder as Keys, Source, Update};
 
-/// The maximum number of open reads.
+/// The maximum number of blocking queries that a process keeps pending.
 const MAX_OPEN_READS: usize = 12;
 
 /// How many polls may run at the same time, and how long each watch pauses before the next one.
 const POLLS: usize = 2;
 const POLL_PAUSE: Duration = Duration::from_secs(1);
 
-/// How long to wait at least until any server shows the changes that the raft leader has, how much longer for each
-/// group that it has to list, and how often to check that.
+/// How long to wait for a stale listing to catch up with the raft leader's index: `SHOWN_WITHIN`,
+/// plus `SHOWN_FOR_EACH_GROUP` for each group. Progress is checked every `LOOK_PAUSE`.
 const SHOWN_WITHIN: Duration = Duration::from_millis(500);
 const SHOWN_FOR_EACH_GROUP: Duration = Duration::from_micros(500);
 const LOOK_PAUSE: Duration = Duration::from_millis(50);
 
-/// A listing that is longer than this, in bytes, is read on another thread. The elections would
-/// otherwise stand still for many milliseconds.
+/// A listing longer than this many bytes is parsed on a blocking thread, since it would otherwise
+/// stall the elections for many milliseconds.
 const LONG_LISTING: usize = 512 * 1024;
 
-/// How many bytes a listing may have for each group, in addition to the limit for all answers.
+/// The extra response size allowed for each group in a prefix listing, in bytes.
 const ROOM: usize = 16 * 1024;
 
 /// What a group watches, with the index that it has already seen.
@@ -99,28 +100,30 @@ pub(super) struct FolderWatches {
     polls: Arc<Semaphore>,
 }
 
-/// The groups whose trigger keys differ only in their last part.
+/// The shared watch state of the groups whose trigger keys have the same parent prefix.
 struct Folder {
-    /// The name of the folder, with the slash at its end.
+    /// The key prefix, with a trailing slash.
     name: String,
     keys: Mutex<Keys<Entry>>,
-    /// Locked while a listing is recorded, one at a time.
+    /// Held while a listing is applied to the cache, so that updates do not interleave.
     recording: Mutex<()>,
-    /// Notified when a group has news; by trigger key.
+    /// Wakes a group's watches when its keys change; by trigger key.
     notifiers: Mutex<BTreeMap<String, Arc<Notify>>>,
-    /// The failures of the two open reads: from any server, and from the raft leader.
+    /// The failures of the two blocking queries: the stale one, and the one through the raft
+    /// leader.
     failures: [Mutex<Failures>; 2],
     streams: Mutex<Vec<JoinHandle<()>>>,
-    /// Set by the first watch. Thousands of groups enter seconds before that, and nobody needs those listings.
+    /// Set by the first watch; the blocking queries start only then. With thousands of groups, that
+    /// is seconds after the first group is added, and earlier listings would be wasted.
     is_watched: SetOnce<()>,
-    /// Whether Consul refuses to list the folder. Then each group has its own watch.
+    /// Whether Consul denies listing the prefix. In that case, each group watches its own keys.
     refused: AtomicBool,
     refresh: Refresh,
-    /// The pause after the last listing, which depends on its length.
+    /// The current pause between listings, which grows with the size of the last listing.
     pause: Mutex<Duration>,
 }
 
-/// How often an open read has failed, and the last failure.
+/// How often a blocking query has failed, and its last failure.
 #[derive(Default)]
 struct Failures {
     count: u64,
@@ -137,7 +140,8 @@ impl FolderWatches {
         }
     }
 
-    /// Adds a group. From the second group on, the folder is shared.
+    /// Adds a group by its trigger key. The shared blocking queries start once two groups have the
+    /// same parent prefix.
     pub(super) fn enter(&self, key: &str) {
         let Some(name) = folder_of(key) else { return };
         let mut folders = lock(&self.folders);
@@ -202,7 +206,8 @@ impl FolderWatches {
             }
             (Some(folder), _) => {
                 let _ = folder.is_watched.set(());
-                // No request stays open for this group, so it may wait for longer than one does.
+                // This watch waits on the cache and holds no request open, so it may wait longer
+                // than `WATCH_WAIT`.
                 let until = Instant::now() + timeout.min(WATCH_WAIT.max(timeout * 3 / 4));
                 Either::Right(async move {
                     folder.wait(key, watch, until).await?;
@@ -215,15 +220,15 @@ impl FolderWatches {
         }
     }
 
-    /// Carries out a watch for one group alone. If there are too many open reads, polls once a
-    /// second instead.
+    /// Watches one group's keys with a blocking query of its own. If too many queries are pending,
+    /// polls once a second instead.
     async fn alone(
         &self,
         binding: &ConsulGroup,
         watch: Watch,
         timeout: Duration,
     ) -> Result<Answer, Failure> {
-        // A group may be willing to wait for longer, but a request that is not answered by then hangs.
+        // Cap the timeout: a blocking query that takes longer than `WATCH_TIMEOUT` is hung.
         let timeout = timeout.min(WATCH_TIMEOUT);
         if watch == Watch::Below(0) {
             let _turn = self.polls.acquire().await;
@@ -276,8 +281,8 @@ impl Folder {
         Answer::Group(group)
     }
 
-    /// Waits until there is news, the index falls, or the time is over. Fails if the open read
-    /// fails meanwhile.
+    /// Waits until the watched keys change, the store's index goes backwards, or `until` is
+    /// reached. Fails if the shared blocking query fails meanwhile.
     async fn wait(&self, key: &str, watch: Watch, until: Instant) -> Result<(), Failure> {
         let Some(bell) = lock(&self.notifiers).get(key).cloned() else {
             return Ok(());
@@ -287,7 +292,7 @@ impl Folder {
         loop {
             let rung = bell.notified();
             tokio::pin!(rung);
-            // From here on no notification is missed.
+            // Register before checking the cache, so that no notification is missed.
             rung.as_mut().enable();
             {
                 let keys = lock(&self.keys);
@@ -308,7 +313,8 @@ impl Folder {
         }
     }
 
-    /// Records a listing, and notifies the groups that have news. Returns whether there are any.
+    /// Applies a listing to the cache, and wakes the groups whose keys have changed. Returns
+    /// whether any have changed.
     async fn take(self: &Arc<Self>, listing: Listing, source: Source) -> Result<bool, Failure> {
         let folder = Arc::clone(self);
         let is_long = listing.length() > LONG_LISTING;
@@ -317,7 +323,8 @@ impl Folder {
             let mut update = Update::new(&folder.name, listing.index, &entries, source);
             {
                 let _alone = lock(&folder.recording);
-                // The elections wait for the keys only as long as a step takes.
+                // Release the cache's mutex between steps, so that elections wait for one step at
+                // most.
                 while !lock(&folder.keys).step(&mut update) {
                     std::thread::yield_now();
                 }
@@ -331,7 +338,7 @@ impl Folder {
         if !is_long {
             return record();
         }
-        // A panic in there has been reported, and the process ends.
+        // If the task has panicked, the panic has already been reported and the process is exiting.
         spawn_blocking(record).await.unwrap_or(Ok(false))
     }
 
@@ -358,8 +365,8 @@ impl Folder {
         failures.last.clone().filter(|_| failures.count != count)
     }
 
-    /// Waits a short time until the known state is as new as `index`. Returns whether it is. A long
-    /// folder is listed rarely, so that takes longer there.
+    /// Waits briefly for the cache to reach `index`, and returns whether it did. Large prefixes are
+    /// listed less often, so the wait is longer for them.
     async fn shows(&self, index: u64) -> bool {
         let listed_at = Instant::now() + SHOWN_WITHIN + SHOWN_FOR_EACH_GROUP * self.groups();
         while lock(&self.keys).index() < index {
@@ -389,7 +396,7 @@ impl Folder {
     }
 }
 
-/// Returns everything up to the last slash.
+/// Returns the key's parent prefix, including the last slash; `None` if the key has no slash.
 fn folder_of(key: &str) -> Option<&str> {
     key.rfind('/').map(|slash| &key[..=slash])
 }

@@ -171,7 +171,8 @@ fn a_bad_entry_is_left_out_and_says_why() {
     }
 }
 
-/// No candidate can make the others wait longer than Consul itself would.
+/// The lock-delay is capped at Consul's maximum, so that a candidate cannot make other hosts wait
+/// longer than Consul would.
 #[test]
 fn numbers_and_lengths_are_bounded() {
     let text = format!(r#"{{"priority":1,"lock_delay_ms":{}}}"#, u64::MAX);
@@ -255,8 +256,8 @@ fn a_list_of_voters_is_read_back() {
     assert_eq!((read.index, read.voters), (5, voters()));
 }
 
-/// A host that takes itself for a voter waits for a lock-delay only, so a list that cannot be read
-/// must name nobody.
+/// A host that finds itself on the voter list waits only one lock-delay before a takeover, so a
+/// malformed list must be read as empty.
 #[test]
 fn a_list_that_cannot_be_read_names_nobody() {
     let long = vec![b' '; MAX_VOTERS + 1];
@@ -316,7 +317,7 @@ fn a_member_is_read_back_without_a_session() {
     assert_eq!((group.candidates.len(), ignored.len()), (0, 1));
 }
 
-/// Released versions read no longer entry than this one does.
+/// Released versions also ignore candidate entries that are longer than `MAX_ENTRY`.
 #[test]
 fn an_entry_names_all_its_addresses_or_none_and_is_never_too_long() {
     let address = "[ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff%4294967295]:65535"

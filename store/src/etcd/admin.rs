@@ -1,4 +1,5 @@
-//! Driver: etcd as the store of the operators' commands. It has no nodes and no health checks, and its leases have no names.
+//! Driver: implements `Admin`, the store interface for operator commands, for etcd. etcd has no
+//! nodes, health checks or named sessions, so those queries return nothing.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -200,8 +201,8 @@ impl Admin for Client {
 }
 
 impl Client {
-    /// Carries out each transaction, and returns the index of what it has written. The result is
-    /// `Changed` if its conditions do not hold.
+    /// Executes the transactions in batches. Returns the index of each one's write, or `Changed` if
+    /// its conditions do not hold.
     async fn order_each(
         &self,
         doing: &str,

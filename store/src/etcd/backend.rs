@@ -1,4 +1,4 @@
-//! Driver: etcd as the store for all groups of a process.
+//! Driver: implements `Backend` for etcd, serving all groups of a process.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -30,7 +30,8 @@ impl Backend for Client {
         Self::has_own_thread(self)
     }
 
-    /// The streams are then opened once for all groups, and not anew for each.
+    /// Subscribes to the group's keys in advance, so that the watch streams are opened once for all
+    /// groups instead of being reopened for each.
     fn enter(&self, group: &EtcdGroup) {
         for keys in Keys::of_group(group.key()) {
             lock(self.events()).subscribe(&keys);
@@ -83,7 +84,7 @@ impl Backend for Client {
         call: Call,
         timeout: Duration,
     ) -> impl Future<Output = Outcome> + Send + 'a {
-        // Boxed, so that the groups of another store have no larger futures for it.
+        // Box the future, so that it does not enlarge the watch futures of groups that use Consul.
         watch(self, group, call, timeout).boxed()
     }
 }

@@ -1,6 +1,7 @@
-//! Pure: the transaction for each change that an election asks for, and what its answer means.
+//! Pure: builds the etcd transaction for each `Change` of the election, and interprets its
+//! response.
 //!
-//! The simulation runs these very transactions on its model of etcd.
+//! The simulation tests run these same transactions against their model of etcd.
 
 use std::time::SystemTime;
 
@@ -24,11 +25,12 @@ pub struct Transaction<'a> {
 }
 
 impl<'a> Transaction<'a> {
-    /// Returns the transaction with which this host makes a change. A candidate's entry says `now` as the time of its
-    /// registration.
+    /// Builds the transaction for `change`. `now` becomes the registration time in a candidate
+    /// entry.
     ///
     /// # Errors
-    /// If the host is to register as a member and has no contact, or a session is none of etcd.
+    /// If a session ID does not encode an etcd lease, or for `RegisterMember` if the host has no
+    /// heartbeat address.
     pub fn new(writer: Writer<'_>, change: &'a Change, now: SystemTime) -> Result<Self, Failure> {
         let texts = Texts::new(&writer, change, now)?;
         let Some(txn) = txn(&writer, &texts, change) else {
@@ -39,10 +41,10 @@ impl<'a> Transaction<'a> {
         Ok(Self { change, doing, txn })
     }
 
-    /// Returns the result of the change, from whether etcd has found its conditions true.
+    /// Returns the result of the change. `succeeded` is whether the transaction's conditions held.
     ///
     /// # Errors
-    /// If it has not, or has not said so.
+    /// If the conditions did not hold, or the request failed.
     pub fn outcome(&self, succeeded: Result<bool, Failure>) -> Result<Answer, Failure> {
         let (kind, why) = match (self.change, succeeded?) {
             (_, true) => return Ok(Answer::Done),
@@ -58,7 +60,7 @@ impl<'a> Transaction<'a> {
     }
 }
 
-/// Returns `None` if a session is none of etcd.
+/// Builds the etcd transaction for `change`; `None` if a session ID does not encode an etcd lease.
 fn txn(writer: &Writer<'_>, texts: &Texts, change: &Change) -> Option<Txn> {
     let lock = LockNames::of(writer.key);
     let ours = writer.value;
@@ -69,7 +71,8 @@ fn txn(writer: &Writer<'_>, texts: &Texts, change: &Change) -> Option<Txn> {
     let content = || texts.content.clone();
     let vouches = writer.machine.is_some();
     let (mut compares, mut operations, mut or) = (Vec::new(), Vec::new(), Vec::new());
-    // What becomes of the list of voters. Returns the guard of the lock beside it.
+    // Adds the condition or operation on the voter list, and returns the list number that the lock
+    // should refer to, if any.
     let mut beside = |voters: &VotersChange| -> Option<ListNumber> {
         match *voters {
             VotersChange::Ignored => {}
@@ -86,12 +89,14 @@ fn txn(writer: &Writer<'_>, texts: &Texts, change: &Change) -> Option<Txn> {
         Change::MarkAbandoned { index, voters } => {
             let guard = beside(voters);
             if index.is_some() {
-                // A trigger key is deleted if somebody has written over it, but not if another program holds it.
+                // Also succeed, and delete the trigger key, if it was overwritten without a lease,
+                // but not if another program holds it with a lease.
                 or.extend(compares.iter().cloned());
                 or.extend(lock.unchanged_below(*index));
                 or.push(holds(&lock.trigger, NO_LEASE));
             }
-            // It is also deleted if the last leader still has it, because somebody has deleted only `lock`.
+            // The trigger key is also deleted if it still has the last leader's lease, which
+            // happens if only the `lock` key was deleted manually.
             compares.extend(lock.unchanged(*index));
             operations.extend(lock.free(VACANT, guard));
         }
@@ -129,7 +134,8 @@ fn txn(writer: &Writer<'_>, texts: &Texts, change: &Change) -> Option<Txn> {
         } => {
             let lease = lease_of(session)?;
             compares.extend(lock.unchanged(Some(*index)));
-            // If somebody has deleted all keys below the trigger key, only that still says who holds the lock.
+            // If all keys below the trigger key were deleted manually, only the trigger key's lease
+            // still identifies the lock's holder.
             compares.push(match is_held_at(*index) {
                 true => lock.held_by(lease),
                 false => holds(&lock.trigger, lease),
@@ -211,7 +217,7 @@ fn txn(writer: &Writer<'_>, texts: &Texts, change: &Change) -> Option<Txn> {
     })
 }
 
-/// Returns the conditions under which the lock is as it was at `index`, and nobody holds it.
+/// Returns the conditions that check that the lock is free, and unchanged since `index`.
 pub(super) fn free_at(lock: &LockNames, index: Option<u64>) -> Vec<Compare> {
     let mut compares = lock.unchanged(index);
     if index.is_some_and(is_held_at) {

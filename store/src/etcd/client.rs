@@ -22,7 +22,7 @@ use super::transport::{Route, Transport};
 use super::wire;
 use crate::deadline::Deadline;
 
-/// A client of etcd. Clones share everything.
+/// A client for etcd. Clones share all connections and state.
 #[derive(Clone)]
 pub struct Client(Arc<Shared>);
 
@@ -35,7 +35,7 @@ struct Shared {
     queued_reads: Mutex<Vec<QueuedRead>>,
 }
 
-/// The read of a watch that has not been sent yet.
+/// A read that a watch has queued, to be sent in the next batch.
 pub(super) struct QueuedRead {
     pub(super) keys: Keys,
     pub(super) deadline: Deadline,
@@ -43,7 +43,8 @@ pub(super) struct QueuedRead {
 }
 
 impl Client {
-    /// Returns a client that has sent nothing yet. `thread` sends its requests, if there is one.
+    /// Creates a client without connecting. If `thread` is given, all requests are sent from that
+    /// thread.
     pub fn new(transport: Transport, thread: Option<RuntimeThread>) -> Self {
         Self(Arc::new(Shared {
             transport: Mutex::new(transport),
@@ -69,7 +70,7 @@ impl Client {
         *lock(&self.0.answered_from)
     }
 
-    /// Returns what was last seen of each set of keys that is read or watched.
+    /// Returns the last observed state of each key set that is read or watched.
     pub(super) fn seen(&self) -> &Mutex<BTreeMap<Keys, Seen>> {
         &self.0.seen
     }
@@ -94,8 +95,8 @@ impl Client {
         };
     }
 
-    /// Makes a call on that thread, because a connection is served by the thread that has opened it. The call ends when this
-    /// future is dropped.
+    /// Makes a gRPC call on the dedicated request thread, if there is one, because a connection is
+    /// driven by the thread that opened it. Dropping the future cancels the call.
     fn call<'a>(
         &'a self,
         doing: &'a str,
@@ -127,7 +128,7 @@ impl Client {
         })
     }
 
-    /// Makes a call that several members may get.
+    /// Makes an idempotent call, which may be sent to several etcd members.
     pub(super) async fn ask<A: Message + Default>(
         &self,
         doing: &str,
@@ -139,7 +140,7 @@ impl Client {
         decode(&reply.await?.first).map_err(|error| error.failure(doing))
     }
 
-    /// Makes a call that only one member may get.
+    /// Makes a non-idempotent call, which is sent to at most one etcd member.
     pub(super) async fn send<A: Message + Default>(
         &self,
         doing: &str,

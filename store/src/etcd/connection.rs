@@ -19,7 +19,7 @@ use crate::entries::HOST_DRAINS;
 use crate::hub::{GroupClient, Hub};
 use crate::owner::Guarded;
 
-/// A client, and the requests that the groups of a process share through it.
+/// A daemon's connection to etcd: the client, and the request batching that its groups share.
 #[derive(Clone)]
 pub struct EtcdConnection {
     pub(crate) client: Arc<Client>,
@@ -59,7 +59,7 @@ impl Connection for EtcdConnection {
         Guarded::new(group, &key, &self.client)
     }
 
-    /// Proves nothing, so each group waits from its own first read.
+    /// Does nothing on etcd, so each group's lock-delay starts at its own first read.
     async fn prove_abandoned(&self, _: &[ProvenLock]) {}
 
     async fn watch_host_drains(
@@ -93,7 +93,8 @@ impl Connection for EtcdConnection {
         self.raft_leader.forget();
     }
 
-    /// A password is read at the start, and at each reload.
+    /// Never completes. etcd's password needs no polling: it is read at startup, at each reload,
+    /// and after etcd has rejected it.
     fn follow_credentials(self) -> impl Future<Output = ()> + Send + 'static {
         pending()
     }

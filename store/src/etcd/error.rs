@@ -1,4 +1,4 @@
-//! Pure: what a failed request to etcd means, and what to do about it.
+//! Pure: classifies failed etcd requests, and adds advice for the operator.
 
 use vip_core::election::call::{Failure, FailureKind};
 use vip_core::election::cause::Cause;
@@ -7,13 +7,13 @@ use crate::explanation::{self, Explanation};
 use crate::text::{innermost, shorten};
 use crate::tls::Certificates;
 
-/// Why a task has given no result.
+/// The error message for a request whose task was cancelled, which happens only at shutdown.
 pub(super) const ENDING: &str = "the daemon is about to end";
 
 const GIVE_USER: &str =
     "give a user with --etcd-user and --etcd-password-file (ETCDCTL_USER, ETCDCTL_PASSWORD)";
 
-/// Why one member has given no usable answer.
+/// The failure of a request to one etcd member.
 #[derive(Clone, Debug)]
 pub(super) struct Error {
     pub(super) kind: ErrorKind,
@@ -26,16 +26,17 @@ pub(super) enum ErrorKind {
     Unreached,
     /// The request may have been carried out.
     Unanswered,
-    /// No token was to be had. That says nothing about rights: the election must give nothing up for a password that is being
-    /// changed.
+    /// The login failed, so there is no auth token. This is not treated as a denied permission,
+    /// because the election must not give anything up while a password is being rotated.
     NoLogin,
-    /// etcd has no space left. It says so also of some requests that it has carried out.
+    /// etcd has exceeded its space quota. It also returns this error for some requests that it has
+    /// applied.
     Full,
-    /// The token is old. Nothing was carried out.
+    /// The auth token is invalid or outdated. The request had no effect.
     Token,
-    /// The token is missing.
+    /// etcd requires authentication, but the request had no token.
     NoUser,
-    /// A user was given, but etcd has none.
+    /// A user is configured, but etcd has authentication disabled.
     NoUsers,
     Denied,
     LeaseGone,
@@ -115,7 +116,8 @@ impl Error {
         matches!(self.kind, ErrorKind::Token | ErrorKind::NoUser)
     }
 
-    /// Returns whether another member may give another answer.
+    /// Returns whether the error is specific to one etcd member, so that another member may
+    /// succeed.
     pub(super) const fn is_of_member(&self) -> bool {
         matches!(self.kind, ErrorKind::Unreached | ErrorKind::Unanswered)
     }

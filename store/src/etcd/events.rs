@@ -1,10 +1,12 @@
-//! Driver: learns from etcd's events which sets of keys have changed.
+//! Driver: uses etcd's watch streams to detect which key sets have changed.
 //!
-//! A process has one stream on each member, for all its groups. So it need not know which member has failed, and hears of a
-//! change from the one that has applied it first. An event is only a reason to read.
+//! A process keeps one stream open to each etcd member, for all its groups. So it need not detect a
+//! failed member, and learns of a change from whichever member applies it first. An event only
+//! triggers a read; its content is not used.
 //!
-//! A stream begins with the present: etcd may have dropped an old revision, and delivers it up to a tenth of a second late. So
-//! every set counts as changed when a stream begins.
+//! Streams start at the current revision, because an older revision may have been compacted, and
+//! catching up from one takes up to 0.1 s. So every key set is treated as possibly changed when a
+//! stream starts.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -24,27 +26,28 @@ use super::seen::Keys;
 use super::transport::Transport;
 use super::wire;
 
-/// How long a watch waits at most, and how long a stream is used. The next stream gets the rights that were granted meanwhile.
-/// It also keeps the token valid at its member, so that no takeover has to wait for a login.
+/// The maximum duration of a watch, and the lifetime of a watch stream. Reopening the stream picks
+/// up newly granted permissions. It also keeps the auth token valid at that member, so that a
+/// takeover never has to wait for a login.
 pub(super) const WATCH_WAIT: Duration = Duration::from_secs(10);
 
-/// How often a member is asked for a stream at most, while its connection stays.
+/// The minimum interval between attempts to open a watch stream on the same connection.
 const PACE: Duration = Duration::from_secs(1);
 
-/// The sets that are watched, each with the revision of its last news.
+/// The watched key sets, each with a channel that holds the revision of its last event.
 type Sets = Mutex<BTreeMap<Keys, watch::Sender<u64>>>;
 
-/// The streams of a process. They end when this is dropped.
+/// The etcd watch streams of a process. Dropping this value closes them.
 #[derive(Default)]
 pub(super) struct Events {
     sets: Arc<Sets>,
     streams: Option<AbortHandle>,
-    /// Whether the streams are for all sets, and use the present transport.
+    /// Whether the open streams cover all watched key sets, and use the current transport.
     are_current: bool,
 }
 
 impl Events {
-    /// Returns what changes when the set may have changed.
+    /// Returns a receiver that is notified whenever the key set may have changed.
     pub(super) fn subscribe(&mut self, keys: &Keys) -> watch::Receiver<u64> {
         let mut sets = lock(&self.sets);
         self.are_current &= sets.contains_key(keys);
@@ -55,13 +58,14 @@ impl Events {
         lock(&self.sets).remove(keys);
     }
 
-    /// Has the streams replaced, because the transport was.
+    /// Marks the streams as outdated and wakes all watches, after the transport has been replaced.
     pub(super) fn outdate(&mut self) {
         self.are_current = false;
         wake_all(&self.sets);
     }
 
-    /// Returns the task for new streams, unless the present ones will do.
+    /// If the streams are outdated, aborts them and returns a task that runs new ones, which the
+    /// caller must spawn.
     pub(super) fn renew(&mut self, transport: Transport) -> Option<BoxFuture<'static, ()>> {
         if std::mem::replace(&mut self.are_current, true) {
             return None;
@@ -82,10 +86,11 @@ impl Drop for Events {
     }
 }
 
-/// Keeps a stream open on one member.
+/// Keeps a watch stream open to one etcd member.
 ///
-/// A stream on a connection that was replaced may hang for seconds after the member answers again. Meanwhile this host would
-/// decide by an old view, so the stream moves to the new connection.
+/// When the member's connection is replaced, the stream is reopened on the new one. The old stream
+/// could hang for seconds after the member has recovered, and this host would meanwhile act on
+/// stale data.
 async fn follow(transport: &Transport, member: &Member, sets: &Sets) {
     loop {
         tokio::select! {
@@ -95,7 +100,9 @@ async fn follow(transport: &Transport, member: &Member, sets: &Sets) {
     }
 }
 
-/// Ends when the next stream is due. A failure is no warning: other members report the same, and reads say when all fail.
+/// Runs one watch stream, and returns when the next one should be opened. A failure is logged only
+/// at debug level: the other members deliver the same events, and reads report when all members
+/// fail.
 async fn use_one_stream(transport: &Transport, member: &Member, sets: &Sets) {
     let next = Instant::now() + PACE;
     if let Ok(Err(error)) = timeout(WATCH_WAIT, stream(transport, member, sets)).await {
@@ -120,17 +127,18 @@ async fn stream(transport: &Transport, member: &Member, sets: &Sets) -> Result<I
     loop {
         let answer: wire::WatchAnswer = decode(&message)?;
         let revision = answer.header.map_or(0, |header| header.revision);
-        // etcd also says so of a watch that it refuses.
+        // etcd also sets `created` for a watch that it rejects.
         if answer.created {
             unanswered = unanswered.saturating_sub(1);
             if unanswered == 0 {
-                // The revision is lower than before if etcd was restored.
+                // Compare with `!=`, because the revision goes backwards if etcd was restored from
+                // a snapshot.
                 announce(sets, revision, &|_, last| revision != last);
             }
         } else {
             let changed = answer.events.iter().filter_map(|event| event.key.as_ref());
             let changed = Vec::from_iter(changed.map(|it| String::from_utf8_lossy(&it.key)));
-            // Each member reports the same change.
+            // Every member reports the same change, so ignore revisions that were already seen.
             announce(sets, revision, &|set, last| {
                 revision > last && changed.iter().any(|key| set.has(key))
             });
@@ -143,7 +151,8 @@ fn wake_all(sets: &Sets) {
     announce(sets, 0, &|_, _| true);
 }
 
-/// Wakes the watches of each set for which this revision is news, judged by the set and the revision of its last news.
+/// Wakes the watches of each key set for which `is_news` returns true. `is_news` receives the set
+/// and the revision of its last event.
 fn announce(sets: &Sets, revision: u64, is_news: &dyn Fn(&Keys, u64) -> bool) {
     for (set, news) in &*lock(sets) {
         let last = *news.borrow();

@@ -1,4 +1,4 @@
-//! Driver: etcd as a follower's [`Reader`].
+//! Driver: implements [`Reader`], the read-only store interface for Patroni mode, for etcd.
 
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ impl Reader for Client {
         Ok(found.keys.into_iter().map(named).collect())
     }
 
-    /// A password is read again when etcd refuses it.
+    /// Never completes. etcd has no token file; its password is reloaded when etcd rejects it.
     async fn follow_token_file(&self) {
         std::future::pending().await
     }

@@ -1,4 +1,5 @@
-//! Driver: one group's settings, and the calls of its election that concern sessions. A session is a lease.
+//! Driver: holds one group's settings, and executes its session calls on etcd, where a session is
+//! an etcd lease.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,14 +58,15 @@ impl EtcdGroup {
                     .await?;
                 return Ok(Answer::Created(keep(lease)));
             }
-            // A lease has no name. One whose creation was not answered holds nothing, and ends by itself.
+            // etcd leases have no names, so they can be found only by ID. A lease whose grant
+            // response was lost holds no keys, and expires by itself.
             Call::FindSession { id, .. } => {
                 return Ok(Answer::Found(match id.as_ref().and_then(lease_of) {
                     Some(lease) => client.has_lease(lease, timeout).await?.then(|| keep(lease)),
                     None => None,
                 }));
             }
-            // etcd refuses nothing after the end of a lease.
+            // etcd enforces no lock-delay after a lease expires.
             Call::SessionLockDelay(_) => return Ok(Answer::LockDelay(Some(Duration::ZERO))),
             Call::RenewSession(id) => {
                 let lease = lease_of(&id)
@@ -104,7 +106,8 @@ impl Group for EtcdGroup {
         self.settings.can_share_session(&other.settings)
     }
 
-    /// No session depends on the key of the liveness check, so a later class may write over that of an earlier one.
+    /// Does nothing. On etcd, no session depends on the liveness key, so a later set of
+    /// session-sharing groups may overwrite the key of an earlier set.
     fn begins_class(&mut self, _: usize) {}
 
     fn add_to_class(&self, other: &Self) {

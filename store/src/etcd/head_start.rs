@@ -1,7 +1,9 @@
-//! Driver: how long a member may be silent before the next one is asked, too.
+//! Driver: computes the hedge delay, which is how long to wait for one etcd member before also
+//! sending a request to the next.
 //!
-//! The member of a dead leader's host must not hold up the takeover. But one that answers is only busy or slow, and asking all
-//! members would add to their load just then: each of them writes a proof to every disk.
+//! A member that has died with the leader's host must not delay the takeover. But a member that
+//! still responds is only busy or slow, and hedging would add load at the worst time: each member
+//! that gets a lock confirmation writes it to the raft log on every disk.
 
 use std::time::Duration;
 
@@ -10,20 +12,23 @@ use vip_base::lock::lock;
 
 use super::member::Member;
 
-/// The head start of a member that answers quickly.
+/// The minimum hedge delay: how long to wait for a fast etcd member before also trying the next.
 pub(super) const HEAD_START: Duration = Duration::from_millis(50);
 
-/// For how long answers show how slow a member is. Then one call tries whether another member is quicker.
+/// How long a member's measured latency stays valid. After that, one call uses the minimum hedge
+/// delay, to find out whether another member is faster.
 const RECENT: Duration = Duration::from_secs(5);
 
-/// Records how long a member has taken for a call. The slowest counts, because only some calls wait for a disk.
+/// Records the latency of a call to a member. The maximum is kept, because only some calls wait for
+/// a disk.
 pub(super) fn record_answer(member: &Member, took: Duration) {
     let mut slowest = lock(&member.slowest);
     slowest.took = slowest.since.map_or(took, |_| took.max(slowest.took));
     slowest.since.get_or_insert_with(Instant::now);
 }
 
-/// Returns a member's head start for one call, with room for a store that is getting slower.
+/// Returns how long the next call waits for this member before also trying another: twice its
+/// highest recent latency, to allow for a further slowdown, and at least `HEAD_START`.
 pub(super) fn of(member: &Member) -> Duration {
     let mut slowest = lock(&member.slowest);
     match slowest.since.take_if(|since| since.elapsed() >= RECENT) {
@@ -32,12 +37,14 @@ pub(super) fn of(member: &Member) -> Duration {
     }
 }
 
-/// Returns whether a member has answered a transaction within [`HEAD_START`].
+/// Returns whether the member has answered a transaction within the last [`HEAD_START`], and so is
+/// evidently alive.
 pub(super) fn is_busy(member: &Member) -> bool {
     lock(&member.answered_at).is_some_and(|at| at.elapsed() < HEAD_START)
 }
 
-/// Waits until a member that was just asked has had its head start, and is not busy.
+/// Sleeps for the hedge delay `head_start`, and then for as long as the member keeps answering
+/// other transactions.
 pub(super) async fn silence_of(member: Option<&Member>, head_start: Duration) {
     sleep(head_start).await;
     let silent_at = || Some((*lock(&member?.answered_at))? + HEAD_START);

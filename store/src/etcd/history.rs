@@ -1,4 +1,4 @@
-//! Driver: the requests for the histories of groups.
+//! Driver: reads and writes the groups' leader histories in etcd.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ impl Client {
             .collect()
     }
 
-    /// Writes the key of each group if it still has its index.
+    /// Writes each group's history key with compare-and-swap on the revision at which it was read.
     pub(crate) async fn replace_histories(
         &self,
         writes: &[(&str, Key)],

@@ -1,4 +1,4 @@
-//! Driver: reads and changes keys, those of many groups in one request.
+//! Driver: reads and writes etcd keys, batching many groups into one request.
 
 use std::time::Duration;
 
@@ -16,17 +16,21 @@ use crate::explanation::unavailable;
 
 const INCOMPLETE: &str = "etcd's answer is incomplete";
 
-/// How keys are read.
+/// The consistency mechanism of an etcd read.
 #[derive(Clone, Copy)]
 pub(super) enum Read {
-    /// etcd's leader first asks a majority whether it still is.
+    /// An ordinary linearizable read, for which the raft leader first confirms its leadership with
+    /// a quorum.
     Linearizable,
-    /// As an entry of raft's log. Before 3.4.42, 3.5.28 and 3.6.9, a member that was paused may answer a linearizable read with
-    /// an old state (<https://github.com/etcd-io/etcd/issues/20418>), and a lease must not begin with that.
+    /// A read that goes through the raft log, used to confirm the lock. Before etcd 3.4.42, 3.5.28
+    /// and 3.6.9, a member that was paused may answer a linearizable read with stale data
+    /// (<https://github.com/etcd-io/etcd/issues/20418>), on which the leader's lease must not be
+    /// based.
     Proof,
 }
 
-/// A transaction, and what it does as that follows "cannot" in messages.
+/// A description for error messages (the text after "cannot"), and the transaction that it
+/// describes.
 pub(super) type Part<'a> = (&'a str, &'a Txn);
 
 impl Client {
@@ -37,7 +41,7 @@ impl Client {
         )
     }
 
-    /// Reads up to [`OPERATIONS`] sets at one revision.
+    /// Reads up to [`OPERATIONS`] key sets in one transaction, at the same revision.
     pub(super) async fn read_together(
         &self,
         sets: &[Keys],
@@ -60,12 +64,14 @@ impl Client {
             compares: Vec::new(),
             failure: match how {
                 Read::Linearizable => Vec::new(),
-                // etcd logs every transaction that has anything but reads, also in a branch that is never taken.
+                // Force the read through the raft log: etcd logs any transaction with an operation
+                // other than a range read, even in a branch that is never taken.
                 Read::Proof => vec![wire::Txn::default().inside()],
             },
         };
         let answer: wire::TxnAnswer = self.ask(&doing, wire::TXN, &request, timeout).await?;
-        // An answer without a range must not pass for keys that are missing.
+        // Check that every range has a response, so that an incomplete response is not mistaken for
+        // missing keys.
         let answers: Vec<_> = answer
             .answers
             .into_iter()
@@ -89,7 +95,8 @@ impl Client {
         Ok(found.collect())
     }
 
-    /// Reads any number of sets. One that may not be read does not keep the others from it.
+    /// Reads any number of key sets in batches. If a batch is denied, its sets are retried one by
+    /// one, so that one forbidden set does not fail the others.
     pub(super) async fn read_each(
         &self,
         sets: &[Keys],
@@ -134,8 +141,8 @@ impl Client {
         Ok(answer.is_carried_out().then_some(header.revision))
     }
 
-    /// Does the same for transactions that name different keys, with few requests. One that is refused does not keep the others
-    /// from being carried out.
+    /// Executes transactions in batches; they must not share any key. Returns each one's revision,
+    /// or `None` if its conditions do not hold. A rejected transaction does not affect the others.
     pub(super) async fn transact_each(
         &self,
         parts: &[Part<'_>],
@@ -145,7 +152,8 @@ impl Client {
         for some in parts.chunks(OPERATIONS) {
             match self.transact_together(some, deadline.left()).await {
                 Ok(revisions) => results.extend(revisions.into_iter().map(Ok)),
-                // etcd has carried out nothing, and does not say which part it has refused.
+                // etcd has rejected the whole batch without naming the faulty transaction, so retry
+                // each one alone.
                 Err(failure) if failure.kind != FailureKind::Unavailable && some.len() > 1 => {
                     let alone = some
                         .iter()

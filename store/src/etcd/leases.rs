@@ -12,8 +12,8 @@ use super::wire;
 use crate::explanation::{failure, unavailable};
 
 impl Client {
-    /// Creates a lease with an id that was never used. A session that has sent a release must not come back, and the ids
-    /// that etcd chooses follow its clock.
+    /// Creates an etcd lease with a random ID. The ID of a session that has released the lock must
+    /// never be reused, and the IDs that etcd would choose depend on its clock.
     pub(super) async fn grant_new(
         &self,
         ttl: Duration,
@@ -61,7 +61,8 @@ impl Client {
         }
     }
 
-    /// Lets the TTL of a lease start anew. That proves nothing: a leader of etcd that is cut off says yes for a while.
+    /// Resets the TTL of an etcd lease. Success does not confirm the lock, because a partitioned
+    /// raft leader keeps accepting renewals for a while.
     pub(super) async fn keep_alive(&self, id: LeaseId, timeout: Duration) -> Result<(), Failure> {
         let doing = format!("renew session {}", session_of(id));
         let request = wire::Lease { id };

@@ -1,7 +1,8 @@
-//! Driver: the liveness check on etcd.
+//! Driver: emulates the daemon's liveness check on etcd.
 //!
-//! A session that is bound to the check is a lease with the check's TTL, and to pass the check is to keep that lease alive.
-//! What the daemon says about itself is a key with another such lease, because a host may have no session.
+//! A session that is bound to the check is an etcd lease with the check's TTL, and passing the
+//! check means renewing that lease. The daemon publishes its status in a key with a separate lease
+//! of the same TTL, because a host may have no session.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -23,10 +24,12 @@ use crate::deadline::Deadline;
 use crate::reason::{self, NotLeadingReason};
 use crate::text::{cut, printable};
 
-/// The prefix of the keys in which daemons say how they are. The trigger key and the trigger value follow.
+/// The prefix of the keys in which daemons publish their status. It is followed by the trigger key
+/// and the trigger value.
 pub const DAEMONS: &str = "vip-elector/daemons/";
 
-/// The longest reason and the longest time that are written and read, in characters.
+/// The maximum lengths of the reason and of the timestamps in a daemon's status record, in
+/// characters.
 const MAX_REASON: usize = 500;
 const MAX_TIME: usize = 32;
 
@@ -34,12 +37,13 @@ pub(super) struct Liveness {
     key: String,
     pub(super) ttl: Duration,
     session_ttl: Duration,
-    /// The sessions that are kept alive, and when each was last renewed. One that the election no longer renews must end.
+    /// The etcd leases that each liveness refresh keeps alive, with when the election last renewed
+    /// each. A lease that the election stops renewing is dropped from this map, so that it expires.
     sessions: Mutex<BTreeMap<LeaseId, Instant>>,
     pub(super) reason_sources: Mutex<Vec<ReasonSource>>,
-    /// The lease of the key, and what was last written.
+    /// The etcd lease of the status key, and the record that was last written to the key.
     written: Mutex<Option<(LeaseId, Record)>>,
-    /// The reason in that record, and when it was written.
+    /// The reason for not leading that was last published, and when it was written.
     said: Mutex<(Option<NotLeadingReason>, Instant)>,
 }
 
@@ -78,7 +82,8 @@ impl Liveness {
         lock(&self.sessions).remove(&session);
     }
 
-    /// Passes the check. With `leads`, also says whether this host leads. Fails with `CheckMissing` if the key is gone.
+    /// Renews the leases of the sessions and of the status key. If `leads` is given, also publishes
+    /// that role. Otherwise fails with `CheckMissing` if the status key has expired.
     pub(super) async fn pass(
         &self,
         client: &Client,
@@ -90,7 +95,7 @@ impl Liveness {
             sessions.retain(|_, renewed| renewed.elapsed() < self.session_ttl);
             Vec::from_iter(sessions.keys().copied())
         };
-        // The election learns from its own calls that a session is gone.
+        // Ignore failed renewals here; the election detects a lost session through its own calls.
         let kept = join_all(
             sessions
                 .into_iter()
@@ -113,7 +118,8 @@ impl Liveness {
     ) -> Result<(), Failure> {
         let last_lease = lock(&self.written).as_ref().map(|(lease, _)| *lease);
         if let Some(lease) = last_lease {
-            // Side by side: a slow etcd has no time for two answers in a row.
+            // Renew and write concurrently, since two sequential requests to a slow etcd could miss
+            // the deadline.
             let kept = client.keep_alive(lease, deadline.left());
             let (kept, written) = join(kept, self.write(client, lease, leads, deadline)).await;
             match kept.and(written) {
@@ -125,7 +131,8 @@ impl Liveness {
         self.write(client, lease, leads, deadline).await
     }
 
-    /// Writes the key, if `leads` is given or the host has another reason not to lead.
+    /// Writes the status key, if `leads` is given, the key was never written, or the host's reason
+    /// for not leading needs an update.
     async fn write(
         &self,
         client: &Client,
@@ -175,7 +182,7 @@ impl Liveness {
         Ok(())
     }
 
-    /// Removes the key.
+    /// Deletes the status key by revoking its lease.
     pub(super) async fn deregister(
         &self,
         client: &Client,
@@ -190,7 +197,8 @@ impl Liveness {
 }
 
 impl Client {
-    /// Lists what the daemons say about themselves. etcd has no names for hosts, so each node is called by its trigger value.
+    /// Lists the status records of all daemons. etcd has no node names, so the trigger value is
+    /// used as the node name.
     pub(super) async fn daemons(&self, timeout: Duration) -> Result<Vec<Instance>, Failure> {
         let found = self.read(&Keys::Below(DAEMONS.to_owned()), timeout).await?;
         let line = |text: String, most| cut(&printable(&text), most);

@@ -1,21 +1,23 @@
-//! Pure: the three keys that make a lock in etcd, and its state.
+//! Pure: the three keys that make up a lock in etcd, and how its state is derived from them.
 //!
 //! ```text
-//! <trigger key>          the leader's trigger value, with its lease; only there while the lock is held
-//! <trigger key>/lock     empty, with the leader's lease; only there while the lock is held
-//! <trigger key>/holder   the last leader and its list of voters, as JSON, without a lease
+//! <trigger key>          the leader's trigger value, with its lease; exists only while held
+//! <trigger key>/lock     empty, with the leader's lease; exists only while held
+//! <trigger key>/holder   the last leader and its voter list's number, as JSON; has no lease
 //! ```
 //!
-//! # The argument
+//! # Why this is correct
 //!
-//! etcd deletes the keys of a lease that ends, and a missing key has no revision that an acquire could check. So every
-//! change of the lock writes `holder`, which stays. The index of the lock is its revision together with a kind. While
-//! `holder` is not written, the kind can only go from held to free. So a state never comes back, and
-//! `LockNames::unchanged` holds for the index of the present state only, unless etcd is restored from a snapshot: it then
-//! uses revisions again.
+//! etcd deletes the keys of an expired lease, and a missing key has no revision that an acquire
+//! could compare. So every change of the lock also writes `holder`, which persists. The lock's
+//! index combines the revision of `holder` with a `Kind`. Between two writes of `holder`, the kind
+//! can only change from held to free. An index therefore never recurs, and `LockNames::unchanged`
+//! holds only for the current one. The exception is a restore from a snapshot, after which etcd
+//! reuses revisions.
 //!
-//! The trigger key is for vip-manager, and keeps the Go tool out. Whoever writes over it or deletes it does not change who
-//! holds the lock, or what a read shows of its guard. The leader then writes the lock anew, as on Consul.
+//! The trigger key exists for vip-manager to read, and to keep the Go implementation from taking
+//! the lock. Overwriting or deleting it changes neither the lock's holder nor the voter list number
+//! that a read returns. The leader then rewrites the lock, as it does on Consul.
 
 use std::num::NonZero;
 use std::sync::Arc;
@@ -32,14 +34,15 @@ use crate::text::shell_word;
 /// The longest content of `holder` that is read, in bytes.
 const MAX_HOLDER: usize = 2048;
 
-/// What the keys were like at the revision of an index.
+/// The state of the lock's keys, which is encoded in the low two bits of the lock's index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Held = 0,
-    /// It is held, but somebody has deleted `holder`, or written over it or over `lock`.
+    /// The lock is held, but an outside write has deleted `holder`, or overwritten `holder` or
+    /// `lock`.
     Tampered = 1,
     Free = 2,
-    /// There is only a trigger key.
+    /// Only the trigger key exists, as when another program has written it.
     Foreign = 3,
 }
 
@@ -60,12 +63,13 @@ impl Kind {
     }
 }
 
-/// Returns the index of an entry that was written at this revision.
+/// Converts an etcd revision into a store index, whose low two bits are reserved for the lock's
+/// `Kind`.
 pub(crate) const fn index_at(revision: u64) -> u64 {
     revision.saturating_mul(KINDS)
 }
 
-/// Returns the highest index that anything can have at this revision.
+/// Returns the highest store index that corresponds to this etcd revision.
 pub const fn last_index_at(revision: u64) -> u64 {
     Kind::Foreign.at(revision)
 }
@@ -78,8 +82,8 @@ pub(super) fn is_held_at(index: u64) -> bool {
     matches!(Kind::of(index), Kind::Held | Kind::Tampered)
 }
 
-/// Returns the session that a lease is. It has the form of a UUID, because heartbeats have room for nothing else, and begins
-/// with the digits that `etcdctl` shows.
+/// Converts an etcd lease ID into a session ID. The result is formatted as a UUID, because
+/// heartbeats can carry no other format, and begins with the hex digits that `etcdctl` shows.
 pub fn session_of(lease: LeaseId) -> SessionId {
     uuid(lease, SESSION_END)
 }
@@ -93,14 +97,14 @@ fn uuid(lease: LeaseId, end: &str) -> SessionId {
 const SESSION_END: &str = "-0000-000000000000";
 const FOREIGN_END: &str = "-0000-000000000001";
 
-/// Returns the lease that a session is; `None` if it comes from another store.
+/// Converts a session ID back into an etcd lease ID; `None` if `session_of` did not produce it.
 pub fn lease_of(session: &SessionId) -> Option<LeaseId> {
     let digits = session.as_str().strip_suffix(SESSION_END)?.replace('-', "");
     let lease = u64::from_str_radix(&digits, 16).ok()?.cast_signed();
     (lease != NO_LEASE).then_some(lease)
 }
 
-/// Returns a key below a trigger key as all stores have it.
+/// Converts an etcd key into its name and the store-independent `entries::Entry` type.
 pub fn entry(key: KeyValue) -> (String, entries::Entry) {
     let entry = entries::Entry {
         value: key.value,
@@ -115,7 +119,8 @@ pub(super) fn delete_command(key: &str) -> String {
     format!("etcdctl del {}", shell_word(key))
 }
 
-/// The content of `holder`. An empty value without a list says that the last leader's address is off.
+/// The JSON content of the `holder` key. An empty `value` without a `list` means that the last
+/// leader removed the VIP and released the lock.
 #[derive(Deserialize, Serialize)]
 struct Holder {
     value: String,
@@ -124,7 +129,8 @@ struct Holder {
 }
 
 impl Holder {
-    /// What cannot be read does not say who has led.
+    /// Parses the `holder` key. Malformed content is treated as `VACANT`, meaning that the last
+    /// leader is unknown.
     fn parse(content: &[u8]) -> Self {
         let content = Some(content).filter(|it| it.len() <= MAX_HOLDER);
         let holder = content.and_then(|it| serde_json::from_slice(it).ok());
@@ -138,7 +144,8 @@ impl Holder {
 const HOLDER: &str = "/holder";
 const LOCK: &str = "/lock";
 
-/// Returns whether a key is one of the three, from what follows the trigger key in its name.
+/// Returns whether a key is one of the lock's three keys. `suffix` is the part of its name after
+/// the trigger key.
 pub(super) fn is_part_of_lock(suffix: &str) -> bool {
     matches!(suffix, "" | HOLDER | LOCK)
 }
@@ -160,8 +167,9 @@ impl LockNames {
         }
     }
 
-    /// Returns the conditions under which the lock is as it was at `index`, or else missing, and no other program has the
-    /// trigger key unless it had it then.
+    /// Returns the conditions that check that the lock is unchanged since `index`, or is missing if
+    /// `index` is `None`. If the lock was not held, they also check that no other program has
+    /// written the trigger key since.
     pub(super) fn unchanged(&self, index: Option<u64>) -> Vec<Compare> {
         let mut compares = self.unchanged_below(index);
         let revision = index.map_or(0, revision_of);
@@ -175,7 +183,7 @@ impl LockNames {
         compares
     }
 
-    /// Does the same, whatever the trigger key is like.
+    /// Like `unchanged`, but checks only the `holder` and `lock` keys, and not the trigger key.
     pub(super) fn unchanged_below(&self, index: Option<u64>) -> Vec<Compare> {
         let (holder, lock) = (self.holder.clone(), self.lock.clone());
         let revision = index.map_or(0, revision_of);
@@ -207,7 +215,8 @@ impl LockNames {
         ]
     }
 
-    /// Returns the operations that leave the lock to nobody. It is released if the value is empty and there is no list.
+    /// Returns the operations that free the lock. It is then `Released` if `value` is empty and
+    /// there is no voter `list`, and otherwise `Abandoned`.
     pub(super) fn free(&self, value: &str, list: Option<ListNumber>) -> Vec<Op> {
         vec![
             Op::Delete(self.trigger.clone()),
@@ -224,7 +233,7 @@ impl LockNames {
     }
 }
 
-/// The keys of one lock, as one read has shown them.
+/// The three keys of one lock, as returned by one read.
 #[derive(Clone, Copy, Debug)]
 pub struct LockKeys<'a> {
     pub trigger: Option<&'a KeyValue>,
@@ -233,7 +242,7 @@ pub struct LockKeys<'a> {
 }
 
 impl<'a> LockKeys<'a> {
-    /// Picks them from keys that were read at one revision.
+    /// Selects the lock's three keys from `keys`, which must have been read at one revision.
     pub fn among(names: &LockNames, keys: &'a [KeyValue]) -> Self {
         let find = |name: &str| keys.iter().find(|it| it.key == name);
         Self {
@@ -276,8 +285,8 @@ impl<'a> LockKeys<'a> {
             };
         }
         let foreign = self.trigger.filter(|trigger| trigger.changed > written);
-        // What another program does with the trigger key leaves no trace. If it changed the index, the lock would seem to go
-        // back in time afterwards.
+        // Another program's writes to the trigger key leave no trace once that key is deleted. If
+        // they raised the index, it would then appear to go backwards.
         let index = match foreign {
             Some(trigger) if record.is_none() => Kind::Foreign.at(trigger.changed),
             Some(_) | None => Kind::Free.at(written),
@@ -288,8 +297,9 @@ impl<'a> LockKeys<'a> {
                 found: Arc::new(not_a_lock(&trigger.key)),
             },
             (Some(trigger), record) => LockState::Held {
-                // Nobody may lead at the index of a free lock, which others have waited out. So if two changes by hand have left
-                // the key with a lease of ours, that does not count as its session.
+                // No host may lead at the index of a free lock, whose lock-delay other hosts may
+                // have waited out. Two manual edits can leave the trigger key with a vip-elector
+                // lease, so report that lease as a foreign session.
                 by: match record {
                     Some(_) => uuid(trigger.lease, FOREIGN_END),
                     None => session_of(trigger.lease),
@@ -309,7 +319,8 @@ impl<'a> LockKeys<'a> {
     }
 }
 
-/// The message begins with the words of the Go tool, because monitoring looks for them.
+/// Describes a trigger key that has no lease. The message begins with the wording of the Go
+/// implementation, because monitoring rules match it.
 fn not_a_lock(key: &str) -> NotALock {
     let delete = delete_command(key);
     NotALock {

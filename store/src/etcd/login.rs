@@ -1,7 +1,7 @@
-//! Driver: the token that etcd wants, and when it is asked for another one.
+//! Driver: logs in to etcd, and caches and renews the auth token.
 //!
-//! etcd needs up to 0.4 s of a core to check a password. So all calls share one login, and a password that was refused is
-//! tried ever more seldom.
+//! Checking a password costs etcd up to 0.4 s of CPU time. So all calls share one login, and a
+//! rejected password is retried with exponential backoff.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -18,18 +18,19 @@ use super::member::{Reply, decode};
 use super::wire;
 use crate::renewal::Renewable;
 
-/// The pause after a refusal. It doubles with each further one.
+/// The backoff after the first rejected login. It doubles with each further rejection.
 const FIRST_BACKOFF: Duration = Duration::from_secs(1);
 const LONGEST_BACKOFF: Duration = Duration::from_secs(8);
 
-/// The result of one login. It is `None` if etcd wants no token.
+/// The auth token from one login; `None` if etcd has authentication disabled.
 pub(super) type Token = Arc<Option<HeaderValue>>;
 
 type Attempt = Shared<BoxFuture<'static, Result<Token, Error>>>;
 
 /// Sends a login to etcd.
 pub(super) trait Authenticate {
-    /// `is_repeated` says that etcd has refused this password before.
+    /// Sends the login request `body`. `is_repeated` is whether etcd has already rejected this
+    /// password.
     fn authenticate(
         &self,
         body: Vec<u8>,
@@ -64,7 +65,8 @@ impl Login {
         Self { user, state }
     }
 
-    /// Returns the newest token, and logs in if there is none but the one that etcd has `refused`.
+    /// Returns the cached auth token. Logs in first if there is none, or if the cached token is the
+    /// one that etcd has just `refused`.
     pub(super) async fn token(
         &self,
         refused: Option<&Token>,
@@ -83,7 +85,8 @@ impl Login {
         attempt.await
     }
 
-    /// Begins a login. The present token stays in use until that has succeeded.
+    /// Starts a new login in the background. The current token stays in use until that login
+    /// succeeds.
     pub(super) fn replace_token(&self, etcd: &impl Authenticate) {
         drop(self.attempt(&mut lock(&self.state), etcd));
     }
@@ -110,7 +113,8 @@ impl Login {
             etcd.authenticate(body, state.refusal.is_some()),
             self.clone(),
         );
-        // In a task of its own, because it may take longer than the call that needs it waits.
+        // Log in on a separate task, because a login may take longer than the timeout of the call
+        // that needs it.
         let task = tokio::spawn(reply.map(move |reply| this.finish(user, token_of(reply))));
         let ended = |_| Err(Error::new(ErrorKind::NoLogin, ENDING));
         let attempt = task.map(move |done| done.unwrap_or_else(ended));

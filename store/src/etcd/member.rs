@@ -27,7 +27,8 @@ use crate::tls::{Certificates, connecting_to, with_server_name};
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(5);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// An empty message. A member answers it as a transaction by itself, without its disk or the others.
+/// An empty gRPC message. Sent as a transaction, it serves as a ping: the member answers without
+/// using its disk or the other members.
 pub(super) const NOTHING: &[u8] = &[0; 5];
 
 /// The longest message that is read, in bytes.
@@ -52,30 +53,31 @@ pub enum BuildError {
     },
 }
 
-/// How slowly a member has answered lately.
+/// The highest recent latency of an etcd member.
 #[derive(Default)]
 pub(super) struct Slowest {
     pub(super) took: Duration,
-    /// When the first of these answers came. `None` if they are out of date, so that the next one replaces them.
+    /// When the current measurement period began. `None` if the period has expired, so that the
+    /// next sample replaces `took`.
     pub(super) since: Option<Instant>,
 }
 
 pub(super) struct Member {
-    /// Its place among the endpoints.
+    /// The member's index in the configured endpoints.
     pub(super) number: usize,
     pub(super) label: String,
-    /// When it has last answered a transaction, which it cannot do without a majority.
+    /// When the member last answered a transaction, which shows that it had a quorum.
     pub(super) answered_at: Mutex<Option<Instant>>,
     pub(super) slowest: Mutex<Slowest>,
-    /// Why the last call has got no connection.
+    /// The error of the last failed connection attempt; cleared by the next response.
     unreached: Mutex<Option<Error>>,
     pub(super) base: Url,
     pub(super) pool: Pool,
-    /// `None` if it does not speak TLS.
+    /// The TLS certificates; `None` if the endpoint does not use TLS.
     certificates: Option<Certificates>,
 }
 
-/// What a member has answered.
+/// A gRPC response from an etcd member.
 pub(super) struct Reply {
     /// The first message. Only a watch has more.
     pub(super) first: Vec<u8>,
@@ -84,7 +86,7 @@ pub(super) struct Reply {
     clusters: Arc<Clusters>,
     number: usize,
     certificates: Option<Certificates>,
-    /// Keeps our half of a stream open.
+    /// Keeps the client's side of a bidirectional stream open.
     sending: Option<Sender<Bytes>>,
     pub(super) from: Option<SocketAddr>,
 }
@@ -130,7 +132,8 @@ impl Member {
         })
     }
 
-    /// Sends the messages of a call, all at once. A watch goes on although nothing more is sent.
+    /// Makes a gRPC call, sending all request messages in `body` at once, and waits for the first
+    /// response message. For a watch, the stream then stays open.
     pub(super) async fn call(
         &self,
         connections: &Connections,
@@ -143,7 +146,7 @@ impl Member {
         url.set_path(method);
         let mut request = connections.client.post(url);
         if method == wire::TXN && body == NOTHING {
-            // A member that knows no leader refuses this.
+            // This header makes a member without a raft leader reject the request.
             request = request.header("hasleader", "true");
         }
         let mut sending = None;
@@ -151,7 +154,8 @@ impl Member {
             // `etcd grpc-proxy` ends a stream as soon as the client has closed its half.
             wire::WATCH | wire::KEEP_ALIVE => {
                 let (sender, stream) = Channel::<Bytes>::new(1);
-                // There is room, and the receiver is here.
+                // This neither blocks nor fails: the channel is empty, and its receiver is still in
+                // scope.
                 let _ = sending.insert(sender).send_data(body.into()).await;
                 request.body(Body::wrap(stream))
             }
@@ -194,13 +198,14 @@ impl Member {
             };
         }
         reply.sending = None;
-        // A call that is dropped before its end would be reset, which costs both sides another frame.
+        // Read the response to its end. Dropping it early would reset the HTTP/2 stream, which
+        // costs both sides another frame.
         while let Some(Ok(_)) = reply.body.frame().await {}
         Ok(reply)
     }
 
-    /// Says why a call has got no answer. Of the calls that wait for one connection, the HTTP client tells only the first why it
-    /// has failed.
+    /// Converts a request error into an `Error`. When several calls wait for one connection, the
+    /// HTTP client gives only the first the real cause, so that cause is cached for the others.
     fn explain(&self, error: &reqwest::Error) -> Error {
         let error = Error::of_connection(error, self.certificates.as_ref());
         if error.kind != ErrorKind::Unreached {

@@ -1,4 +1,5 @@
-//! Driver: what a member says about itself at `/metrics`, which it serves to every client that may connect.
+//! Driver: reads an etcd member's state from its `/metrics` page, which any client that can connect
+//! may fetch.
 
 use std::net::IpAddr;
 
@@ -9,7 +10,8 @@ use crate::names::NamedHost;
 use crate::pool;
 use crate::text::shorten;
 
-/// How much of the page is read, in bytes. It is sorted by name, and etcd's own lines take a tenth of this.
+/// How much of the metrics page is read, in bytes. The page is sorted by name, and the `etcd_*`
+/// metrics take only a tenth of this limit.
 const MAX_PAGE: usize = 1 << 20;
 
 pub(super) struct Metrics {
@@ -17,14 +19,15 @@ pub(super) struct Metrics {
     pub(super) version: String,
     pub(super) has_leader: bool,
     pub(super) is_leader: bool,
-    /// The other members to which it is connected.
+    /// The IDs of the other members that this member is connected to.
     pub(super) peers: Vec<u64>,
-    /// The address that has answered.
+    /// The IP address that served the metrics page.
     pub(super) from: Option<IpAddr>,
 }
 
 impl Metrics {
-    /// Returns `None` if the endpoint serves no such page. The caller limits the time.
+    /// Fetches and parses a member's metrics; `None` if that fails. The caller must apply a
+    /// timeout.
     pub(super) async fn of(member: &Member) -> Option<Self> {
         let (mut answer, mut text) = (page(member).await?, Vec::new());
         while text.len() < MAX_PAGE
@@ -50,7 +53,8 @@ impl Metrics {
     }
 }
 
-/// The value is a count. It is 2 on a member that has joined a running cluster, until it restarts.
+/// Returns the peer's ID from an `etcd_network_active_peers` line with a positive value. The value
+/// is a count, which is 2 on a member that has joined a running cluster, until it restarts.
 fn active_peer(line: &str) -> Option<u64> {
     let (labels, count) = line
         .strip_prefix("etcd_network_active_peers{")?
@@ -64,7 +68,7 @@ async fn page(member: &Member) -> Option<Response> {
     if url.scheme() == "https" {
         return member.pool.connections().client.get(url).send().await.ok();
     }
-    // Without TLS, etcd takes all of HTTP/2 for gRPC.
+    // Use HTTP/1.1, because without TLS etcd treats all HTTP/2 traffic as gRPC.
     let mut plain = pool::builder(None);
     if let Some(name) = url.domain() {
         plain = plain.dns_resolver(NamedHost::of(name));
@@ -76,7 +80,8 @@ async fn page(member: &Member) -> Option<Response> {
 mod tests {
     use super::*;
 
-    /// The pages are stand-ins, with the values that the sources of these versions give.
+    /// The metrics pages are synthetic, with values taken from the source code of these etcd
+    /// versions.
     #[test]
     fn every_series_shows_its_connected_peers_whatever_their_count_is() {
         for (version, heartbeat) in [("3.5.16", 60), ("3.6.14", 40), ("3.7.1", 4)] {

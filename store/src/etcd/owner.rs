@@ -16,7 +16,8 @@ use super::seen::Keys;
 use crate::owner::{Owner, OwnerLooks, patroni_siblings};
 
 impl Client {
-    /// Returns `None` if the keys that Patroni would have beside this one may not be read.
+    /// Returns whether Patroni's `initialize` and `config` keys exist next to `key`; `None` if this
+    /// client may not read them.
     pub(super) async fn has_patronis_siblings(
         &self,
         key: &str,
@@ -30,7 +31,8 @@ impl Client {
             .await
         {
             Ok(found) => Ok(Some(found.iter().all(|range| !range.keys.is_empty()))),
-            // A wrong password shows nothing about that: the next one may see them.
+            // Only a missing permission yields `None`. A wrong password is an error, since the keys
+            // may be readable once it is corrected.
             Err(failure) if failure.has(&Cause::NoPermission) => Ok(None),
             Err(failure) => Err(failure),
         }
@@ -46,7 +48,8 @@ impl OwnerLooks for Client {
         async move { Ok(self.has_patronis_siblings(key, timeout).await? == Some(true)) }.boxed()
     }
 
-    /// On etcd, only a lock of ours loses its mark.
+    /// Always returns `None`. On etcd, only vip-elector's own locks can be held with `is_marked`
+    /// false.
     fn foreign_holder<'a>(
         &'a self,
         _: &'a str,

@@ -1,4 +1,4 @@
-//! Driver: asks etcd about itself and about this client's rights, and changes nothing there.
+//! Driver: queries etcd's status and tests this client's permissions, without changing anything.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use super::wire;
 pub use crate::owner::patroni_siblings;
 use crate::text::shorten;
 
-/// What one endpoint has answered.
+/// The result of a status request to one endpoint, and its latency.
 #[derive(Clone, Debug)]
 pub struct Asked {
     pub label: String,
@@ -26,13 +26,13 @@ pub struct Asked {
     pub status: Result<Status, Failure>,
 }
 
-/// What a member says about itself.
+/// The status that an etcd member reports.
 #[derive(Clone, Debug)]
 pub struct Status {
-    /// Empty if the member shows this client neither its status nor its metrics.
+    /// The etcd version; empty if this client can read neither the member's status nor its metrics.
     pub version: String,
     pub has_leader: bool,
-    /// Its alarms, and other errors, if it shows this client its status.
+    /// The member's alarms and other errors; empty if this client may not read its status.
     pub errors: Vec<String>,
 }
 
@@ -87,7 +87,8 @@ impl Client {
         listed.await.map(|wire::Members { members }| members)
     }
 
-    /// Returns the alarms in the words that `say` makes of a member's id and a kind.
+    /// Returns etcd's active alarms, each formatted by `say` from the member's ID and the alarm
+    /// type.
     pub(super) async fn alarms_with(
         &self,
         say: impl Fn(u64, &str) -> String,
@@ -106,7 +107,8 @@ impl Client {
         Ok(words.collect())
     }
 
-    /// Reads a lock as its leader does to prove it, which waits for the disks of a majority.
+    /// Reads a lock through the raft log, as the leader does to confirm it. The read waits for a
+    /// quorum's disks, so its duration shows the commit latency.
     ///
     /// # Errors
     /// See [`Failure`].
@@ -117,11 +119,11 @@ impl Client {
             .map(drop)
     }
 
-    /// Finds out whether this client may read and write a key. etcd checks the rights of a transaction before its conditions,
-    /// and these never hold.
+    /// Tests whether this client may read and write a key, without changing it. The transaction's
+    /// conditions can never hold, and etcd checks permissions before conditions.
     ///
     /// # Errors
-    /// See [`Failure`]; `Denied` if it may not.
+    /// See [`Failure`]; `Denied` if a permission is missing.
     pub async fn try_to_write(&self, key: &str, timeout: Duration) -> Result<(), Failure> {
         let never = vec![
             Compare::Leased(key.to_owned()),
@@ -134,7 +136,8 @@ impl Client {
         tried.await.map(drop)
     }
 
-    /// Returns whether another program holds the trigger key, as the Go tool does.
+    /// Returns whether another program, such as the Go implementation, holds the trigger key with a
+    /// lease.
     ///
     /// # Errors
     /// See [`Failure`].
@@ -159,12 +162,14 @@ impl Status {
         })
     }
 
-    /// Finds out what a user may know of a member that gives its status to root only.
+    /// Builds the status from `/metrics` or from a lease query, for etcd versions that restrict the
+    /// status call to root.
     async fn for_user(transport: &Transport, member: &Member, within: Duration) -> Self {
         let (version, has_leader) = match timeout(within, Metrics::of(member)).await {
             Ok(Some(metrics)) => (metrics.version, metrics.has_leader),
             Ok(None) | Err(_) => {
-                // A member passes every question about a lease on to its leader.
+                // A member forwards lease queries to the raft leader, so a response shows that
+                // there is one.
                 let body = wire::frames([&wire::Lease::default()]);
                 let answer = timeout(within, transport.call(member, wire::TIME_TO_LIVE, &body));
                 (String::new(), matches!(answer.await, Ok(Ok(_))))

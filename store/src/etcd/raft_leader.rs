@@ -1,7 +1,8 @@
-//! Driver: finds out where etcd's own leader runs.
+//! Driver: finds the IP address of etcd's raft leader.
 //!
-//! A member's status names it. Some versions give that to root only (<https://github.com/etcd-io/etcd/issues/21663>), and then
-//! each endpoint's metrics say whether it leads.
+//! A member's status normally names the leader. Some versions restrict the status call to root
+//! (<https://github.com/etcd-io/etcd/issues/21663>); the leader is then found from each endpoint's
+//! metrics.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Mutex;
@@ -21,17 +22,20 @@ use crate::deadline::Deadline;
 
 const DOING: &str = "ask for etcd's leader";
 
-/// Stands for a leader that is none of the endpoints. No host has this address.
+/// The placeholder address for a raft leader that is not among the configured endpoints. It matches
+/// no host.
 const ELSEWHERE: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
 #[derive(Default)]
 pub(super) struct RaftLeader {
-    /// A term of raft, and what the metrics have said in it. A term has one leader, and each page has some 170 kB.
+    /// A raft term, and the leader's address that the metrics showed in that term. It is cached
+    /// because a term has only one leader, and each metrics page is about 170 kB.
     known: Mutex<Option<(u64, Option<IpAddr>)>>,
 }
 
 impl RaftLeader {
-    /// Returns the address of etcd's leader, if it has one and names it by an address.
+    /// Returns the IP address of etcd's raft leader; `None` if there is no leader, or its peer URL
+    /// has no IP address.
     pub(super) async fn find(
         &self,
         client: &Client,
@@ -76,16 +80,19 @@ impl RaftLeader {
         leaders.dedup_by_key(|it| it.id);
         let address = match leaders[..] {
             [leader] => match address_of(client, leader.id, deadline).await {
-                // 3.5.28 keeps the list of members from users, too. A single endpoint may be a balancer.
+                // etcd 3.5.28 also denies the member list to ordinary users. Fall back to the
+                // address that served the metrics, unless there is only one endpoint, which may be
+                // a load balancer.
                 Err(failure) if failure.kind == FailureKind::Denied => {
                     leader.from.filter(|_| endpoints.len() > 1)
                 }
                 address => address?,
             },
             [] if pages.len() == endpoints.len() => Some(ELSEWHERE),
-            // It may be the one that has not answered this time.
+            // Do not cache this result: the leader may be an endpoint that failed to respond this
+            // time.
             [] => return Ok(Some(ELSEWHERE)),
-            // One of them has yet to learn that it was replaced.
+            // Several members claim to be the leader; one has not yet learned that it was replaced.
             _ => return Ok(None),
         };
         *lock(&self.known) = Some((term, address));
@@ -93,7 +100,8 @@ impl RaftLeader {
     }
 }
 
-/// Returns raft's term. The question for a lease that does not exist needs no right, and is answered only while there is a leader.
+/// Returns the current raft term. It queries a nonexistent lease, which needs no permission, and
+/// succeeds only while there is a raft leader.
 async fn term(client: &Client, deadline: Deadline) -> Result<u64, Failure> {
     let none = wire::Lease::default();
     let wire::AnyAnswer { header } = client

@@ -1,7 +1,8 @@
-//! Pure: the sets of keys that are read together, and the index by which a watch of them goes on.
+//! Pure: defines the sets of keys that are read together, and derives a watch index for each set.
 //!
-//! The revision of an answer rises with every change of any key, and that of a key is gone with the key. So the index of a
-//! set is the revision at which this process first saw it as it is.
+//! etcd has no suitable index: a response's revision rises with every change to any key, and a
+//! key's own revision disappears when the key is deleted. So a set's index is based on the revision
+//! at which this process first saw the set in its current state.
 
 use vip_core::election::lock::LockRead;
 
@@ -13,17 +14,17 @@ use crate::entries::{self, Entry};
 /// A set of keys.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Keys {
-    /// Those that make the lock of this trigger key.
+    /// The three keys that make up the lock of this trigger key.
     Lock(String),
-    /// The others below it.
+    /// The keys below this trigger key that are not part of the lock.
     Entries(String),
-    /// All with this prefix, which ends with a slash.
+    /// All keys with this prefix, which ends with a slash.
     Below(String),
     One(String),
 }
 
 impl Keys {
-    /// Returns the lock and the entries of a trigger key.
+    /// Returns the two key sets of a group: its lock and its entries.
     pub(super) fn of_group(key: &str) -> [Self; 2] {
         [Self::Lock(key.to_owned()), Self::Entries(key.to_owned())]
     }
@@ -40,7 +41,8 @@ impl Keys {
         }
     }
 
-    /// Returns whether a key belongs to the set. Its ranges may have others.
+    /// Returns whether a key belongs to the set. The etcd ranges that are read for the set may also
+    /// contain other keys.
     pub(super) fn has(&self, key: &str) -> bool {
         let (Self::Lock(start) | Self::Entries(start) | Self::Below(start) | Self::One(start)) =
             self;
@@ -52,7 +54,7 @@ impl Keys {
         })
     }
 
-    /// Returns the set as messages name it.
+    /// Describes the set for error messages.
     pub(super) fn name(&self) -> String {
         match self {
             Self::Lock(key) | Self::One(key) => format!("key '{key}'"),
@@ -62,9 +64,9 @@ impl Keys {
     }
 }
 
-/// What a read has shown of a set of keys.
+/// The result of reading a set of keys.
 pub(super) struct Found {
-    /// The index from which a watch goes on.
+    /// The index to pass to the next watch.
     pub(super) index: u64,
     pub(super) keys: Vec<KeyValue>,
 }
@@ -79,17 +81,18 @@ impl Found {
     }
 }
 
-/// What a set was like when it was last read.
+/// The state of a key set at its last read, used to detect changes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Seen {
-    /// The number of its keys, and the revision of the newest. A write raises the one, and a deletion alone lowers the other.
+    /// The number of keys in the set, and their highest modification revision. Together they detect
+    /// any change: a write raises the revision, and a deletion alone lowers the count.
     state: (usize, u64),
-    /// The revision at which it was first seen so; 0 if it was never seen.
+    /// The revision at which the set was first seen in this state; 0 if it was never read.
     since: u64,
 }
 
 impl Seen {
-    /// Records what a read at this revision has shown, and returns its index.
+    /// Records the keys that a read at `revision` has `found`, and returns the set's watch index.
     pub(super) fn record(&mut self, revision: u64, found: &[KeyValue]) -> u64 {
         let newest = found.iter().map(|it| it.changed).max();
         let state = (found.len(), newest.unwrap_or(0));

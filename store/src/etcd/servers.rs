@@ -1,4 +1,5 @@
-//! Driver: finds out which of etcd's members are up, and could commit. It connects to the configured endpoints only.
+//! Driver: determines which etcd members are up and able to commit. It connects only to the
+//! configured endpoints.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -58,7 +59,8 @@ pub(super) async fn health(
     let heard = answers.iter().map(|(id, _)| id.is_some());
     let left_behind = left_behind(&Vec::from_iter(ips.zip(heard)), &addresses.concat());
     let mut is_sure = unheard <= endpoints.len() - up.len() - left_behind;
-    // Some member is none of the endpoints. Another one knows whether it is connected to it.
+    // Some member is not a configured endpoint. Infer its state from the peer connections in
+    // another member's metrics.
     if !is_sure
         && !up.is_empty()
         && let Some(page) = pages.values().find(|page| page.has_leader)
@@ -89,7 +91,8 @@ pub(super) async fn health(
     let leaderless = names(&|id| pages.contains_key(&id) && !up.contains(&id));
     pages.retain(|id, _| up.contains(id));
     let raft_leader = names(&|id| pages.get(&id).is_some_and(|page| page.is_leader)).pop();
-    // The leader's links are in use, and are proven by a commit through each follower.
+    // Check only the followers. The raft leader's links are already tested by the commit through
+    // each follower.
     let has_lost_a_peer = |page: &Metrics| {
         let is_lost = |peer: &u64| *peer != page.id && !page.peers.contains(peer);
         !page.is_leader && pages.keys().any(is_lost)
@@ -110,7 +113,8 @@ pub(super) async fn health(
         slow: names(&|id| was_timed(id, true)),
         deaf: names(&|id| pages.get(&id).is_some_and(has_lost_a_peer)),
         disks_unchecked: unseen("commits", &|id| was_timed(id, true) || was_timed(id, false)),
-        // Since 3.5, a member takes a silent peer for connected until TCP gives up, after minutes.
+        // The metrics cannot prove that links work: since etcd 3.5, an unresponsive peer is shown
+        // as connected until TCP times out, which takes minutes.
         links_unchecked: (members.len() > 2)
             .then(|| "no vip-elector on their machines has tried them".to_owned()),
         peer_ports: members.iter().filter_map(peer_port).collect(),
@@ -118,13 +122,17 @@ pub(super) async fn health(
     })
 }
 
-/// Counts the endpoints that no member is at any more, as after one has got a new address. Their silence says nothing about it.
-/// Takes each endpoint's address with whether it has answered, and the addresses at which the members reach each other.
+/// Counts the obsolete endpoints, whose address no member has any more, as after a member was
+/// renumbered. Their failure to respond does not indicate that a member is down.
+///
+/// `endpoints` has each endpoint's IP address and whether it responded. `members` has the members'
+/// peer addresses.
 fn left_behind(endpoints: &[(Option<IpAddr>, bool)], members: &[IpAddr]) -> usize {
     let elsewhere = endpoints
         .iter()
         .filter(|(ip, _)| !ip.is_some_and(|ip| members.contains(&ip)));
-    // Members may serve their clients at other addresses, or be asked by name.
+    // Be cautious: members may serve clients on other addresses than their peer addresses, and
+    // endpoints may be host names.
     let is_proven = endpoints.iter().any(|(_, has_answered)| *has_answered)
         && elsewhere
             .clone()
@@ -138,7 +146,7 @@ fn peer_url(member: &wire::Member) -> Option<Url> {
 
 fn name_of(member: &wire::Member) -> String {
     match member.name.as_bytes() {
-        // It was added, and has never run.
+        // A member has no name if it was added but has never started.
         [] => {
             let url = peer_url(member);
             shorten(
@@ -163,10 +171,11 @@ async fn read_pages(endpoints: &[Member], within: Duration) -> BTreeMap<u64, Met
     pages.map(|page| (page.id, page)).collect()
 }
 
-/// Returns whether every commit through a member takes longer than `limit`, for as long as `within`; `None` if it refuses.
+/// Returns whether every test commit through a member took longer than `limit`, retrying for up to
+/// `within`; `None` if the member rejects the request.
 ///
-/// The question for the alarms changes nothing, but is an entry of the log, which a member answers after its own flush. The
-/// histogram of flushes would not show one that hangs.
+/// The test lists the alarms, which changes nothing but goes through the raft log, so the member
+/// responds only after its own fsync. etcd's fsync histogram would not show an fsync that hangs.
 async fn is_slow(
     transport: &Transport,
     endpoint: &Member,
@@ -180,7 +189,7 @@ async fn is_slow(
             match transport.call(endpoint, wire::ALARMS, &body).await {
                 Ok(_) if began.elapsed() <= limit => return Some(false),
                 Ok(_) => {}
-                // A commit that gets lost is no better than a late one.
+                // Treat a lost commit as slow.
                 Err(error) => return error.is_of_member().then_some(true),
             }
         }
@@ -188,7 +197,8 @@ async fn is_slow(
     timeout(within, until_quick).await.unwrap_or(Some(true))
 }
 
-/// Returns which member answers at an endpoint. The question for a lease needs no right, and is passed on to the leader.
+/// Returns the ID of the member at an endpoint; `None` if it is down or cannot reach the raft
+/// leader. It uses a lease query, which needs no permission and is forwarded to the leader.
 async fn id_of(transport: &Transport, endpoint: &Member, within: Duration) -> Option<u64> {
     let body = wire::frames([&wire::Lease::default()]);
     let reply = timeout(within, transport.call(endpoint, wire::TIME_TO_LIVE, &body));

@@ -1,6 +1,7 @@
-//! Driver: the members of etcd, which of them is asked, and the token that they want.
+//! Driver: chooses which etcd members get a request, and adds the auth token.
 //!
-//! A transport is prepared and replaced as a whole. A request keeps the one with which it began.
+//! A transport is built and replaced as a whole. A request keeps using the transport with which it
+//! began.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -31,12 +32,13 @@ use crate::tls::{Certificates, Server};
 /// How long a login may take, and how long a read goes on after its caller has stopped waiting.
 const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Which members get a call.
+/// How many etcd members a call may be sent to.
 #[derive(Clone, Copy)]
 pub(super) enum Route {
-    /// Any number of them, beginning with the preferred one.
+    /// Any number of members, beginning with the preferred one. For idempotent calls.
     Any,
-    /// Only one: if a second one refused a change, that would not show that the first has not carried it out.
+    /// At most one member. If a write were repeated and the second member rejected it, the first
+    /// might still have applied it.
     Once,
 }
 
@@ -47,9 +49,9 @@ pub struct Transport(Arc<Inner>);
 struct Inner {
     members: Vec<Member>,
     clusters: Arc<Clusters>,
-    /// The member that has last been the first to answer.
+    /// The index of the member that is tried first, normally the one that last responded fastest.
     preferred: AtomicUsize,
-    /// `None` if there is no user.
+    /// The login state; `None` if no etcd user is configured.
     login: Option<Login>,
 }
 
@@ -87,12 +89,13 @@ impl Transport {
         })))
     }
 
-    /// Goes with most endpoints to a cluster that was set up anew. That is safe only for a client that takes no lock.
+    /// Makes this transport switch to a new etcd cluster once most endpoints report it, as after a
+    /// reinstallation. This is safe only for a client that takes no lock.
     pub fn follow_majority(&self) {
         self.0.clusters.follow_majority();
     }
 
-    /// Keeps to the cluster of the transport that this one replaces.
+    /// Carries over the choice of trusted cluster from `last`, the transport being replaced.
     pub(super) fn inherit(&self, last: &Self) {
         self.0.clusters.inherit(&last.0.clusters);
     }
@@ -145,8 +148,9 @@ impl Transport {
         }
     }
 
-    /// Finds a member for a change, which cannot go on to a second one. Changes are most urgent just after a host has died, and
-    /// its member with it.
+    /// Pings the members, and prefers one that responds. This precedes a write, which cannot be
+    /// retried on a second member, and is most urgent just after a host and its etcd member have
+    /// died.
     async fn prefer_one_that_answers(&self, deadline: Deadline) {
         let members = self.members();
         if members.len() == 1 || is_busy(&members[self.preferred()]) {
@@ -154,14 +158,15 @@ impl Transport {
         }
         let turns = u32::try_from(members.len() + 1).unwrap_or(u32::MAX);
         let deadline = Deadline::within((HEAD_START * turns).min(deadline.left() / 2));
-        // If all are slow, the preferred one is as good as any.
+        // Ignore a failure: if all members are slow, the preferred one is as good as any.
         let _ = self
             .ask(deadline, HEAD_START, |it| self.call(it, wire::TXN, NOTHING))
             .await;
     }
 
-    /// Asks what may be asked twice: one member after the other, without waiting for those before. The first answer counts.
-    /// The one that gave it is preferred from then on.
+    /// Sends an idempotent request with hedging: tries a further member after each `head_start`,
+    /// without cancelling the earlier attempts. Returns the first response, whose member becomes
+    /// the preferred one.
     async fn ask<'a, T, F: Future<Output = Result<T, Error>>>(
         &'a self,
         deadline: Deadline,
@@ -189,7 +194,9 @@ impl Transport {
                     None => return Err(self.unanswered(&failed, None)),
                 },
                 () = sleep_until(deadline.at) => {
-                    // A head start that outlasts the calls must not keep them all with a member that has died.
+                    // If the hedge delay exceeds the call's timeout, no second member is ever
+                    // tried. So prefer the next one, or all calls would keep going to a dead
+                    // member.
                     if let Some((next, _)) = unasked.next().filter(|_| head_start >= deadline.given.max(HEAD_START * 2)) {
                         self.prefer(next);
                     }
@@ -200,7 +207,8 @@ impl Transport {
         }
     }
 
-    /// Sends what must be sent only once: to the first member that can be reached.
+    /// Sends a non-idempotent request to the first member that accepts a connection, and to no
+    /// other.
     async fn send<'a, T, F: Future<Output = Result<T, Error>>>(
         &'a self,
         deadline: Deadline,
@@ -214,7 +222,8 @@ impl Transport {
                 Err(_) => Error::new(ErrorKind::Unanswered, silence(deadline)),
             };
             let was_sent = error.kind != ErrorKind::Unreached;
-            // The next member may be dead. So this one stays preferred if it is only busy, or if the call had no time left.
+            // The next member may be dead, so keep preferring this one if it is only busy, or if
+            // the call's timeout was too short to judge it.
             if !was_sent || deadline.given >= HEAD_START && !is_busy(member) {
                 self.prefer((number + 1) % self.members().len());
             }
@@ -226,7 +235,8 @@ impl Transport {
         Err(self.unanswered(&failed, None))
     }
 
-    /// Says what the members have failed with, and that the others were silent until the deadline, if that is given.
+    /// Combines the members' errors into one. If `deadline` is given, members without an error are
+    /// reported as having timed out.
     fn unanswered(&self, failed: &[(usize, Error)], deadline: Option<Deadline>) -> Error {
         let mut reasons: Vec<(Explanation, Vec<&str>)> = Vec::new();
         for (number, member) in self.members().iter().enumerate() {
@@ -246,7 +256,8 @@ impl Transport {
         Error::new(ErrorKind::Unanswered, explanation::join(reasons))
     }
 
-    /// Makes a call to one member. If the token is old, gets another one and calls again: etcd has carried nothing out then.
+    /// Makes a call to one member. If etcd rejects the auth token, logs in again and retries, which
+    /// is safe because the rejected call had no effect.
     pub(super) async fn call(
         &self,
         member: &Member,
@@ -279,7 +290,8 @@ impl Transport {
             return call(&None).await;
         };
         let token = login.token(None, self).await?;
-        // Without a token, etcd takes the common name of the client certificate for the user.
+        // Without a token, etcd uses the client certificate's common name as the user. So `Denied`
+        // may also mean that a login is needed.
         let is_old = |error: &Error| {
             error.lacks_token() || error.kind == ErrorKind::Denied && token.is_none()
         };
@@ -292,7 +304,7 @@ impl Transport {
         }
     }
 
-    /// Makes one request, and tells the member's pool whether its connection is of use.
+    /// Sends one request, and records in the member's connection pool whether it succeeded.
     async fn exchange(
         &self,
         route: Route,
@@ -302,15 +314,17 @@ impl Transport {
         token: Option<HeaderValue>,
     ) -> Result<Reply, Error> {
         let connections = member.pool.connections();
-        // No other member answers either, or that one would be preferred. So the cause may be the token: a restored etcd waits
-        // until it has reached the index in it again.
+        // The preferred member keeps failing, so no other member responds either, and the token may
+        // be the cause. It contains a raft index, and a restored etcd blocks until it has reached
+        // that index again.
         if connections.are_replaced
             && member.number == self.preferred()
             && let Some(login) = &self.0.login
         {
             login.replace_token(self);
         }
-        // All else may be answered without a majority, or without a look at the token.
+        // Only these calls show that the connection is usable. Others may succeed without a quorum,
+        // or without a token check.
         let shows_use = matches!(
             method,
             wire::TXN | wire::GRANT | wire::REVOKE | wire::AUTHENTICATE
@@ -337,8 +351,9 @@ impl Transport {
         result
     }
 
-    /// Makes a read that goes on if this future is dropped, as when another member was quicker. etcd 3.5.0 to 3.5.4 panics if a
-    /// read is cancelled while it is carried out (<https://github.com/etcd-io/etcd/issues/14110>).
+    /// Performs a read that continues even if this future is dropped, as when another member
+    /// responded first. etcd 3.5.0 to 3.5.4 panics if a read is cancelled during execution
+    /// (<https://github.com/etcd-io/etcd/issues/14110>).
     async fn read(
         self,
         number: usize,
@@ -363,8 +378,11 @@ impl Transport {
         answered.await.unwrap_or_else(ended)
     }
 
-    /// Has a member name its cluster, unless it is in use: every answer does that. A watch needs no majority, and even its
-    /// refusal names the cluster. So no token is needed, which would be that of one cluster only.
+    /// Queries a member's cluster ID, unless it is known to be in the trusted cluster, where every
+    /// ordinary response carries the ID.
+    ///
+    /// The query is a watch, which needs no quorum, and returns the ID even if it is rejected. So
+    /// no auth token is needed, which would be valid in only one cluster.
     async fn ask_for_cluster(self, number: usize) {
         let (member, clusters) = (&self.members()[number], &self.0.clusters);
         if !clusters.is_ours(number) {
@@ -386,7 +404,8 @@ impl Authenticate for Transport {
         let (this, deadline) = (self.clone(), Deadline::within(BACKGROUND_TIMEOUT));
         Box::pin(async move {
             let call = |member| this.call(member, wire::AUTHENTICATE, &body);
-            // The check takes longer than the head start, so all members that may be asked make it.
+            // A password check takes longer than the hedge delay, so hedging makes every member run
+            // it. Send a previously rejected password to only one member.
             match is_repeated {
                 true => this.send(deadline, call).await,
                 false => this.ask(deadline, HEAD_START, call).await,
@@ -406,14 +425,15 @@ mod tests {
     use super::*;
     use crate::access::Endpoint;
 
-    /// Nothing connects to them.
+    /// Returns a transport with three dummy endpoints, to which the tests never connect.
     fn three_members() -> Transport {
         let url = |port| format!("http://127.0.0.1:{port}").parse().unwrap();
         let endpoints = (1..=3).map(|port| Endpoint::Http(url(port)));
         Transport::new(&Access::plain(endpoints.collect()), &Renewal::default()).unwrap()
     }
 
-    /// Sends to members of which the first fails so, or is silent. Returns the last digit of the port of the one that answers.
+    /// Sends a write (`is_change`) or a read to three members. The first member fails with the
+    /// error `first`, or hangs if that is `None`. Returns the number of the member that responds.
     async fn past_first(is_change: bool, first: Option<ErrorKind>) -> Option<char> {
         let (transport, deadline) = (three_members(), Deadline::within(Duration::from_secs(2)));
         let call = |member: &Member| {
@@ -509,7 +529,8 @@ mod tests {
             head_start::record_answer(member, took);
             assert_eq!(head_start::of(member), expected);
         }
-        // A member that stays slow must not keep the quick ones from being tried.
+        // Even if a member stays slow, one call must periodically use the minimum hedge delay, so
+        // that faster members get tried.
         sleep(BACKGROUND_TIMEOUT).await;
         head_start::record_answer(member, slow);
         assert_eq!(

@@ -3,7 +3,8 @@
 /// The id of a lease. A key without a lease has [`NO_LEASE`].
 pub type LeaseId = i64;
 
-/// What etcd shows and compares as the lease of a key that has none, or is missing.
+/// The lease ID that etcd reports, and uses in comparisons, for a key that has no lease or is
+/// missing.
 pub const NO_LEASE: LeaseId = 0;
 
 /// A key and its content.
@@ -13,12 +14,13 @@ pub struct KeyValue {
     pub value: Vec<u8>,
     /// The revision at which the key was created.
     pub created: u64,
-    /// The revision of its last change.
+    /// The revision at which the key was last modified.
     pub changed: u64,
     pub lease: LeaseId,
 }
 
-/// A condition on one key. A missing key was changed at revision 0, and has no lease.
+/// A transaction's condition on one key. A missing key compares as having modification revision 0
+/// and no lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Compare {
     ChangedAt(String, u64),
@@ -58,7 +60,8 @@ impl Op {
 pub struct Txn {
     pub compares: Vec<Compare>,
     pub operations: Vec<Op>,
-    /// Other conditions, under which the same operations are carried out too. Empty if there are none.
+    /// An alternative set of conditions: the operations are also applied if all of these hold.
+    /// Empty if there is no alternative.
     pub or: Vec<Compare>,
 }
 

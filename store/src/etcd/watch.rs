@@ -15,11 +15,12 @@ use super::seen::{Found, Keys};
 use crate::deadline::Deadline;
 use crate::explanation::unavailable;
 
-/// How much of its timeout a watch leaves for the read after its last event.
+/// The part of a watch's timeout that is reserved for the read after its last event.
 const SLACK: Duration = Duration::from_secs(1);
 
 impl Client {
-    /// Returns the keys when their index is another one, or after `wait`; at once if `index` is 0.
+    /// Waits until the key set's index differs from `index`, or until `wait` has elapsed, and
+    /// returns the keys. Returns immediately if `index` is 0.
     pub(super) async fn watch(
         &self,
         keys: &Keys,
@@ -33,13 +34,14 @@ impl Client {
         let deadline = Deadline::within(timeout);
         let waits = Deadline::within(wait.min(timeout.saturating_sub(SLACK)));
         loop {
-            // Before the read, so that no change after it is missed.
+            // Subscribe before reading, so that no change after the read is missed.
             let mut news = lock(self.events()).subscribe(keys);
             let found = self.read_with_others(keys, deadline).await?;
             if found.index != index || waits.left().is_zero() {
                 return Ok(found);
             }
-            // A reload during the read is news.
+            // Reopen outdated streams only if no event is pending. A configuration reload during
+            // the read raises an event, so the keys are read again first.
             if matches!(news.has_changed(), Ok(false))
                 && let Some(streams) = lock(self.events()).renew(self.transport())
             {
@@ -51,7 +53,8 @@ impl Client {
         }
     }
 
-    /// Reads by a request that is sent after this call.
+    /// Queues a read for batching with those of other watches. The request is sent after this call
+    /// begins, so the result is current.
     async fn read_with_others(&self, keys: &Keys, deadline: Deadline) -> Result<Found, Failure> {
         let (answer, answered) = oneshot::channel();
         {

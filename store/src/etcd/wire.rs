@@ -1,6 +1,6 @@
-//! Pure: the messages of etcd's API v3, with the fields that this program uses
-//! (<https://etcd.io/docs/v3.5/dev-guide/api_reference_v3/>). A choice between fields is written as optional fields, which is
-//! the same on the wire.
+//! Pure: the protobuf messages of etcd's v3 API, with only the fields that this program uses
+//! (<https://etcd.io/docs/v3.5/dev-guide/api_reference_v3/>). A `oneof` is declared as optional
+//! fields, which have the same encoding.
 
 use prost::Message;
 
@@ -21,7 +21,8 @@ pub(super) const MEMBERS: &str = "etcdserverpb.Cluster/MemberList";
 macro_rules! messages {
     ($($name:ident { $($tag:literal $field:ident: $type:ty = ($($kind:tt)+)),* $(,)? })+) => {$(
         #[derive(Clone, Message)]
-        // They hold passwords, tokens and the secrets of candidates.
+        // No `Debug`, because the messages contain passwords, tokens and the candidates' heartbeat
+        // secrets.
         #[prost(skip_debug)]
         pub(super) struct $name {
             $(#[prost($($kind)+, tag = $tag)] pub(super) $field: $type,)*
@@ -145,7 +146,7 @@ impl Range {
         Self { key, end }
     }
 
-    /// Returns the keys from the first to the last one, with both.
+    /// Returns the range from `first` to `last`, inclusive.
     pub(super) fn between(first: &str, last: &str) -> Self {
         let (key, end) = (first.into(), format!("{last}\0").into());
         Self { key, end }
@@ -222,7 +223,7 @@ impl From<&txn::Txn> for Txn {
 }
 
 impl Txn {
-    /// Makes it a part of another transaction, with conditions of its own.
+    /// Wraps this transaction as an operation, for nesting in another transaction.
     pub(super) fn inside(self) -> Op {
         Op {
             txn: Some(self),
@@ -232,7 +233,8 @@ impl Txn {
 }
 
 impl TxnAnswer {
-    /// Returns whether the operations were carried out, under the one or the other conditions.
+    /// Returns whether the operations were applied, under either the main conditions or the
+    /// alternative ones in the nested transaction.
     pub(super) fn is_carried_out(&self) -> bool {
         let mut otherwise = self.answers.iter().filter_map(|it| it.txn.as_ref());
         self.succeeded || otherwise.any(|it| it.succeeded)
@@ -254,7 +256,8 @@ pub(super) fn frames<'a, M: Message + 'a>(messages: impl IntoIterator<Item = &'a
     body
 }
 
-/// Takes the first message out of what has arrived, if all of it has.
+/// Removes the first gRPC message from the buffer `arrived`, and returns it; `None` if the message
+/// is still incomplete.
 pub(super) fn take_frame(arrived: &mut Vec<u8>) -> Option<Result<Vec<u8>, &'static str>> {
     let ([compressed, length @ ..], rest) = arrived.split_first_chunk::<PREFIX>()?;
     if *compressed != 0 {

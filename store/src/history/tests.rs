@@ -17,7 +17,8 @@ fn ended(why: &str) -> Event {
     Event::Ended(why.to_owned())
 }
 
-/// Returns the moves that follow the first leader `a`. Each write is made twice, as after an answer that was lost.
+/// Applies `writes` to a history whose first leader is `a`, and returns the later moves as text.
+/// Each write is applied twice, to simulate a retry after a lost response.
 fn after(writes: &[(&str, &[Event])]) -> Vec<String> {
     let mut history = History::default();
     history.add("a", &[began(1, None, Sign::Lost)], &Requesters::default());

@@ -1,8 +1,9 @@
-//! Driver: keeps a group from writing at or below a key of another program.
+//! Driver: keeps a group from writing at or below a trigger key that belongs to another program.
 //!
-//! A group begins with a read of the key, with a search for the session of the previous process, or with a
-//! proof of `head_start`, which has looked itself. The first look goes out beside that request, so it adds no
-//! round trip. No change that names a session ever waits here: it could be overtaken by the end of that session.
+//! A group starts by reading the key, by searching for the previous process's session, or from a
+//! read by `head_start`, which checks the ownership itself. The first ownership check is sent in
+//! parallel with the group's first request, so it adds no round trip. A change that names a session
+//! is never delayed here, because the request that destroys the session could then overtake it.
 
 use std::future::{Future, pending, ready};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,19 +23,21 @@ use crate::connection::GuardedStore;
 use crate::deadline::Deadline;
 use crate::{Outcome, Store};
 
-/// How often to look again whether Patroni has come.
+/// The interval between checks of whether Patroni has started to use the trigger key.
 const LOOK_PACE: Duration = Duration::from_secs(10);
 
-/// How a store finds out whose a trigger key is.
+/// The store-specific checks for whether a trigger key belongs to another program.
 pub(crate) trait OwnerLooks: Send + Sync + 'static {
-    /// Returns whether the key is Patroni's, by a request that is sent after this call began.
+    /// Returns whether the key belongs to Patroni. The result must come from a request sent after
+    /// this call began.
     fn is_patronis(
         self: Arc<Self>,
         key: &str,
         timeout: Duration,
     ) -> BoxFuture<'_, Result<bool, Failure>>;
 
-    /// Judges a session that holds the key although that is not marked as a lock.
+    /// Checks a session that holds the key without the lock flag. Returns the owner if the session
+    /// belongs to another program.
     fn foreign_holder<'a>(
         &'a self,
         key: &'a str,
@@ -46,13 +49,14 @@ pub(crate) trait OwnerLooks: Send + Sync + 'static {
     fn delete_command(&self, key: &str) -> String;
 }
 
-/// A group's access to the store, which writes nothing new once the key is known to be another program's.
+/// Wraps a group's store client, and refuses new writes once the trigger key is known to belong to
+/// another program.
 pub struct Guarded<S> {
     store: S,
     key: Arc<Key>,
 }
 
-/// What is known about whose a trigger key is.
+/// A trigger key, and what is known about which program it belongs to.
 struct Key {
     name: String,
     looks: Arc<dyn OwnerLooks>,
@@ -95,7 +99,8 @@ impl<S: Store> Guarded<S> {
     async fn change(&self, change: Change, mut timeout: Duration) -> Outcome {
         let key = &self.key;
         key.is_new.store(false, Ordering::Relaxed);
-        // Only this change makes a lock of a key that is none, and Patroni's is missing during its failovers.
+        // Check the ownership again, because only `MarkAbandoned` creates a lock at a missing key,
+        // and Patroni's leader key is missing during Patroni's failovers.
         if key.may_be_patronis && matches!(change, Change::MarkAbandoned { .. }) {
             let deadline = Deadline::within(timeout);
             key.look(timeout).await?;
@@ -109,8 +114,8 @@ impl<S: Store> Guarded<S> {
         }
     }
 
-    /// Carries out a call. If its answer shows an unknown holder without the lock flag, finds out who that is
-    /// before the group can act on it.
+    /// Forwards a call to the store. If the response shows an unknown session holding the key
+    /// without the lock flag, identifies that session's program before returning.
     fn pass_on(&self, call: Call, timeout: Duration) -> impl Future<Output = Outcome> + Send {
         let key = &*self.key;
         self.store.call(call, timeout).then(move |outcome| {
@@ -123,7 +128,7 @@ impl<S: Store> Guarded<S> {
                     .foreign_holder(&key.name, &holder, timeout)
                     .await?
                 {
-                    // If it is Patroni, the message can say more.
+                    // Check for Patroni first, since that allows a more specific message.
                     let _ = key.look(timeout).await;
                     key.record(owner);
                 }
@@ -194,11 +199,12 @@ impl Key {
         Ok(())
     }
 
-    /// Patroni may come while we hold the key. A watch of its missing keys would cost as many requests as this,
-    /// and more where other keys change.
+    /// Waits for `LOOK_PACE`, then checks again whether the key is Patroni's, since Patroni may
+    /// start while this host holds the key. Watching Patroni's missing keys would cost as many
+    /// requests as polling, and more if other keys change.
     async fn look_later(&self) {
         sleep(LOOK_PACE).await;
-        // The election reports a store that does not answer.
+        // Ignore failures; the election already reports an unreachable store.
         let _ = self.look(LOOK_PACE).await;
     }
 
@@ -223,8 +229,9 @@ impl Key {
     }
 }
 
-/// Returns whether a change only takes back what this program has written. A lock that kept our trigger value
-/// would look like a leader to the other program for ever.
+/// Returns whether a change only undoes this daemon's own writes. Such changes stay allowed on
+/// another program's key, because a leftover trigger value would look like a permanent leader to
+/// that program.
 const fn takes_back(change: &Change) -> bool {
     match change {
         Change::Vacate(_)

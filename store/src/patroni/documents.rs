@@ -1,4 +1,4 @@
-//! Pure: the JSON that Patroni answers with, and keeps in the store.
+//! Pure: parses the JSON of Patroni's REST responses and of its keys in the store.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -14,24 +14,24 @@ use crate::text::{cut, printable};
 /// The longest name that is kept, in characters.
 const MAX_NAME: usize = 256;
 
-/// An answer to a health check.
+/// Patroni's response to a health check request, such as `/leader`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
     pub answer: Answer,
     pub scope: String,
-    /// Patroni says it from 3.2 on.
+    /// The member's name, which Patroni reports since version 3.2.
     pub name: Option<String>,
 }
 
 /// The members of a cluster by name.
 pub type Members = BTreeMap<String, Member>;
 
-/// Where a member is reached, as far as that can be used.
+/// How to reach a Patroni member. A field is `None` if its value is missing or unusable.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Member {
-    /// Where its API begins.
+    /// The base URL of the member's REST API.
     pub api: Option<Url>,
-    /// The host of its PostgreSQL.
+    /// The host name or IP address of the member's PostgreSQL server.
     pub database: Option<String>,
 }
 
@@ -43,7 +43,7 @@ pub struct Cluster {
     pub is_paused: bool,
 }
 
-/// The key `config`.
+/// The relevant settings from Patroni's `config` key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct Settings {
@@ -137,7 +137,7 @@ impl Settings {
     }
 }
 
-/// Reads `ttl` and `loop_wait` from the key `config`. Patroni also takes them in quotes.
+/// Parses `ttl` and `loop_wait` from Patroni's `config` key. Like Patroni, accepts quoted numbers.
 pub fn times(value: &[u8]) -> Option<Times> {
     let config: BTreeMap<String, serde_json::Value> = serde_json::from_slice(value).ok()?;
     let seconds = |key: &str, default: u16| {
@@ -149,14 +149,14 @@ pub fn times(value: &[u8]) -> Option<Times> {
     Some(Times::of(seconds("ttl", 30), seconds("loop_wait", 10)))
 }
 
-/// Reads a key below `members/`.
+/// Parses the value of one of Patroni's `members/` keys.
 pub fn member(value: &[u8]) -> Member {
     serde_json::from_slice::<Written>(value)
         .unwrap_or_default()
         .member()
 }
 
-/// Reads the key `failsafe`.
+/// Parses Patroni's `failsafe` key, which maps member names to API URLs.
 pub fn failsafe(value: &[u8]) -> Members {
     let members: BTreeMap<String, String> = serde_json::from_slice(value).unwrap_or_default();
     let member = |url: &str| Member {
@@ -169,7 +169,7 @@ pub fn failsafe(value: &[u8]) -> Members {
         .collect()
 }
 
-/// Returns a name from outside as one line of bounded length.
+/// Sanitizes an untrusted name into one printable line of bounded length.
 pub fn name(bytes: &[u8]) -> String {
     cut(&printable(&String::from_utf8_lossy(bytes)), MAX_NAME)
 }
@@ -184,7 +184,7 @@ fn api(api_url: &str) -> Option<Url> {
     (is_plain && matches!(url.scheme(), "http" | "https")).then_some(url)
 }
 
-/// Patroni also takes words and numbers for these.
+/// Deserializes a boolean that, as in Patroni, may also be written as `on`, `yes` or `1`.
 fn boolean<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
     let value = serde_json::Value::deserialize(deserializer)?.to_string();
     let word = value.trim_matches('"').to_ascii_lowercase();
@@ -228,7 +228,8 @@ mod tests {
         assert_ne!(run("primary", "10:00"), run("primary", "10:01"));
     }
 
-    /// Such a member gives no word, and so must stay on the list.
+    /// A member whose API URL is unusable must stay in the list, so that it is treated as not
+    /// responding rather than ignored.
     #[test]
     fn a_member_without_a_usable_api_is_still_one() {
         let members = failsafe(br#"{"a": "https://a:8008/patroni", "b": "ftp://b/patroni", "c": "http://u:p@c/patroni"}"#);

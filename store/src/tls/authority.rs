@@ -8,10 +8,12 @@ use vip_base::calendar::rfc3339;
 
 use crate::text::shorten;
 
-/// How a refusal begins. HTTP/2 passes on only its text.
+/// The prefix of the error message for an unusable CA. The error is recognized by this text,
+/// because the HTTP/2 layer passes on only the message.
 pub(super) const UNFIT: &str = "its CA ";
 
-/// Says which CA this is and why it cannot vouch for another certificate now, if that is so.
+/// Returns a message with the CA's name and defect if the CA is not valid for signing certificates
+/// at `now`.
 pub(super) fn flaw(ca: &X509, now: SystemTime) -> Option<String> {
     let day = |time| String::from_iter(rfc3339(time).chars().take("2000-01-01".len()));
     let may_sign =
@@ -23,21 +25,23 @@ pub(super) fn flaw(ca: &X509, now: SystemTime) -> Option<String> {
         _ if !ca.key_usage().is_none_or(may_sign) => "lacks keyCertSign".to_owned(),
         _ => return None,
     };
-    // The last part of a subject is its most specific one. A semicolon would begin the remedy.
+    // The last part of a subject is the most specific. Replace semicolons, because in error
+    // messages a semicolon introduces the advice.
     let name = ca.subject_name().entries().last();
     let name = name.map(|part| shorten(part.data().as_slice()).replace(';', ","));
     Some(format!("{UNFIT}'{}' {why}", name.unwrap_or_default()))
 }
 
 fn is_ca(certificate: &X509) -> bool {
-    // Versions count from 0, and only the third has extensions. The binding shows basicConstraints only as text.
+    // `version()` is zero-based, and only X.509 v3 has extensions. The `openssl` crate exposes
+    // basicConstraints only as text.
     certificate.version() < 2
         || String::from_utf8_lossy(&certificate.to_text().unwrap_or_default())
             .lines()
             .any(|line| line.trim_start().starts_with("CA:TRUE"))
 }
 
-/// Returns whether one of these certificates has the signature of this CA.
+/// Returns whether `ca` has signed any certificate in `chain`.
 pub(super) fn has_signed(ca: &X509, chain: &[impl AsRef<[u8]>]) -> bool {
     let mut chain = chain.iter().flat_map(|der| X509::from_der(der.as_ref()));
     ca.public_key()

@@ -1,14 +1,15 @@
-//! Pure: explains why TLS has failed, and what to do about it. It goes by the error's text: HTTP/2 passes on nothing else.
+//! Pure: explains why TLS has failed, and what to do about it. Errors are classified by their
+//! message, because the HTTP/2 layer passes on nothing else.
 
 use vip_core::election::cause::Cause;
 
 use super::authority::UNFIT;
 use crate::explanation::Explanation;
 
-/// How rustls begins what it says about a server's certificate.
+/// The prefix of rustls's error messages about a server's certificate.
 pub(super) const INVALID: &str = "invalid peer certificate: ";
 
-/// Whom a client talks to.
+/// The kind of server that a TLS client connects to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Server {
     Consul,
@@ -17,7 +18,7 @@ pub enum Server {
     HealthUrl,
 }
 
-/// What a message calls a server, and the settings that help with it.
+/// The server's name and the related options, as they appear in error messages.
 struct Words {
     name: &'static str,
     ca: &'static str,
@@ -55,8 +56,8 @@ impl Server {
         }
     }
 
-    /// Returns the error with its remedy, or `None` if TLS is not its cause. `has_ended` says that the connection has ended
-    /// between the handshake and the answer.
+    /// Returns the error message `said` with advice added, or `None` if TLS is not the cause.
+    /// `has_ended` is whether the connection closed between the handshake and the response.
     pub(super) fn explain(
         self,
         said: &str,
@@ -104,7 +105,7 @@ impl Server {
         } else if has(&["not valid for name", "NotValidForName"]) {
             format!("{name}'s certificate is for another name: {other_name}")
         } else if has(&["UnknownIssuer", "BadSignature"]) {
-            // The latter happens if a CA was created again under its old name.
+            // `BadSignature` occurs if a CA was recreated under its old name.
             format!("the CA that signed {name}'s certificate is not trusted: name it with {ca}")
         } else if has(&["Expired"]) {
             format!("{name}'s certificate has expired: renew it, or set this host's clock right")

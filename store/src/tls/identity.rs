@@ -1,4 +1,5 @@
-//! Pure: a client certificate and its key. Only the server judges the certificate, which may be of version 1.
+//! Pure: loads a client certificate and its key. Validating the certificate is left to the server,
+//! so even X.509 v1 is accepted here.
 
 use std::sync::Arc;
 
@@ -24,7 +25,7 @@ pub enum Unusable {
     NotAPair,
 }
 
-/// Returns the key, if a handshake can be signed with it.
+/// Converts a private key into a signing key; `None` if it cannot sign a TLS handshake.
 pub fn signing_key(key: PrivateKeyDer<'static>) -> Option<Arc<dyn SigningKey>> {
     any_supported_type(&key).ok().or_else(|| {
         let key = KeyProvider.load_private_key(key).ok()?;
@@ -34,10 +35,10 @@ pub fn signing_key(key: PrivateKeyDer<'static>) -> Option<Arc<dyn SigningKey>> {
     })
 }
 
-/// Returns both, ready for a handshake.
+/// Parses the client certificate chain and its private key for use in a handshake.
 ///
 /// # Errors
-/// When one cannot be read, or they do not belong together.
+/// When the certificate or the key cannot be parsed, or they do not match.
 pub fn load(identity: &Identity) -> Result<CertifiedKey, Unusable> {
     let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&identity.certificate).collect();
     let chain = chain.map_err(|_| Unusable::Certificate)?;

@@ -1,11 +1,13 @@
-//! Applier: loads the trusted CAs, and has libraries judge a server's certificate.
+//! Applier: loads the trusted CAs, and verifies server certificates with webpki and OpenSSL.
 //!
-//! Go's clients take chains that each of two libraries refuses. webpki refuses a server certificate with `CA:TRUE`, which is the
-//! default of `openssl req -x509`, one that is itself named as the CA, and some curves and hashes. OpenSSL refuses some that have the
-//! same subject as their CA. So a chain is valid if either finds it so as a whole. The name is always checked by webpki, which
-//! ignores the common name as Go does.
+//! The aim is to accept the same chains as Go's clients, which neither library does alone. webpki
+//! rejects a server certificate with `CA:TRUE` (the default of `openssl req -x509`), one that is
+//! itself configured as the CA, and some curves and hashes. OpenSSL rejects some certificates that
+//! have the same subject as their CA. So a chain is valid if either library accepts all of it. The
+//! host name is always checked by webpki, which ignores the common name, as Go does.
 //!
-//! Of a trusted CA, webpki looks only at the name and the key. So neither library gets the CAs that Go would refuse.
+//! webpki checks only the name and the key of a trusted CA. So CAs that Go would reject are
+//! filtered out before either library sees them.
 
 use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, UNIX_EPOCH};
@@ -32,11 +34,11 @@ pub(super) struct Trust {
     accepted: Mutex<Vec<Vec<u8>>>,
 }
 
-/// A certificate that is trusted, or that a server shows beside its own.
+/// A trusted CA certificate, or an intermediate certificate sent by the server.
 struct Authority {
     der: CertificateDer<'static>,
     for_webpki: Option<TrustAnchor<'static>>,
-    /// OpenSSL reads slowly, and most of a system's CAs are never needed.
+    /// Parsed lazily, because OpenSSL parses slowly and most of the system's CAs are never needed.
     for_openssl: OnceLock<Option<X509>>,
 }
 
@@ -57,7 +59,8 @@ impl Authority {
             .as_ref()
     }
 
-    /// Returns it unless the chain nowhere has its name, in which case webpki cannot use it either.
+    /// Returns the parsed certificate if its subject name occurs anywhere in `chain`. Otherwise
+    /// this CA is irrelevant, since webpki could not use it for the chain either.
     fn if_named_in(&self, chain: &[Vec<u8>]) -> Option<&X509> {
         let name: &[u8] = self
             .for_webpki
@@ -79,7 +82,8 @@ impl Trust {
             return Err("the CA certificates contain no PEM block \"CERTIFICATE\"".to_owned());
         }
         if with_system {
-            // If there are none, each handshake says that the CA has to be named.
+            // An empty system trust store is not an error here: each handshake then fails with
+            // advice to configure the CA.
             roots.extend(rustls_native_certs::load_native_certs().certs);
         }
         Ok(Self {
@@ -108,7 +112,8 @@ impl Trust {
         let time = UNIX_EPOCH + Duration::from_secs(now.as_secs());
         let mut unfit = Vec::new();
         let mut is_fit = |authority: &&Authority| {
-            // A server's own certificate in the CA file signs nothing.
+            // Skip the CA checks if the CA file contains the server's own certificate, which is not
+            // used as an issuer.
             let ca = authority
                 .if_named_in(&chain)
                 .filter(|_| authority.der != *leaf);
@@ -142,7 +147,7 @@ impl Trust {
         verify_server_name(&parsed, name)
     }
 
-    /// Returns the trusted CAs that have signed for the last server.
+    /// Returns the trusted CAs that signed the most recently accepted server chain.
     pub(super) fn signers(&self) -> Vec<X509> {
         let chain = lock(&self.accepted).clone();
         let named = self
@@ -170,7 +175,7 @@ fn ask_openssl(
 
 fn openssl_store(roots: &[&Authority]) -> Result<X509Store, ErrorStack> {
     let mut rules = X509VerifyParam::new()?;
-    // Whatever is named as the CA ends a chain, also if it has not signed itself.
+    // Accept any configured CA as a trust anchor, even if it is not self-signed.
     rules.set_flags(X509VerifyFlags::PARTIAL_CHAIN)?;
     rules.set_purpose(X509PurposeId::SSL_SERVER)?;
     // No MD5, no RSA below 1024 bits and, from OpenSSL 3 on, no SHA-1.
@@ -183,7 +188,8 @@ fn openssl_store(roots: &[&Authority]) -> Result<X509Store, ErrorStack> {
     Ok(store.build())
 }
 
-/// The numbers are the `X509_V_ERR_*` of OpenSSL's `x509_vfy.h`.
+/// Converts an OpenSSL verification error into a rustls error. The numbers are the `X509_V_ERR_*`
+/// constants of OpenSSL's `x509_vfy.h`.
 fn refusal(verdict: X509VerifyResult, flaw_of_signer: Option<&str>) -> Error {
     match verdict.as_raw() {
         2 | 18..=21 => flaw_of_signer.map_or(CertificateError::UnknownIssuer.into(), invalid),

@@ -1,22 +1,21 @@
-//! Driver: a Consul service of the group's own, whose check shows Consul that this daemon is alive.
+//! Driver: maintains the liveness check, a TTL check that shows Consul that this daemon is alive.
 //!
-//! A check of the node would be enough for the session. But while such a check is critical, Consul
-//! removes every service of the host from discovery. So it is the check of a service, and this
-//! service has no other purpose.
+//! The check belongs to a dedicated service. A node check would be enough for the session, but
+//! while a node check is critical, Consul removes all of the host's services from discovery.
 //!
-//! The agent keeps the check and its timer; other agents do not know it. A session belongs to a
-//! node, and only a check of that node can be bound to it. So the service stays with the first
-//! agent that accepted it. If there is a session already, this must be the agent of the session's
-//! node. While that agent cannot be reached, the check is not passed. This is intended: such a host
-//! counts as lost.
+//! Only the agent that registered the check has it and its timer, and a session can be bound only
+//! to checks of its own node. So the service stays with the first agent that accepts it, which must
+//! be the agent of the session's node if a session already exists. While that agent is unreachable,
+//! the check is not refreshed, and the host is deliberately treated as failed.
 //!
-//! The agent reports the check to the servers with the token that the service was registered with,
-//! and does not tell us when they refuse it. So the service is registered again as soon as there is
-//! another token.
+//! The agent syncs the check to the servers with the token that the service was registered with,
+//! and does not report when the servers reject that token. So the service is registered again
+//! whenever the token changes.
 //!
-//! Until the servers have written a registration, the agent neither answers it nor passes a check. So beside slow servers, a new
-//! role or reason could cost the session, and is registered later. And a registration that was not answered is looked up before
-//! it is repeated.
+//! Until the servers have committed a registration, the agent neither answers it nor refreshes a
+//! check. So while the servers are slow, publishing a new role or reason could cost the session,
+//! and is postponed. For the same reason, an unanswered registration is looked up before it is
+//! repeated.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -44,21 +43,25 @@ const NOTES: &str = "passing while this host's vip-elector runs and hears from C
 /// time.
 const ABANDONED_AFTER: Duration = Duration::from_secs(60);
 
-/// The service, its check, and where they are registered.
+/// The Consul service and TTL check that show that this daemon is alive, and the agent that they
+/// are registered with.
 pub(super) struct Liveness {
     service: String,
     check: String,
     ttl: Duration,
     agent: Mutex<Option<Client>>,
-    /// Whether we lead, and since when that has been so.
+    /// Whether this host is the leader, and when it took on that role; `None` before the first
+    /// registration attempt.
     since: Mutex<Option<(bool, String)>>,
     reason_sources: Mutex<Vec<ReasonSource>>,
     registered: Mutex<Option<Registered>>,
-    /// Whether the last registration was left without an answer.
+    /// Whether the last registration got no response, so that the agent may or may not have applied
+    /// it.
     is_in_doubt: AtomicBool,
-    /// Until when the servers count as slow.
+    /// Until this time, the Consul servers are considered slow, and service updates are postponed.
     slow_until: Mutex<Option<Instant>>,
-    /// Checks of our services from the previous process, which its sessions are bound to.
+    /// The IDs of liveness checks that the previous daemon process registered under other names.
+    /// Adopted sessions are bound to them, so they are refreshed too.
     older: Mutex<BTreeSet<String>>,
 }
 
@@ -95,13 +98,13 @@ impl Liveness {
         self.check = format!("service:{}", self.service);
     }
 
-    /// Adds a function that may know why this host would not lead. The service shows the first
-    /// reason that one of these functions returns.
+    /// Adds a callback that returns why this host cannot lead. The service publishes the first
+    /// reason that any callback returns.
     pub(super) fn add_reason_source(&self, word: ReasonSource) {
         lock(&self.reason_sources).push(word);
     }
 
-    /// Removes such a function.
+    /// Removes a callback that was added with `add_reason_source`.
     pub(super) fn remove_reason_source(&self, word: &ReasonSource) {
         lock(&self.reason_sources).retain(|known| !Arc::ptr_eq(known, word));
     }
@@ -110,7 +113,9 @@ impl Liveness {
         lock(&self.reason_sources).iter().find_map(|word| word())
     }
 
-    /// Records how long the servers have taken for a request. A registration needs several writes, within the check's TTL.
+    /// Records the latency of a request to the Consul servers. Above a quarter of the check's TTL,
+    /// the servers are considered slow for a while, because a registration needs several writes
+    /// within one TTL.
     pub(super) fn record_answer(&self, took: Duration) {
         if took > self.ttl / 4 {
             let mut until = lock(&self.slow_until);
@@ -127,13 +132,14 @@ impl Liveness {
         &self.check
     }
 
-    /// Registers the service, or updates what it says about us, and passes its check. Returns the
-    /// agent's node if it was looked up.
+    /// Registers the service, or updates its published role, and marks its check as passing. `home`
+    /// is the node of the existing session, if any. Returns the agent's node if this call looked it
+    /// up.
     ///
-    /// A session that is bound to the check survives this: the agent restores the old state of the
-    /// check before it reports the change to the servers (Consul 1.8.7: 150 changes of the tag,
-    /// none of which ended a bound session). For the same reason, a check that was critical stays
-    /// critical until it is passed.
+    /// A session that is bound to the check survives a re-registration, because the agent restores
+    /// the check's old state before it syncs to the servers (tested on Consul 1.8.7: none of 150
+    /// tag changes ended a bound session). For the same reason, a critical check stays critical
+    /// until it is explicitly passed.
     pub(super) async fn register(
         &self,
         client: &Client,
@@ -145,7 +151,7 @@ impl Liveness {
         if let Some(agent) = self.agent() {
             let is_new_role = |it: &Registered| it.leads != leads || self.leads() != Some(leads);
             if self.is_slow() && lock(&self.registered).as_ref().is_some_and(is_new_role) {
-                // The service is updated when the servers are quick again.
+                // Only record the new role. The service is updated once the servers are fast again.
                 self.since(leads);
                 match self.pass(&agent, deadline).await {
                     Err(failure) if failure.kind == FailureKind::CheckMissing => {}
@@ -177,7 +183,8 @@ impl Liveness {
         }))
     }
 
-    /// Passes the check, and then updates the service if something has changed.
+    /// Refreshes the TTL check, then registers the service again if its content or the token has
+    /// changed.
     pub(super) async fn pass_and_update(
         &self,
         client: &Client,
@@ -192,8 +199,9 @@ impl Liveness {
         Ok(())
     }
 
-    /// Has those of these checks passed, too, that belong to our services. A session is bound to
-    /// them if it was created while another group was the first one of its process.
+    /// Takes over refreshing those of an adopted session's `checks` that are vip-elector liveness
+    /// checks. They differ from this group's check if another group came first in the process that
+    /// created the session.
     pub(super) fn adopt_checks(&self, checks: Vec<String>) {
         let ours = |check: &String| {
             check.starts_with(&format!("service:{LIVENESS_SERVICE}/")) && *check != self.check
@@ -204,11 +212,12 @@ impl Liveness {
         *lock(&self.registered) = None;
     }
 
-    /// Passes the check. If its agent cannot be reached, looks for the agent at the other
-    /// endpoints, because it may have another address.
+    /// Refreshes the check. If its agent is unreachable, tries the other endpoints, because the
+    /// agent's address may have changed.
     ///
-    /// Only the right agent knows our own check. If an agent does not know the older checks, this
-    /// proves nothing. So these are only passed where our own check was found.
+    /// The agent is recognized by having this group's own check. The checks adopted from the
+    /// previous process are refreshed only at that agent, since any other agent would wrongly
+    /// report them as missing.
     async fn pass_somewhere(
         &self,
         client: &Client,
@@ -246,8 +255,8 @@ impl Liveness {
         agent.pass_check(&self.check, deadline.left()).await
     }
 
-    /// Registers the service again if its content or the token has changed since the last time.
-    /// Nothing depends on it: if it fails, the next call may do it. Ends before the deadline.
+    /// Registers the service again if its content or the token has changed. This is best effort:
+    /// after a failure, a later call may retry. Returns before the deadline.
     pub(super) async fn update_service(&self, deadline: Deadline) {
         let Some(agent) = self.agent() else { return };
         let present = self.reason();
@@ -268,7 +277,8 @@ impl Liveness {
         }
     }
 
-    /// Removes the service, and those of the previous process.
+    /// Deregisters this group's liveness service, and any services adopted from the previous
+    /// process.
     pub(super) async fn deregister(
         &self,
         client: &Client,
@@ -277,8 +287,8 @@ impl Liveness {
         let deadline = Deadline::within(timeout);
         let agent = self.agent();
         let agent = agent.as_ref().unwrap_or(client);
-        // To remove the service from the servers, an agent before 1.15 also uses the token that the
-        // service was registered with. So that token must be the current one.
+        // Before Consul 1.15, the agent removes a service from the servers with the token that it
+        // was registered with. So register it again first if the token has changed.
         loop {
             let token = agent.token();
             if lock(&self.registered)
@@ -288,8 +298,8 @@ impl Liveness {
                 self.register_again(agent, deadline).await;
             }
             self.remove_from(agent, deadline).await?;
-            // If the request was denied at first, it has loaded another token. Then everything is
-            // done again with that one.
+            // A denied request may have caused the token to be reloaded. In that case, repeat both
+            // steps with the new token.
             if agent.token() == token {
                 break;
             }
@@ -311,13 +321,15 @@ impl Liveness {
         check.ok().flatten().map(|check| check.node)
     }
 
-    /// Forgets which agent has the service, because its node is gone or is reached in another way.
+    /// Forgets which agent has the service, so that the next registration searches all endpoints.
+    /// Used when the agent's node is gone or unreachable.
     pub(super) fn forget(&self) {
         self.remember(None);
     }
 
-    /// Registers the service with an agent for the first time, and stays with this agent if its
-    /// node is the right one.
+    /// Registers the service with an agent for the first time, and remembers that agent. If the
+    /// agent's node differs from `home` (the node of the existing session), undoes the registration
+    /// and fails.
     async fn settle(
         &self,
         agent: &Client,
@@ -352,7 +364,8 @@ impl Liveness {
             self.pass(agent, deadline),
         );
         let done = if self.may_have(agent) {
-            // The check must not run out behind a registration that is slow.
+            // Send both requests concurrently, so that the check's TTL does not expire during a
+            // slow registration.
             let (registered, passed) = join(register, pass).await;
             registered.and(passed)
         } else {
@@ -371,7 +384,8 @@ impl Liveness {
         self.is_in_doubt.store(is_unanswered, Ordering::Relaxed);
     }
 
-    /// Returns whether the agent may have the last registration. It does not show with which token, so that must be the same.
+    /// Returns whether the agent may have applied the last, unanswered registration. The agent does
+    /// not reveal which token a registration used, so this also requires an unchanged token.
     fn may_have(&self, agent: &Client) -> bool {
         let has_token = |it: &Registered| it.token == agent.token();
         self.is_in_doubt.load(Ordering::Relaxed)
@@ -418,8 +432,8 @@ impl Liveness {
         Ok(())
     }
 
-    /// Returns the ids of our service and its check, and of those that sessions of the previous
-    /// process are bound to.
+    /// Returns the service ID and check ID of this group's liveness service, and of the services
+    /// adopted from the previous process.
     fn services(&self) -> Vec<(String, String)> {
         let older = lock(&self.older);
         let checks = [&self.check].into_iter().chain(&*older);
@@ -433,8 +447,8 @@ impl Liveness {
         since.as_ref().map(|(leads, _)| *leads)
     }
 
-    /// Returns since when we have been the leader or a standby. An agent that has forgotten the
-    /// service gets the old time again.
+    /// Records the role `leads`, and returns when this host took on that role. The time stays the
+    /// same if the service has to be registered again.
     fn since(&self, leads: bool) -> String {
         let mut since = lock(&self.since);
         match &*since {
@@ -443,8 +457,9 @@ impl Liveness {
         }
     }
 
-    /// Returns the agent that has the check. `None` if there is none yet, or if its endpoint is not
-    /// configured any more. In the latter case it must be found again, maybe under another address.
+    /// Returns the client for the agent that has the check. `None` if the check is not registered
+    /// yet, or if the agent's endpoint has been removed from the configuration; the agent must then
+    /// be found again, possibly at another address.
     fn agent(&self) -> Option<Client> {
         lock(&self.agent).clone().filter(Client::has_endpoint)
     }

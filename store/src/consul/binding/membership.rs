@@ -17,12 +17,12 @@ use crate::deadline::Deadline;
 use crate::session_name::process_of;
 use crate::text::shorten;
 
-/// The pause between two attempts while a check is on its way from the agent to the servers, which
-/// takes one round trip.
+/// The delay between attempts to create a session while the agent syncs the liveness check to the
+/// servers, which takes one round trip.
 const CHECK_TRAVELS: Duration = Duration::from_millis(20);
 
-/// The least time for another attempt. With less time left, it would only replace Consul's answer
-/// with a timeout.
+/// The minimum remaining time for another attempt. With less, a retry would only replace Consul's
+/// error with a timeout.
 const LAST_TRY: Duration = Duration::from_millis(100);
 
 impl ConsulGroup {
@@ -60,8 +60,8 @@ impl ConsulGroup {
                     home.get_or_insert(check.node);
                     bound
                 }
-                // The check may exist although the token may not see it. Consul itself will say so
-                // if it is missing.
+                // The check may exist but be hidden from the token. If it is really missing, Consul
+                // refuses the session.
                 Ok(None) => BoundCheck::Service(id),
                 Err(failure) if failure.kind == FailureKind::Denied => BoundCheck::Service(id),
                 Err(failure) => return Err(failure),
@@ -85,7 +85,8 @@ impl ConsulGroup {
         match &mut created {
             Ok(id) => {
                 if home.is_none() {
-                    // Only the next session needs this, so a failure does no harm.
+                    // The node name is needed only for the next session, so a failed lookup is
+                    // harmless.
                     let session = self.client.session(id, deadline.left()).await;
                     home = session.ok().flatten().map(|session| session.node);
                 }
@@ -98,8 +99,8 @@ impl ConsulGroup {
                 // The node may come back under another name.
                 self.forget_session_node();
             }
-            // Consul has lost the node. So the answer came from the agent of another node, unless
-            // the agent of the lost node still answers.
+            // Consul considers the session's node failed. Unless that node's own agent still
+            // responds, this refusal came from another node's agent, so switch nodes.
             Err(failure) if failure.has(&Cause::CriticalCheck(SERF_HEALTH.to_owned())) => {
                 let reached = match liveness {
                     Some(liveness) => liveness.node(deadline.left()).await,
@@ -107,8 +108,8 @@ impl ConsulGroup {
                 };
                 if reached.is_none() || reached != home {
                     self.forget_session_node();
-                    // This kind causes our liveness check to be registered again, on the node of
-                    // the next session.
+                    // `CheckMissing` makes the election register the liveness check again, on the
+                    // node of the next session.
                     failure.kind = FailureKind::CheckMissing;
                 }
             }
@@ -120,8 +121,9 @@ impl ConsulGroup {
         created
     }
 
-    /// Corrects the kind of a refusal by what is known of the check of `check-id`: whether the
-    /// token can see it, and its `output` if it is critical.
+    /// Refines the failure kind of a refused session, using what is known about the `check-id`
+    /// health check. `is_visible` is whether the token can read the check, and `output` is its
+    /// output if it is critical.
     async fn refine(
         &self,
         failure: &mut Failure,
@@ -148,9 +150,10 @@ impl ConsulGroup {
         }
     }
 
-    /// Returns whether Consul has refused a session because the check of `check-id` was removed.
+    /// Returns whether Consul has refused a session because the `check-id` health check was
+    /// removed.
     ///
-    /// Such a refusal needs no right to read the check. It does not count while the agent may be
+    /// This works without the permission to read the check. Returns false while the agent may be
     /// restarting, while the servers wait for the agent's next sync, or if the agent still lists
     /// the check.
     async fn is_check_removed(&self, refusal: &Failure, deadline: Deadline) -> bool {
@@ -177,9 +180,9 @@ impl ConsulGroup {
         lost_at.is_some_and(|lost_at| interrupted_at.is_none_or(|at| lost_at >= at + GRACE))
     }
 
-    /// Returns whether Consul has refused a session because the check of `check-id` is critical,
-    /// and no restart of the agent explains that. A token that cannot read the check has no other
-    /// sign of a failure.
+    /// Returns whether Consul has refused a session because the `check-id` health check is
+    /// critical, and no agent restart explains that. If the token cannot read the check, this is
+    /// the only sign that the check fails.
     fn is_refused_for_illness(&self, refusal: &Failure) -> bool {
         self.is_refused_for_check(refusal) && !self.may_agent_be_restarting()
     }
@@ -202,7 +205,8 @@ impl ConsulGroup {
         }
     }
 
-    /// Creates a session as soon as the servers know that our own check passes.
+    /// Creates a session. If `liveness` is set, retries until the servers know that the liveness
+    /// check is passing, or until the deadline is near.
     async fn create_when_alive(
         &self,
         new: NewSession<'_>,

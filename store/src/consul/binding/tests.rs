@@ -44,7 +44,8 @@ async fn a_read_is_consistent_and_a_watch_is_stale() {
     }
 }
 
-/// A lease begins with the answer to an acquire, so status 200 alone is not enough.
+/// The leader's lease starts from the response to an acquire, so status 200 is not enough: the
+/// response must show this session as the holder.
 #[tokio::test]
 async fn a_lock_that_the_answer_does_not_show_is_not_ours() {
     let session = SessionId::new("s1");
@@ -89,8 +90,8 @@ async fn a_lock_that_the_answer_does_not_show_is_not_ours() {
     }
 }
 
-/// Consul answers a renewal with the session, and a destruction with `true`. Anything else does not
-/// count as an answer.
+/// Consul answers a session renewal with the session, and a destroy request with `true`. Any other
+/// body must be treated as a failure.
 #[tokio::test]
 async fn sessions_are_renewed_and_destroyed_only_by_an_answer_that_says_so() {
     let session = SessionId::new("s1");
@@ -131,7 +132,7 @@ async fn sessions_are_renewed_and_destroyed_only_by_an_answer_that_says_so() {
     }
 }
 
-/// The agent of slow servers takes a registration at once, and answers late.
+/// When the servers are slow, the agent applies a registration immediately, but responds late.
 #[tokio::test]
 async fn a_registration_that_the_agent_has_taken_is_not_repeated() {
     let taken = Arc::new(Mutex::new(Vec::<serde_json::Value>::new()));

@@ -1,8 +1,9 @@
-//! Driver: chooses between vip-manager's token and none.
+//! Driver: decides whether to send the Consul token from vip-manager's config file, or no token.
 //!
-//! `consul-token` in the shared file often may only read the trigger key. The Go tool ignores it, and so acts
-//! with the agent's default token. The choice is made before the first request, because Consul hides sessions,
-//! checks and entries from a weak token without refusing anything. It is made again after a refusal.
+//! That file's `consul-token` often may only read the trigger key. The Go implementation of
+//! vip-elector ignores it, and so uses the agent's default token. The choice is made before the
+//! first request, because Consul silently hides sessions, checks and entries from a token that
+//! lacks permissions. The choice is made again after a denied request.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,21 +17,23 @@ use vip_core::sharing::OPERATIONS;
 use super::Client;
 use crate::consul::transport::Transport;
 
-/// Returns whether Consul allows a session and these keys; `None` if it does not answer. It is passed to the client,
-/// because it is built on the client's own calls.
+/// A callback that tests whether a transport's token may create a session and write the given keys;
+/// `None` if Consul does not respond. It is injected into the client, because it is built on the
+/// client's own calls.
 pub(in crate::consul) type MayElect =
     for<'a> fn(Transport, &'a [String]) -> BoxFuture<'a, Option<bool>>;
 
-/// How many keys are tried in one transaction. Two more operations make sure that it fails.
+/// How many keys are tested for write permission in one transaction. The two remaining operations
+/// make the transaction fail, so that it changes nothing.
 pub(in crate::consul) const KEYS: usize = OPERATIONS - 2;
 
-/// What the log and the doctor say, and what to do about it.
+/// The warning and the advice that the log and `doctor` print when vip-manager's token is not used.
 pub const GOES_WITHOUT_TOKEN: (&str, &str) = (
     "consul refuses vip-manager's consul-token a session or the trigger key, so vip-elector goes on without a token",
     "to give it one of its own, use --token-file",
 );
 
-/// What has been tried so far.
+/// The state of the permission tests that choose between vip-manager's token and no token.
 #[derive(Default)]
 pub(super) struct Trials {
     last_ended: Option<Instant>,
@@ -44,8 +47,8 @@ impl Client {
         way.borrowed().is_some() && way.token().is_none()
     }
 
-    /// Makes the choice, and waits for it no longer than `patience`. `refused` may be a trigger key that Consul
-    /// has just refused.
+    /// Chooses between vip-manager's token and no token, waiting at most `patience` for the result.
+    /// `refused` is the key or node of a request that Consul has just denied, if any.
     pub(super) fn choose_token(
         &self,
         refused: Option<&str>,
@@ -53,7 +56,8 @@ impl Client {
     ) -> BoxFuture<'static, ()> {
         let (client, refused, asked_at) =
             (self.clone(), refused.map(str::to_owned), Instant::now());
-        // A task of its own comes to an end even if Consul is slower than any request can wait.
+        // Use a separate task, so that the choice completes even if Consul is slower than any
+        // request's timeout.
         let choice = self.spawn(async move {
             let mut trials = client.shared.token_trials.lock().await;
             if trials.last_ended > Some(asked_at) {
@@ -69,13 +73,15 @@ impl Client {
         timeout(patience, choice).map(drop).boxed()
     }
 
-    /// Changes to the other choice if Consul refuses the present one, and allows the other one everything.
+    /// Switches between vip-manager's token and no token if Consul denies the current option, and
+    /// grants the other one all required permissions.
     async fn try_both(&self, refused: Option<String>) {
         let way = self.transport();
         let (Some(borrowed), Some(may_elect)) = (way.borrowed(), self.shared.may_elect) else {
             return;
         };
-        // Further keys are tried when they are refused, so that thousands of groups start no later.
+        // Test only one batch of keys, so that thousands of groups do not delay startup. Other keys
+        // are tested when Consul denies them.
         let refused = refused.filter(|key| borrowed.keys.contains(key));
         let some = refused.into_iter().chain(borrowed.keys.iter().cloned());
         let some: Vec<String> = some.take(KEYS).collect();

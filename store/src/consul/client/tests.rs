@@ -151,8 +151,8 @@ async fn a_dead_endpoint_is_passed_over_within_the_call() {
     assert_eq!(client.transport().preferred(), 1, "stays with what worked");
 }
 
-/// A connection that is never established uses up its share of the call's time, not all of it. A
-/// TLS handshake without an answer is such a connection.
+/// A connection attempt that hangs must use only its share of the call's timeout. The test
+/// simulates one with an unanswered TLS handshake.
 #[tokio::test]
 async fn an_endpoint_that_swallows_connections_costs_its_share() {
     let swallowing = Server::start(Behavior::Silence);
@@ -224,7 +224,7 @@ async fn nothing_is_sent_twice() {
     }
 }
 
-/// All servers decide alike, so there is no point in asking another one after a refusal.
+/// All servers apply the same ACLs, so a denied request is no reason to try another endpoint.
 #[tokio::test]
 async fn a_verdict_is_no_reason_to_go_elsewhere() {
     let denying = Server::start(Behavior::KeepAlive(answer(403, "Permission denied")));
@@ -274,7 +274,7 @@ async fn a_connection_is_used_again() {
     assert_eq!((server.requests(), server.connections()), (5, 1));
 }
 
-/// Each connection that has carried one keeps a large buffer.
+/// A connection keeps a large buffer after a prefix listing, so listings use a separate pool.
 #[tokio::test]
 async fn listings_of_a_folder_have_connections_of_their_own() {
     let server = Server::start(Behavior::KeepAlive(ABSENT.into()));
@@ -358,7 +358,7 @@ fn client(endpoints: &[String]) -> Client {
     Client::new(&access(endpoints)).unwrap()
 }
 
-/// Returns an address where nobody listens.
+/// Returns a local address on which no server listens.
 fn dead_address() -> SocketAddr {
     TcpListener::bind("127.0.0.1:0")
         .unwrap()

@@ -139,7 +139,7 @@ fn consuls_words_are_sorted() {
         (WriteService, 403, "Permission denied", Some(Denied)),
         (WriteService, 404, "", Some(Refused)),
         (ReadAgent, 404, "", Some(Refused)),
-        // A text that has a meaning for one operation has none for another.
+        // An error text that is special for one operation must not be special for another.
         (
             ReadKey,
             500,

@@ -1,4 +1,4 @@
-//! Driver: combines the looks for Patroni's keys that groups ask for at the same time.
+//! Driver: batches the groups' concurrent checks of whether their trigger keys belong to Patroni.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -15,13 +15,13 @@ use crate::consul::lock;
 use crate::explanation::unavailable;
 use crate::owner::{Owner, OwnerLooks};
 
-/// How long the first group waits for others.
+/// How long to collect further checks after the first one, before the batch is sent.
 const GATHER: Duration = Duration::from_millis(1);
 
-/// A trigger key, and who waits for the answer.
+/// A trigger key to check, and the channel for the result.
 type Question = (String, oneshot::Sender<Result<bool, Failure>>);
 
-/// The looks of all groups of a process.
+/// Batches the Patroni ownership checks of all groups of a process.
 pub(crate) struct SharedLooks {
     client: Client,
     waiting: Mutex<Vec<Question>>,

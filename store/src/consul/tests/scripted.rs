@@ -1,5 +1,4 @@
-//! A server that does the same to every connection, for tests of what a network or a broken agent
-//! can do.
+//! A scripted HTTP server that simulates network faults and broken Consul agents in tests.
 
 #[path = "../../../../tests/hermetic/http.rs"]
 #[expect(dead_code, reason = "these tests do not look at the path of a request")]
@@ -15,7 +14,7 @@ use vip_base::lock::lock;
 use self::http::Answer;
 use crate::access::{Access, Endpoint};
 
-/// Returns access to these URLs, without secrets or other settings.
+/// Returns connection settings for these URLs, without credentials or other options.
 pub(in crate::consul) fn access(endpoints: &[String]) -> Access {
     Access::plain(
         endpoints
@@ -45,14 +44,15 @@ pub(in crate::consul) enum Behavior {
     Endless,
     /// Closes the connection after the request.
     Reset,
-    /// Sends what this function makes of the request's first line and body, which may be nothing.
+    /// Sends the text that this function returns for the request line and the body. The text may be
+    /// empty.
     By(Arc<Script>),
 }
 
 type Script = dyn Fn(&str, &[u8]) -> String + Send + Sync;
 
-/// A server that does the same to every connection. Its threads end with the process, or with the
-/// client's connections.
+/// A test server that applies one `Behavior` to every connection. Its threads end with the process,
+/// or with the client's connections.
 pub(in crate::consul) struct Server {
     pub(in crate::consul) address: SocketAddr,
     server: http::Server,
@@ -73,7 +73,8 @@ impl Server {
             if request.is_tls {
                 return Answer::Text(String::new());
             }
-            // A client with several endpoints asks each for its cluster in the background.
+            // Do not count the background requests by which a client with several endpoints
+            // identifies their cluster.
             if !request.head.starts_with("GET /v1/status/peers?stale") {
                 lock(&serving.head).clone_from(&request.head);
                 serving.requests.fetch_add(1, Ordering::SeqCst);

@@ -17,7 +17,7 @@ fn denied(file: &Path) -> (Server, Client) {
     (server, Client::new(&access).unwrap())
 }
 
-/// Sends one read, which is denied, while the file is followed.
+/// Sends one read, which is denied, while the token file is being polled.
 async fn ask(client: &Client) {
     let asking = client.read("k", Consistency::Default, GENEROUS);
     tokio::select! {
@@ -78,7 +78,7 @@ fn a_file_is_read_again_only_when_it_is_another() {
     std::fs::write(&file, "first").unwrap();
     let (stamp, _) = read(&file, None).unwrap().unwrap();
     assert!(read(&file, Some(stamp.clone())).unwrap().is_none());
-    // A careful writer replaces the file in this way, so that nobody sees half of it.
+    // Replace the file by an atomic rename, as a careful writer would.
     let beside = directory.path().join("new");
     std::fs::write(&beside, "other").unwrap();
     std::fs::rename(&beside, &file).unwrap();

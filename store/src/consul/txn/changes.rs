@@ -1,6 +1,7 @@
-//! Pure: the transaction for each change that an election asks for, and what its answer means.
+//! Pure: builds the Consul transaction for each `Change` of the election, and interprets its
+//! response.
 //!
-//! The simulation runs these very transactions on its model of Consul.
+//! The simulation tests run these same transactions against their model of Consul.
 
 use std::time::SystemTime;
 
@@ -25,11 +26,11 @@ pub struct Transaction<'a> {
 }
 
 impl<'a> Transaction<'a> {
-    /// Returns the transaction with which this host makes a change. A candidate's entry says `now` as
-    /// the time of its registration.
+    /// Builds the transaction for `change`. `now` becomes the registration time in a candidate
+    /// entry.
     ///
     /// # Errors
-    /// If the host is to register as a member, and has no contact.
+    /// For `RegisterMember`, if the host has no heartbeat address.
     pub fn new(writer: Writer<'a>, change: &'a Change, now: SystemTime) -> Result<Self, Failure> {
         let texts = Texts::new(&writer, change, now)?;
         Ok(Self {
@@ -81,7 +82,8 @@ impl<'a> Transaction<'a> {
             flags: LOCK_FLAG,
         };
         let list = self.texts.voters_key.as_str();
-        // What becomes of the list of voters, and the flags of the lock beside it.
+        // Maps a `VotersChange` to the lock's new flags and the operation on the voter list, if
+        // any.
         let beside = |voters: &VotersChange| match voters {
             VotersChange::Ignored => (LOCK_FLAG, None),
             VotersChange::Missing => (LOCK_FLAG, Some(Op::CheckNotExists(list))),
@@ -240,9 +242,9 @@ impl<'a> Transaction<'a> {
                         Op::CheckSession(key, session),
                         Op::Unlock(trigger(VACANT.as_bytes()), session),
                     ],
-                    // If another session holds the lock, the index has already changed, so an
-                    // acquire of ours that is still under way fails. If the key is not a lock,
-                    // nobody tries to acquire it.
+                    // If another session holds the lock, the index has already changed, so any
+                    // acquire of ours still in flight will fail. If the key is not a lock, no host
+                    // tries to acquire it.
                     LockState::Held { index, .. } | LockState::NotALock { index, .. } => {
                         vec![Op::CheckIndex(key, *index)]
                     }
@@ -262,10 +264,11 @@ impl<'a> Transaction<'a> {
         }
     }
 
-    /// Returns the result of the change, from the keys that Consul has answered with.
+    /// Returns the result of the change, given the keys in Consul's response.
     ///
     /// # Errors
-    /// If Consul has refused the change, or its answer does not show a lock that was to be taken.
+    /// If Consul has refused the change, or if the response does not show this session as the
+    /// holder of a lock that it was to acquire.
     pub fn outcome(&self, answer: Result<Keys, Failure>) -> Result<Answer, Failure> {
         let shows = |keys: &[(String, Entry)], key: &str, session: &SessionId| {
             let last = keys.iter().rev().find(|(name, _)| name == key);
@@ -278,8 +281,8 @@ impl<'a> Transaction<'a> {
             }
         };
         match (self.change, answer) {
-            // A lease begins with this answer. So status 200 is not enough: the answer must show
-            // that the lock is ours.
+            // The leader's lease starts from this response, so status 200 is not enough: the
+            // response must show this session as the lock's holder.
             (
                 Change::Acquire { session, .. }
                 | Change::TakeOver {
@@ -296,8 +299,9 @@ impl<'a> Transaction<'a> {
                 shows(&keys, &self.texts.entry_key, session)?;
             }
             (_, Ok(_)) => {}
-            // This can only mean the successor's session: to unlock, Consul compares our session
-            // with the holder, and does not check whether it is alive.
+            // In a handover, `SessionGone` can only refer to the successor's session. For the
+            // unlock, Consul compares our session with the holder, but does not check that it is
+            // alive.
             (Change::HandOver { .. }, Err(failure)) if failure.kind == FailureKind::SessionGone => {
                 return Err(Failure {
                     kind: FailureKind::Changed,

@@ -1,4 +1,4 @@
-//! Transactions that only read: what several keys are at one moment.
+//! Read-only transactions, which return a consistent snapshot of several keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -23,20 +23,20 @@ const GROUPS: usize = OPERATIONS / 2;
 /// How many transactions are under way at once.
 const AT_ONCE: usize = 8;
 
-/// How many more bytes than usual the answer to a read of groups may have.
+/// The extra response size allowed for a transaction that reads groups, in bytes.
 ///
-/// It does not depend on the number of groups, and exceeds what a transaction adds to each key. A
-/// command that has read a group before changing it can therefore also read the result.
+/// It does not depend on the number of groups read, and exceeds what a transaction adds to each
+/// key. A command that could read a group before changing it can therefore also read the result.
 const ROOM: usize = GROUPS * 64 * 1024;
 
-/// What a read of several keys shows about one of them.
+/// The result for one key of a multi-key read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyLookup {
-    /// The key.
+    /// The key exists.
     Key(Entry),
     /// The key does not exist.
     Missing,
-    /// The token may not read it.
+    /// The token may not read the key.
     Hidden,
 }
 
@@ -45,7 +45,7 @@ pub enum KeyLookup {
 pub struct GroupKeys {
     /// The trigger key.
     pub key: KeyRead,
-    /// The keys below it, as far as the token may read them.
+    /// The keys below the trigger key that the token may read.
     pub below: PrefixRead,
 }
 
@@ -56,8 +56,9 @@ struct Found<'a> {
 }
 
 impl KeyLookup {
-    /// Returns what a read of this key alone would show; `None` for a hidden key, for which only
-    /// such a read names the missing right.
+    /// Converts this into the result of a single-key read. Returns `None` for a key that the ACL
+    /// hides; the caller should then read it alone, to get an error that names the missing
+    /// permission.
     pub(in crate::consul) fn into_read(self) -> Option<KeyRead> {
         let (index, entry) = match self {
             Self::Key(entry) => (entry.modify_index, Some(entry)),
@@ -71,8 +72,8 @@ impl KeyLookup {
 }
 
 impl Client {
-    /// Reads several keys through a raft leader that a quorum has confirmed. With `?consistent`,
-    /// Consul does this for a transaction that has only reads, as it does for a read of one key.
+    /// Reads several keys in one consistent transaction. With `?consistent`, Consul confirms its
+    /// leadership with a quorum for a read-only transaction, just as for a single-key read.
     ///
     /// # Errors
     /// See [`Failure`].
@@ -86,11 +87,12 @@ impl Client {
         Ok(keys.iter().map(|key| found.take(key)).collect())
     }
 
-    /// Reads the keys of several groups in the same way, with few requests. The result has the order of
-    /// the trigger keys.
+    /// Reads the trigger keys of several groups and the keys below them, in batched consistent
+    /// transactions. The results are in the order of `keys`.
     ///
     /// # Errors
-    /// See [`Failure`]. Keys below a trigger key that the token may not read are missing.
+    /// See [`Failure`]. Keys below a trigger key that the token may not read are omitted without an
+    /// error.
     pub(crate) async fn read_groups(
         &self,
         keys: &[&str],
@@ -123,8 +125,8 @@ impl Client {
         Ok(groups)
     }
 
-    /// Sends a transaction of reads about `count` trigger keys. The answer may have `room` more bytes than
-    /// usual.
+    /// Sends a read-only transaction. `count` is the number of trigger keys, for error messages.
+    /// `room` raises the response size limit by that many bytes.
     async fn look_up<'a>(
         &self,
         operations: &[Op<'a>],
@@ -135,7 +137,8 @@ impl Client {
         let deadline = Deadline::within(timeout);
         let mut missing: BTreeSet<&str> = BTreeSet::new();
         let doing = format!("read {count} trigger keys");
-        // A missing key makes the transaction fail, so the next one leaves it out.
+        // Reading a missing key fails the whole transaction, so retry once without the missing
+        // keys.
         for _ in 0..2 {
             let wanted = operations.iter().copied();
             let wanted: Vec<Op<'a>> = wanted.filter(|one| !missing.contains(one.key())).collect();

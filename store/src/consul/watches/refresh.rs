@@ -1,9 +1,11 @@
-//! Driver: full listings of a folder by the raft leader, for groups that have just begun.
+//! Driver: fetches a full listing of a key prefix from the raft leader, for groups that need fresh
+//! data because they are starting.
 //!
-//! A long listing may take longer than a group waits for it. So it goes on when the groups that asked
-//! for it give up, and a group that asks again finds its place kept. Otherwise each of them would begin
-//! anew, and Consul would do nothing but list the folder. For the same reason, a group has its first place
-//! from when it enters the folder: thousands of groups take seconds to start, and one listing serves them all.
+//! A large listing may take longer than a group's timeout. So the listing continues after the
+//! requesting groups give up, and a group that retries keeps its position in the queue. Otherwise
+//! every retry would start a new listing, and overload Consul. For the same reason, a group is
+//! queued as soon as it is added: thousands of groups take seconds to start, and one listing can
+//! serve them all.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -19,16 +21,17 @@ use crate::consul::client::Client;
 use crate::consul::kv::Consistency;
 use crate::folder::Source;
 
-/// How long a listing may take, and how much longer for each group. A request to a raft leader that has
-/// vanished hangs until then, so a short folder must not wait for as long as one with thousands of groups.
+/// The base timeout of a listing; `FOR_EACH_GROUP` is added for each group. A request to a vanished
+/// raft leader hangs until the timeout, so small prefixes must not get the timeout needed for
+/// thousands of groups.
 const LISTING_TIMEOUT: Duration = Duration::from_secs(2);
 const FOR_EACH_GROUP: Duration = Duration::from_millis(3);
 
-/// For how long a group that has given up keeps its place. Later, it asks for another reason, and needs a
-/// listing that begins after that.
+/// How long a group keeps its queue position for retries. A later request is not a retry, and needs
+/// a listing that starts after it.
 const PLACE_KEPT: Duration = Duration::from_secs(30);
 
-/// Who waits for a listing.
+/// The queue of groups that wait for a fresh listing, and the progress of the listings.
 #[derive(Default)]
 pub(super) struct Refresh {
     queue: Mutex<Queue>,
@@ -37,17 +40,18 @@ pub(super) struct Refresh {
 
 #[derive(Default)]
 struct Queue {
-    /// How many calls have asked for a listing that begins after them.
+    /// The highest queue position assigned so far. Each position needs a listing that starts after
+    /// it was assigned.
     asked: u64,
-    /// The places of the groups that wait, and since when, by trigger key.
+    /// The queue position of each waiting group, and when it was assigned, by trigger key.
     places: BTreeMap<String, (u64, Instant)>,
-    /// Whether a task lists the folder.
+    /// Whether a task is currently fetching listings.
     is_listing: bool,
 }
 
 #[derive(Clone, Default)]
 struct Progress {
-    /// Up to which place the calls have been served.
+    /// The highest queue position that a completed listing has satisfied.
     served: u64,
     /// How many listings have failed, and the last failure.
     failed: u64,
@@ -55,8 +59,8 @@ struct Progress {
 }
 
 impl Folder {
-    /// Has the raft leader list the folder after the group has first asked for that. Groups that wait
-    /// at the same time share a listing.
+    /// Waits for a listing from the raft leader that started after this group joined the queue.
+    /// Groups that wait at the same time share one listing.
     pub(super) async fn refresh_from_leader(
         self: &Arc<Self>,
         client: &Client,
@@ -67,7 +71,7 @@ impl Folder {
         Ok(())
     }
 
-    /// Waits for the listing that serves all groups which have a place by now.
+    /// Waits for a listing that satisfies all groups queued so far.
     pub(super) async fn first_listing(self: &Arc<Self>, client: &Client) -> Result<(), Failure> {
         let last = lock(&self.refresh.queue).asked;
         self.list_up_to(client, last).await
@@ -82,7 +86,7 @@ impl Folder {
         if served < place && self.refresh.begins() {
             client.spawn(Arc::clone(self).list_for_all(client.clone()));
         }
-        // The folder has the sender.
+        // This cannot fail, because `self` owns the channel's sender.
         let done = progress
             .wait_for(|now| now.served >= place || now.failed != failed)
             .await;
@@ -91,7 +95,7 @@ impl Folder {
         failure.map_or(Ok(()), Err)
     }
 
-    /// Lists the folder until nobody waits any more, or a listing fails.
+    /// Fetches listings until no group is waiting, or until a listing fails.
     async fn list_for_all(self: Arc<Self>, client: Client) {
         while let Some(all) = self.refresh.next() {
             let begun = Instant::now();
@@ -112,7 +116,8 @@ impl Folder {
             let failure = taken.err();
             let is_over = failure.is_some();
             if is_over {
-                // Who asks from now on begins another listing.
+                // Clear the flag before publishing the failure, so that the next request starts a
+                // new task.
                 lock(&self.refresh.queue).is_listing = false;
             }
             self.refresh.progress.send_modify(|now| match failure {
@@ -125,8 +130,8 @@ impl Folder {
             if is_over {
                 return;
             }
-            // While thousands of groups hand over, there is always one that has just begun. The slower
-            // Consul is, the more rarely it is asked.
+            // Pause between listings, because the queue never empties while thousands of groups
+            // hand over. The slower Consul responds, the longer the pause.
             let pause = (begun.elapsed() * 2).min(*lock(&self.pause));
             sleep(pause).await;
         }
@@ -134,7 +139,8 @@ impl Folder {
 }
 
 impl Refresh {
-    /// Returns the place of a group, which it keeps until it is served.
+    /// Queues a group, and returns its position. A group that is already queued keeps its position
+    /// for up to `PLACE_KEPT`.
     pub(super) fn queue(&self, key: &str) -> u64 {
         let mut queue = lock(&self.queue);
         let next = queue.asked + 1;
@@ -148,19 +154,21 @@ impl Refresh {
         place
     }
 
-    /// Returns whether the caller has to start a task that lists the folder.
+    /// Marks the listing task as running. Returns true if it was not running, so that the caller
+    /// must spawn it.
     fn begins(&self) -> bool {
         !std::mem::replace(&mut lock(&self.queue).is_listing, true)
     }
 
-    /// Returns up to which place the next listing serves the calls, if anybody waits.
+    /// Returns the highest queue position that the next listing will satisfy; `None` if no group is
+    /// waiting.
     fn next(&self) -> Option<u64> {
         let mut queue = lock(&self.queue);
         queue.is_listing = queue.asked > self.progress.borrow().served;
         queue.is_listing.then_some(queue.asked)
     }
 
-    /// Forgets the place of a group that was served, or has ended.
+    /// Removes a group from the queue, after it has got its listing or has been stopped.
     pub(super) fn forget(&self, key: &str) {
         lock(&self.queue).places.remove(key);
     }

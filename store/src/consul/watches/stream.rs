@@ -1,4 +1,4 @@
-//! Driver: the open reads of a folder.
+//! Driver: runs the blocking queries on a key prefix that several groups share.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,33 +15,34 @@ use crate::consul::client::Client;
 use crate::consul::kv::Consistency;
 use crate::folder::Source;
 
-/// The shortest time from the start of an open read to the next one, if it returns without news.
+/// The minimum interval between the starts of two blocking queries, if the first returns no change.
 const PACE: Duration = Duration::from_millis(200);
 
-/// The pause after an open read that returns with news. The requests that follow from the news go
-/// first.
+/// The minimum pause after a blocking query that returns a change, so that the requests triggered
+/// by the change go first.
 const PAUSE_AFTER_NEWS: Duration = Duration::from_millis(10);
 
-/// The pause is at least this long for each KiB of the answer, because Consul sends the whole
-/// folder each time, to each host.
+/// The minimum pause for each KiB of a listing. Consul sends all keys under the prefix to every
+/// host on every change.
 const PER_KIB: Duration = Duration::from_micros(250);
 
-/// Each host lists the folder, so the pause also grows with their number, within this range. Beyond it, they
-/// would learn too late that a lock is free.
+/// Every host lists the prefix, so the pause also grows with the number of hosts, from `FEW_HOSTS`
+/// up to `MANY_HOSTS`. With a longer pause, hosts would learn too late that a lock is free.
 const FEW_HOSTS: u32 = 5;
 const MANY_HOSTS: u32 = 20;
 
-/// A folder counts as long if the pause after its listing is longer than this.
+/// A prefix whose pause between listings exceeds this is considered large, and is watched by key
+/// names before it is listed.
 const PAUSE_IF_LONG: Duration = Duration::from_millis(250);
 
-/// How many times longer the pause may get if Consul is slow to list a long folder. A leader still has to
-/// see a switchover request before the command gives up.
+/// The maximum factor by which the pause grows if Consul is slow to list a large prefix. A leader
+/// must still see a switchover request before the command times out.
 const IF_SLOW: u32 = 2;
 
 /// The pause after a failure.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// An open read of a folder that is repeated until the task is aborted.
+/// Repeats a blocking query on a key prefix until the task is aborted.
 pub(super) struct Stream {
     pub(super) client: Client,
     pub(super) folder: Arc<Folder>,
@@ -50,7 +51,7 @@ pub(super) struct Stream {
     pub(super) polls: Arc<Semaphore>,
 }
 
-/// The permit for a read: either to stay open, or to poll in turn.
+/// The permit for one read: `room` allows a blocking query, whereas `turn` allows only a poll.
 struct ReadPermit {
     room: Option<OwnedSemaphorePermit>,
     turn: Option<OwnedSemaphorePermit>,
@@ -59,7 +60,8 @@ struct ReadPermit {
 impl Stream {
     pub(super) async fn run(self) {
         self.folder.is_watched.wait().await;
-        // The groups that begin have the folder listed anyway. If that fails, the reads below say why.
+        // Starting groups request a full listing anyway, so wait for that one. If it fails, the
+        // queries below report the error.
         if self.folder.first_listing(&self.client).await.is_ok() {
             let pause = *lock(&self.folder.pause);
             sleep(pause).await;
@@ -87,17 +89,17 @@ impl Stream {
         }
     }
 
-    /// Lists the folder as soon as it is newer than the known state. Returns the pause until the
-    /// next read.
+    /// Waits with a stale blocking query until the prefix changes, and applies the listing to the
+    /// cache. Returns the pause before the next query.
     async fn list(&self, index: &mut u64, begun: Instant) -> Result<Duration, Failure> {
         let place = self.place().await;
-        // What the raft leader has already shown is not news.
+        // Wait from the cache's index if that is higher, as after a listing from the raft leader.
         let waits_on = place.waits_on((*index).max(lock(&self.folder.keys).index()));
         // Only a listing that does not wait for a change shows how slow Consul is.
         let mut is_answered_at_once = false;
         if waits_on > 0 && *lock(&self.folder.pause) > PAUSE_IF_LONG {
-            // A read whose time is over returns the whole folder, although nothing has changed. The names
-            // alone are much shorter.
+            // A blocking query that times out still returns the full listing. So wait on the key
+            // names, which are much shorter.
             let (name, room) = (&self.folder.name, self.folder.room());
             let names =
                 self.client
@@ -126,8 +128,8 @@ impl Stream {
         let news = self.folder.take(listing, Source::Any).await?;
         let took = is_answered_at_once.then(|| answered - asked);
         let hosts = lock(&self.folder.keys).hosts();
-        // Many groups make a listing long. The pause grows with it, so that listings never take
-        // more than a part of our time and of Consul's.
+        // Many groups make a listing large. Scale the pause with its cost, so that listings take
+        // only a fraction of this process's time and of Consul's.
         let gives_way = PAUSE_AFTER_NEWS
             .max(answered.elapsed() * 2)
             .max(pause_after(length, hosts, took.unwrap_or_default()));
@@ -139,8 +141,9 @@ impl Stream {
         })
     }
 
-    /// Waits until the raft leader reports a change of the folder. If no other server shows the
-    /// change soon, has the raft leader list the folder. Returns the pause until the next read.
+    /// Waits until the raft leader reports a change under the prefix. If the stale query does not
+    /// deliver that change soon, fetches the listing from the raft leader. Returns the pause before
+    /// the next query.
     async fn compare(&self, index: &mut u64, begun: Instant) -> Result<Duration, Failure> {
         let place = self.place().await;
         let (name, room) = (&self.folder.name, self.folder.room());
@@ -185,7 +188,7 @@ impl Stream {
 }
 
 impl Folder {
-    /// Makes the pause at least as long as after a listing of so many bytes.
+    /// Raises the pause between listings to at least the value for a listing of `length` bytes.
     pub(super) fn lengthen_pause(&self, length: usize) {
         let least = pause_after(length, lock(&self.keys).hosts(), Duration::ZERO);
         let mut pause = lock(&self.pause);
@@ -194,7 +197,8 @@ impl Folder {
 }
 
 impl ReadPermit {
-    /// Returns the index to wait on; 0 if the read is not held open and must return at once.
+    /// Returns `index` if this permit allows a blocking query, and otherwise 0, which makes Consul
+    /// respond immediately.
     fn waits_on(&self, index: u64) -> u64 {
         match self.room {
             Some(_) => index,
@@ -203,13 +207,13 @@ impl ReadPermit {
     }
 }
 
-/// Returns the pause after a listing of so many bytes, which so many hosts ask for, and for which Consul `took`
-/// so long.
+/// Returns the pause after a listing of `length` bytes. `hosts` is the number of hosts that fetch
+/// the listing, and `took` is how long Consul took to respond.
 fn pause_after(length: usize, hosts: usize, took: Duration) -> Duration {
     let [kib, hosts] = [length / 1024, hosts].map(|it| u32::try_from(it).unwrap_or(u32::MAX));
     let alone = PER_KIB * kib;
     let shared = alone * hosts.clamp(FEW_HOSTS, MANY_HOSTS) / FEW_HOSTS;
-    // A folder that is listed rarely anyway is not delayed any further.
+    // The number of hosts does not stretch the pause beyond `POLL_PAUSE`, which is already long.
     let usual = shared.min(POLL_PAUSE).max(alone);
     (took * 2).clamp(usual, usual * IF_SLOW)
 }
