@@ -1,4 +1,4 @@
-//! Tests of an etcd that wants TLS, a client certificate and a user.
+//! Tests against an etcd that requires TLS, a client certificate and a user.
 
 use futures_util::future::join_all;
 use libtest_mimic::Trial;
@@ -59,7 +59,8 @@ fn secured_for(part: Part, site: &Site) -> Member {
     member
 }
 
-/// Returns a host with all that it needs, but for the flags whose names begin with one of `missing`.
+/// Returns a host with all the flags needed to connect, except those that start with a prefix in
+/// `missing`.
 fn site(member: &Member, value: &str, missing: &[&str]) -> Site {
     let site = Site::new(KEY, value).flag("--peer-watch=off");
     let flags = [
@@ -88,7 +89,7 @@ fn the_printed_role_is_enough_also_when_tokens_expire(part: Part) {
     let sites = [site(&member, "web1", &[]), site(&member, "web2", &USER)];
     let [first, second] = pair(&member, &sites);
     for (site, leader) in sites.iter().zip(["web2", "web1"]) {
-        // This ends all tokens.
+        // Toggling authentication invalidates all auth tokens.
         member.ctl(&["auth", "disable"]);
         member.ctl(&["auth", "enable"]);
         for command in ["doctor", "switchover"] {
@@ -197,7 +198,8 @@ fn the_ca_of_the_file_counts_as_for_the_go_tool() {
     site.start().says(LEADS, 1);
 }
 
-/// Calls that begin together wait for one connection, and any of them may be the one that is logged.
+/// Concurrent calls wait for the same connection. Each must get the real cause of the failure,
+/// since any of them may be the one that is logged.
 fn every_call_says_why_its_connection_has_failed() {
     let member = Member::with_tls(Part::Etcd35, &[]);
     let client = member.client();

@@ -1,4 +1,4 @@
-//! Tests of daemons that elect on etcd, and of the commands of their operators.
+//! Tests of elections and operator commands with real daemons on etcd.
 
 use libtest_mimic::Trial;
 use nix::sys::signal::Signal;
@@ -163,7 +163,7 @@ fn members_that_are_gone_or_silent_are_passed_over() {
     first.stop();
 }
 
-/// No read comes before the change, and shows which member is alive.
+/// The write is not preceded by a read that would reveal which member is alive.
 fn a_change_does_not_go_to_a_member_that_is_silent() {
     let members = [(); 2].map(|()| Member::start(Part::Etcd35, &[]));
     members[0].signal(Signal::SIGSTOP);
@@ -221,7 +221,8 @@ fn a_lost_liveness_check_is_no_failed_health_check() {
     let site = member.site("web1");
     let daemon = site.start();
     daemon.says(LEADS, 1);
-    // It registers anew as the leader, which would hide the loss.
+    // Wait until the daemon has registered as the leader. A later registration would recreate the
+    // key, and hide the loss of its lease.
     let is_listed = || {
         let daemons = member.ctl(&["get", "--prefix", DAEMONS]);
         daemons

@@ -1,4 +1,5 @@
-//! Tests that a daemon replaces a connection, a token or a password that is of no use, and does etcd no harm.
+//! Tests that a daemon replaces a connection, token or password that has stopped working, without
+//! overloading or crashing etcd.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -59,8 +60,8 @@ fn is_left_behind_a_balancer(harm_first: fn(&Trio)) {
     assert_reaches(&daemon, good);
 }
 
-/// A simple token ends with an index of raft's log, and etcd waits for that index before it looks at the token. A restored log
-/// begins anew.
+/// An etcd "simple" token ends with a raft index, and etcd waits for that index before it validates
+/// the token. After a restore, the raft log starts again from a low index.
 fn a_token_from_before_a_restore_is_replaced() {
     let mut member = Member::start(Part::Etcd35, &[]);
     let client = member.client();
@@ -111,17 +112,17 @@ fn a_half_written_password_does_not_replace_one_that_works() {
     let daemon = leader(&site);
     for half in ["", "sec"] {
         site.file("password", half);
-        // The connection fails, and the token is gone.
+        // The restart breaks the connection, and invalidates the auth token.
         member.restart();
         member.set_password("secret");
         assert_reaches(&daemon, &member);
     }
 }
 
-/// etcd 3.5.0 to 3.5.4 panic if a transaction is cancelled while they read for it.
+/// etcd 3.5.0 to 3.5.4 panics if a read transaction is cancelled during execution.
 fn a_read_that_has_lost_the_race_is_not_cancelled() {
     let member = Member::start(Part::Etcd35, &[]);
-    // Each is so slow that the other one is asked, too.
+    // Both endpoints are slower than the hedge delay, so reads are sent to both.
     let relays = [(); 2].map(|()| Relay::start(&member.url, Duration::from_millis(120)));
     let site = through(member.site("web1"), &[&relays[0].url, &relays[1].url]);
     let daemon = leader(&site);
@@ -148,7 +149,8 @@ fn reads_and_resets(relay: &Relay) -> (usize, usize) {
                 after.split_at_checked(u16::from_be_bytes([high, low]).into())
         {
             match (kind, payload.get(5..)) {
-                // After the prefix of gRPC: no conditions, and a range as the first operation.
+                // After the 5-byte gRPC prefix, match a transaction that has no conditions and
+                // starts with a range read.
                 (DATA, Some([0x12, _, 0x0a, ..])) => reads.insert((connection, *stream)),
                 (RST_STREAM, _) => resets.insert((connection, *stream)),
                 _ => false,
@@ -216,7 +218,7 @@ fn leader(site: &Site) -> Daemon {
 /// Deletes the trigger key, and waits until the daemon has written it again, with its old session or a new one.
 fn assert_reaches(daemon: &Daemon, member: &Member) {
     let is_done = |command: &str, answer: &str| {
-        // A request that etcd gets while it elects may be lost.
+        // Use a short timeout, because a request may be lost during a raft election.
         let output = member.try_ctl(&["--command-timeout=2s", command, KEY]);
         let is_done =
             output.status.success() && String::from_utf8_lossy(&output.stdout).contains(answer);
@@ -224,7 +226,7 @@ fn assert_reaches(daemon: &Daemon, member: &Member) {
     };
     until("etcd", GENEROUS, || is_done("del", "")).unwrap();
     let written = until("the key", GENEROUS, || {
-        // Each look starts a process, and may add a login to raft's log.
+        // Poll slowly: each poll starts a process, and may add a login to the raft log.
         sleep(Duration::from_millis(250));
         is_done("get", "web1")
     });

@@ -1,4 +1,4 @@
-//! Tests of an etcd that gives a member's status to root only.
+//! Tests against an etcd version that restricts the member status call to root.
 
 use std::net::{IpAddr, Ipv4Addr};
 

@@ -41,7 +41,7 @@ const DCS_TYPE: &str = "etcd";
 /// Longer than anything takes here, even on a busy machine.
 const GENEROUS: Duration = Duration::from_secs(30);
 
-/// The trigger key that most tests use. On etcd, the first slash belongs to it.
+/// The trigger key that most tests use. On etcd, the leading slash is part of the key.
 const KEY: &str = "/service/pg/vip";
 
 fn main() -> ExitCode {
@@ -86,7 +86,8 @@ fn main() -> ExitCode {
     vip_lab::runner::main_with_priority(&parts, trials.into_iter().flatten().collect())
 }
 
-/// A read that is not may be old, on these versions.
+/// Lock confirmations must go through the raft log, because an ordinary linearizable read may be
+/// stale on these etcd versions.
 fn a_proof_is_an_entry_of_the_log(part: Part) {
     let member = Member::start(part, &[]);
     let status = || {
@@ -120,7 +121,8 @@ fn block_on(test: impl Future<Output = ()>) {
     runtime.enable_all().build().unwrap().block_on(test);
 }
 
-/// Returns a trial for each version of etcd. 3.5.30 differs from 3.5.16 mostly in the rights that it asks for.
+/// Returns a trial for each tested etcd version. 3.5.30 differs from 3.5.16 mostly in the
+/// permissions that it requires.
 fn on_all(name: &str, test: fn(Part)) -> Vec<Trial> {
     let mut trials = on_both(name, test);
     trials.push(trial(&format!("v3_5_30::{name}"), move || {

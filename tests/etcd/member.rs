@@ -1,4 +1,4 @@
-//! A real etcd for the tests, and ways to ask it without our client.
+//! Runs a real etcd for the tests, and inspects it independently of the client under test.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -24,16 +24,16 @@ use crate::{GENEROUS, KEY, run};
 /// The certificates of `tests/pki/make.sh`.
 pub(crate) const PKI: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/pki");
 
-/// A member, usually the only one of its cluster; killed when dropped.
+/// An etcd process, usually a single-member cluster; killed when dropped.
 pub(crate) struct Member {
     process: Process,
     pub(crate) url: String,
-    /// What etcdctl needs to reach it.
+    /// The environment variables that etcdctl needs to connect to this member.
     pub(crate) environment: Vec<(&'static str, String)>,
     log: Log,
     part: Part,
     flags: Vec<String>,
-    /// The flags that name it and its cluster.
+    /// The etcd flags that set this member's name, peer URL and initial cluster.
     identity: Vec<String>,
     directory: TempDir,
 }
@@ -43,7 +43,7 @@ impl Member {
         Self::with(part, "http", flags, Vec::new())
     }
 
-    /// Starts one that speaks TLS, and wants a client certificate.
+    /// Starts a member that uses TLS, and requires a client certificate.
     pub(crate) fn with_tls(part: Part, flags: &[&str]) -> Self {
         let file = |name| format!("{PKI}/{name}.pem");
         let own = [
@@ -72,7 +72,8 @@ impl Member {
             format!("--initial-advertise-peer-urls={peer}"),
             format!("--initial-cluster=default={peer}"),
         ];
-        // A member that is alone need not wait a second for its own election.
+        // Shorten the raft timeouts, so that a single member does not wait a second to elect
+        // itself.
         let flags = [
             flags,
             &["--heartbeat-interval=20", "--election-timeout=200"],
@@ -84,7 +85,7 @@ impl Member {
         member
     }
 
-    /// Starts one without waiting for it.
+    /// Starts a member without waiting until it is ready.
     pub(crate) fn launch(
         part: Part,
         url: String,
@@ -129,7 +130,7 @@ impl Member {
         self.wait_until_ready();
     }
 
-    /// Takes a snapshot, and starts anew from it.
+    /// Takes a snapshot, and restarts the member from that snapshot.
     pub(crate) fn restore(&mut self) {
         let directory = self.directory.path().display();
         let (snapshot, data) = (
@@ -170,7 +171,7 @@ impl Member {
             .push(("ETCDCTL_USER", format!("root:{password}")));
     }
 
-    /// Sets the password of `vip-elector`, which ends that user's tokens.
+    /// Sets the password of the user `vip-elector`, which invalidates that user's auth tokens.
     pub(crate) fn set_password(&self, password: &str) {
         let mut command = self.etcdctl(&["user", "passwd", "vip-elector", "--interactive=false"]);
         let mut child = command
@@ -182,7 +183,7 @@ impl Member {
         assert!(child.wait().unwrap().success());
     }
 
-    /// Returns the value of the first metric whose line begins so.
+    /// Returns the value of the first line in `/metrics` that begins with `start`.
     pub(crate) fn metric(&self, start: &str) -> u64 {
         let mut stream = TcpStream::connect(self.url.trim_start_matches("http://")).unwrap();
         stream.set_read_timeout(Some(GENEROUS)).unwrap();
@@ -203,7 +204,7 @@ impl Member {
         Client::new(Transport::new(&access, &Renewal::default()).unwrap(), None)
     }
 
-    /// Returns a host of the group [`KEY`], whose file names this member.
+    /// Returns a host of the group [`KEY`] that is configured with this member as its endpoint.
     pub(crate) fn site(&self, value: &str) -> Site {
         self.site_of(KEY, value)
     }
@@ -235,7 +236,7 @@ impl Member {
         self.ctl(&["get", "--print-value-only", key])
     }
 
-    /// Waits until the trigger key names this host.
+    /// Waits until the trigger key's value is `leader`.
     pub(crate) fn names(&self, leader: &str) {
         let is_named = || {
             Some(self.value(KEY))
@@ -245,7 +246,8 @@ impl Member {
         until(&format!("{leader} in the key"), GENEROUS, is_named).unwrap();
     }
 
-    /// Writes a key as a program does that elects by it. Returns the id of its lease.
+    /// Writes a key with a new lease, as another program's leader election would. Returns the lease
+    /// ID.
     pub(crate) fn hold(&self, key: &str, value: &str, ttl: Duration) -> String {
         let granted = self.ctl(&["lease", "grant", &ttl.as_secs().to_string()]);
         let lease = granted.split(' ').nth(1).unwrap();
@@ -253,7 +255,8 @@ impl Member {
         lease.to_owned()
     }
 
-    /// Delays each of its flushes, until the result is dropped.
+    /// Uses strace to delay each of the member's fsync calls, until the returned process is
+    /// dropped.
     pub(crate) fn slow_disk(&self, delay: Duration) -> Process {
         let mut strace = Command::new("strace");
         strace.args(["-fqq", "--trace=fdatasync,fsync"]);
@@ -287,7 +290,7 @@ fn spawn(part: Part, flags: &[String]) -> (Process, Log) {
     )
 }
 
-/// etcd 3.4 or 3.5, as the tests of every store need it.
+/// Adapts etcd 3.4 or 3.5 to the `Server` trait of the shared store test suite.
 pub(crate) struct Version<const MINOR: u8>(Member);
 
 impl<const MINOR: u8> Server for Version<MINOR> {

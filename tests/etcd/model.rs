@@ -16,10 +16,11 @@ const SEEDS: u64 = 6;
 const STEPS: usize = 100;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// No lease ends by itself during the test.
+/// A lease TTL that is long enough for no lease to expire during the test.
 const TTL: Duration = Duration::from_secs(600);
 
-/// What `holder` may say, and two values that it cannot.
+/// The values that the test writes: two that are malformed for the `holder` key, and three valid
+/// ones.
 const VALUES: [&str; 5] = [
     "",
     "web1",
@@ -28,7 +29,7 @@ const VALUES: [&str; 5] = [
     r#"{"value":"web2","list":7}"#,
 ];
 
-/// Others may use the same etcd meanwhile: the keys and the leases are this run's own.
+/// Uses keys and leases that are unique to this run, so other tests may share the same etcd.
 pub(crate) async fn the_model_answers_as_etcd_does(client: &Client) {
     let since = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     let mut outcomes = Vec::new();
@@ -56,9 +57,10 @@ struct Pair<'a> {
     draw: Rng,
     names: LockNames,
     leases: [LeaseId; 3],
-    /// The real revision for each one of the model at which a key was put. They differ by what others have written.
+    /// Maps each model revision at which a key was written to the real etcd's revision. The two
+    /// differ because of other clients' writes.
     revisions: BTreeMap<u64, u64>,
-    /// What was done so far.
+    /// A log of the requests so far, for assertion messages.
     history: String,
 }
 
@@ -76,7 +78,8 @@ impl<'a> Pair<'a> {
         }
     }
 
-    /// Sends one random request to both, compares the answers, and returns that of the model.
+    /// Sends one random request to the model and to the real etcd, compares the responses, and
+    /// returns the model's.
     async fn step(&mut self) -> Result<bool, Refusal> {
         let lease = self.leases[self.draw.usize(..self.leases.len())];
         match self.draw.u8(..10) {
@@ -90,7 +93,7 @@ impl<'a> Pair<'a> {
             }
             2 => {
                 self.history += &format!("\nrevoke {lease}");
-                // For the client, it is no failure if the lease is gone.
+                // The client reports success even if the lease does not exist.
                 let real = self.client.revoke(lease, TIMEOUT).await;
                 assert_eq!(real, Ok(()), "{}", self.history);
                 self.model.revoke(lease).map(|()| true)
@@ -127,7 +130,8 @@ impl<'a> Pair<'a> {
         expected
     }
 
-    /// Compares the revision and the lease of each key, and the lock that the keys make.
+    /// Asserts that the model and the real etcd agree on each key's revision and lease, and on the
+    /// resulting lock state.
     async fn compare_keys(&self) {
         let real = |key: &KeyValue| KeyValue {
             changed: self.revisions[&key.changed],
@@ -160,7 +164,7 @@ impl<'a> Pair<'a> {
         assert_eq!(shown, Ok(expected), "{}", self.history);
     }
 
-    /// Returns a transaction with the revisions of the real etcd.
+    /// Translates the model's revisions in a transaction into those of the real etcd.
     fn real(&self, mut txn: Txn) -> Txn {
         for compare in txn.compares.iter_mut().chain(&mut txn.or) {
             if let Compare::ChangedAt(_, revision) | Compare::UnchangedSince(_, revision) = compare
@@ -195,7 +199,8 @@ impl<'a> Pair<'a> {
         self.leases.get(place).copied().unwrap_or(NO_LEASE)
     }
 
-    /// Draws a condition. Every other one is about what the key has now.
+    /// Generates a random condition. Half of the conditions use the key's current revision or
+    /// lease.
     fn compare(&mut self) -> Compare {
         let key = self.key();
         let (revision, lease) = if self.draw.bool() {

@@ -66,7 +66,8 @@ fn a_key_without_a_lease_is_no_lock() {
     assert_eq!(member.value(KEY), "by hand");
 }
 
-/// The Go tool creates the key with its lease if that is missing, and ignores everything below it.
+/// The Go implementation creates the trigger key with its own lease if the key is missing, and
+/// ignores all keys below it.
 fn a_leader_of_the_go_tool_is_waited_for() {
     let member = Member::start(Part::Etcd35, &[]);
     let site = member.site("web1").flag("--lock-delay=2s");
@@ -96,7 +97,8 @@ fn a_leader_of_the_go_tool_is_waited_for() {
     }
 }
 
-/// Its host has run this program before.
+/// The leader runs the Go implementation, on a host that has a `hosts/` record from running this
+/// program earlier.
 fn nothing_is_said_of_the_health_of_the_go_tool() {
     let member = Member::start(Part::Etcd35, &[]);
     member.ctl(&["put", &format!("{KEY}/hosts/go"), "{}"]);

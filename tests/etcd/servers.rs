@@ -1,4 +1,5 @@
-//! What the verdict assumes about the ways in which etcd shows a slow disk, a broken link and a lost quorum.
+//! Tests how a real etcd reveals a slow disk, a broken link and a lost quorum. The failover verdict
+//! relies on this behaviour.
 
 use std::process::Command;
 use std::thread::sleep;
@@ -91,7 +92,8 @@ fn disk(part: Part) {
     }
 }
 
-/// Later series need minutes for that. Daemons beside the members do not depend on it: `tests/netns/hidden_defects.rs`.
+/// Runs only on etcd 3.4, because later versions take minutes to notice a broken link. Daemons on
+/// the members' machines test the links themselves; see `tests/netns/hidden_defects.rs`.
 fn link() {
     let etcd = Watched::start(Part::Etcd34);
     let [one, other] = etcd.followers;

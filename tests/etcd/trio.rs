@@ -9,7 +9,7 @@ use crate::relay::Relay;
 
 pub(crate) struct Trio {
     pub(crate) members: [Member; 3],
-    /// Through these, the members reach each other.
+    /// One TCP relay in front of each member's peer port, through which the other members connect.
     lines: [Relay; 3],
 }
 
@@ -41,7 +41,7 @@ impl Trio {
         Self { members, lines }
     }
 
-    /// Passes nothing more on the connections that one member opens to another.
+    /// Drops all further traffic on the connections that member `from` opens to member `to`.
     pub(crate) fn block(&self, from: usize, to: usize) {
         self.lines[to].lose_those_that_name(&self.lines[from].url);
     }
@@ -50,7 +50,8 @@ impl Trio {
         self.lines[to].lose_those_that_name("no member");
     }
 
-    /// Parts a member from the others, but not from its clients. Every request between members names the peer URLs of both.
+    /// Partitions a member from the other members, but not from its clients. The relays recognize
+    /// its traffic because every request between members contains both peer URLs.
     pub(crate) fn cut_off(&self, number: usize) {
         for line in &self.lines {
             line.lose_those_that_name(&self.lines[number].url);

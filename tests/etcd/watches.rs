@@ -1,4 +1,4 @@
-//! Tests of what watches cost etcd, and of how they outlast its members.
+//! Tests of the load that watches put on etcd, and of how watches survive the failure of a member.
 
 use std::time::Duration;
 
@@ -64,7 +64,7 @@ async fn all_groups_share_a_stream_and_its_reads(part: Part) {
     }
 }
 
-/// The first endpoint falls silent while the watch waits, and no other call notices that.
+/// The first endpoint stops responding during the watch, and no other call detects that.
 async fn a_change_is_seen_while_any_member_answers(part: Part) {
     let member = Member::start(part, &[]);
     let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -96,7 +96,8 @@ async fn a_change_is_seen_while_any_member_answers(part: Part) {
     sees_a_drain(&member, &group, falls_silent).await;
 }
 
-/// After an outage of the network, a host that could read but heard of no change did not see that the last leader was back.
+/// After a network outage, watches must move to the new connection. Otherwise a host could read
+/// keys but get no events, and miss that the last leader is back.
 async fn a_stream_leaves_a_connection_that_was_replaced(part: Part) {
     const LAST_WORD: &str = "this-connection-is-lost";
     let member = Member::start(part, &[]);
@@ -107,7 +108,7 @@ async fn a_stream_leaves_a_connection_that_was_replaced(part: Part) {
     let group = Host::on(EtcdConnection::new(client.clone()), "web1").group(KEY);
     let is_replaced = async {
         until_at_least(&member, RANGES, 1).await;
-        // The read with which the stream begins is over.
+        // This read ensures that the read triggered by the stream's start has finished.
         candidates(&group).await;
         let write = |key| client.try_to_write(key, Duration::from_millis(2200));
         assert!(write(LAST_WORD).await.is_err());
@@ -116,7 +117,8 @@ async fn a_stream_leaves_a_connection_that_was_replaced(part: Part) {
     sees_a_drain(&member, &group, is_replaced).await;
 }
 
-/// Begins to watch, and writes a drain after `first`. A watch that misses it ends with the old state.
+/// Starts a watch, awaits `first`, writes a drain key, and asserts that the watch returns the
+/// change. A watch that misses it times out with the old state.
 async fn sees_a_drain(member: &Member, group: &impl Store, first: impl Future<Output = ()>) {
     let index = candidates(group).await.index;
     let drains = async {

@@ -1,4 +1,4 @@
-//! What a daemon does on every store if its endpoints belong to different clusters.
+//! Tests, shared by Consul and etcd, of a daemon whose endpoints belong to different clusters.
 
 use std::time::Duration;
 
@@ -8,17 +8,18 @@ use crate::daemon::Site;
 
 const LEADS: &str = "LOCK ACQUIRED";
 
-/// What the log says of such endpoints.
+/// The log text that reports endpoints of different clusters.
 pub(crate) const DIFFER: &str = "belongs to another cluster";
 
-/// Returns a host whose file names these endpoints.
+/// Returns a host that is configured with these endpoints.
 pub(crate) fn site(value: &str, endpoints: &[&str]) -> Site {
     let endpoints = format!("dcs-endpoints: [{}]\n", endpoints.join(", "));
     let site = Site::new("service/web/leader", value).more(&endpoints);
     site.flag("--peer-watch=off")
 }
 
-/// `ours` are two endpoints of one cluster. The other one is named first.
+/// Asserts that the daemon uses the cluster of the majority of its endpoints. `ours` are two
+/// endpoints of one cluster; `stranger` belongs to another cluster, and is listed first.
 pub(crate) fn most_endpoints_count(ours: [&str; 2], stranger: &str) {
     let sites = [
         site("web1", &ours),
@@ -53,7 +54,9 @@ fn assert_names(said: &str, endpoints: [&str; 2]) {
     assert!(said.lines().any(names), "{said}");
 }
 
-/// A command compares only the endpoints that answer within 0.2 s, and a server on a busy disk can take longer.
+/// Repeats a command until it has the expected exit status and prints `words`. Retries are needed
+/// because a command compares only the endpoints that respond within 0.2 s, and a server on a busy
+/// disk can take longer.
 fn until_says(site: &Site, command: &str, succeeds: bool, words: &str) -> String {
     let look = || match run(site, command) {
         (code, said) if (code == 0) == succeeds && said.contains(words) => Ok(said),

@@ -1,5 +1,5 @@
-//! Runs the daemon itself with a store of the test. It takes part in the election, but
-//! changes no address.
+//! Runs the real daemon against a test store. The daemon takes part in the election, but adds no
+//! VIP.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -44,8 +44,9 @@ impl Site {
             .variable("RUNTIME_DIRECTORY", &run)
     }
 
-    /// Returns a host with the file of a follower, whose daemon needs the flag `follow`. It has Hetzner's type, because that needs
-    /// no capability, and no credentials, so that nothing is routed.
+    /// Returns a host that is configured for Patroni mode; starting its daemon also needs the
+    /// argument `follow`. It uses `manager-type: hetzner`, which needs no capability, and has no
+    /// credentials, so that no VIP is routed.
     pub(crate) fn follower(key: &str, value: &str) -> Self {
         let mut site = Self::new(key, value)
             .more("ip: 192.0.2.10\nnetmask: 32\ninterface: lo\nmanager-type: hetzner\n")
@@ -76,7 +77,7 @@ impl Site {
         self
     }
 
-    /// Adds lines to vip-manager's file on this host.
+    /// Appends lines to this host's `vip-manager.yml`.
     pub(crate) fn more(self, lines: &str) -> Self {
         let path = self.directory.path().join("vip-manager.yml");
         let text = std::fs::read_to_string(&path).unwrap();
@@ -96,7 +97,7 @@ impl Site {
         self.directory.path().join("run")
     }
 
-    /// Runs the program with a command that ends by itself.
+    /// Runs the binary with the additional arguments `more`, and waits for it to exit.
     pub(crate) fn output(&self, more: &[&str]) -> Output {
         self.command().args(more).output().unwrap()
     }

@@ -1,4 +1,4 @@
-//! What `doctor` has to say of every store.
+//! Tests of the `doctor` findings that apply to both Consul and etcd.
 
 use std::time::Duration;
 
@@ -6,7 +6,8 @@ use crate::daemon::Site;
 use crate::relay::Relay;
 
 pub(crate) fn a_slow_store_is_named_with_the_lock_delay_that_fits(url: &str) {
-    // More than half of what the default allows behind a fence.
+    // This delay is more than half of the store latency that the default lock-delay tolerates when
+    // the VIP is fenced.
     let slow = Relay::start(url, Duration::from_millis(750));
     let site = site(&slow.url)
         .more("ip: 192.0.2.10\nnetmask: 32\ninterface: lo\n")
@@ -21,7 +22,7 @@ pub(crate) fn a_slow_store_is_named_with_the_lock_delay_that_fits(url: &str) {
     );
 }
 
-/// The store at `url` speaks no TLS.
+/// Connects with `https://` to the store at `url`, which must not use TLS.
 pub(crate) fn an_error_of_tls_is_explained_once(url: &str) {
     let (_, port) = url.rsplit_once(':').unwrap();
     let said = doctor(&site(&format!(

@@ -1,4 +1,4 @@
-//! Passes TCP connections on to a server, as a balancer or a long line does.
+//! A TCP proxy that simulates a load balancer or a high-latency link.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::thread::{sleep, spawn};
 use std::time::{Duration, Instant};
 
-/// Its threads end with the test's process.
+/// A TCP proxy in front of a test server. Its threads run until the test process exits.
 pub(crate) struct Relay {
     pub(crate) url: String,
     state: Arc<Mutex<State>>,
@@ -21,7 +21,7 @@ struct State {
 }
 
 impl Relay {
-    /// Starts one on the server's host, through which every answer is late by `delay`.
+    /// Starts a relay on the server's IP address. Every response is delayed by `delay`.
     pub(crate) fn start(server: &str, delay: Duration) -> Self {
         let (host, _) = address(server).split_once(':').unwrap();
         let listener = TcpListener::bind((host, 0)).unwrap();
@@ -40,12 +40,13 @@ impl Relay {
         relay
     }
 
-    /// Sends new connections to this server. The others stay as they are.
+    /// Routes new connections to `server`. Existing connections keep their server.
     pub(crate) fn turn_to(&self, server: &str) {
         self.state.lock().unwrap().server = address(server).to_owned();
     }
 
-    /// Passes nothing more on the connections whose client has named the address of this URL.
+    /// Drops all further traffic on every connection whose client has sent the text `url` (without
+    /// `http://`).
     pub(crate) fn lose_those_that_name(&self, url: &str) {
         self.state.lock().unwrap().lost = Some(address(url).to_owned());
     }

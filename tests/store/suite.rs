@@ -19,29 +19,30 @@ use vip_core::election::note::PreviousSession;
 use vip_store::admin::Admin;
 use vip_store::connection::{BindingSettings, Connection, Published};
 
-/// A real server that one test has to itself. It ends when it is dropped.
+/// A real store server that is dedicated to one test. Dropping it stops the server.
 pub(crate) trait Server: Sized + 'static {
     type Connection: Connection;
 
-    /// What the names of its tests begin with.
+    /// The prefix of the test names for this store.
     const NAME: &'static str = "store";
 
-    /// Whether the lock is kept in other keys than the trigger key, and so outlasts that.
+    /// Whether the store keeps the lock in separate keys, as etcd does, so that the lock survives
+    /// the deletion of the trigger key.
     const HAS_LOCK_APART: bool = false;
 
-    /// Starts an empty one, and waits until it answers.
+    /// Starts an empty server, and waits until it responds.
     fn start() -> Self;
 
-    /// Returns a new connection, as another process would have it.
+    /// Returns a new, independent connection, like that of another daemon process.
     fn connect(&self) -> Self::Connection;
 
-    /// Returns the store as a command sees it.
+    /// Returns the client that operator commands use.
     fn admin(&self) -> impl Admin;
 
     /// Writes a key, as an operator would with the store's own tool.
     fn put(&self, key: &str, value: &str);
 
-    /// Deletes a key in the same way.
+    /// Deletes a key, as an operator would with the store's own tool.
     fn delete(&self, key: &str);
 
     /// Returns the number of live sessions.
@@ -82,7 +83,7 @@ fn trial<F: Future<Output = ()> + 'static>(server: &str, name: &str, test: fn() 
     })
 }
 
-/// The daemon of one host.
+/// Simulates one host's daemon: its store connection and its trigger value.
 pub(crate) struct Host<C> {
     connection: C,
     value: &'static str,

@@ -33,7 +33,8 @@ fn release(session: &SessionId) -> Call {
     })
 }
 
-/// A datagram has room for a UUID only. With another kind of id, no heartbeat would be sent.
+/// A heartbeat datagram can carry only a session ID in UUID format. With any other format, no
+/// heartbeat would be sent.
 pub(super) async fn the_id_of_a_session_fits_into_a_heartbeat(server: impl Server) {
     let id = session(&Host::new(&server, "host1").group(KEY)).await;
     let datagram = Datagram {
@@ -89,7 +90,8 @@ pub(super) async fn an_acquire_fails_if_anybody_has_led_since_its_read(server: i
     };
     ask(&ours, acquire(&s, index)).await;
     assert_eq!(holder(&theirs).await, Some(s.clone()));
-    // A tenure also counts if it has ended with its session, and so has written nothing at its end.
+    // The old index must also be rejected if the intervening leader lost its session, and so wrote
+    // nothing when its leadership ended.
     ask(&theirs, Call::Depose(s)).await;
     let refused = refusal(&theirs, acquire(&t, index)).await;
     assert!(
@@ -113,7 +115,8 @@ pub(super) async fn the_end_of_a_session_does_not_look_like_a_release(server: im
         if let LockState::Abandoned { value, .. } = &left {
             assert_eq!(value, "host1");
         } else {
-            // A leader for whom others vouch must find its name there, to take the lock again.
+            // The key may be deleted only if voters are not in use. A leader with voters needs its
+            // name in the key to reacquire the lock.
             assert_eq!((left, machine), (LockState::Missing, None));
         }
         assert_eq!(candidates(&theirs).await.candidates, []);

@@ -85,7 +85,7 @@ pub(super) async fn a_forced_failover_changes_only_the_lock_that_was_seen(server
         assert_eq!(force(stale).await.unwrap_err().kind, FailureKind::Changed);
     }
     force(lock(&group).await.index()).await.unwrap();
-    // Not released: the hosts still wait for the lock-delay.
+    // The lock must be abandoned rather than released, so that hosts still wait for the lock-delay.
     let left = lock(&group).await;
     assert!(
         matches!(&left, LockState::Abandoned { value, list: None, .. } if value == FORCED),

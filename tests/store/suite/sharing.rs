@@ -75,7 +75,7 @@ pub(super) async fn one_that_is_refused_leaves_the_others_alone(server: impl Ser
     let t = session(&others[0]).await;
     for other in &others[1..] {
         session(other).await;
-        // There is no candidate for the first key.
+        // Skipping the first group leaves it without a successor, so its handover must fail.
         ask(other, Call::Change(Change::RegisterCandidate(t.clone()))).await;
     }
     let handover = Call::Change(Change::HandOver {
@@ -192,13 +192,14 @@ pub(super) async fn what_is_lost_on_its_way_is_let_go_of(server: impl Server) {
         index,
         voters: VotersChange::Ignored,
     });
-    // The group asks and gives up. The store gets the request only after the group has left.
+    // Simulate a lost acquire: the group abandons the call, and the store gets the request only
+    // after the group has left the session.
     let unanswered = futures_util::FutureExt::now_or_never(a.call(late.clone(), LIMIT));
     assert_eq!(unanswered, None);
     ask(&a, Call::DestroySession(s.clone())).await;
     assert_eq!(refusal(&a, late).await, FailureKind::Changed);
     assert!(is_vacant(&a).await);
-    // A group that has asked for nothing leaves its key as it is.
+    // A group that has sent no acquire does not change its key when it leaves the session.
     let c = host.group("vip/c");
     assert_eq!(session(&c).await, s);
     let (index, voters) = (None, VotersChange::Ignored);
