@@ -1,4 +1,4 @@
-//! Measures the pure core: how long it takes from an event to the actions that follow.
+//! Benchmarks of the pure core, which measure the time from an event to the resulting actions.
 
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ fn key(index: u64, session: Option<&str>) -> Answer {
     Answer::Lock(KeyRead { index, entry }.lock("key"))
 }
 
-/// Returns the id of the call with this name, among the actions that the machine returned.
+/// Returns the id of the first store call in `actions` that matches `is_wanted`.
 fn op(actions: &[Action], is_wanted: fn(&Call) -> bool) -> OpId {
     let named = actions.iter().find_map(|action| match action {
         Action::Call { op, call, .. } => is_wanted(call).then_some(*op),
@@ -55,7 +55,7 @@ fn op(actions: &[Action], is_wanted: fn(&Call) -> bool) -> OpId {
     named.unwrap_or(OpId(0))
 }
 
-/// Returns a standby that watches another host lead.
+/// Returns a standby that watches another host's lock, and the id of its pending watch.
 fn standby() -> (Machine, OpId) {
     let params = Params {
         pacing: Pacing::SINGLE.into(),
@@ -89,7 +89,8 @@ fn standby() -> (Machine, OpId) {
     (machine, op(&actions, Call::is_watch))
 }
 
-/// From the answer of the watch to the call that acquires the lock.
+/// Measures the time from a watch response that shows a released lock to the request that acquires
+/// it.
 #[divan::bench]
 fn watch_to_acquire(bencher: Bencher) {
     bencher
@@ -105,7 +106,7 @@ fn watch_to_acquire(bencher: Bencher) {
         });
 }
 
-/// From the start of a lease to the step that adds the address.
+/// Measures the time from the start of a lease to the step that adds the VIP.
 #[divan::bench]
 fn lease_to_add(bencher: Bencher) {
     let terms = LeaseTerms::managed(Duration::from_secs(3), Duration::from_secs(10));

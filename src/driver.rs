@@ -1,11 +1,13 @@
 //! Driver: runs the election of one group.
 //!
-//! There is one task for each group, spawned by `daemon`. The task waits for the next event: a
-//! deadline, the result of a call, a report about the address, a message from another host, news
-//! about this host's health, or the request to stop. It passes the event to the group's [`Machine`]
-//! and carries out the actions that the machine returns. No other code logs or publishes the
-//! machine's transitions. The task ends when the machine has stopped. It is cancel safe: when it is
-//! dropped, it abandons its requests, and the VIP task removes the address.
+//! `daemon` spawns one task for each group. The task waits for the next event: a deadline, a
+//! response from the store, a report about the VIP, a datagram from another host, a change of this
+//! host's health, or the request to stop. It passes the event to the group's [`Machine`], and
+//! performs the actions that the machine returns. No other code logs or publishes the machine's
+//! transitions.
+//!
+//! The task ends when the machine has stopped. It is cancel safe: if it is dropped, its requests
+//! are abandoned, and the VIP task removes the VIP.
 
 mod actions;
 pub(crate) mod journal;
@@ -37,41 +39,41 @@ use crate::peers::{Heard, News, Peers, UNKNOWN_LEADER};
 use crate::status::snapshot::{EventSummary, NOTICE_INTERVAL, Snapshot};
 use crate::system::keepalived;
 
-/// How many calls in a row are answered without a wait. One may follow from another, but not for ever.
+/// The maximum number of cached call results that one step feeds back into the machine. Each result
+/// may cause another call, so the chain must be bounded.
 const KNOWN_AT_ONCE: usize = 4;
 
-/// Everything that a driver works with.
+/// The dependencies and channels that one group's driver uses.
 #[derive(Debug)]
 pub struct Environment<S, C, M, O> {
-    /// Carries out the calls.
+    /// The client that sends the group's requests to the store.
     pub store: Arc<S>,
-    /// Tells the time.
+    /// The source of the current time and of timers.
     pub clock: C,
-    /// Keeps the notes.
+    /// Saves the session record for the next process.
     pub memory: M,
-    /// The connection to the VIP task. It is there exactly when the group has the terms of a
-    /// managed address.
+    /// The channels to the VIP task. Present exactly when this daemon manages the group's VIP.
     pub link: Option<Link>,
-    /// The other hosts.
+    /// Exchanges datagrams with the group's other hosts.
     pub peers: O,
     /// The health of this host. If the sender is dropped, the last value stays valid.
     pub health: watch::Receiver<Health>,
-    /// The request to give up the lock and stop. If the sender is dropped, that counts as this
-    /// request, too.
+    /// Signals the request to give up the lock and stop. Dropping the sender has the same effect.
     pub stop: oneshot::Receiver<()>,
-    /// The published state of the group. Receivers are not woken if nothing has changed except that
-    /// a lease was prolonged.
+    /// Publishes the group's state. Receivers are not woken if the only change is an extended
+    /// lease.
     pub snapshot_tx: watch::Sender<Snapshot>,
-    /// The groups of a process take turns to give up their locks: each needs a permit for that.
+    /// Limits how many of the process's groups give up their locks at once. Each needs a permit to
+    /// do so.
     pub turns: Arc<Semaphore>,
 }
 
-/// The driver's side of the connection to the VIP task.
+/// The driver's ends of the channels to and from the VIP task.
 #[derive(Debug)]
 pub struct Link {
-    /// What the machine wants to be true of the address.
+    /// Sends the desired state of the VIP.
     pub orders: watch::Sender<VipOrder>,
-    /// What is true of the address, as the kernel reports it.
+    /// Receives the actual state of the VIP, as the kernel reports it.
     pub reports: watch::Receiver<Option<VipReport>>,
 }
 
@@ -126,11 +128,11 @@ pub fn run<S: Store, C: Clock, M: SessionRecorder, O: Peers>(
         turn: None,
         claims: None,
     };
-    // The future of an async function would hold its arguments twice. An async block does not.
+    // Use an async block, because the future of an async function would store the arguments twice.
     async move { driver.run().await }
 }
 
-/// The machine of one group, and the sources of its events.
+/// One group's election state machine, together with the sources of its events.
 struct Driver<S, C, M, O> {
     machine: Machine,
     runner: ActionRunner<S, M, O>,
@@ -138,38 +140,45 @@ struct Driver<S, C, M, O> {
     link: Option<Link>,
     health: watch::Receiver<Health>,
     stop: oneshot::Receiver<()>,
-    /// Whether the request to stop has come.
+    /// Whether the request to stop has been received.
     stopping: bool,
-    /// When the machine gets that request at the latest, if it is held back: see [`Pacing::stop_notice`].
+    /// While the request to stop is held back, the deadline for passing it to the machine. See
+    /// [`Pacing::stop_notice`].
     notice_ends: Option<Timestamp>,
-    /// Whether the machine knows that it will get it.
+    /// Whether the machine has been sent `Event::Withdraw`, which announces the delayed request to
+    /// stop.
     has_withdrawn: bool,
     pacing: Arc<Pacing>,
     published_at: Timestamp,
-    /// Whether the address has last answered while the store did not say who leads.
+    /// The latest result of probing the VIP while the leader is unknown, as during a store outage.
     found_without_store: Option<Reachability>,
     group_id: GroupId,
-    /// The earliest time for the next notice that the store does not answer this leader.
+    /// The earliest time at which this leader may again notify the other hosts that it cannot reach
+    /// the store.
     store_notice_due: Timestamp,
     countdown: journal::Countdown,
     snapshot_tx: watch::Sender<Snapshot>,
     turns: Arc<Semaphore>,
     turn: Option<HandoverPermit>,
-    /// The machines that claim an address, while this host would give way to them.
+    /// Receives the machines that claim one of the VIPs. Set only while such a claim would make
+    /// this leader step down.
     claims: Option<mpsc::Receiver<Occupant>>,
 }
 
-/// What a step of the machine has led to.
+/// Summarises what one step of the machine did, to decide whether publishing the status can be
+/// deferred.
 #[derive(PartialEq, Eq)]
 enum Effect {
-    /// No request, and no other order for the address, except that its lease may end later.
+    /// The step at most sent datagrams and extended the lease. It made no request, and no other
+    /// change to the VIP's desired state.
     OnlyDatagrams,
     More,
 }
 
-/// The permit to give up the lock.
+/// The semaphore permit that a group needs before it gives up its lock.
 enum HandoverPermit {
-    /// It stays in the queue while other events come.
+    /// The permit has been requested. Keeping the future preserves the group's place in the queue
+    /// while other events are handled.
     Awaited(BoxFuture<'static, Result<OwnedSemaphorePermit, AcquireError>>),
     Taken(
         #[expect(dead_code, reason = "other groups wait for its end")] Option<OwnedSemaphorePermit>,
@@ -199,12 +208,13 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
                 None
             };
             if let Some(outcome) = stopped {
-                // The process may exit when this returns, so all notes must have been written.
+                // The process may exit once this returns, so wait until all session records are
+                // written.
                 while self.runner.notes.next().await.is_some() {}
                 return outcome;
             }
-            // If the machine had a bug and always wanted to be called again at once, this loop
-            // would leave no time for other tasks.
+            // Yield to other tasks regularly, so that a bug in which the machine always asks to be
+            // called at once cannot starve them.
             tokio::task::consume_budget().await;
             let is_over =
                 |at: &mut _| self.clock.now() >= *at || !self.machine.backs_quick_leader();
@@ -231,7 +241,8 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             if matches!(event, Some(Event::Health(_))) {
                 self.note_checks();
             }
-            // The machine learns of a promise in its name before it decides anything.
+            // The shared socket may have vouched for the leader on this group's behalf. The machine
+            // must learn of that promise before it decides anything.
             if self.runner.peers.take_proxy_back() {
                 let at = self.runner.peers.vouched_at();
                 let at = at.unwrap_or_else(|| self.clock.now());
@@ -245,22 +256,24 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         }
     }
 
-    /// Returns whether the machine only has to be called by then because its leader may be silent, and the
-    /// process's socket tells when that is so. Thousands of groups would otherwise look several times a second.
+    /// Returns whether `deadline` is only the leader's heartbeat timeout, and the process's shared
+    /// socket will report that timeout. The group then needs no timer; otherwise thousands of
+    /// groups would each wake several times a second.
     fn is_silence_reported(&self, deadline: Option<(Timestamp, DeadlineReason)>) -> bool {
         let is_for_silence = matches!(deadline, Some((_, DeadlineReason::Silence)));
         let leader = self.machine.listens_to().filter(|_| is_for_silence);
         leader.is_some_and(|leader| self.runner.peers.reports_silence_of(leader))
     }
 
-    /// Waits for an event, but not longer than until the deadline or the next pulse. Returns `None`
-    /// if there is no event by then.
+    /// Waits for the next event, but at most until `deadline` or for one `loop_interval`. Returns
+    /// `None` if no event has arrived by then.
     async fn next_event(&mut self, deadline: Option<Timestamp>) -> Option<Event> {
         let now = self.clock.now();
         let pulse = now + self.pacing.loop_interval;
 
         let wake_at = [deadline, self.notice_ends].into_iter().flatten();
-        // A deadline may be long past when the machine names it, which is no pause.
+        // The machine may return a deadline that has long passed. Clamp it, so that it is not
+        // recorded as a pause of the process.
         let wake_at = wake_at.fold(pulse, Timestamp::min).max(now);
         let event = self.event_before(wake_at).await;
         self.snapshot_tx.send_if_modified(|snapshot| {
@@ -273,7 +286,8 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
     async fn event_before(&mut self, wake_at: Timestamp) -> Option<Event> {
         let listens_to = self.machine.listens_to().cloned();
         tokio::select! {
-            // The order matters: an answer that has arrived together with the deadline counts.
+            // Poll in order, with the timer last, so that a response which is ready at the deadline
+            // is handled first.
             biased;
             _ = &mut self.stop, if !self.stopping => {
                 self.stopping = true;
@@ -311,8 +325,11 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         }
     }
 
-    /// Holds the request to stop back until it is known that the leader needs no notice, or none any more.
-    /// Returns the leader's newest heartbeat, which tells that: the group may have slept through many.
+    /// Handles the request to stop. If `stop_notice` is set, the request is held back, so that a
+    /// leader which depends on this voter can first switch to a long lease.
+    ///
+    /// Returns `Event::Stop` if the request is not held back. Otherwise returns the leader's newest
+    /// unprocessed heartbeat, if any, which shows whether its lease is short.
     fn give_notice(&mut self) -> Option<Event> {
         let Some(notice) = self.pacing.stop_notice else {
             return Some(Event::Stop);
@@ -323,22 +340,24 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         self.runner.peers.unheard(leader).map(Event::from)
     }
 
-    /// Handles an event, or the deadline if it is due and there is no event.
+    /// Runs one iteration of the event loop: handles `event`, or the deadline if it is due and
+    /// there is no event, and then publishes the status.
     fn turn(&mut self, deadline: Option<Timestamp>, event: Option<Event>) {
-        // The time is read after the wait, so that it includes any time for which this process was
-        // frozen. The machine compares it with the lease before it returns any action.
+        // Read the clock after the wait, so that `now` includes any time for which this process was
+        // frozen. The machine checks its lease against `now` before it returns any action.
         let now = self.clock.now();
         let due = deadline.filter(|at| *at <= now);
         if due.is_some()
             && let Some(leader) = self.machine.listens_to()
             && let Some(heard) = self.runner.peers.unheard(leader)
         {
-            // The machine gets this heartbeat before it concludes anything from the leader's
-            // silence.
+            // Deliver the newest unprocessed heartbeat first, so that the machine does not wrongly
+            // conclude that the leader is dead.
             self.step(now, heard.into());
             if event.is_none() && self.machine.deadline().is_none_or(|(at, _)| at > now) {
-                // It waited for this heartbeat only. That is so several times a second in each group, and
-                // changes nothing that anybody could see.
+                // The deadline was only the heartbeat timeout, which this heartbeat has reset. That
+                // happens several times a second in each group and changes no status, so skip
+                // publishing.
                 self.snapshot_tx.send_if_modified(|snapshot| {
                     let _ = snapshot.record_loop_run(now, None);
                     false
@@ -362,7 +381,8 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         } else {
             Duration::ZERO
         };
-        // Most turns of a leader only send a heartbeat, or prolong the lease by the voters' answers.
+        // Most of a leader's steps only send a heartbeat, or extend the lease from the voters'
+        // replies. Publishing the status is deferred for those.
         let status_delay = match self.step(now, event) == Effect::OnlyDatagrams && is_beat {
             true => self.pacing.heard_status_delay,
             false => status_delay,
@@ -383,8 +403,9 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         self.send_store_notice(now);
     }
 
-    /// Notifies the other hosts if the store does not answer this leader. A large process shares
-    /// no findings, and would wake thousands of groups.
+    /// Notifies the other hosts if this leader cannot reach the store. A process with many groups
+    /// skips this, because it shares no probe results and the notifications would wake thousands of
+    /// groups.
     fn send_store_notice(&mut self, now: Timestamp) {
         if now >= self.store_notice_due
             && !self.pacing.has_worker_threads
@@ -397,12 +418,14 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         }
     }
 
-    /// Has the address of another leader asked. Without the store, only that shows whether any host has it.
+    /// Selects the leader whose VIP this standby probes. While the store is unreachable, only these
+    /// probes show whether any host has the VIP.
     fn follow_address(&mut self, status: &mut Status) {
         let (rank, standbys) = self.machine.rank_among_standbys(status.holder.as_ref());
         self.runner.peers.set_rank(rank, standbys);
         let trouble = status.trouble.as_ref();
-        // Not just before a takeover: a proxy's late reply would pass for one to the holder probe.
+        // Probe without a known leader only during an outage or a long wait, not just before a
+        // takeover. A proxy's late reply could be mistaken for a reply to the takeover's own probe.
         let is_unknown = status.holder.is_none()
             && !matches!(status.phase, Phase::Leading(_))
             && (trouble.is_some_and(|trouble| trouble.kind == FailureKind::Unavailable)
@@ -414,7 +437,8 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
                 .found_without_store
                 .map(|found| found == Reachability::Answers);
         }
-        // A leader that has lost its session goes on while it is vouched for, which ends if its port is dead.
+        // Also probe a leader that has lost its session. It keeps the VIP while this host vouches,
+        // and this host stops vouching if the leader's network port is dead.
         let vouched = status.vouches_for.as_ref().and(self.machine.listens_to());
         let leader = status
             .holder
@@ -422,7 +446,8 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             .map(|holder| &holder.session)
             .or(unknown.as_ref())
             .or(vouched);
-        // A host with other addresses would ask in vain.
+        // Do not probe if this host's VIPs differ from the leader's, because the leader would not
+        // answer for them.
         let differs = status
             .mismatch
             .as_ref()
@@ -432,7 +457,8 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             .follow_address(leader.filter(|_| !differs));
     }
 
-    /// The election does not learn of a silence while no leader is known, which would say nothing against any host.
+    /// Converts the result of probing the VIP into an event. If no leader is known, the result is
+    /// kept only for the status, because the election could not attribute it to any host.
     fn record_finding(&mut self, leader: SessionId, found: Option<Reachability>) -> Event {
         if leader.as_str() == UNKNOWN_LEADER {
             self.found_without_store = found;
@@ -446,8 +472,9 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         }
     }
 
-    /// Passes an event to the machine, and carries out what it wants, also of the address. It also gets the
-    /// results of calls that need no request.
+    /// Passes an event to the machine, performs the resulting actions, and publishes the VIP's
+    /// desired state. Results of calls that need no request are fed back to the machine
+    /// immediately.
     fn step(&mut self, now: Timestamp, event: Event) -> Effect {
         let works = self.fence_works();
         self.machine.observe(Observation::Fence { works });
@@ -469,7 +496,8 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             let machine = &self.machine;
             probes.note_marks(removed_addresses(machine), machine.new_addresses());
         }
-        // This comes last, so that a heartbeat is sent before the address is prolonged.
+        // Publish the desired state after the actions, so that the heartbeat is sent before the
+        // VIP's lifetime is refreshed.
         if let (Some(link), Some(order)) = (&self.link, self.machine.vip_order()) {
             link.orders.send_if_modified(|last| {
                 let is_new = *last != order;
@@ -501,7 +529,8 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
 
     fn listen_for_claims(&mut self) {
         if !self.machine.heeds_claims() {
-            // Claims come in bursts. The rest of one must not be answered while the address is being removed.
+            // Keep the receiver while stepping down. Claims come in bursts, and dropping it would
+            // let the rest of a burst trigger an announcement while the VIP is being removed.
             self.claims.take_if(|_| !self.machine.uses_turn());
         } else if self.claims.is_none() {
             self.claims = self
@@ -512,14 +541,16 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         }
     }
 
-    /// Publishes only the lease of a leader. A short one would seem to be over if it waited for the next status.
+    /// Updates only the leader's lease in the published status. A short lease would otherwise
+    /// appear expired before the next full status is published.
     fn publish_lease(&self) {
         let Some(VipTarget::HeldUntil(lease)) = self.machine.vip_order().map(|order| order.target)
         else {
             return;
         };
         self.snapshot_tx.send_if_modified(|snapshot| {
-            // Other terms are news, which the journal finds by comparing the next status with this one.
+            // Do not update a lease whose parameters have changed. The log must detect that change
+            // by comparing the next full status with this one.
             if let Phase::Leading(shown) = &mut snapshot.status.phase
                 && shown.terms() == lease.terms()
             {
@@ -545,7 +576,7 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
     }
 }
 
-/// Returns whether an order differs from the last one only in a later end of the lease.
+/// Returns whether the desired state `next` differs from `last` only by an extended lease.
 fn prolongs(last: &VipOrder, next: &VipOrder) -> bool {
     let (VipTarget::HeldUntil(was), VipTarget::HeldUntil(is)) = (&last.target, &next.target) else {
         return false;
@@ -561,7 +592,7 @@ impl From<Heard> for Event {
     }
 }
 
-/// Waits until this group may give up its lock. Cancel safe.
+/// Waits for the permit that this group needs to give up its lock. Cancel safe.
 async fn next_turn(turn: &mut Option<HandoverPermit>) {
     match turn {
         Some(HandoverPermit::Awaited(permit)) => {

@@ -1,7 +1,7 @@
-//! Pure: everything that vip-elector decides about locks and addresses.
+//! Pure: vip-elector's decisions about locks and virtual IPs (VIPs), without any I/O.
 //!
-//! Time and randomness are arguments, and what is to be done is a result. The crate has no standard library, so it
-//! cannot read a clock, open a file or a socket, or start a thread.
+//! Time and randomness are passed in as arguments, and actions are returned as values. The crate is
+//! `no_std`, so it cannot read a clock, open a file or a socket, or start a thread.
 #![cfg_attr(not(test), no_std)]
 #![forbid(unsafe_code)]
 

@@ -1,40 +1,39 @@
-//! Pure: combines the calls of all groups of a process into fewer requests to the store.
+//! Pure: combines the store calls of all groups of a process into fewer requests.
 //!
-//! Each group has its own election, and makes its calls as if it were alone. [`Sharing`] makes
-//! fewer requests out of these calls. Consistent reads of many keys go into one transaction, and so
-//! do changes of many keys. One session, with its renewals and its liveness check, serves all
-//! groups whose sessions are created with the same settings.
+//! Each group has its own election, and makes its calls as if it were alone. [`Sharing`] batches
+//! these calls: consistent reads of many keys go into one transaction, and so do changes of many
+//! keys. One session, with its renewals and its liveness check, serves all groups whose sessions
+//! have the same settings.
 //!
 //! # Why this is safe
 //!
-//! A lease counts from the moment at which its group asked for the read that proves it. So a read
-//! only answers the calls that were made before it was sent ([`Rule::ReadAnswersEarlierCalls`]).
-//! The result of a read that is under way, or that has come back, is never given to a later call.
+//! A lease counts from when its group requested the read that confirms it. So a shared read serves
+//! only the calls that were made before it was sent ([`Rule::ReadAnswersEarlierCalls`]). A later
+//! call never gets the result of a read that is already in flight or finished.
 //!
-//! When a session dies, the other hosts wait out the lock-delay for *each* of its keys. So it does
-//! not matter to the lease of a group which other groups use the same session. It does matter to
-//! the rule that a session which has sent a release never leads again
-//! ([`Rule::SpentSessionNeverLeads`]). This rule is kept for each group separately. A group that
-//! gives up a session has *left* it, and is never given it again
-//! ([`Rule::LeftSessionIsNotReturned`]). If a release takes effect late, it then finds that the key
-//! has another session, and fails. After a group that used a session has ended, no new group
-//! with its trigger key is given this session either.
+//! When a session ends, the other hosts wait out the lock-delay for *each* of its keys. So a
+//! group's lease does not depend on which other groups use the same session.
 //!
-//! A group that gives up a session which other groups go on using *detaches* from it. It must not
-//! end the session ([`Rule::OneGroupEndsNoOther`]). It must not leave its key locked either,
-//! because the session lives on. So the group has left the session only when all of this is
-//! *proven* ([`Rule::LeavingIsProven`]):
+//! Sharing does affect the rule that a session which has sent a release never leads again
+//! ([`Rule::SpentSessionNeverLeads`]). That rule is enforced per group. A group that gives up a
+//! session has *left* it, and is never given it again ([`Rule::LeftSessionIsNotReturned`]). A
+//! release that the store applies late then finds another session on the key, and fails. After a
+//! group has ended, no new group with the same trigger key is given its session either.
 //!
-//! - The session does not lock the group's key.
-//! - No candidate entry offers the session to a leader that hands over.
-//! - An acquire that is still under way will find another index, and fail.
+//! A group that gives up a session which other groups keep using *detaches* from it. The group must
+//! not destroy the session ([`Rule::OneGroupEndsNoOther`]). Nor may it leave its key locked,
+//! because the session lives on. So the group has left the session only once the store has shown
+//! all of the following ([`Rule::LeavingIsProven`]):
 //!
-//! The proof is the answer to the release, or those to a candidate that withdraws
-//! (`sharing/withdrawals.rs`), or a read and then a transaction that checks what the
-//! read has shown (`sharing/detaching.rs`). If this transaction unlocks the key, the value that it
-//! writes does not say that the address is off, so every host waits out the lock-delay. If a key is
-//! seen to be held by a session of this process that the key's group does not use, the group
-//! detaches from that session in the same way.
+//! - The session does not hold the group's lock.
+//! - The session holds no candidate entry of the group, so no leader can hand over to it.
+//! - Any acquire that is still in flight will fail its index check.
+//!
+//! There are three ways to show this: a successful release; a withdrawn candidacy followed by a
+//! read (`sharing/withdrawals.rs`); or a read followed by a transaction that checks the state which
+//! was read (`sharing/detaching.rs`). If that transaction unlocks the key, it leaves the lock
+//! abandoned instead of released, so every host waits out the lock-delay. A group also detaches in
+//! this way if it finds its key held by a session that only other groups of this process use.
 
 mod batches;
 mod detaching;
@@ -63,61 +62,65 @@ use crate::election::note::PreviousSession;
 use crate::election::rules::Rule;
 use crate::election::time::Timestamp;
 
-/// The most operations that a transaction may have in every store. Consul accepts 64 before version
-/// 1.15, and 128 since then; etcd accepts 128.
+/// The maximum number of operations in a transaction that every supported store accepts. Consul
+/// accepts 64 before version 1.15, and 128 since then; etcd accepts 128.
 pub const OPERATIONS: usize = 64;
 
-/// How many transactions with changes are under way at most.
+/// The maximum number of write transactions in flight.
 pub const CHANGES: usize = 4;
 
-/// The number of a group in this process. It is never used for another group.
+/// The id of a group within this process. Ids are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LocalGroupId(pub u64);
 
-/// The number of a session class: the groups whose sessions are created with the same settings, so
-/// that they can share one.
+/// The id of a session class: a set of groups whose sessions have the same settings, so that they
+/// can share one session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SessionClass(pub u64);
 
-/// The number of a call that a group has made.
+/// The id of one group's call to the store, by which its response is returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ticket(pub u64);
 
-/// The number of a request that is under way.
+/// The id of a request to the store that is in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct BatchId(u64);
 
 /// A request to the store. It can carry calls of several groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Batch {
-    /// To be passed to [`Sharing::done`] with the results.
+    /// The id to pass to [`Sharing::done`] with the results.
     pub id: BatchId,
-    /// How long the groups wait for the answer at most.
+    /// The request's timeout, which is the longest timeout of the calls in it.
     pub timeout: Duration,
-    /// What is requested.
+    /// The content of the request.
     pub kind: BatchKind,
 }
 
-/// What a batch requests.
+/// The content of a request that is sent for one or more groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BatchKind {
-    /// Reads the trigger keys of these groups consistently (with `?consistent` in Consul), all in
-    /// one request. It must be sent after [`Sharing::next_batch`] has returned the batch.
+    /// A consistent read of these groups' trigger keys in one request (with `?consistent` on
+    /// Consul). The request must be sent after [`Sharing::next_batch`] has returned it; an earlier
+    /// read's result must not be reused.
     Read(Vec<LocalGroupId>),
-    /// Changes keys of these groups. Only those changes are refused that the store would also
-    /// refuse on their own; the others are carried out.
+    /// A transaction that changes keys of these groups. A change may fail only if the store would
+    /// also refuse it on its own; all other changes must be applied.
     Change(Vec<(LocalGroupId, Change)>),
-    /// A single call. It is made for this group, and for all others that wait for the same answer.
+    /// A single call that is made for this group. Its response also goes to all other groups that
+    /// have made an equivalent call.
     One(LocalGroupId, Call),
 }
 
-/// The calls of all groups of a process, and the requests that are made for them.
+/// Queues the store calls of all groups of a process, batches them into requests, and distributes
+/// the responses.
 #[derive(Debug, Default)]
 pub struct Sharing {
     classes: BTreeMap<LocalGroupId, SessionClass>,
     sessions: SessionPool,
     services: BTreeMap<SessionClass, Service>,
-    /// When a new session was last refused because of its health checks, and why.
+    /// For each session class, when the store last refused a new session because of a health check,
+    /// and the error.
     refusals: BTreeMap<SessionClass, (Timestamp, Failure)>,
     detaches: PendingDetaches,
     withdrawals: Withdrawals,
@@ -134,7 +137,7 @@ pub struct Sharing {
 }
 
 impl Sharing {
-    /// Breaks one of the rules, so that a simulation can show that the rule is needed.
+    /// Disables one safety rule, so that a simulation can show that the rule is needed.
     #[must_use]
     pub fn breaking(mut self, rule: Rule) -> Self {
         self.broken = Some(rule);
@@ -142,7 +145,7 @@ impl Sharing {
     }
 
     /// Adds a group, with the session that the previous process has left for it. If several groups
-    /// are to adopt the same session, all of them must be added before any group makes a call.
+    /// will adopt the same session, all of them must be added before any group makes a call.
     pub fn enter(
         &mut self,
         group: LocalGroupId,
@@ -167,14 +170,14 @@ impl Sharing {
         }
     }
 
-    /// Removes a group that has ended. Its calls are dropped, except those by which it detaches
-    /// from a session.
+    /// Removes a group that has ended. Its pending calls are dropped, except for those that detach
+    /// it from a shared session.
     pub fn depart(&mut self, group: LocalGroupId) {
         self.withdrawals.forget(group);
         let detaches = &self.detaches;
         self.calls
             .remove_group(group, |ticket| detaches.has(ticket));
-        // The group has not left these sessions yet, so it detaches from them now.
+        // The group is still attached to these shared sessions, so detach it now.
         for session in self.sessions.depart(group) {
             self.detach(group, session, None, DETACH_TIMEOUT);
         }
@@ -185,13 +188,15 @@ impl Sharing {
         }
     }
 
-    /// Returns whether a group, which may have ended, is still detaching from a session.
+    /// Returns whether a group, which may already have ended, is still detaching from a shared
+    /// session.
     pub fn is_detaching(&self, group: LocalGroupId) -> bool {
         self.detaches.is_detaching(group)
     }
 
-    /// Returns the result of a call about the session or its check if another group has already done what
-    /// it asks for. There are many of these calls, and this costs less than [`ask`](Self::ask).
+    /// Returns the result of a call about the session or its liveness check if no request is
+    /// needed, because another group has just done the same. Such calls are frequent, and this is
+    /// cheaper than [`ask`](Self::ask).
     pub fn known(
         &mut self,
         now: Timestamp,
@@ -217,8 +222,8 @@ impl Sharing {
         is_done.then_some(Ok(Answer::Done))
     }
 
-    /// Records a call of a group. The answer is returned by [`answers`](Self::answers), in some
-    /// cases immediately.
+    /// Queues a group's call, and returns its ticket. The response is later returned by
+    /// [`answers`](Self::answers), in some cases immediately.
     pub fn ask(
         &mut self,
         now: Timestamp,
@@ -242,14 +247,13 @@ impl Sharing {
         ticket
     }
 
-    /// Records that nobody waits for the answer to a call any more. If the call has been sent, it
-    /// may still take effect. If not, it is not sent any more.
+    /// Abandons a call, so that its response is dropped. A call that was already sent may still
+    /// take effect; any other call is never sent.
     pub fn forget(&mut self, ticket: Ticket) {
         self.calls.remove(ticket);
     }
 
-    /// Removes and returns the answers that have arrived. There is none for a call that nobody
-    /// waits for any more.
+    /// Removes and returns the responses that have arrived. Abandoned calls get no response.
     pub fn answers(&mut self) -> Vec<(Ticket, Result<Answer, Failure>)> {
         for (ticket, _) in &self.answers {
             self.calls.remove(*ticket);
@@ -257,7 +261,8 @@ impl Sharing {
         core::mem::take(&mut self.answers)
     }
 
-    /// Returns the result of a creation, renewal or check refresh if it needs no request.
+    /// Returns the result of a session creation, a session renewal or a refresh of the liveness
+    /// check, if the result is known without a request.
     fn known_or_refused(
         &mut self,
         group: LocalGroupId,
@@ -276,8 +281,8 @@ impl Sharing {
         }
     }
 
-    /// Handles a call that is neither a read nor a change. The call is answered at once if there is
-    /// nothing left for the store to do.
+    /// Handles a call that is neither a read nor a change. The call is completed immediately if it
+    /// needs no request to the store.
     fn share(&mut self, ticket: Ticket, group: LocalGroupId, call: Call, timeout: Duration) {
         let class = self.classes.get(&group).copied();
         let needed = match (&call, class) {
@@ -310,7 +315,8 @@ impl Sharing {
                 self.services.entry(class).or_default().remove_group(group)
             }
             (Call::SessionLockDelay(holder), _) => {
-                // The group asks this because a watch has shown that `holder` holds its key.
+                // A group makes this call after a watch has shown that `holder` holds its key. If
+                // `holder` is a session of this process's other groups, detach from it.
                 self.detach_foreign(group, holder.clone(), timeout);
                 Some(call)
             }

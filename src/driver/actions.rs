@@ -1,4 +1,4 @@
-//! Driver: carries out the actions of one group's machine, and keeps those that are under way.
+//! Driver: performs the actions of one group's state machine, and tracks those that are in flight.
 
 use std::collections::VecDeque;
 use std::future::{Future, ready};
@@ -25,45 +25,48 @@ use crate::peers::Peers;
 use crate::status::counters::Timed;
 use crate::status::snapshot::Snapshot;
 
-/// How long a request waits until a note has been written. That takes microseconds, except when the
-/// disk hangs.
+/// How long a store request waits for the session record to be written to disk. The write takes
+/// microseconds, unless the disk hangs.
 ///
-/// Only two kinds of requests wait for a note: those that it is about. Proofs of the lease,
-/// heartbeats and the address never do.
+/// Only two kinds of request wait for the record. Confirmations of the lease, heartbeats and
+/// changes of the VIP never do.
 ///
-/// - A *release* is sent only after the machine knows that the note which marks the session as
-///   spent has been kept. Otherwise, the next process might lead with a session whose release is
-///   still under way. A note that is late counts as not kept, and then no release is sent at all.
-///   Instead, the session is destroyed, and every host waits out the lock-delay. The late note is
-///   still written, and it is true.
-/// - A session is *created* after its name has been written, or after this time. The next process
-///   uses the name to find the session. Without the name, the session only ends with its TTL. That
-///   costs time, and nothing else.
+/// - A *release* is sent only after the machine knows that the session is recorded as spent, so
+///   that no process leads with it again. Otherwise the next process might lead with a session
+///   whose release is still in flight. A write that times out is treated as failed, and no release
+///   is sent. The session is destroyed instead, and every host waits out the lock-delay. The record
+///   may still be written later, which is harmless.
+/// - A session is *created* once its name has been recorded, or after this timeout. The next
+///   process uses the name to find the session. Without the name, the session may last until its
+///   TTL expires, which only costs time.
 const NOTE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Keeps the notes of one group for the next process.
+/// Saves one group's session record, so that the next process on this host can find the session.
 pub trait SessionRecorder: Send {
-    /// Replaces the last note. Notes are written in the order of the calls, even if the returned
-    /// future is dropped. Returns whether the next process will find this note, or at least no
-    /// earlier one; and what went wrong, if anything did.
+    /// Replaces the saved session record. Records are written in the order of the calls, even if
+    /// the returned future is dropped.
+    ///
+    /// The future returns whether the next process will find either this record or none at all, and
+    /// an error message if anything failed.
     fn remember(
         &mut self,
         note: SessionRecord,
     ) -> impl Future<Output = (bool, Option<String>)> + Send + 'static;
 }
 
-/// Tells whether somebody else has put the addresses of one group on a machine.
+/// Detects whether another machine or program has one of a group's VIPs.
 pub trait Probes: Send {
-    /// Carries out [`Action::Probe`].
+    /// Performs [`Action::Probe`], and returns the machine that has one of the VIPs, if any.
     fn occupant(&self, is_urgent: bool) -> BoxFuture<'static, Option<Occupant>>;
 
-    /// Returns how a VIP that is new to the group is found free.
+    /// Returns how this host decides that a VIP which is new to the group is not in use.
     fn new_address_check(&self) -> NewAddressCheck;
 
     /// Probes these VIPs, and returns one reply for each VIP that another machine uses.
     fn probe(&self, addresses: &[IpAddr], is_urgent: bool) -> BoxFuture<'static, Vec<ProbeReply>>;
 
-    /// Carries out [`Action::AskForHolder`]. `met` is [`Machine::hosts_beside_duplicates`].
+    /// Performs [`Action::AskForHolder`]. `met` is the result of
+    /// [`Machine::hosts_beside_duplicates`].
     fn old_holder(
         &self,
         hosts: Option<Vec<IpAddr>>,
@@ -71,52 +74,58 @@ pub trait Probes: Send {
         last: Option<Occupant>,
     ) -> BoxFuture<'static, Event>;
 
-    /// Carries out [`Action::LookForAddress`]. Returns the fields of [`Event::Looked`].
+    /// Performs [`Action::LookForAddress`], and returns the fields of [`Event::Looked`].
     fn look_for_address(&self) -> (Option<Duration>, bool);
 
-    /// Returns the machines that claim an address from now on. Nobody answers them for as long as the receiver lives.
+    /// Subscribes to the machines that claim one of the VIPs from now on. While the receiver
+    /// exists, this host does not defend the VIPs against such claims.
     fn claims(&self) -> Option<mpsc::Receiver<Occupant>>;
 
-    /// Takes the addresses that the group has removed, if they are known, and those that are new to it.
+    /// Records the VIPs that have been removed from the group (`None` until they are known), and
+    /// the VIPs that are new to it.
     fn note_marks(&self, removed: Option<&[IpAddr]>, new: &NewAddresses);
 
-    /// Takes what the other hosts have written about the network, for later questions.
+    /// Records what the other hosts have reported about the network, for use in later probes.
     fn hear_reports(&self, snapshot: &Snapshot);
 }
 
-/// The id of a call that needed no request, and its result.
+/// The id and result of a call that was completed without a request to the store.
 type KnownResult = (OpId, Result<Answer, Failure>);
 
-/// The id of a request that has ended, how long it took if that is measured, and its result.
+/// A completed store request: its id, its duration if this kind of request is measured, and its
+/// result.
 type Completed = (OpId, Option<(Timed, Duration)>, Result<Answer, Failure>);
 
-/// Whether the next process will find a note, and what went wrong; see [`SessionRecorder::remember`].
+/// The result of writing a session record: whether the old record is safely replaced, and any
+/// error. See [`SessionRecorder::remember`].
 type Noted = (bool, Option<String>);
 
-/// Carries out the machine's actions.
+/// Performs the actions of one group's state machine, and holds the futures of those in flight.
 pub(super) struct ActionRunner<S, M, O> {
     pub(super) group: Box<str>,
     store: Arc<S>,
     memory: M,
     pub(super) peers: O,
     pub(super) calls: FuturesUnordered<BoxFuture<'static, Completed>>,
-    /// The results of calls that needed no request.
+    /// The results of calls that were completed without a request to the store.
     pub(super) known: VecDeque<KnownResult>,
-    /// The question which machines answer on the network of the address, while it is under way. The
-    /// machine asks it to find out whether this host is cut off.
+    /// The probe of the other machines on the VIP's network, while it is in flight. Its result
+    /// shows whether this host is cut off.
     pub(super) neighbours: Option<BoxFuture<'static, Option<Neighbours>>>,
     pub(super) probes: Option<Box<dyn Probes>>,
-    /// The question who has the address, while it is under way.
+    /// The check for another holder of the VIP, while it is in flight.
     pub(super) probe: Option<BoxFuture<'static, Option<Event>>>,
     /// The probe of the VIPs that are new to the group, while it is in flight.
     pub(super) new_address_probe: Option<BoxFuture<'static, Option<Event>>>,
-    /// A note that is written before the next request, or when the step ends.
+    /// A session record that is still to be written, before the next store request or at the end of
+    /// the step.
     next_note: Option<(OpId, SessionRecord)>,
-    /// The last note, for which the creation of a session waits.
+    /// The latest write of a session record. The creation of a session waits for this write.
     note: Option<Shared<BoxFuture<'static, Noted>>>,
-    /// Notes that are being written.
+    /// The writes of session records that are in flight.
     pub(super) notes: FuturesUnordered<BoxFuture<'static, (OpId, Noted)>>,
-    /// The last error of writing a note, which has been logged already.
+    /// The error from the last write of a session record, kept so that a repeated error is logged
+    /// only once.
     failure: Option<String>,
 }
 
@@ -204,7 +213,8 @@ impl<S: Store, M: SessionRecorder, O: Peers> ActionRunner<S, M, O> {
                     self.probe = Some(ready(Some(Event::Looked { stays_for, is_seen })).boxed());
                 }
                 Action::Remember { op, note } => {
-                    // If another group had already created the session, its name need not be written.
+                    // Drop a `Creating` record that is still unwritten. No request followed it,
+                    // because another group had already created the session.
                     let is_needless =
                         |(_, note): &mut _| matches!(note, SessionRecord::Creating { .. });
                     self.next_note.take_if(is_needless);
@@ -215,7 +225,7 @@ impl<S: Store, M: SessionRecorder, O: Peers> ActionRunner<S, M, O> {
         }
     }
 
-    /// Begins to write the note that has not been written yet, if there is one.
+    /// Starts writing the pending session record, if there is one.
     pub(super) fn write_note(&mut self) {
         let Some((op, note)) = self.next_note.take() else {
             return;
@@ -241,14 +251,15 @@ impl<S: Store, M: SessionRecorder, O: Peers> ActionRunner<S, M, O> {
     }
 }
 
-/// Makes one call. Always returns a result, even if the store does not answer.
+/// Sends one call to the store, and returns its duration and result. A timeout is returned as a
+/// failure.
 fn ask<S: Store>(
     store: Arc<S>,
     call: Call,
     timeout: Duration,
 ) -> impl Future<Output = (Duration, Result<Answer, Failure>)> + Send {
     let what = call.to_string();
-    // The future of an async function would hold its arguments twice. An async block does not.
+    // Use an async block, because the future of an async function would store the arguments twice.
     async move {
         trace!(what, "asking");
         let asked_at = Instant::now();
@@ -278,7 +289,8 @@ pub(super) async fn next_known(known: &mut VecDeque<KnownResult>) -> KnownResult
     }
 }
 
-/// Waits for the answer to a question. Cancel safe: the question stays under way.
+/// Waits for the result of the probe in `asking`, or forever if there is none. Cancel safe: the
+/// probe stays in flight.
 pub(super) async fn next_answer<T>(asking: &mut Option<BoxFuture<'static, Option<T>>>) -> T {
     if let Some(answer) = asking {
         let found = answer.await;

@@ -1,4 +1,5 @@
-//! The driver's log. It has each transition once, with the words that monitoring searches for.
+//! Logs each transition of a group's election once. Monitoring systems search for the wording of
+//! some of these messages.
 
 use std::time::Duration;
 
@@ -16,15 +17,17 @@ use crate::status::mistakes::{
 };
 use crate::wording;
 
-/// How late a process must wake up to count as paused: most of what a short lease has to spare.
+/// How late the process must wake up for an expired lease to be blamed on a pause. This is most of
+/// the slack that a short lease has.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// When the long wait of a host that is no voter is first logged, and how often after that. Usually a voter has
-/// ended it before.
+/// How long a host that is not a voter waits for a free lock before the wait is first logged;
+/// usually a voter frees or takes the lock sooner. `COUNTDOWN_STEP` is the interval of later
+/// messages.
 const COUNTDOWN_BEGINS: Duration = Duration::from_secs(5);
 const COUNTDOWN_STEP: Duration = Duration::from_secs(60);
 
-/// Counts that wait down.
+/// Periodically logs the remaining wait of a host that was not a voter of the failed leader.
 #[derive(Debug, Default)]
 pub(super) struct Countdown {
     next: Option<Timestamp>,
@@ -48,7 +51,8 @@ impl Countdown {
     }
 }
 
-/// Logs that the next process will not know about our session.
+/// Logs that the session record could not be saved, so that the next process cannot adopt the
+/// session.
 pub(super) fn not_remembered(group: &str, error: &str) {
     warn!(
         group,
@@ -59,7 +63,8 @@ pub(super) fn not_remembered(group: &str, error: &str) {
     );
 }
 
-/// Logs that a lease has run out because this process woke up so `late` after its deadline, if it has.
+/// Logs a warning if the lease has just expired because this process woke up too `late` after its
+/// deadline.
 pub(super) fn log_pause(group: &str, late: Duration, before: &Status, after: &Status) {
     let leads = |status: &Status| matches!(status.phase, Phase::Leading(_));
     let has_lapsed = leads(before) && !leads(after) && after.ending == Some(Ending::LeaseExpired);
@@ -199,7 +204,8 @@ fn log_takeover(group: &str, before: &Status, after: &Status) {
     }
 }
 
-/// Logs the signs of a mistake in the file of some host.
+/// Logs changes that suggest a misconfigured host: another machine answers for the VIP, or the
+/// hosts' VIPs differ.
 fn log_mistakes(group: &str, before: &Status, after: &Status) {
     if let Some(occupant) = after
         .occupant
@@ -234,7 +240,7 @@ fn log_mistakes(group: &str, before: &Status, after: &Status) {
     }
 }
 
-/// Logs when the leader's address begins to answer nobody, and when it answers again.
+/// Logs when the leader's VIP stops answering the standbys' probes, and when it answers again.
 fn log_unanswered(group: &str, before: &Status, after: &Status) {
     match (before.address_answers, after.address_answers) {
         (None | Some(true), Some(false)) => {
@@ -264,7 +270,7 @@ fn log_unanswered(group: &str, before: &Status, after: &Status) {
     }
 }
 
-/// Logs on whose word a leader stands.
+/// Logs when a leader starts or stops depending on its voters, and when it has no voters.
 fn log_backing(group: &str, before: Option<&VoterSupport>, after: Option<&VoterSupport>) {
     let needed = |backing: Option<&VoterSupport>| match backing {
         Some(VoterSupport::Voters { needed, .. }) => *needed,
@@ -298,7 +304,7 @@ fn log_backing(group: &str, before: Option<&VoterSupport>, after: Option<&VoterS
             }
         }
         Some(VoterSupport::Nobody(why)) if before != after => match (before, why) {
-            // This passes by itself.
+            // These states normally clear by themselves, so they are logged only at debug level.
             (_, NoVotersReason::NotYet)
             | (None | Some(VoterSupport::Nobody(_)), NoVotersReason::NobodyAnswers) => {
                 tracing::debug!(group, %why, "nobody vouches for this host");
@@ -383,7 +389,8 @@ fn log_phase(group: &str, now: Timestamp, before: &Status, after: &Status) {
     }
 }
 
-/// The code and the level of an event are constants, so each pair of them needs a call of its own.
+/// Logs the loss of the lock. `tracing` requires an event's name and level to be constants, so each
+/// combination needs its own macro call.
 fn log_lock_lost(group: &str, lease_ms: u64, before: &Status, ending: Option<&Ending>) {
     const LOST: &str = "*** LOCK LOST ***";
     let session = before.session.as_ref().map(tracing::field::display);
@@ -395,8 +402,8 @@ fn log_lock_lost(group: &str, lease_ms: u64, before: &Status, ending: Option<&En
     } else if ending == Some(&Ending::SessionGone) {
         warn!(name: code::LEADER_SESSION_LOST, target: TRANSITION, group, session, reason, lease_ms, "{LOST}");
     } else {
-        // That the lease ran out only means that no proof came. So the error that came before is
-        // logged as well.
+        // An expired lease only shows that no confirmation arrived, so also log the preceding store
+        // error.
         let trouble = before.trouble.as_ref();
         let error = trouble
             .filter(|_| ending == Some(&Ending::LeaseExpired))
@@ -418,8 +425,8 @@ fn log_trouble(group: &str, before: &Status, after: &Status) {
         }
         return;
     };
-    // If several requests fail for the same reason, only one line is logged. That no session can be
-    // created is always a line of its own.
+    // Log only one line if several requests fail with the same kind of error. A failure to create a
+    // session always gets its own line.
     let cause = |trouble: &StoreProblem| (trouble.kind, trouble.doing == StoreOperation::Joining);
     if before.trouble.as_ref().map(cause) == Some(cause(trouble)) {
         return;
@@ -450,8 +457,9 @@ fn log_trouble(group: &str, before: &Status, after: &Status) {
         | FailureKind::LockDelayed
         | FailureKind::Changed => match trouble.doing {
             StoreOperation::Joining => error!(group, error, "Failed to create session"),
-            // Before there is a session, the liveness check is registered. Afterwards it is passed, which
-            // keeps the session alive as a renewal does.
+            // Without a session, the failed request was the liveness check's registration. With
+            // one, it was a refresh of the check, which keeps the session alive and is logged like
+            // a renewal.
             StoreOperation::Living if after.phase == Phase::Joining => {
                 warn!(name: code::REQUEST_FAILED, group, error, "{store} {RETRYING}");
             }
@@ -472,7 +480,8 @@ fn log_trouble(group: &str, before: &Status, after: &Status) {
     }
 }
 
-/// Returns whether the store works, and only has too many candidates.
+/// Returns whether this host's candidate entry was refused because the group has too many
+/// candidates, which is not a store outage.
 fn is_left_out(trouble: &StoreProblem) -> bool {
     trouble.doing == StoreOperation::Standing && trouble.kind == FailureKind::Refused
 }

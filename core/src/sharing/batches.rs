@@ -1,4 +1,4 @@
-//! Pure: packs the calls that wait into requests, and hands the results back to the calls.
+//! Pure: packs queued calls into requests to the store, and distributes the results to the calls.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -9,17 +9,19 @@ use crate::election::call::{Answer, Call, Change, Failure, VotersChange};
 use crate::election::rules::Rule;
 use crate::election::time::Timestamp;
 
-/// How many reads, and how many single calls, are under way at most. Calls that are made meanwhile are combined
-/// into the next request.
+/// The maximum number of read requests in flight; `OTHERS` is the limit for single calls. Calls
+/// that are made while the limit is reached are combined into the next request.
 pub(super) const READS: usize = 3;
 pub(super) const OTHERS: usize = 6;
 
-/// How many overdue requests may be under way in addition to these. A request is overdue when a
-/// group that waits for it has made the same call again. It may be slow, and its answer still
-/// counts. It may also never be answered, so it must not hold up other requests.
+/// How many overdue requests may be in flight in addition to the normal limits.
+///
+/// A request is overdue once a group that is waiting for it has repeated its call. The request may
+/// just be slow, so its response is still used. But it may also never complete, so it must not
+/// block other requests.
 pub(super) const OVERDUE: usize = 8;
 
-/// The calls that a request under way answers.
+/// A request in flight, with the calls that are waiting for its response.
 #[derive(Debug)]
 pub(super) enum UnderWay {
     Read(PendingRead),
@@ -27,7 +29,8 @@ pub(super) enum UnderWay {
     One,
 }
 
-/// A read of the trigger keys of these groups. Each group may have asked for it more than once.
+/// A read of several groups' trigger keys that is in flight. A group may have more than one ticket
+/// in it.
 #[derive(Debug)]
 pub(super) struct PendingRead {
     groups: Vec<LocalGroupId>,
@@ -36,8 +39,8 @@ pub(super) struct PendingRead {
 }
 
 impl Sharing {
-    /// Returns the next request to send, if there is one. Calls that are made at the same instant
-    /// should all be recorded before this is called, so that they are combined.
+    /// Returns the next request to send, if any. Queue all calls of the same instant before calling
+    /// this, so that they are combined.
     pub fn next_batch(&mut self) -> Option<Batch> {
         let under_way = |kind: fn(&UnderWay) -> bool| {
             self.under_way.values().filter(|calls| kind(calls)).count()
@@ -68,7 +71,8 @@ impl Sharing {
         None
     }
 
-    /// Records the results of a request: one for each group in it, in the same order.
+    /// Records the results of a request. `results` has one entry for each group in the request, in
+    /// the same order.
     pub fn done(&mut self, now: Timestamp, id: BatchId, results: Vec<Result<Answer, Failure>>) {
         self.now = now;
         match self.under_way.remove(&id) {
@@ -118,8 +122,8 @@ impl Sharing {
 
     pub(super) fn queue_change(&mut self, ticket: Ticket, group: LocalGroupId, change: &Change) {
         self.withdrawals.changing(group, change);
-        // During a handover the VIP is on no host, so it does not wait for a long queue. It
-        // overtakes no change of its own group.
+        // A handover or release jumps a long queue, because no host has the VIP until it completes.
+        // It never overtakes another change of the same group.
         let is_urgent = matches!(change, Change::HandOver { .. } | Change::Release { .. });
         match is_urgent && self.changes.len() > OPERATIONS && self.calls.changes_of(group) == 1 {
             true => self.changes.insert(OPERATIONS, ticket),
@@ -164,7 +168,8 @@ impl Sharing {
                 continue;
             };
             operations += most_operations(change);
-            // If two changes of one group were in the same transaction, both would be refused.
+            // Two changes of one group must not share a transaction, because the store would refuse
+            // both.
             let twice = changes.iter().any(|(group, _)| *group == asked.group);
             if operations > OPERATIONS || twice {
                 break;
@@ -184,7 +189,7 @@ impl Sharing {
     }
 }
 
-/// Returns how many operations a change takes in a transaction, at most.
+/// Returns the maximum number of transaction operations that a change needs.
 pub(super) fn most_operations(change: &Change) -> usize {
     match change {
         Change::RegisterCandidate(_) | Change::RegisterDemoted(_) | Change::RegisterMember => 1,

@@ -1,13 +1,13 @@
-//! Pure: detaches a group from a session that other groups go on using.
+//! Pure: detaches a group from a session that other groups keep using.
 //!
 //! First, a consistent read shows the state of the group's lock. Then one transaction does all of
-//! this:
+//! the following:
 //!
-//! - It checks that the lock is still in this state.
+//! - It checks that the lock is still in that state.
 //! - It unlocks the key if the session holds it.
-//! - It deletes the candidate entry, because another host could use it to hand the lock over to the
+//! - It deletes the candidate entry, because a leader could otherwise hand the lock over to the
 //!   session.
-//! - It gives the key a new index if the lock is free and an acquire may be under way, so that this fails.
+//! - It changes the index of a free lock if an acquire may be in flight, so that the acquire fails.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -20,37 +20,39 @@ use crate::election::rules::Rule;
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
-/// How often the key may change between the read and the transaction before the next attempt is put
-/// off.
+/// How many times in a row the transaction may fail, because the key changed after the read, before
+/// the next attempt is postponed.
 const TRIES: u32 = 3;
 
-/// How long the next attempt is put off, unless a group asks for it earlier.
+/// How long a failed attempt to detach is postponed, unless the group requests it again earlier.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// The timeout of the requests if no group has asked for them.
+/// The timeout of the requests that detach a group which has already ended.
 pub(super) const DETACH_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
 pub(super) struct PendingDetaches {
     under_way: BTreeMap<Ticket, Detach>,
-    /// Those that have failed, each with the time of the next attempt. The group may have ended
-    /// meanwhile.
+    /// The detaches that have failed, each with the time of its next attempt. Their groups may have
+    /// ended meanwhile.
     postponed: Vec<(Timestamp, Detach)>,
-    /// How many of them each group has. A process that stops may have thousands.
+    /// The number of unfinished detaches per group, for fast lookup. A stopping process may have
+    /// thousands in total.
     of_groups: BTreeMap<LocalGroupId, usize>,
 }
 
-/// A group that is detaching from a session, and how far it has got.
+/// The progress of detaching one group from one shared session.
 #[derive(Debug)]
 pub(super) struct Detach {
     group: LocalGroupId,
     session: SessionId,
-    /// The call that waits for this. `None` if no group has asked for it, for example because a
-    /// session that the group has left turns out to hold the key after all.
+    /// The group's call that completes when the detach does. `None` if the group did not request
+    /// the detach, for example because a session that it had left turned out to hold its key.
     waiting_call: Option<Ticket>,
     timeout: Duration,
     tries: u32,
-    /// Whether the candidate entry is deleted as well. It is not if the ACL does not allow that.
+    /// Whether the transaction also deletes the candidate entry. False after the store's ACL has
+    /// denied that.
     registered: bool,
 }
 
@@ -71,7 +73,7 @@ impl PendingDetaches {
         self.postponed.push((until, detach));
     }
 
-    /// Takes out one that was put off, and is due.
+    /// Removes and returns one postponed detach whose next attempt is due.
     fn take_due(&mut self, now: Timestamp) -> Option<Detach> {
         let due = self.postponed.iter().position(|(at, _)| *at <= now)?;
         let (_, detach) = self.postponed.swap_remove(due);
@@ -101,8 +103,7 @@ impl PendingDetaches {
         self.under_way.len() + self.postponed.len()
     }
 
-    /// Returns the entry of this group and this session, if the group is detaching from the session
-    /// already.
+    /// Returns the detach in progress for this group and session, if there is one.
     fn under_way(&mut self, group: LocalGroupId, session: &SessionId) -> Option<&mut Detach> {
         if !self.is_detaching(group) {
             return None;
@@ -141,7 +142,7 @@ impl Sharing {
             }
             return;
         }
-        // A new request does not wait for the attempt that was put off.
+        // A new request replaces any postponed attempt, and starts immediately.
         self.detaches.forget_later(group, &session);
         let detach = Detach {
             group,
@@ -154,11 +155,12 @@ impl Sharing {
         self.step(detach, Call::Read);
     }
 
-    /// Handles that `session` holds the group's key. If other groups of this process keep that
-    /// session alive and this group does not use it, the group detaches from it. There are three
-    /// possible causes: the group used the session earlier, under another [`LocalGroupId`]; the
-    /// group used it in the previous process; or a request that took effect very late has given the
-    /// key to the session.
+    /// Called when `session` is seen to hold the group's key. Detaches the group from that session
+    /// if only other groups of this process use it, since they would keep it alive.
+    ///
+    /// That can happen for three reasons: the group used the session earlier under another
+    /// [`LocalGroupId`]; the group used it in the previous process; or the store applied an old
+    /// request very late.
     pub(super) fn detach_foreign(
         &mut self,
         group: LocalGroupId,
@@ -177,7 +179,7 @@ impl Sharing {
         }
     }
 
-    /// Starts the attempts that were put off and are due now.
+    /// Retries the postponed detaches that are now due.
     pub(super) fn retry_detaches(&mut self, now: Timestamp) {
         while let Some(detach) = self.detaches.take_due(now) {
             self.step(detach, Call::Read);
@@ -212,7 +214,7 @@ impl Sharing {
                 let asked = detach.waiting_call.filter(|asked| self.calls.has(*asked));
                 let Some(asked) = asked else { return };
                 if self.sessions.may_destroy(group, &session) {
-                    // The other groups have left the session meanwhile, so this one ends it.
+                    // All other groups have left the session meanwhile, so this group destroys it.
                     let class = self.classes.get(&group).copied();
                     let call = Call::DestroySession(session);
                     self.shared_calls
@@ -241,7 +243,8 @@ impl Sharing {
         }
     }
 
-    /// Makes the next call that detaching takes. No group can withdraw it.
+    /// Queues the next call of a detach. The call gets its own ticket, so that the group cannot
+    /// cancel it.
     fn step(&mut self, detach: Detach, call: Call) {
         let ticket = Ticket(self.number());
         match call == Call::Read {

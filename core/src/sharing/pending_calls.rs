@@ -1,4 +1,4 @@
-//! Pure: the calls that have not been answered yet.
+//! Pure: the groups' store calls that are still waiting for a response.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -7,7 +7,7 @@ use core::time::Duration;
 use super::{LocalGroupId, Ticket};
 use crate::election::call::Call;
 
-/// A call that has not been answered yet.
+/// A group's call that is still waiting for a response.
 #[derive(Debug)]
 pub(super) struct PendingCall {
     pub(super) group: LocalGroupId,
@@ -15,8 +15,9 @@ pub(super) struct PendingCall {
     pub(super) timeout: Duration,
 }
 
-/// All calls that have not been answered yet, by ticket and by group. A process that stops has thousands of
-/// them, and its groups end one after the other.
+/// All calls that are waiting for a response, indexed by ticket and by group. The second index
+/// matters in a stopping process, which has thousands of calls and removes its groups one at a
+/// time.
 #[derive(Debug, Default)]
 pub(super) struct PendingCalls {
     all: BTreeMap<Ticket, PendingCall>,
@@ -48,7 +49,7 @@ impl PendingCalls {
         }
     }
 
-    /// Removes the calls of a group, except those to keep.
+    /// Removes a group's calls, except those for which `keeps` returns true.
     pub(super) fn remove_group(&mut self, group: LocalGroupId, keeps: impl Fn(Ticket) -> bool) {
         let own: Vec<Ticket> = self.of(group).filter(|ticket| !keeps(*ticket)).collect();
         for ticket in own {
@@ -56,7 +57,7 @@ impl PendingCalls {
         }
     }
 
-    /// Returns how many changes a group has asked for.
+    /// Returns how many of a group's pending calls are changes.
     pub(super) fn changes_of(&self, group: LocalGroupId) -> usize {
         let own = self.of(group).filter_map(|ticket| self.get(ticket));
         own.filter(|asked| matches!(asked.call, Call::Change(_)))

@@ -1,4 +1,4 @@
-//! Pure: what the result of a call shows about the sessions and the services.
+//! Pure: updates the shared sessions and Consul services from the results of store calls.
 
 use core::time::Duration;
 
@@ -7,18 +7,20 @@ use super::{SessionClass, Sharing, Ticket};
 use crate::election::call::{Answer, Call, Change, Failure, FailureKind};
 use crate::election::time::Timestamp;
 
-/// For how long the refusal of a session because of a missing or critical check counts for all
-/// groups. Each group tries again once a second.
+/// For how long the store's refusal of a session, because of a missing or critical check, is reused
+/// for all groups of the class. Each group retries once a second.
 const REFUSAL_LASTS: Duration = Duration::from_millis(500);
 
 impl Sharing {
-    /// Returns why a new session was refused a moment ago, if one was.
+    /// Returns the cached error if the store has just refused a new session for this class because
+    /// of a health check.
     pub(super) fn refusal(&self, now: Timestamp, class: SessionClass) -> Option<Failure> {
         let (at, failure) = self.refusals.get(&class)?;
         (now.since(*at) < REFUSAL_LASTS).then(|| failure.clone())
     }
 
-    /// Passes the result of a read or a change on, and records what it shows about the sessions.
+    /// Delivers the result of a read or a change to its call, and records what the result shows
+    /// about the sessions.
     pub(super) fn completed(
         &mut self,
         now: Timestamp,
@@ -53,9 +55,9 @@ impl Sharing {
                 Err(failure),
             ) if failure.kind == FailureKind::Held => {
                 self.sessions.all_may_live();
-                // Only this host writes its candidate entry. So a session that other groups keep
-                // alive holds it, because this host has written the entry with that session before,
-                // or in a request that took effect very late.
+                // Only this host writes its candidate entry, so the session that holds it may be
+                // one that other groups keep alive. The entry was then written with that session
+                // earlier, or by a request that the store applied very late.
                 if let Some(session) = self.sessions.others(group) {
                     self.detach(group, session, None, timeout);
                 }
@@ -92,8 +94,8 @@ impl Sharing {
         let service = class.and_then(|class| self.services.get_mut(&class));
         match (&shared.call, result) {
             (Call::CreateSession { liveness, .. }, Ok(Answer::Created(session))) => {
-                // If no group waits for the session any more, the group that needs it looks for it
-                // by its name.
+                // Record the new session only if a group still waits for it. Otherwise, a group
+                // that needs the session looks it up by name.
                 if let Some(class) = class.filter(|_| groups.peek().is_some()) {
                     self.sessions.join(session, class, Some(*liveness), groups);
                 }
@@ -102,8 +104,9 @@ impl Sharing {
                 if let Some(class) = class.filter(|_| failure.kind.is_about_check()) {
                     self.refusals.insert(class, (now, failure.clone()));
                 }
-                // The missing check may be our liveness check: the agent was restarted, or removed
-                // the service as dead while there was no session.
+                // The missing check may be this daemon's liveness check, so register it again. The
+                // Consul agent may have restarted, or removed the service as dead while there was
+                // no session.
                 if let FailureKind::CheckMissing | FailureKind::CheckRemoved = failure.kind
                     && let Some(service) = service
                 {
@@ -133,7 +136,8 @@ impl Sharing {
                 if let (Some(service), Ok(_)) = (service, result) {
                     service.record_registration(*leads);
                 }
-                // The check that was missing may be the one of this service.
+                // Drop the cached refusal, because the missing check may be the one that was just
+                // registered.
                 if let Some(class) = class {
                     self.refusals.remove(&class);
                 }

@@ -1,5 +1,5 @@
-//! Pure: the Consul service whose check shows that this process lives. All groups of a session
-//! class share one.
+//! Pure: the Consul service that carries this process's liveness check. All groups of a session
+//! class share one service.
 
 use alloc::collections::BTreeSet;
 use core::time::Duration;
@@ -8,29 +8,32 @@ use super::LocalGroupId;
 use crate::election::call::{Answer, Call, Failure, FailureKind};
 use crate::election::time::Timestamp;
 
-/// When a group has passed the check, this also counts for the other groups, for this part of the time
-/// between two calls of a group. With a lock-delay below 2.5 s, when a group passes the check every 0.4 s,
-/// that is 50 ms, of the 70 ms that the shortest liveness TTL leaves over.
+/// One group's refresh of the liveness check also serves the other groups, for `1 / FRESH` of the
+/// refresh interval.
+///
+/// With a lock-delay below 2.5 s, the interval is 0.4 s, so that is 50 ms. The shortest liveness
+/// TTL has 70 ms to spare.
 const FRESH: u32 = 8;
 
-/// The same for a group that passes the check this seldom: there, the kernel removes the address in time
-/// whenever the session ends.
+/// Replaces `FRESH` if the refresh interval is at least `SELDOM`. With such an interval, the kernel
+/// ends the VIP in time whenever the session ends, so a refresh can be reused for longer.
 const FRESH_IF_SELDOM: u32 = 2;
 const SELDOM: Duration = Duration::from_millis(800);
 
 #[derive(Debug, Default)]
 pub(super) struct Service {
-    /// The groups that need the service, and those of them that lead on this host.
+    /// The groups that need the service. `leaders` has those of them that this host leads.
     groups: BTreeSet<LocalGroupId>,
     leaders: BTreeSet<LocalGroupId>,
-    /// Whether any group leads, as the agent knows it. `None` if the agent does not know the
-    /// service, or while a request about it is under way.
+    /// The value of `leads` that is registered with the Consul agent. `None` if the agent may not
+    /// know the service, or while a new registration is in flight.
     registered_leads: Option<bool>,
     fed_at: Option<Timestamp>,
 }
 
 impl Service {
-    /// Records whether a group leads. Returns the call that tells the agent, if one is needed.
+    /// Records whether this host leads a group. Returns the call that updates the Consul agent, if
+    /// one is needed.
     pub(super) fn set_leads(&mut self, group: LocalGroupId, leads: bool) -> Option<Call> {
         self.groups.insert(group);
         match leads {
@@ -40,7 +43,8 @@ impl Service {
         self.news()
     }
 
-    /// Records whether a group leads, if the agent need not be told. Returns whether that is so.
+    /// If the Consul agent's registration would not change, records whether this host leads the
+    /// group, and returns true. Otherwise returns false.
     pub(super) fn has_registered(&mut self, group: LocalGroupId, leads: bool) -> bool {
         let others = self.leaders.len() > usize::from(self.leaders.contains(&group));
         let is_known = self.registered_leads == Some(leads || others);
@@ -58,7 +62,8 @@ impl Service {
         self.registered_leads = Some(leads);
     }
 
-    /// Records that the agent may not know the service any more.
+    /// Records that the Consul agent may have lost the service, so that it must be registered
+    /// again.
     pub(super) fn forget(&mut self) {
         self.registered_leads = None;
     }
@@ -76,14 +81,14 @@ impl Service {
     pub(super) fn record_pass(&mut self, now: Timestamp, result: &Result<Answer, Failure>) {
         match result {
             Ok(_) => self.fed_at = Some(now),
-            // The agent was restarted.
+            // The Consul agent has lost the check, as happens when it restarts.
             Err(failure) if failure.kind == FailureKind::CheckMissing => self.forget(),
             Err(_) => {}
         }
     }
 
-    /// Records that a group does not need the service any more. Returns the call to make to the
-    /// agent, if one is needed.
+    /// Records that a group no longer needs the service. Returns the call that updates or
+    /// deregisters the service, if one is needed.
     pub(super) fn remove_group(&mut self, group: LocalGroupId) -> Option<Call> {
         self.depart(group);
         if self.groups.is_empty() {

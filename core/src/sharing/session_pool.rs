@@ -12,56 +12,63 @@ use crate::election::call::{Answer, Failure, FailureKind};
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
-/// For how long a renewal also counts for the other groups, but never for longer than half of the
-/// timeout of a renewal. This is safe because a session is renewed long before it ends.
+/// For how long one group's renewal of a session also serves the other groups; capped at half of
+/// the renewal's timeout. This is safe because a session is renewed long before its TTL ends.
 const FRESH: Duration = Duration::from_secs(1);
 
-/// For how long it counts while other sessions of its class are renewed. A group renews so often only to learn that
-/// the store answers, which any renewal shows. Each handover may leave a process with one more session, and
-/// these should not multiply its requests. The shortest TTL is 10 s, and a group asks three times in it.
+/// For how long a session's renewal is reused while other sessions of its class are being renewed
+/// successfully.
+///
+/// Groups renew more often than this only to check that the store responds, which any session's
+/// renewal shows. Each handover may leave the process with one more session, and that should not
+/// multiply its requests. The shortest TTL is 10 s, so a session is still renewed three times
+/// within it.
 const FRESH_AMONG_OTHERS: Duration = Duration::from_secs(3);
 
-/// How many sessions that have ended are remembered.
+/// How many destroyed sessions are remembered, so that they need not be destroyed again.
 const ENDED: usize = 64;
 
-/// A session that so many groups have ended with is given to no further one, so that their keys do not add up.
+/// The size limit of a session's set of barred trigger keys. A session that reaches it is given to
+/// no more groups, which bounds the memory use.
 const MOST_BARRED: usize = 10_000;
 
-/// A session is *filled* once one in so many groups of its class has used it. Those that have left it count:
-/// otherwise groups that pass through small sessions would keep all of them alive.
+/// A session is *filled* once `1 / FILLED_BY_ONE_IN` of the groups in its class have used it.
+/// Groups that have left it are included; otherwise groups passing through small sessions would
+/// keep all of them alive.
 const FILLED_BY_ONE_IN: usize = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct SessionPool {
-    /// The trigger key of each group that runs.
+    /// The trigger key of each running group.
     keys: BTreeMap<LocalGroupId, Arc<str>>,
     sessions: BTreeMap<SessionId, SharedSession>,
-    /// Sessions that must not be given to the group again: it has left the session, or has sent a
-    /// release with it.
+    /// The pairs of a group and a session that it must never be given again, because it has left
+    /// the session or sent a release with it.
     spent: BTreeSet<(LocalGroupId, SessionId)>,
-    /// Sessions with which a release of the group was carried out. That proves that the session
-    /// holds neither the group's key nor its candidate entry.
+    /// The pairs of a group and a session whose release or handover has succeeded. That success
+    /// proves that the session holds neither the group's lock nor its candidate entry.
     cleanly_left: BTreeSet<(LocalGroupId, SessionId)>,
     made: u64,
-    /// Sessions that have ended, as the store has confirmed. None of them ever lives again.
+    /// The most recent sessions whose destruction the store has confirmed. Only a restore of the
+    /// store can bring one back.
     ended: VecDeque<SessionId>,
 }
 
 #[derive(Debug)]
 struct SharedSession {
     class: SessionClass,
-    /// Whether the session is bound to the liveness check. `None` if it was adopted or found: a
-    /// previous process may have created it, and it may be spent. So it is only given to groups
-    /// that have adopted or found it.
+    /// Whether the session is bound to the liveness check. `None` if the session was adopted or
+    /// looked up. A previous process may then have sent a release with it, so only the groups that
+    /// adopted or looked it up may use it.
     liveness: Option<bool>,
     /// The groups that still use this session.
     users: BTreeSet<LocalGroupId>,
-    /// How many groups have ever used it.
+    /// How many groups have ever used this session.
     joined: usize,
-    /// The trigger keys of the groups that used the session and have ended. Each may come back under
-    /// another [`LocalGroupId`], and must not be given the session again.
+    /// The trigger keys of the groups that used this session and have ended. Such a group may come
+    /// back under another [`LocalGroupId`], and must not be given the session again.
     barred: BTreeSet<Arc<str>>,
-    /// A number that is higher for each newer session.
+    /// A sequence number that is higher for newer sessions.
     number: u64,
     renewed_at: Option<Timestamp>,
     gone: bool,
@@ -80,7 +87,8 @@ impl SessionPool {
         self.keys.insert(group, key.into());
     }
 
-    /// Records that these groups use a session. `liveness` is `None` unless it was just created.
+    /// Records that these groups use a session. `liveness` is `None` unless this process has just
+    /// created the session.
     pub(super) fn join(
         &mut self,
         session: &SessionId,
@@ -103,12 +111,14 @@ impl SessionPool {
         shared.add_users(groups);
     }
 
-    /// Returns a session that a group may use, if there is one, and records that the group uses it.
-    /// With `returns`, which breaks a rule, this may be a session that the group has left.
+    /// Assigns an existing session to a group, and returns it. Returns `None` if no session is
+    /// suitable. `returns` breaks a safety rule for the simulation, and allows a session that the
+    /// group has left.
     ///
-    /// The choice keeps the sessions few. It is the oldest one that is not filled yet: a group that flaps
-    /// makes a new session each time, and would otherwise leave one to each group that has moved meanwhile.
-    /// Of filled sessions it is the newest, so that the older ones lose their groups and end.
+    /// The choice keeps the number of sessions low. It prefers the oldest session that is not yet
+    /// filled, because a flapping group creates a new session each time, and every other group that
+    /// moved meanwhile would otherwise end up on a different one. Among filled sessions it picks
+    /// the newest, so that the older ones lose their groups and end.
     pub(super) fn current(
         &mut self,
         group: LocalGroupId,
@@ -134,21 +144,23 @@ impl SessionPool {
         Some(id.clone())
     }
 
-    /// Returns whether this group may destroy the session: no other group uses it, or it is known
-    /// to be gone.
+    /// Returns whether this group may destroy the session, because no other group uses it or it is
+    /// known to be gone.
     pub(super) fn may_destroy(&mut self, group: LocalGroupId, session: &SessionId) -> bool {
         let Some(shared) = self.sessions.get_mut(session) else {
             return true;
         };
         if shared.users.iter().all(|user| *user == group) {
-            // A group that needs a session from now on gets another one.
+            // Mark the session as gone, so that no other group is given it while it is being
+            // destroyed.
             shared.gone = true;
         }
         shared.gone
     }
 
-    /// Returns whether everything that was ever asked for the group's key with this session was asked by
-    /// the group as it runs now: not by an earlier process, and not before the group started over.
+    /// Returns whether the running group has made all requests that were ever sent for its key with
+    /// this session. False if an earlier process, or an earlier group with the same key, may have
+    /// sent some.
     pub(super) fn knows_all_calls(&self, group: LocalGroupId, session: &SessionId) -> bool {
         let known = self.sessions.get(session).zip(self.keys.get(&group));
         known.is_some_and(|(shared, key)| shared.liveness.is_some() && !shared.barred.contains(key))
@@ -162,12 +174,12 @@ impl SessionPool {
         self.cleanly_left.contains(&(group, session.clone()))
     }
 
-    /// Makes sure that the session is never given to this group.
+    /// Ensures that this group is never given the session again.
     pub(super) fn spend(&mut self, group: LocalGroupId, session: &SessionId) {
         self.spent.insert((group, session.clone()));
     }
 
-    /// Records that the group has left the session for good.
+    /// Records that the group has permanently left the session.
     pub(super) fn left(&mut self, group: LocalGroupId, session: &SessionId) {
         self.spend(group, session);
         let Some(shared) = self.sessions.get_mut(session) else {
@@ -179,7 +191,7 @@ impl SessionPool {
         }
     }
 
-    /// Returns whether the group has left this session, which other groups go on using.
+    /// Returns whether the group has left this session, and other groups still use it.
     pub(super) fn has_left(&self, group: LocalGroupId, session: &SessionId) -> bool {
         self.is_used_only_by_others(group, session)
             && self.spent.contains(&(group, session.clone()))
@@ -199,8 +211,8 @@ impl SessionPool {
             .cloned()
     }
 
-    /// Returns the result of a renewal if it is known without a request: the session is gone, or
-    /// was renewed a moment ago.
+    /// Returns the result of a renewal if it is known without a request, because the session is
+    /// gone or was renewed very recently.
     pub(super) fn renewed(
         &self,
         now: Timestamp,
@@ -218,8 +230,9 @@ impl SessionPool {
             |one: &SharedSession, time| one.renewed_at.is_some_and(|at| now.since(at) < time);
         let sessions = self.sessions.values();
         let mut class = sessions.filter(|one| one.class == shared.class && !one.gone);
-        // The next request should be for the session that has waited longest, which needs one soon anyway. The
-        // others wait for longer than its groups take to ask again.
+        // The next request should go to the session with the oldest renewal, which needs one soon
+        // anyway. So the other sessions reuse a result three times as long, which exceeds the
+        // groups' renewal interval.
         let place = |one: &SharedSession| (one.renewed_at, one.number);
         let is_next = class.clone().all(|one| place(one) >= place(shared));
         let fresh = FRESH.min(timeout / 2) * if is_next { 1 } else { 3 };
@@ -227,7 +240,7 @@ impl SessionPool {
         (store_answers && within(shared, FRESH_AMONG_OTHERS)).then_some(Ok(Answer::Done))
     }
 
-    /// Records that a renewal that was sent at `at` was carried out.
+    /// Records that a renewal which was sent at `at` has succeeded.
     pub(super) fn record_renewal(&mut self, at: Timestamp, session: &SessionId) {
         if let Some(shared) = self.sessions.get_mut(session) {
             shared.renewed_at = shared.renewed_at.max(Some(at));
@@ -238,7 +251,8 @@ impl SessionPool {
         if let Some(shared) = self.sessions.get_mut(session) {
             shared.gone = true;
         }
-        // What has ended this session may have ended the others, too.
+        // Whatever ended this session may have ended the others too, so do not reuse their last
+        // renewals.
         for shared in self.sessions.values_mut() {
             shared.renewed_at = None;
         }
@@ -253,12 +267,14 @@ impl SessionPool {
         }
     }
 
-    /// Records that a session holds a lock. If it had ended, the store was restored from a snapshot.
+    /// Records that a session was seen holding a lock. If it is remembered as destroyed, the store
+    /// was restored from a snapshot, so that record is dropped.
     pub(super) fn lives(&mut self, session: &SessionId) {
         self.ended.retain(|ended| ended != session);
     }
 
-    /// Records that an unknown session of this host lives. It may be any that had ended.
+    /// Forgets which sessions were destroyed. Called when an unidentified session of this host
+    /// turns out to be alive, since it may be any of them.
     pub(super) fn all_may_live(&mut self) {
         self.ended.clear();
     }
@@ -267,8 +283,8 @@ impl SessionPool {
         self.ended.contains(session)
     }
 
-    /// Removes a group that has ended. Returns the sessions that it has not left and that other
-    /// groups use. A session that nobody else uses ends by itself.
+    /// Removes a group that has ended. Returns the sessions that it still shares with other groups,
+    /// and must detach from. A session that no other group uses expires by itself.
     pub(super) fn depart(&mut self, group: LocalGroupId) -> Vec<SessionId> {
         let key = self.keys.remove(&group);
         let mut kept = Vec::new();
@@ -288,7 +304,7 @@ impl SessionPool {
         kept
     }
 
-    /// Forgets which sessions a group has left, after it has ended.
+    /// Forgets which sessions a group has left. Called after the group has ended.
     pub(super) fn forget(&mut self, group: LocalGroupId) {
         self.spent.retain(|(of, _)| *of != group);
         self.cleanly_left.retain(|(of, _)| *of != group);
@@ -299,7 +315,7 @@ impl SessionPool {
         self.sessions.is_empty()
     }
 
-    /// Returns how many entries there are of each kind.
+    /// Returns the sizes of the pool's collections, for tests that check for leaks.
     #[cfg(test)]
     pub(super) fn size(&self) -> String {
         let users = self.sessions.values().map(|shared| shared.users.len());
@@ -335,7 +351,8 @@ mod tests {
         (pool, sessions)
     }
 
-    /// Asks for a renewal of each session. Returns how many requests that takes.
+    /// Renews each session at the time `millis`, and returns how many of the renewals need a
+    /// request.
     fn requests(pool: &mut SessionPool, sessions: &[SessionId], millis: u64) -> usize {
         let now = Timestamp::from_boot(Duration::from_millis(millis));
         let mut sent = 0;
@@ -352,7 +369,8 @@ mod tests {
     fn three_sessions_cost_no_more_than_one_and_each_is_renewed_every_three_seconds() {
         let in_a_minute = |count| {
             let (mut pool, sessions) = pool_of(count);
-            // The sessions of a process are made one after the other.
+            // Stagger the first renewals, because a process creates its sessions at different
+            // times.
             for (number, made) in (0..).zip(sessions.chunks(1)) {
                 requests(&mut pool, made, number * 3000 / count as u64);
             }

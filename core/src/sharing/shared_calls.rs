@@ -1,7 +1,7 @@
-//! Pure: calls that are made only once when several groups need the same answer.
+//! Pure: deduplicates store calls, so that groups which need the same response share one request.
 //!
-//! No lease depends on the answer to any of these calls. So the answer to a request that is already
-//! under way is as good as the answer to a new request.
+//! No lease depends on the response to any of these calls. So a call may join a request that is
+//! already in flight.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec;
@@ -12,23 +12,23 @@ use super::{BatchId, LocalGroupId, SessionClass, Ticket};
 use crate::election::call::Call;
 use crate::election::time::Timestamp;
 
-/// The calls that have not been sent yet, and those that are under way.
+/// The deduplicated calls that are queued or in flight.
 #[derive(Debug, Default)]
 pub(super) struct SharedCalls {
     waiting: VecDeque<SharedCall>,
     under_way: BTreeMap<BatchId, SharedCall>,
 }
 
-/// A call, and the groups that wait for its answer.
+/// A deduplicated call, and the groups that wait for its response.
 #[derive(Debug)]
 pub(super) struct SharedCall {
     pub(super) call: Call,
     pub(super) class: Option<SessionClass>,
     pub(super) tickets: Vec<Ticket>,
-    /// The groups that have made this call, in this order.
+    /// The groups that have made this call, in the order in which they made it.
     groups: Vec<LocalGroupId>,
     timeout: Duration,
-    /// When the call was sent. The answer shows how things were at this time or later.
+    /// When the call was sent. The response describes the store's state at this time or later.
     pub(super) sent_at: Timestamp,
     overdue: bool,
 }
@@ -36,7 +36,8 @@ pub(super) struct SharedCall {
 impl SharedCall {
     fn serves(&self, call: &Call, group: LocalGroupId, class: Option<SessionClass>) -> bool {
         match (&self.call, call) {
-            // It does not matter which group's name the session gets.
+            // Two creations are equivalent even if their session names differ; the first group's
+            // name is used.
             (
                 Call::CreateSession { liveness, .. },
                 Call::CreateSession {
@@ -57,8 +58,8 @@ impl SharedCall {
         }
     }
 
-    /// Returns whether groups make this call again without waiting for the answer, which may take
-    /// long or never come.
+    /// Returns whether groups repeat this kind of call without waiting for its response, which may
+    /// be slow or lost.
     fn is_repeated(&self) -> bool {
         matches!(
             self.call,
@@ -66,7 +67,7 @@ impl SharedCall {
         )
     }
 
-    /// Returns whether this call must not be sent before `other` is answered. The agent must
+    /// Returns whether this call must wait until `other` has completed. The Consul agent must
     /// receive the calls about one service in order.
     fn waits_for(&self, other: &Self) -> bool {
         let tells = |one: &Self| {
@@ -82,7 +83,8 @@ impl SharedCall {
 }
 
 impl SharedCalls {
-    /// Adds the group to a call that gives the same answer, or queues a new call if there is none.
+    /// Joins the group's call to an equivalent call that is queued or in flight, or queues it if
+    /// there is none.
     pub(super) fn ask(
         &mut self,
         ticket: Ticket,
@@ -115,13 +117,14 @@ impl SharedCalls {
         }
     }
 
-    /// Returns how many calls are under way. Up to `spared` overdue ones are not counted.
+    /// Returns how many calls are in flight, not counting up to `spared` overdue ones.
     pub(super) fn under_way(&self, spared: usize) -> usize {
         let overdue = self.under_way.values().filter(|one| one.overdue).count();
         self.under_way.len() - overdue.min(spared)
     }
 
-    /// Returns the next call to send. Calls that nobody waits for any more are dropped.
+    /// Returns the next call to send, and marks it as in flight. Queued calls that all their groups
+    /// have abandoned are dropped.
     pub(super) fn next(
         &mut self,
         id: BatchId,

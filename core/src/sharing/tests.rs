@@ -1,4 +1,5 @@
-//! Tests of how the calls of several groups are combined and answered.
+//! Tests of how the store calls of several groups are combined, and how the responses are
+//! distributed.
 
 mod choosing;
 mod detaching;
@@ -23,7 +24,7 @@ pub(super) const SECOND: Duration = Duration::from_secs(1);
 
 pub(super) type Outcome = Result<Answer, Failure>;
 
-/// The groups of a process, and the answers to their calls.
+/// A test harness that holds a `Sharing`, a clock, and the responses delivered so far.
 #[derive(Debug, Default)]
 pub(super) struct Bench {
     pub(super) sharing: Sharing,
@@ -32,7 +33,8 @@ pub(super) struct Bench {
 }
 
 impl Bench {
-    /// Creates these groups in one session class, without a previous process.
+    /// Creates a harness with these groups in one session class, and no session from a previous
+    /// process.
     pub(super) fn of(groups: &[LocalGroupId]) -> Self {
         let mut bench = Self::default();
         for group in groups {
@@ -41,8 +43,7 @@ impl Bench {
         bench
     }
 
-    /// Creates these groups with one session, which was created for the first and is shared by the
-    /// others.
+    /// Creates a harness in which these groups share one newly created session.
     pub(super) fn sharing(groups: &[LocalGroupId], session: &str) -> Self {
         let mut bench = Self::of(groups);
         let tickets: Vec<Ticket> = groups
@@ -57,7 +58,7 @@ impl Bench {
         bench
     }
 
-    /// Adds a group whose trigger key is its number.
+    /// Adds a group, using its numeric id as its trigger key.
     pub(super) fn enter(
         &mut self,
         group: LocalGroupId,
@@ -86,7 +87,7 @@ impl Bench {
         std::iter::from_fn(|| self.sharing.next_batch()).collect()
     }
 
-    /// Returns the only request that is due now.
+    /// Asserts that exactly one request is due, and returns it.
     #[track_caller]
     pub(super) fn only(&mut self) -> Batch {
         let mut sent = self.sent();
@@ -94,7 +95,8 @@ impl Bench {
         sent.remove(0)
     }
 
-    /// Returns the only request that is due now, which is a change of one group.
+    /// Asserts that exactly one request is due, with a single change. Returns the request and the
+    /// change.
     #[track_caller]
     pub(super) fn only_change(&mut self) -> (Batch, Change) {
         let batch = self.only();
@@ -111,13 +113,14 @@ impl Bench {
         self.sharing.done(self.now, batch.id, results);
     }
 
-    /// Returns the answer to a call, if there is one.
+    /// Returns the response to a call, if it has been delivered.
     pub(super) fn answer(&mut self, ticket: Ticket) -> Option<Outcome> {
         self.answered.extend(self.sharing.answers());
         self.answered.get(&ticket).cloned()
     }
 
-    /// Makes a call that is answered without a request.
+    /// Makes a call, asserts that it completes without a request to the store, and returns its
+    /// result.
     #[track_caller]
     pub(super) fn at_once(&mut self, group: LocalGroupId, call: Call) -> Outcome {
         let ticket = self.ask(group, call);
@@ -129,7 +132,8 @@ impl Bench {
         answer
     }
 
-    /// Makes a call that takes one request, and answers the request with `result`.
+    /// Makes a call, asserts that it causes exactly one request, and completes that request with
+    /// `result`.
     #[track_caller]
     pub(super) fn by_request(&mut self, group: LocalGroupId, call: Call, result: Outcome) {
         let ticket = self.ask(group, call.clone());
@@ -146,7 +150,8 @@ impl Bench {
         assert_eq!(self.answer(ticket), Some(result));
     }
 
-    /// Makes the group detach from a session, by a read that shows `seen` and a transaction.
+    /// Makes the group give up a shared session, and plays the store's part in the detach: a read
+    /// that shows `seen`, and then a transaction.
     #[track_caller]
     pub(super) fn leaves(&mut self, group: LocalGroupId, session: &str, seen: LockState) {
         let ticket = self.ask(group, destroy(session));
@@ -154,7 +159,8 @@ impl Bench {
         assert_eq!(self.answer(ticket), Some(Ok(Answer::Done)));
     }
 
-    /// Expects a read, answers it with `seen`, and then expects the transaction, which succeeds.
+    /// Plays the store's part in a detach that has already begun: responds to the read with `seen`,
+    /// and lets the following transaction succeed.
     #[track_caller]
     pub(super) fn detaches(&mut self, group: LocalGroupId, session: &str, seen: LockState) {
         let batch = self.only();
@@ -216,8 +222,7 @@ pub(super) fn found(session: &str) -> Outcome {
     Ok(Answer::Found(Some(id(session))))
 }
 
-/// Returns the lock as it was written at this index: held by a session, or abandoned if there is
-/// none.
+/// Returns a lock with this index that is held by `session`, or abandoned if `session` is `None`.
 pub(super) fn lock(session: Option<&str>, index: u64) -> LockState {
     let value = "host".to_owned();
     match session {

@@ -1,11 +1,16 @@
-//! Pure: notices when a candidate has itself proven that it has left its session, so that it need not detach.
+//! Pure: detects when a stopping candidate's own requests already prove that it has left its shared
+//! session, so that it can skip the detach transaction.
 //!
-//! To detach from a free lock creates its key anew. Other hosts cannot tell that from a restored snapshot, and wait
-//! for a lock-delay. But a lock is free just when a candidate stops together with its leader.
+//! Detaching from a free lock can recreate the key. Other hosts cannot distinguish that from a
+//! restored snapshot, and wait for a lock-delay. The lock is typically free when a candidate stops
+//! together with its leader, so this case is worth avoiding.
 //!
-//! The proof has the three parts that [`Sharing`](super::Sharing) needs. The store has deleted the candidate entry,
-//! so nobody can hand over to the session. A read that was asked for after that shows that the session does not
-//! hold the lock. And the key is newer than what any acquire of the group checks, so these fail.
+//! The requests must show the three facts that [`Sharing`](super::Sharing) needs:
+//!
+//! - The store has deleted the candidate entry, so no leader can hand over to the session.
+//! - A read that was requested after the deletion shows that the session does not hold the lock.
+//! - The key's index is higher than any index that the group's acquires check, so an acquire in
+//!   flight fails.
 
 use alloc::collections::BTreeMap;
 
@@ -16,22 +21,24 @@ use crate::election::session::SessionId;
 
 #[derive(Debug, Default)]
 pub(super) struct Withdrawals {
-    /// The highest index that an acquire of each group has checked.
+    /// For each group, the highest lock index with which it has requested an acquire.
     acquired_at: BTreeMap<LocalGroupId, u64>,
-    /// The groups whose last change has deleted their entry.
+    /// The groups whose latest change has deleted their candidate entry.
     withdrawn: BTreeMap<LocalGroupId, Withdrawal>,
 }
 
 #[derive(Debug)]
 struct Withdrawal {
     session: SessionId,
-    /// The last call that was made before the store had answered.
+    /// The last ticket that was issued before the store confirmed the deletion. Only reads with a
+    /// later ticket are evidence.
     after: Ticket,
     is_proven: bool,
 }
 
 impl Withdrawals {
-    /// Records that a group asks for a change, which may undo what was proven.
+    /// Records that a group has requested a change, which invalidates any earlier evidence that it
+    /// has left its session.
     pub(super) fn changing(&mut self, group: LocalGroupId, change: &Change) {
         self.withdrawn.remove(&group);
         if let Change::Acquire { index, .. } = change {
@@ -40,8 +47,8 @@ impl Withdrawals {
         }
     }
 
-    /// Records that a group's entry is deleted. The session must be one that this process has created: the
-    /// acquires of an earlier process are not known.
+    /// Records that a group's candidate entry has been deleted. This process must have created the
+    /// session, because an earlier process's acquires are unknown.
     pub(super) fn withdrew(&mut self, group: LocalGroupId, session: SessionId, after: Ticket) {
         let withdrawal = Withdrawal {
             session,
@@ -51,7 +58,7 @@ impl Withdrawals {
         self.withdrawn.insert(group, withdrawal);
     }
 
-    /// Records the answer to a consistent read.
+    /// Records the result of a group's consistent read of its lock.
     pub(super) fn read(&mut self, group: LocalGroupId, ticket: Ticket, state: &LockState) {
         let may_acquire = self.may_acquire(group, state);
         if let Some(one) = self.withdrawn.get_mut(&group) {
@@ -60,7 +67,8 @@ impl Withdrawals {
         }
     }
 
-    /// Returns whether an acquire that the group has asked for could succeed in this state of its key.
+    /// Returns whether an acquire that the group has requested could still succeed, given this
+    /// state of its lock.
     pub(super) fn may_acquire(&self, group: LocalGroupId, state: &LockState) -> bool {
         state.index() <= self.acquired_at.get(&group).copied()
     }

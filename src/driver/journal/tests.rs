@@ -14,7 +14,7 @@ impl<S: Subscriber> Layer<S> for Codes {
     }
 }
 
-/// Returns the code of each event that is logged.
+/// Runs `log`, and returns the code (the `tracing` event name) of each event that it logs.
 fn codes(log: impl FnOnce()) -> Vec<&'static str> {
     let (sender, codes) = channel();
     tracing::subscriber::with_default(tracing_subscriber::registry().with(Codes(sender)), log);

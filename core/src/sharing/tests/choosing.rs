@@ -1,4 +1,5 @@
-//! Tests of how many sessions a process has after its groups have changed theirs many times.
+//! Tests that a process keeps few sessions, even after its groups have switched sessions many
+//! times.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +7,7 @@ use super::*;
 
 const GROUPS: usize = 200;
 
-/// A pool, and the session of each of its groups.
+/// A session pool, and the session that each group currently uses.
 struct Process {
     pool: SessionPool,
     sessions: Vec<SessionId>,
@@ -28,7 +29,7 @@ impl Process {
         }
     }
 
-    /// Lets a group leave its session and take another one, as after a handover.
+    /// Makes a group leave its session and get another one, as it does after a handover.
     fn change(&mut self, number: usize) {
         let group = LocalGroupId(number as u64);
         self.pool.left(group, &self.sessions[number]);
@@ -53,7 +54,8 @@ fn a_group_that_flaps_does_not_leave_each_of_the_others_a_session_of_its_own() {
         process.change(0);
         process.change(other);
     }
-    // One for each quarter of the groups, one for the rest, and its own.
+    // Expect one session for each quarter of the groups, one for the remainder, and one for the
+    // flapping group.
     assert!(process.count() <= 6, "{}", process.count());
 }
 
@@ -71,7 +73,8 @@ fn sessions_stay_few_however_long_groups_change_theirs() {
     }
 }
 
-/// Some groups are moved more often than others, so they are spread over many small sessions.
+/// Some groups move more often than others, which first spreads the groups over many small
+/// sessions.
 #[test]
 fn small_sessions_end_when_all_groups_move_again() {
     let mut process = Process::start();

@@ -1,4 +1,4 @@
-//! Tests of how a group detaches from a session that other groups go on using.
+//! Tests of how a group detaches from a session that other groups keep using.
 
 use super::*;
 
@@ -42,8 +42,8 @@ fn where_leaving_needs_no_proof_it_is_a_word() {
     assert_eq!(bench.at_once(A, destroy("s1")), Ok(Answer::Done));
 }
 
-/// Each case is the change that was made before, its result, and whether that proves that the group
-/// has left the session.
+/// Each case is an earlier change, its result, and whether that result lets the group leave the
+/// shared session without a further request.
 #[test]
 fn what_took_the_entry_along_and_was_answered_is_proof_enough() {
     let successor = || crate::election::call::Successor {
@@ -87,7 +87,7 @@ fn what_took_the_entry_along_and_was_answered_is_proof_enough() {
         } else {
             bench.leaves(A, "s1", lock(Some("s1"), 4));
         }
-        // B is not affected.
+        // Group B still has the session, and destroys it as its last user.
         bench.by_request(B, destroy("s1"), Ok(Answer::Done));
     }
 }
@@ -117,7 +117,7 @@ fn a_key_that_changes_meanwhile_is_read_again_so_many_times() {
     assert_eq!(bench.answer(ticket), Some(failed(FailureKind::Changed)));
     assert_eq!(bench.sent(), []);
     assert!(bench.sharing.is_detaching(A));
-    // A new call does not wait for the next attempt.
+    // A new call starts at once, without waiting for the postponed attempt.
     bench.leaves(A, "s1", MISSING);
     assert!(!bench.sharing.is_detaching(A));
 }
@@ -199,7 +199,7 @@ fn a_group_that_ends_lets_go_of_what_others_use() {
         }),
     );
     bench.sharing.depart(A);
-    // No other call of the group is sent.
+    // Only the detach is sent; the ended group's other calls are dropped.
     bench.detaches(A, "s1", lock(Some("s1"), 7));
     assert!(!bench.sharing.is_detaching(A));
     assert_eq!(bench.sharing.calls.len(), 0);
@@ -227,18 +227,19 @@ fn a_session_that_nobody_else_uses_is_left_to_its_ttl() {
     assert!(!bench.sharing.is_detaching(A));
 }
 
-/// A registration may take effect, or be answered, so late that it brings back a session that was
-/// left.
+/// The store may apply a request so late that a session which the group has left holds the group's
+/// lock or candidate entry again.
 #[test]
 fn a_session_that_turns_up_again_is_left_again() {
     let held = || lock(Some("s1"), 8);
     let mut bench = Bench::sharing(&[A, B], "s1");
     bench.leaves(A, "s1", MISSING);
     bench.by_request(A, create(), created("s2"));
-    // The session holds the key, as a consistent read shows.
+    // First case: a consistent read shows that the old session holds the lock.
     bench.by_request(A, Call::Read, shown(held()));
     bench.detaches(A, "s1", held());
-    // The same, as a watch shows: a group that sees another holder asks for its lock-delay.
+    // Second case: a watch shows that the old session holds the lock, so the group queries that
+    // holder's lock-delay.
     bench.ask(A, Call::SessionLockDelay(id("s1")));
     let sent = bench.sent();
     let [read, question] = &sent[..] else {
@@ -252,12 +253,13 @@ fn a_session_that_turns_up_again_is_left_again() {
     let (batch, call) = bench.only_change();
     assert_eq!(call, detach("s1", held()));
     bench.done(&batch, vec![Ok(Answer::Done)]);
-    // The session holds the candidate entry, which cannot be written with another session then.
+    // Third case: the old session holds the candidate entry, so writing the entry with the new
+    // session fails.
     let register = Call::Change(Change::RegisterCandidate(id("s2")));
     bench.by_request(A, register.clone(), failed(FailureKind::Held));
     bench.detaches(A, "s1", MISSING);
     bench.by_request(A, register, Ok(Answer::Done));
-    // B uses the session, so it does not detach from it.
+    // Group B still uses the session, so it does not detach.
     bench.by_request(B, Call::Read, shown(held()));
     assert_eq!(bench.sent(), []);
 }
@@ -267,15 +269,17 @@ fn what_a_group_had_before_it_came_is_let_go_of_too() {
     let held = || lock(Some("s1"), 8);
     let mut bench = Bench::sharing(&[A], "s1");
     bench.enter(B, ONE, &PreviousSession::Nothing);
-    // The session that A keeps alive holds B's key: the previous process used it for both groups.
+    // The session that group A keeps alive holds group B's key, because the previous process used
+    // it for both groups.
     bench.by_request(B, Call::Read, shown(held()));
     bench.detaches(B, "s1", held());
-    // A session that no group of this process uses ends by itself, or belongs to another host.
+    // No detach is needed from a session that no group of this process uses. It expires by itself,
+    // or belongs to another host.
     bench.by_request(B, Call::Read, shown(lock(Some("t1"), 9)));
     assert_eq!(bench.sent(), []);
 }
 
-/// Groups hand over, end and begin again and again.
+/// Groups repeatedly hand over, end and start, and no internal collection may grow.
 #[test]
 fn nothing_grows() {
     let mut bench = Bench::sharing(&[A, B, C], "s0");
@@ -318,15 +322,15 @@ fn nothing_grows() {
     let mut sizes = Vec::new();
     let (mut session, mut group) = ("s0".to_owned(), A);
     for round in 1..1_000_u64 {
-        // One group gives up its session. In the first round, B uses the same session.
+        // One group gives up its session. In the first round, group B shares that session.
         if round == 1 {
             bench.leaves(A, "s0", MISSING);
         } else {
             bench.by_request(group, release(&session), Ok(Answer::Done));
             bench.by_request(group, destroy(&session), Ok(Answer::Done));
         }
-        // Another group begins, gets a new session that the first group then shares, and ends while
-        // it waits for an answer.
+        // A second group starts, creates a session that the first group then shares, and ends while
+        // a read is pending.
         let guest = LocalGroupId(100 + round);
         bench
             .sharing
@@ -337,7 +341,7 @@ fn nothing_grows() {
         bench.ask(guest, Call::Read);
         bench.sharing.depart(guest);
         bench.detaches(guest, &session, MISSING);
-        // A new group takes the place of the first one.
+        // A new group with the same trigger key replaces the first group.
         bench.by_request(group, destroy(&session), Ok(Answer::Done));
         bench.sharing.depart(group);
         group = LocalGroupId(10_000 + round);

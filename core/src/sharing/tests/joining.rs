@@ -1,4 +1,5 @@
-//! Tests of which group gets which session, and of what is sent to the agent about the service.
+//! Tests of which session each group gets, and of the requests that register the shared liveness
+//! check with the Consul agent.
 
 use super::*;
 
@@ -38,7 +39,7 @@ fn a_group_is_never_given_a_session_that_it_has_left() {
 
 #[test]
 fn nor_is_it_when_it_comes_back_as_another() {
-    // The group has left the session in order, or has ended while it used it.
+    // The group either leaves the session before it ends, or ends while still using it.
     for in_order in [true, false] {
         let mut bench = Bench::sharing(&[A, B], "s1");
         if in_order {
@@ -48,13 +49,14 @@ fn nor_is_it_when_it_comes_back_as_another() {
         if !in_order {
             bench.detaches(A, "s1", lock(Some("s1"), 4));
         }
-        // A release of the old group may still be under way.
+        // Group C reuses the ended group's trigger key, for which a release may still be in flight.
         bench.sharing.enter(C, "1", ONE, &PreviousSession::Nothing);
-        // It cannot touch another key, so groups that come and go do not get a session each.
+        // A late release cannot affect other keys, so a new group with another key still gets the
+        // shared session.
         bench.enter(LocalGroupId(9), ONE, &PreviousSession::Nothing);
         assert_eq!(bench.at_once(LocalGroupId(9), create()), created("s1"));
         bench.by_request(C, create(), created("s2"));
-        // The other group goes on with its session.
+        // Group B keeps using the original session.
         assert!(!bench.sharing.sessions.is_used_only_by_others(B, &id("s1")));
         bench.by_request(B, renew("s1"), Ok(Answer::Done));
     }
@@ -76,9 +78,10 @@ fn a_session_of_the_process_before_is_given_to_those_who_adopt_it() {
     for ticket in tickets {
         assert_eq!(bench.answer(ticket), Some(found("s0")));
     }
-    // The adopted session may be spent, so C does not get it.
+    // The previous process may have sent a release with the adopted session, so group C gets a new
+    // one.
     bench.by_request(C, create(), created("s1"));
-    // Only A gives up the session.
+    // Group A detaches from the adopted session, while group B keeps it.
     bench.leaves(A, "s0", lock(Some("s0"), 5));
     assert_eq!(bench.at_once(A, create()), created("s1"));
     bench.by_request(B, destroy("s0"), Ok(Answer::Done));
@@ -96,7 +99,7 @@ fn a_leftover_that_others_adopt_is_left_and_not_ended() {
     bench.enter(B, ONE, &PreviousSession::Adoptable { name, session });
     bench.by_request(A, find("s0"), found("s0"));
     bench.leaves(A, "s0", lock(Some("s0"), 5));
-    // If no group adopts the session, it is ended.
+    // If no other group adopts the leftover session, it is destroyed.
     let mut alone = Bench::default();
     alone.enter(A, ONE, &leftover);
     alone.by_request(A, find("s0"), found("s0"));
@@ -165,8 +168,8 @@ fn news_that_a_session_is_gone_are_news_to_all_who_use_it() {
         panic!("renewed")
     };
     assert_eq!(failure.kind, FailureKind::SessionGone);
-    // The session is still destroyed, once for all groups that use it. No group is given it any
-    // more.
+    // A session that is reported as gone is destroyed anyway, in one request for all its groups,
+    // and is given to no new group.
     let tickets = [A, B].map(|group| bench.ask(group, destroy("s1")));
     let batch = bench.only();
     assert_eq!(batch.kind, BatchKind::One(A, destroy("s1")));
@@ -190,7 +193,7 @@ fn what_is_being_ended_is_given_to_nobody() {
     bench.done(&batch, vec![failed(FailureKind::Unavailable)]);
     assert_eq!(bench.answer(ticket), Some(failed(FailureKind::Unavailable)));
     bench.by_request(A, destroy("s1"), Ok(Answer::Done));
-    // Destroying the session once more does no harm.
+    // Destroying the session again succeeds without a request.
     assert_eq!(bench.at_once(A, destroy("s1")), Ok(Answer::Done));
 }
 
@@ -228,7 +231,7 @@ fn one_service_says_of_all_groups_whether_any_leads() {
     assert_eq!(bench.at_once(B, says(true)), done());
     assert_eq!(bench.at_once(A, says(false)), done());
     bench.by_request(B, says(false), done());
-    // A group that ends while it leads does not count as a leader any more.
+    // When the only leading group ends, the service is registered again as not leading.
     bench.by_request(B, says(true), done());
     let ticket = bench.ask(B, Call::DeregisterLivenessCheck);
     let batch = bench.only();
@@ -245,7 +248,7 @@ fn the_agent_is_told_in_order_also_while_it_is_being_told() {
     bench.by_request(A, says(false), Ok(Answer::Done));
     let first = bench.ask(A, says(true));
     let batch = bench.only();
-    // The agent does not know this already, because the request under way says something else.
+    // This call needs a request, because the one in flight changes the registered value.
     let second = bench.ask(A, says(false));
     bench.ask(A, Call::PassLivenessCheck);
     assert_eq!(bench.sent(), []);
@@ -258,7 +261,7 @@ fn the_agent_is_told_in_order_also_while_it_is_being_told() {
     let batch = bench.only();
     assert_eq!(batch.kind, BatchKind::One(A, Call::PassLivenessCheck));
     bench.done(&batch, vec![Ok(Answer::Done)]);
-    // A request that failed is made again.
+    // The registration that failed is sent again at the next call.
     bench.by_request(A, says(false), Ok(Answer::Done));
 }
 
@@ -276,7 +279,7 @@ fn a_check_that_was_passed_is_not_passed_again_at_once() {
         Call::PassLivenessCheck,
         failed(FailureKind::CheckMissing),
     );
-    // The agent was restarted.
+    // The check was missing, as after a restart of the Consul agent, so it is registered again.
     bench.by_request(A, says(false), Ok(Answer::Done));
 }
 
@@ -292,7 +295,7 @@ fn a_check_that_is_missing_is_missing_for_all_groups_for_a_moment() {
         bench.by_request(C, create(), created("s1"));
         bench.passes(Duration::from_millis(500));
         bench.by_request(B, create(), failed(kind));
-        // After the check was registered, the earlier refusal does not count any more.
+        // Registering the liveness check clears the cached refusal.
         bench.by_request(
             A,
             Call::RegisterLivenessCheck { leads: false },

@@ -1,5 +1,5 @@
-//! Tests of which calls go into one request, which are made only once for several groups, and which
-//! are sent separately.
+//! Tests of which calls are batched into one request, which are deduplicated, and which are sent
+//! separately.
 
 use super::*;
 use crate::sharing::batches::{OTHERS, OVERDUE, READS, most_operations};
@@ -39,7 +39,7 @@ fn so_many_requests_are_under_way_and_no_more() {
         bench.ask(LocalGroupId(number), Call::Read);
         bench.ask(A, Call::Change(Change::DropSwitchover { index: number }));
         bench.ask(A, destroy(&format!("t{number}")));
-        // Each call is sent at once, as long as the limits allow it.
+        // Each call is sent immediately until the limits on requests in flight are reached.
         if number < 20 {
             let sent = bench.sent();
             let under_way = bench.sharing.under_way.len();
@@ -81,7 +81,7 @@ fn who_asks_again_is_not_held_up_by_what_is_never_answered() {
             let ticket = bench.ask(A, call.clone());
             sent.push((ticket, bench.only()));
         }
-        // An answer that was slow but not lost counts for the call that still waits for it.
+        // A slow response is still delivered to the call that has been waiting for it.
         for (ticket, batch) in sent {
             let answer = if call == Call::Read {
                 shown(MISSING)
@@ -109,7 +109,7 @@ fn who_has_asked_twice_before_a_read_goes_out_is_read_once_and_answered_twice() 
 #[test]
 fn sixty_four_operations_travel_together() {
     let groups: Vec<LocalGroupId> = (0..100).map(LocalGroupId).collect();
-    // Each call, and how many of them fit into one transaction.
+    // Each case is a kind of call, and how many such calls fit into one transaction.
     let calls = [
         (Call::Change(Change::RegisterCandidate(id("s1"))), 64),
         (
@@ -245,7 +245,7 @@ fn what_is_forgotten_is_not_sent() {
         bench.sharing.forget(ticket);
     }
     assert_eq!(bench.sent(), []);
-    // If one of two groups that share a call withdraws it, the other still gets the answer.
+    // If one of two groups abandons a shared call, the other group still gets the response.
     let (first, second) = (bench.ask(A, create()), bench.ask(B, create()));
     bench.sharing.forget(first);
     let batch = bench.only();
@@ -275,7 +275,8 @@ fn what_is_forgotten_on_its_way_is_answered_to_nobody() {
         bench.done(&batch, vec![result]);
         assert_eq!(bench.answer(ticket), None);
     }
-    // The next group is not given that session. A group that needs it looks for it by its name.
+    // The session from the abandoned call is not reused. A group that needs it would look it up by
+    // name.
     bench.by_request(A, create(), created("s2"));
 }
 
@@ -289,8 +290,8 @@ fn an_answer_that_comes_twice_is_nobodys() {
     assert_eq!(bench.sharing.answers(), [(ticket, shown(MISSING))]);
 }
 
-/// Each case is a call of one group, a call of another group, and whether the second call joins the
-/// first: within one session class, and between two.
+/// Each case has the calls of two groups, and whether they share a request: first within one
+/// session class, then across two classes.
 #[test]
 fn who_wants_the_same_has_it_asked_once() {
     let named = |name: &str| Call::FindSession {
@@ -407,7 +408,7 @@ fn a_renewal_counts_for_whoever_wants_one_soon_after() {
     assert_eq!(bench.at_once(B, renew("s1")), Ok(Answer::Done));
     bench.passes(Duration::from_millis(1));
     bench.by_request(B, renew("s1"), failed(FailureKind::Unavailable));
-    // A renewal that failed does not count for other groups.
+    // A failed renewal is not reused for other groups.
     bench.by_request(A, renew("s1"), Ok(Answer::Done));
 }
 
