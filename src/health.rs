@@ -124,8 +124,7 @@ pub async fn run(
     }
 }
 
-/// Publishes the health based on the local probe alone, for a host that is not registered in the
-/// store.
+/// Publishes the health based on the local probe alone. Patroni mode uses this.
 pub(crate) async fn run_probe(
     group: &str,
     sources: watch::Receiver<Sources>,

@@ -1,10 +1,11 @@
-//! Applier: runs the hooks, which are commands that learn this host's role in a group.
+//! Applier: runs the hooks, which are user commands that are notified of this host's role in a
+//! group.
 //!
-//! Each group with hooks has one such task. It starts when hooks are configured, and ends when the
-//! group's driver is gone and its last state was reported. Only one command of a group runs at a
-//! time. Changes that happen meanwhile are not queued: only the newest [`HookState`] is kept.
-//! Nothing waits for a command except the next one, and the end of the process. If the task is
-//! aborted, it leaves no process behind.
+//! Each group with hooks has one task for them. It starts when hooks are configured, and ends once
+//! the group's driver has exited and its final state has been reported. A group runs one command at
+//! a time. Changes during a run are not queued: only the newest [`HookState`] is kept. A running
+//! command delays only the next hook and process exit. Aborting the task leaves no child process
+//! behind.
 
 mod program;
 pub mod state;
@@ -29,38 +30,38 @@ use crate::process::output::{Failed, Output};
 use crate::status::counters::{HookRuns, Unfinished};
 use crate::status::snapshot::Snapshot;
 
-/// How long a fault must last before it is reported. One failed request is no fault.
+/// How long a fault must last before `on-fault` runs, so that one failed request does not trigger
+/// it.
 const FAULT_SETTLES: Duration = Duration::from_secs(2);
 
-/// How long to wait for the end of a command that was killed. A process that hangs in the kernel
-/// for longer does nothing else either.
+/// How long to wait for a killed command to exit. A process that takes longer is stuck in the
+/// kernel, and can do no more harm.
 const KILLED_WITHIN: Duration = Duration::from_secs(1);
 
-/// How many lines of one run are logged.
+/// The maximum number of output lines logged per hook run.
 const MOST_LINES: usize = 100;
 
-/// What is the same for all commands of a group.
+/// The details of a group that are the same for every hook run.
 #[derive(Clone, Debug)]
 pub struct About {
     /// The trigger key.
     pub group: String,
     /// The virtual IPs that this host holds when it leads.
     pub addresses: Vec<IpAddr>,
-    /// Counts how the commands ended.
+    /// Counters for the outcomes of hook runs.
     pub runs: Arc<HookRuns>,
 }
 
-/// Which state is reported first.
+/// Whether hooks run for the state that the group is already in when the hook task starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FirstReport {
-    /// The current state, as soon as it is known.
+    /// Run the hook for the current state, as soon as it is known.
     TheBeginning,
-    /// The first state that differs from the current one.
+    /// Run hooks only for later changes of state.
     NowOn,
 }
 
-/// Reports each change of this host's role in a group to the hooks, until the group's driver is
-/// gone.
+/// Runs the hooks for each change of this host's role in a group, until the group's driver exits.
 pub(crate) async fn tell(
     hooks: watch::Receiver<Hooks>,
     mut group: watch::Receiver<Snapshot>,
@@ -120,7 +121,9 @@ pub async fn run(
         let mut newest = state.borrow_and_update().clone();
         had_state |= newest.is_some();
         if had_state && newest.is_none() {
-            // Another program has the address, and may undo what the last hook did. Only a leadership still has to be ended.
+            // The state becomes `None` when another program has the VIP, and may undo the last
+            // hook's work. Forget the last report, unless it was `on-leader`, which still needs its
+            // `on-standby`.
             reported.take_if(|last| last.role != HookKind::Leader);
             newest = reported.as_ref().map(state::after_leading);
         }
@@ -161,7 +164,8 @@ pub async fn run(
     }
 }
 
-/// Runs a hook, which is given by its option, its command and its timeout. Returns whether it has succeeded.
+/// Runs one hook, given as its option name, command and timeout, and logs the outcome. Returns
+/// whether it succeeded.
 async fn run_and_log(
     about: &About,
     (hook, command, limit): (&'static str, String, Duration),

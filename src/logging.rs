@@ -1,4 +1,4 @@
-//! Where log lines go, and what they look like.
+//! Sets up the log's formats, levels and outputs.
 
 pub(crate) mod code;
 mod fields;
@@ -31,8 +31,8 @@ use crate::config::{Log, LogFormat};
 /// refused. They are always written, however often one is repeated.
 pub(crate) const TRANSITION: &str = "vip_elector::transition";
 
-/// The target of lines that answer a warning, and are repeated as often. They are limited as warnings
-/// are.
+/// The log target for recovery messages, which can repeat as often as the warning that they follow.
+/// They are rate-limited like warnings.
 pub(crate) const REPEATED: &str = "vip_elector::repeated";
 
 /// The target of the error that ends the process.
@@ -41,11 +41,11 @@ pub(crate) const FATAL: &str = "vip_elector::fatal";
 const LOST: &str = "lines of this log were lost, because nobody took them; see whether what reads it stands still, or its disk \
                     is full";
 
-/// The running log, and what can still be changed about it.
+/// A handle for reconfiguring and flushing the running log.
 #[derive(Clone, Debug)]
 pub(crate) struct Logging {
-    /// The format that `auto` stands for. It is determined once, because looking at the stream
-    /// again may take for as long as its disk hangs.
+    /// The format that `auto` resolves to. It is determined once, because `fstat` on the output may
+    /// block if its disk hangs.
     auto: LogFormat,
     shapes: [(LogFormat, reload::Handle<Targets, Registry>); 4],
     repeats: Repeats,
@@ -57,7 +57,7 @@ impl Logging {
     pub(crate) fn change(&self, log: &Log) {
         let log = resolved(log, self.auto);
         for (format, filter) in &self.shapes {
-            // Fails only when the log is gone.
+            // Reloading only fails if the subscriber has been dropped.
             let _ = filter.reload(wanted(*format, &log));
         }
     }
@@ -67,7 +67,7 @@ impl Logging {
         &self.repeats
     }
 
-    /// Waits a moment until the last lines are written. Meant for the end of the process.
+    /// Waits briefly for queued lines to be written. Call this before the process exits.
     pub(crate) fn settle(&self) {
         self.writer.settle();
     }
@@ -87,7 +87,7 @@ pub(crate) fn init(log: &Log) -> io::Result<Logging> {
     };
     let log = resolved(log, auto);
     let writer = Writer::start()?;
-    // All formats are set up, and the filters of all but one are silent: a filter can be replaced
+    // Install every format, and disable all but one by filter, because a filter can be replaced
     // while other threads log.
     let (of_text, text) = reload::Layer::new(wanted(LogFormat::Text, &log));
     let (of_json, json) = reload::Layer::new(wanted(LogFormat::Json, &log));
@@ -137,7 +137,7 @@ fn resolved(log: &Log, auto: LogFormat) -> Log {
     Log { format, ..*log }
 }
 
-/// Returns the filter for one of the formats.
+/// Returns the level filter for `format`, which is off unless that format is the configured one.
 fn wanted(format: LogFormat, log: &Log) -> Targets {
     if format != log.format {
         return Targets::new().with_default(LevelFilter::OFF);

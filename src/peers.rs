@@ -18,14 +18,14 @@ use vip_core::election::peer::{Datagram, Neighbours, Reachability, VoterAnswer};
 use vip_core::election::session::SessionId;
 use vip_core::election::time::Timestamp;
 
-/// Stands for the session of whoever has the address, while the store does not say who that is.
+/// The placeholder session ID for the VIP's holder while the store does not show who leads.
 pub(crate) const UNKNOWN_LEADER: &str = "";
 
-/// A datagram from another host. Its sender knows this host's secret, but it may be old: whether it
-/// has been received before is not checked.
+/// An authenticated datagram from another host. It may be a replay, since duplicates are not
+/// detected here.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Heard {
-    /// When it arrived.
+    /// When the datagram arrived.
     pub at: Timestamp,
     /// The sender's address and port.
     pub from: SocketAddr,
@@ -33,23 +33,24 @@ pub struct Heard {
     pub said: Datagram,
 }
 
-/// What a group learns from the other hosts, and about how they reach this one.
+/// An update for a group from the peer socket or from the probes of the leader's VIP.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum News {
-    /// Another host has sent a datagram. Of heartbeats that go to several groups, a group receives
-    /// only some.
+    /// Another host has sent a datagram. When groups share heartbeats, each group receives only
+    /// some of them.
     Heard(Heard),
-    /// The leader has not been heard for so long that the group must look itself from now on.
+    /// The leader's heartbeats are overdue, so the group must track the heartbeat timeout itself
+    /// from now on.
     Silence,
-    /// Hosts vouch for this one: the newest answer of each.
+    /// The latest heartbeat reply from each host that has promised not to take the lock.
     Vouched(Vec<VoterAnswer>),
-    /// From now on, the other hosts reach this host at another address, or not at all.
+    /// The address at which other hosts reach this host has changed. `None` means that it has none.
     Moved(Option<Contact>),
-    /// Whether the address of a leader answers this host.
+    /// The result of probing whether a leader's VIP responds to this host.
     Reachability {
-        /// The session of that leader.
+        /// The session of the leader whose VIP was probed.
         leader: SessionId,
-        /// `None` if this host cannot tell.
+        /// The probe result; `None` if it is inconclusive.
         found: Option<Reachability>,
     },
 }
@@ -59,50 +60,60 @@ pub trait Peers: Send {
     /// Sends a datagram to one host. It is lost if it cannot be sent at once.
     fn send(&mut self, contact: &Contact, datagram: &Datagram);
 
-    /// Vouches for the host at this address, in answer to this question of its heartbeat.
+    /// Replies to the heartbeat from `to` with a promise not to take the lock for one lock-delay.
+    /// `question` is the request ID from that heartbeat.
     fn vouch(&mut self, to: SocketAddr, question: u64);
 
-    /// Allows to vouch in the group's name, instead of waking it for its leader's heartbeats.
+    /// Lets the socket reply to the leader's heartbeats on the group's behalf, without waking the
+    /// group.
     fn give_proxy(&mut self);
 
-    /// Ends that. Returns whether somebody has vouched in its name meanwhile.
+    /// Stops the socket from replying to heartbeats on the group's behalf. Returns whether it has
+    /// replied to any, and so promised not to take the lock.
     #[must_use]
     fn take_proxy_back(&mut self) -> bool;
 
-    /// Returns when that was last done, if it is known.
+    /// Returns the arrival time of the last heartbeat that the socket replied to on the group's
+    /// behalf.
     fn vouched_at(&self) -> Option<Timestamp>;
 
-    /// Says from now on, whenever the group vouches, that the leader cannot count on every answer.
+    /// Makes all later heartbeat replies warn the leader that this host may not reply to every
+    /// heartbeat. It is called when the group is about to stop.
     fn give_notice(&mut self);
 
-    /// Waits for news. Of heartbeats, only those of `leader` are received. Cancel safe.
+    /// Waits for the next update. Heartbeats from sessions other than `leader` are ignored. Cancel
+    /// safe.
     fn news(&mut self, leader: Option<SessionId>) -> impl Future<Output = News> + Send;
 
-    /// Returns the newest heartbeat of `leader` that nobody was woken for. Call this before
-    /// concluding anything from a leader's silence.
+    /// Returns the newest heartbeat of `leader`, if the group has not received it yet. Call this
+    /// before concluding that the leader's heartbeats have stopped.
     fn unheard(&mut self, leader: &SessionId) -> Option<Heard>;
 
-    /// Returns whether [`news`](Self::news) tells when this leader falls silent, so that the group need not
-    /// look for that itself.
+    /// Returns whether [`news`](Self::news) will report when this leader's heartbeats stop, so that
+    /// the group needs no timer of its own.
     fn reports_silence_of(&self, leader: &SessionId) -> bool;
 
-    /// Returns whether heartbeats were received all the time since then: this process was not frozen.
+    /// Returns whether the socket has been read continuously since `then`, that is, the process was
+    /// not paused.
     fn has_listened_since(&self, then: Timestamp) -> bool;
 
-    /// Asks from now on whether the address of this leader answers, or of none.
+    /// Starts probing whether the VIP of `leader` responds. `None` stops the probes.
     fn follow_address(&mut self, leader: Option<&SessionId>);
 
-    /// Returns whether nothing at all has answered there. A change comes with [`News::Reachability`].
+    /// Returns whether no machine at all responded on the VIP's network. Changes are signalled by
+    /// [`News::Reachability`].
     fn is_isolated(&self) -> bool;
 
-    /// Returns whether that address has just missed a question, while another machine answers. This comes with that news, too.
+    /// Returns whether the leader's VIP has just missed a probe while another machine responded.
+    /// Changes are signalled by `News::Reachability`.
     fn misses_address(&self) -> bool;
 
-    /// Sets how many standbys ask that in turn, and how many of them come before this host.
+    /// Sets this host's position (`rank`) among the `standbys` that take turns to probe the
+    /// leader's VIP.
     fn set_rank(&mut self, rank: u32, standbys: u32);
 
-    /// Asks which machines answer on the network of the group's address, and whether the host at
-    /// `leader` does. Returns `None` if there is nobody to ask. Takes no longer than `within`.
+    /// Probes whether any machine responds on the VIP's network, and whether the leader's host at
+    /// `leader` does. Returns `None` if no probe is possible. `within` limits the wait for replies.
     fn ask_neighbours(
         &self,
         leader: Option<IpAddr>,

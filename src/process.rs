@@ -1,4 +1,4 @@
-//! Applier: the process itself: its privileges, its children, and how it ends after a panic.
+//! Applier: manages the daemon's privileges, memory locking, child processes and panic handling.
 
 pub(crate) mod command;
 pub mod crash;

@@ -1,7 +1,7 @@
-//! Applier: follows the checks that Consul has for this host's node.
+//! Applier: watches the Consul health checks of this host's node.
 //!
-//! While Consul cannot be reached, its last answer stays valid: an outage of Consul concerns the
-//! session and the lease, not this host's health.
+//! While Consul is unreachable, the last result stays valid. A Consul outage affects the session
+//! and the lease, not this host's health.
 
 use std::time::Duration;
 
@@ -19,28 +19,30 @@ use crate::config::CheckMode;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 const WATCH_WAIT: Duration = Duration::from_secs(20);
-/// Consul may add a sixteenth to the wait, and the answer takes time to arrive.
+/// The timeout of a blocking query. Consul may add a sixteenth to `WATCH_WAIT` as jitter, and the
+/// response takes time to arrive.
 const WATCH_TIMEOUT: Duration = Duration::from_secs(23);
 
-/// The shortest time between two reads, because some checks print something new every time.
+/// The minimum interval between reads, because the output of some checks changes on every run.
 const PACE: Duration = Duration::from_millis(200);
 
-/// The pause after Consul could not be asked.
+/// The retry delay after a failed request to Consul.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// How many tries the first answer has before this host goes on without it. It does so only if the
-/// session is bound to the check: then only maintenance is missed.
+/// After this many failed initial reads, this host proceeds without seeing its checks. That applies
+/// only if the check is bound to the session, where only maintenance mode would be missed.
 const TRIES: u32 = 3;
 
-/// The pause after Consul refused to answer. It is longer, because a person has to correct the
+/// The retry delay after Consul denies a request. It is long, because an operator must fix the
 /// token.
 const LONG_PAUSE: Duration = Duration::from_secs(5);
 
-/// Asks Consul once whether this host's node, or the service of this check, is in maintenance. The
-/// state of the check itself does not matter.
+/// Queries Consul once for whether this host's node, or the service of `check_id`, is in
+/// maintenance mode. The state of the check itself is ignored.
 ///
 /// # Errors
-/// As [`Failure`] says.
+///
+/// Returns a [`Failure`] if a request to Consul fails.
 pub(crate) async fn look_for_maintenance(
     check_id: Option<&str>,
     client: &Client,
@@ -54,7 +56,7 @@ pub(crate) async fn look_for_maintenance(
     Ok(judge::checks(&read.await?.checks, &wanted))
 }
 
-/// Asks Consul once for this host's health by the state of one check.
+/// Queries Consul once for the state of the check `id`, and converts it to this host's health.
 pub(super) async fn look_at(id: &str, client: &Client) -> Result<Health, Failure> {
     let wanted = Wanted {
         check_id: Some(id.to_owned()),
@@ -62,17 +64,17 @@ pub(super) async fn look_at(id: &str, client: &Client) -> Result<Health, Failure
     };
     let mut check = client.check(id, None, CALL_TIMEOUT).await?;
     if check.is_none() {
-        // Only the catalog has some checks, like `serfHealth`.
+        // Some checks, such as `serfHealth`, exist only in the catalog and not on the agent.
         let node = own_node(&wanted, client, &Report::default()).await?;
         check = client.check(id, Some(&node), CALL_TIMEOUT).await?;
     }
     Ok(judge::checks(check.as_slice(), &wanted))
 }
 
-/// What the servers' catalog says.
+/// The channels that publish what Consul's catalog reports about this host's checks.
 #[derive(Default)]
 pub(super) struct Report {
-    /// This host's health by the maintenance of its node and of the check's service.
+    /// This host's health, judged only by maintenance mode on its node and on the check's service.
     pub(super) maintenance: watch::Sender<Health>,
     pub(super) check: watch::Sender<Listed>,
 }
@@ -92,8 +94,8 @@ impl Report {
     }
 }
 
-/// Follows the checks for ever. If it is aborted, nothing is lost. `client` is `None` for etcd, which
-/// runs no checks.
+/// Watches this host's Consul checks and publishes them on `report`. Never returns, and is safe to
+/// abort. `client` is `None` for etcd, which has no health checks.
 pub(super) async fn follow(group: &str, wanted: &Wanted, client: Option<&Client>, report: &Report) {
     let Some(client) = client else {
         report.hidden(wanted);
@@ -134,10 +136,10 @@ fn warn_hidden(group: &str, error: &str) {
 /// What is kept from one read to the next.
 #[derive(Debug, Default)]
 struct Known {
-    /// The node of the agent that answered first. Another endpoint may be the agent of another
-    /// node.
+    /// The name of this host's Consul node, from the first agent that responded. It is cached
+    /// because another endpoint may be another node's agent.
     node: Option<String>,
-    /// Whether a warning was logged that Consul refuses.
+    /// Whether the warning that Consul denies access has already been logged.
     warned: bool,
     unseen: Unseen,
 }
@@ -185,9 +187,9 @@ async fn read_on(
     }
 }
 
-/// Returns the name of this host's node. Few tokens may ask the agent for it, but the agent's
-/// checks contain it too. If there is no check yet, there may soon be one, such as the daemon's own
-/// liveness check.
+/// Returns the name of this host's Consul node. It is taken from the agent's checks if possible,
+/// since few tokens may read it from the agent directly. If access is denied and there is no check
+/// yet, this retries once, because the daemon's own liveness check may soon appear.
 async fn own_node(wanted: &Wanted, client: &Client, report: &Report) -> Result<String, Failure> {
     if let Some(node) = client.node_of_checks(CALL_TIMEOUT).await? {
         return Ok(node);
@@ -206,8 +208,8 @@ async fn own_node(wanted: &Wanted, client: &Client, report: &Report) -> Result<S
     Err(failure)
 }
 
-/// A check that should be visible and is not. It may not be registered yet, so a warning is logged
-/// only if it is missing in two reads, a pause apart; and only once, for as long as it is missing.
+/// Tracks a Consul check that should be visible but is not. It may not be registered yet, so the
+/// warning is logged only if two consecutive reads miss it, and only once while it stays missing.
 #[derive(Debug, Default)]
 struct Unseen {
     what: Option<String>,
@@ -215,7 +217,8 @@ struct Unseen {
 }
 
 impl Unseen {
-    /// Returns whether the checks have to be read again soon.
+    /// Records which check is missing, if any. Returns true if it is newly missing, so that the
+    /// caller reads the checks again soon.
     fn look_again(&mut self, group: &str, what: Option<String>) -> bool {
         let again = self.what == what;
         if !again {

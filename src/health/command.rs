@@ -1,4 +1,4 @@
-//! Applier: runs a command as the probe.
+//! Applier: the health probe that runs `health-command`.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ pub(super) struct CommandProbe {
     command: String,
     timeout: Duration,
     running: Option<Running>,
-    /// Whether it has ever passed. Then the sandbox is not why it fails.
+    /// Whether the command has ever succeeded. If so, a failure is not blamed on systemd's sandbox.
     has_passed: bool,
 }
 
@@ -30,8 +30,8 @@ impl CommandProbe {
     }
 
     async fn start(&mut self) -> Result<(Running, pipe::Receiver), ProbeResult> {
-        // A command that hangs in the kernel outlives its kill for a while. Two never run at the
-        // same time.
+        // Wait for the previous run to exit, so that two never overlap. A killed command can linger
+        // if it is blocked in the kernel.
         if let Some(last) = &mut self.running {
             last.end().await.map_err(ProbeResult::failed)?;
         }
@@ -58,8 +58,8 @@ impl Ask for CommandProbe {
     }
 }
 
-/// Runs the command once, without another thread, which the kernel may refuse. The command runs as
-/// `user`, if one is given.
+/// Runs the command once, as `user` if given. It uses the current thread, because spawning another
+/// may fail.
 pub(super) async fn try_once(
     command: &str,
     timeout: Duration,
@@ -73,7 +73,8 @@ pub(super) async fn try_once(
     }
 }
 
-/// Waits for the end of a command, and kills it when its `timeout` is over, at `until`.
+/// Waits for a command to exit, and kills it at the deadline `until`. `timeout` is only used in the
+/// error message.
 async fn answer(
     running: &mut Running,
     pipe: pipe::Receiver,

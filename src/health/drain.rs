@@ -1,6 +1,6 @@
-//! Applier: follows whether an operator has drained this host for all of its groups at once.
+//! Applier: watches whether an operator has drained this host for all of its groups at once.
 //!
-//! While the store cannot be reached, its last answer stays valid.
+//! While the store is unreachable, the last result stays valid.
 
 use std::collections::BTreeSet;
 use std::future;
@@ -18,25 +18,27 @@ use crate::wording;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 const WATCH_WAIT: Duration = Duration::from_secs(20);
-/// Consul may add a sixteenth to the wait, and the answer takes time to arrive.
+/// The timeout of a blocking query. Consul may add a sixteenth to `WATCH_WAIT` as jitter, and the
+/// response takes time to arrive.
 const WATCH_TIMEOUT: Duration = Duration::from_secs(23);
 
-/// The shortest time between two reads. While nobody is drained, every write to any other key of
-/// Consul ends the wait.
+/// The minimum interval between reads. While no drain key exists, a write to any Consul key ends
+/// the blocking query.
 const PACE: Duration = Duration::from_secs(1);
 
-/// The pause after the store could not be asked.
+/// The retry delay after a failed request to the store.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// How many tries the first answer has before this host goes on without it. If nobody leads, that is
-/// worse than if a drained host does.
+/// After this many failed initial reads, this host assumes that it is not drained. Having no leader
+/// is worse than having a drained host lead.
 const TRIES: u32 = 3;
 
-/// The pause after the store refused to answer. A person has to change the token first.
+/// The retry delay after the store denies a request. It is long, because an operator must fix the
+/// token.
 const LONG_PAUSE: Duration = Duration::from_secs(60);
 
-/// Follows the drains of the host with these trigger values for ever. If it is aborted, nothing is
-/// lost.
+/// Watches for a host-wide drain of any name in `values`, and publishes the result on `report`.
+/// Never returns, and is safe to abort.
 pub(super) async fn follow(
     group: &str,
     values: &BTreeSet<String>,

@@ -1,4 +1,4 @@
-//! Applier: the probes that need no other program: a port accepts, an interface is up.
+//! Applier: the built-in health probes, which check that a TCP port is open or an interface is up.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::pin::pin;
@@ -19,7 +19,8 @@ pub(super) async fn port(address: SocketAddr, timeout: Duration) -> ProbeResult 
     }
 }
 
-/// Tries both families at once, because a firewall may drop one. A failure is that of IPv4: a host may have no IPv6.
+/// Connects to a port on localhost over IPv4 and IPv6 at once, because a firewall may block one. If
+/// both fail, returns the IPv4 error, since the host may have no IPv6.
 pub(super) async fn local_port(number: u16, timeout: Duration) -> ProbeResult {
     const GOOD: ProbeResult = ProbeResult::Answered(Ok(()));
     let v4 = pin!(port((Ipv4Addr::LOCALHOST, number).into(), timeout));

@@ -13,7 +13,7 @@ use vip_store::text::is_unprintable;
 
 use crate::config::{CheckMode, duration};
 
-/// Which checks matter.
+/// The configured Consul check, if any, and whether it is polled or bound to the session.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Wanted {
     pub(super) check_id: Option<String>,
@@ -21,7 +21,8 @@ pub(super) struct Wanted {
 }
 
 impl Wanted {
-    /// Returns the same without the state of the check, which leaves maintenance.
+    /// Returns a copy that ignores the check's state, so that only maintenance mode affects the
+    /// health.
     pub(super) fn maintenance(&self) -> Self {
         Self {
             check_id: self.check_id.clone(),
@@ -30,18 +31,19 @@ impl Wanted {
     }
 }
 
-/// What the catalog of the servers says about the wanted check.
+/// The state of the configured health check according to Consul's catalog.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Listed {
     pub(super) id: Option<String>,
-    /// This host's health if the catalog alone decided.
+    /// This host's health according to the catalog alone.
     pub(super) health: Health,
-    /// `None` if the catalog does not show the node, as after its agent has left.
+    /// The check's state. `None` if no check is configured, or the catalog does not list the node,
+    /// as after its agent has left.
     pub(super) seen: Option<Seen>,
 }
 
 impl Listed {
-    /// Returns what the checks of the node say.
+    /// Derives the configured check's state from the catalog's list of this node's checks.
     pub(super) fn of(of_node: &[Check], wanted: &Wanted) -> Self {
         let shown = wanted.check_id.as_ref().filter(|_| !of_node.is_empty());
         Self {
@@ -51,7 +53,7 @@ impl Listed {
         }
     }
 
-    /// Returns what is known if Consul refuses to show the checks.
+    /// Returns the state to assume when Consul denies access to the checks.
     pub(super) fn hidden(wanted: &Wanted) -> Self {
         Self {
             id: wanted.check_id.clone(),
@@ -61,11 +63,11 @@ impl Listed {
     }
 }
 
-/// The checks that this host's agent shows.
+/// The health checks reported by the local Consul agent.
 pub(super) struct Shown {
-    /// Their states, by ID.
+    /// The state of each check, by check ID.
     pub(super) states: BTreeMap<String, Seen>,
-    /// The warnings of those that count as passing, by ID.
+    /// The checks in Consul's `warning` state, by check ID. They appear as passing in `states`.
     pub(super) warnings: BTreeMap<String, Warning>,
 }
 
@@ -90,12 +92,13 @@ impl Shown {
     }
 }
 
-/// A check in the state `warning`, which ends no session.
+/// A Consul check in the state `warning`, which does not invalidate a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Warning {
     pub(crate) what: Explanation,
-    /// A script warns by exiting with 1, which is how most programs fail, so it counts as a failing check that only prefers.
-    /// Other checks warn of load, as with HTTP 429, and a move would only take that load elsewhere.
+    /// Whether this is a script check. A script gets `warning` by exiting with 1, which is how most
+    /// programs fail, so it is treated as a failure under `health-mode: prefer`. Other checks warn
+    /// of load, as with HTTP 429, and moving the VIP would only move that load.
     pub(crate) is_failure: bool,
     /// The time between two runs of a script, if the agent reports it.
     pub(crate) interval: Option<Duration>,
@@ -112,7 +115,7 @@ impl Warning {
     }
 }
 
-// The IDs that Consul gives to the check of its gossip and to those of `consul maint`,
+// The IDs of Consul's gossip check and of the checks that `consul maint` creates; see
 // <https://developer.hashicorp.com/consul/api-docs/agent>.
 pub(super) const SERF_HEALTH: &str = "serfHealth";
 const NODE_MAINTENANCE: &str = "_node_maintenance";
@@ -136,9 +139,10 @@ pub(super) fn sum(parts: impl IntoIterator<Item = Health>) -> Health {
     sum
 }
 
-/// Returns this host's health by the checks of its node.
+/// Derives this host's health from its node's Consul checks.
 ///
-/// A check in state `warning` is good enough, as it is for a session. The agent's answers say what else a [`Warning`] means.
+/// A check in the state `warning` is treated as passing, as Consul does for sessions. A [`Warning`]
+/// is evaluated separately, from the agent's responses.
 pub(super) fn checks(checks: &[Check], wanted: &Wanted) -> Health {
     let find = |id: &str| checks.iter().find(|check| check.id == id);
     if let Some(node) = find(NODE_MAINTENANCE) {
@@ -166,7 +170,7 @@ pub(super) fn checks(checks: &[Check], wanted: &Wanted) -> Health {
     }
 }
 
-/// Returns the state of one of these checks.
+/// Returns the state of the check `id`, or `Missing` if it is not in `checks`.
 fn seen(checks: &[Check], id: &str) -> Seen {
     let check = checks.iter().find(|check| check.id == id);
     check.map_or(Seen::Missing, state)
@@ -186,7 +190,8 @@ pub(super) fn critical(id: &str, output: &str) -> Health {
     Health::Bad(with_output(about_check(id, "is critical"), output))
 }
 
-/// Begins each reason that is about a check in Consul. Version 0.8 writes and recognises it too.
+/// The prefix of every health reason that concerns a Consul check. Version 0.8 also writes and
+/// parses it.
 const CHECK_PREFIX: &str = "check '";
 
 /// Formats a reason that is about the check with this ID.
@@ -194,13 +199,13 @@ fn about_check(id: &str, state: &str) -> String {
     format!("{CHECK_PREFIX}{id}' {state}")
 }
 
-/// Returns whether the field `health` of a daemon's report is about a check in Consul. The report
-/// has only the text, so the reader parses it on arrival.
+/// Returns whether the `health` text in a daemon's status report concerns a Consul check. The
+/// report has no structured field for this.
 pub(crate) fn is_of_check(health: &str) -> bool {
     health.starts_with(CHECK_PREFIX)
 }
 
-/// Returns the health of a host that lacks its check.
+/// Returns the bad health, with advice, for a Consul check that cannot be found.
 pub(super) fn missing(id: &str) -> Health {
     let state = format!(
         "is not visible: register it with this host's agent, or, if it is, the token needs {} and {}",
@@ -210,11 +215,11 @@ pub(super) fn missing(id: &str) -> Health {
     Health::Bad(about_check(id, &state).into())
 }
 
-/// Returns which important check is not visible, and why that may be. Consul before 1.11 silently
-/// hides checks that a token may not read. The check of its gossip exists for every node with an
-/// agent, so others may be hidden too if that one is.
+/// Returns a message if `serfHealth` or the session's check is missing from `checks`. Consul before
+/// 1.11 silently hides checks that a token may not read. Every node with an agent has `serfHealth`,
+/// so if it is hidden, others may be too.
 ///
-/// Returns `None` if [`checks`] reports the missing check itself.
+/// Returns `None` if [`checks`] already reports the missing check as bad health.
 pub(super) fn unseen(checks: &[Check], wanted: &Wanted) -> Option<String> {
     let sees = |id: &str| checks.iter().any(|check| check.id == id);
     if !sees(SERF_HEALTH) {
@@ -233,10 +238,10 @@ pub(super) fn unseen(checks: &[Check], wanted: &Wanted) -> Option<String> {
     }
 }
 
-/// Returns this host's health if Consul refuses to show the checks.
+/// Returns this host's health when Consul denies access to the checks.
 ///
-/// A check that is bound to the session still has its effect there, so only maintenance is missed.
-/// Otherwise this host must not lead, because it cannot see the check.
+/// A check that is bound to the session is still enforced by Consul, so only maintenance mode is
+/// missed. With a polled check, this host must not lead, because it cannot see the result.
 fn hidden(wanted: &Wanted) -> Health {
     match (wanted.mode, &wanted.check_id) {
         (CheckMode::Session, _) | (CheckMode::Watch, None) => Health::Good,
@@ -402,7 +407,7 @@ mod tests {
             (Session, "web-http", vec![serf(), web()], ""),
             (Session, "serfHealth", vec![serf()], ""),
             (Watch, "web-http", vec![], nodes),
-            // Here `checks` reports it, and this host is unhealthy.
+            // No message is needed here, because `checks` already makes this host unhealthy.
             (Watch, "web-http", vec![serf()], ""),
         ] {
             let said = unseen(&seen, &wanted(mode, id)).unwrap_or_default();

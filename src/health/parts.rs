@@ -1,4 +1,4 @@
-//! Applier: tries all parts of a probe at the same time.
+//! Applier: runs all parts of a combined health probe concurrently.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -12,7 +12,8 @@ use super::unit::{self, UnitProbe};
 use super::url::{TlsSettings, UrlProbe};
 use crate::config::{Probe, ProbeTarget};
 
-/// The parts of a probe, with what they keep from one try to the next. Its answers name the part that has failed.
+/// The parts of a health probe, with their state between attempts. A failure names the failing
+/// part.
 pub(super) struct Parts<'a> {
     probe: &'a Probe,
     parts: Vec<Part<'a>>,
@@ -73,7 +74,8 @@ impl<'a> Part<'a> {
     }
 }
 
-/// Tries each part once, without another thread. Returns the worst result, and what it is about.
+/// Runs each part once on the current thread. Returns the worst result, and the part that produced
+/// it.
 pub(super) async fn try_once(
     probe: &Probe,
     tls: TlsSettings,
@@ -97,7 +99,7 @@ pub(super) async fn try_once(
     worst(&probe.what, results)
 }
 
-/// Returns the first failure, or else the first part that could not be asked.
+/// Returns the first failed part, or else the first that could not be run, or else success.
 fn worst(what: &ProbeTarget, results: Vec<ProbeResult>) -> (&ProbeTarget, ProbeResult) {
     let bad = what.parts().iter().zip(results);
     let bad = bad.filter(|(_, result)| *result != ProbeResult::Answered(Ok(())));

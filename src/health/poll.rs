@@ -1,6 +1,7 @@
-//! Applier: polls this host's agent for the checks of all groups, with one request for all of them.
+//! Applier: polls the local Consul agent for the checks of all groups, in a single request.
 //!
-//! The agent runs the checks itself, so it knows their state while the servers are silent.
+//! The agent runs the checks itself, so it knows their state even while the servers are
+//! unreachable.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,17 +17,19 @@ use super::polled::PolledCheck;
 use super::probe::report_change;
 use crate::config::CheckMode;
 
-/// A check that some groups depend on.
+/// A Consul health check that one or more groups depend on.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct GroupCheck {
     pub(crate) id: String,
-    /// Whether their sessions take care of everything but a warning, as they do unless others vouch for the leader. Such a
-    /// group goes on through another agent when the one that is polled is gone.
+    /// Whether the poll only needs to detect the `warning` state, because the groups' sessions
+    /// enforce the rest. That is so unless voters can keep the leader going without the store. Such
+    /// a group can continue through another agent if the polled one is down.
     pub(crate) only_warns: bool,
 }
 
 impl GroupCheck {
-    /// Returns what the check's health means to these groups.
+    /// Returns the polled `health` as it applies to these groups. With `only_warns`, anything but
+    /// `Failing` is treated as good.
     pub(super) fn counted(&self, health: Option<&Health>) -> Health {
         match health {
             Some(failing @ Health::Failing { .. }) => failing.clone(),
@@ -36,18 +39,19 @@ impl GroupCheck {
     }
 }
 
-/// The checks that groups depend on.
+/// The Consul checks that groups have subscribed to, and their results.
 #[derive(Clone, Default)]
 pub struct GroupChecks {
-    /// A channel for the health of the groups with each check.
+    /// For each check, the channel that publishes the health of the groups that use it.
     pub(super) healths: watch::Sender<BTreeMap<GroupCheck, watch::Sender<Health>>>,
     warnings: watch::Sender<BTreeMap<String, String>>,
-    /// The IDs of the checks that the agent does not show.
+    /// The IDs of session-bound checks that neither the agent nor the catalog lists.
     hidden: watch::Sender<BTreeSet<String>>,
 }
 
 impl GroupChecks {
-    /// Returns this host's health including a check, which is polled as long as anybody listens.
+    /// Returns a receiver for this host's health combined with `check`. The check is polled for as
+    /// long as it has a receiver.
     pub(crate) fn subscribe(&self, check: &GroupCheck) -> watch::Receiver<Health> {
         let (sender, mut health) = watch::channel(Health::Unknown);
         self.healths.send_if_modified(|checks| {
@@ -58,17 +62,19 @@ impl GroupChecks {
         health
     }
 
-    /// Returns what a check warns of without changing the health.
+    /// Returns the warning text of the check `id`, if it has a warning that does not affect the
+    /// health.
     pub(crate) fn warning(&self, id: &str) -> Option<String> {
         self.warnings.borrow().get(id).cloned()
     }
 
-    /// Returns whether the agent does not show a check that is bound to a session.
+    /// Returns whether the session-bound check `id` is invisible, so that its warnings go
+    /// unnoticed.
     pub(crate) fn is_hidden(&self, id: &str) -> bool {
         self.hidden.borrow().contains(id)
     }
 
-    /// Forgets the checks that nobody listens to, and returns the IDs of the others.
+    /// Drops the checks that have no subscriber, and returns the IDs of the rest.
     fn in_use(&self) -> BTreeSet<String> {
         self.healths.send_if_modified(|checks| {
             checks.retain(|_, sender| !sender.is_closed());
@@ -82,8 +88,9 @@ impl GroupChecks {
     }
 }
 
-/// Reports, for ever, what the checks of the groups and the watched check say about this host's
-/// health. Without such checks it asks nothing. A change in the catalog makes it ask at once.
+/// Polls the agent for all checks in use, and publishes the resulting health by check ID. Never
+/// returns. It sends no requests while no check is in use, and polls at once when the catalog
+/// changes.
 pub(super) async fn follow(
     wanted: impl Fn() -> Wanted,
     groups: &GroupChecks,
@@ -144,7 +151,8 @@ pub(super) async fn follow(
 mod tests {
     use super::*;
 
-    /// Otherwise the death of the first of several remote endpoints would keep every host from leading.
+    /// If an unknown state were treated as unhealthy here, losing the first of several remote
+    /// agents would keep every host from leading.
     #[test]
     fn where_the_session_suffices_only_a_warning_counts() {
         let (bad, failing) = (

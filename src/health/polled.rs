@@ -1,4 +1,4 @@
-//! Pure: turns the agent's answers about one check into a health.
+//! Pure: derives a health value from the Consul agent's successive reports of one check.
 
 use std::time::Duration;
 
@@ -9,19 +9,19 @@ use vip_core::election::time::Timestamp;
 use super::judge::{self, Listed, Shown, Warning};
 use crate::config::CheckMode;
 
-/// How long a check that passed may be missing, or critical without output, before that counts. An
-/// agent that reloads removes its checks and adds them again, and answers meanwhile.
+/// How long a previously passing check may be missing, or critical without output, before the host
+/// becomes unhealthy. A Consul agent briefly removes its checks during a reload.
 const BLIP: Duration = Duration::from_millis(900);
 
-/// A check that the agent is asked about.
+/// The state of one check that is polled from the Consul agent.
 pub(super) struct PolledCheck {
     id: String,
     judge: CheckJudge,
     blip_since: Option<Timestamp>,
-    /// What it warned of in the last answer that the judge has got.
+    /// The check's warning in the last accepted response from the agent, if any.
     warning: Option<Warning>,
-    /// Whether the agent has not shown a check that is bound to the session, so that its warnings
-    /// go unnoticed. An agent never lists a check that only the catalog has.
+    /// Whether this session-bound check is listed by neither the agent nor the catalog, so that its
+    /// warnings go unnoticed. Catalog-only checks are never listed by an agent, and are not hidden.
     pub(super) is_hidden: bool,
 }
 
@@ -41,7 +41,7 @@ impl PolledCheck {
         self.judge.interrupted(now);
     }
 
-    /// Takes an answer of the agent; `None` if it has refused to show its checks.
+    /// Processes one poll of the agent. `shown` is `None` if the agent denied access to its checks.
     pub(super) fn take(
         &mut self,
         now: Timestamp,
@@ -91,12 +91,13 @@ impl PolledCheck {
         if mode == CheckMode::Session || self.judge.was_seen() {
             return by_agent;
         }
-        // No session guards this check. It may be one that only the catalog has, like `serfHealth`.
+        // The agent has never listed this check, and no session enforces it. Consult the catalog
+        // too, since some checks, like `serfHealth`, exist only there.
         let by_catalog = self.own(listed).map(|listed| listed.health.clone());
         judge::sum([by_catalog.unwrap_or_default(), by_agent])
     }
 
-    /// Returns what the check warns of without changing the health.
+    /// Returns the check's warning text, if it has a warning that does not affect the health.
     pub(super) fn harmless_warning(&self, now: Timestamp) -> Option<String> {
         let warning = self.warning.as_ref().filter(|it| !it.is_failure)?;
         (self.judge.verdict(now) == Verdict::Passing).then(|| warning.what.text.clone())
@@ -108,7 +109,8 @@ impl PolledCheck {
             Seen::Critical { output } => output.is_empty(),
             Seen::Missing => true,
         };
-        // An agent tells the catalog nothing while it reloads.
+        // A reloading agent does not update the catalog, so a state that the catalog confirms is
+        // real.
         let in_catalog = self.own(listed).and_then(|listed| listed.seen.as_ref());
         has_no_result && in_catalog != Some(seen) && self.judge.verdict(now) == Verdict::Passing
     }
@@ -124,9 +126,12 @@ mod tests {
 
     use super::*;
 
-    /// Plays one answer for each poll, and returns the health after each. Answers: `p`assing,
-    /// `s`ilently critical, `m`issing, missing after a `r`estart, a `d`enied request,
-    /// `w`arning, and a script's e`x`it with 1.
+    /// Simulates one poll per character of `answers`, and returns one character for the health
+    /// after each.
+    ///
+    /// Input: `p` passing, `s` critical without output, `m` missing, `r` missing after a restart,
+    /// `d` denied, `w` warning, `x` script exited with 1. Output: `+` good, `!` good with a
+    /// warning, `?` unknown or stale, `<` failing, `-` bad.
     fn healths(mode: CheckMode, in_catalog: Option<Seen>, answers: &str) -> String {
         let listed = Listed {
             id: Some("db".to_owned()),
@@ -208,7 +213,7 @@ mod tests {
     fn only_the_warning_of_a_script_lowers_the_priority() {
         for mode in [CheckMode::Session, CheckMode::Watch] {
             assert_eq!(healths(mode, None, "pwpxpx"), "+!+<+<");
-            // A reload of the agent does not make the host look well.
+            // An agent reload does not make a failing host appear healthy.
             assert_eq!(healths(mode, None, "xmxsssp"), "<<<<<-+");
         }
     }

@@ -1,4 +1,4 @@
-//! Applier: runs the local probe again and again.
+//! Applier: runs the local health probe periodically.
 
 use std::future::Future;
 use std::time::Duration;
@@ -13,17 +13,18 @@ use super::rise::HealthCounter;
 use crate::config::duration::Go;
 use crate::config::{Probe, ProbeTarget};
 
-/// How long the last answer stays valid while the probe cannot be started. A healthy host may be
-/// out of processes for a moment; one that can start none for this long is not healthy.
+/// How long the last result stays valid while the probe cannot be started. A healthy host may
+/// briefly hit its process limit, but one that cannot start a process for this long is unhealthy.
 const BLIND: Duration = Duration::from_secs(60);
 
-/// The result of one try.
+/// The result of one run of a health probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ProbeResult {
-    /// The probe has answered, or has run into its timeout. An error is the reason, worded so that
-    /// it continues the name of the check, such as `health-url`.
+    /// The probe has finished or timed out. An error is worded to follow the probe's option name,
+    /// as in `health-url answered 503`.
     Answered(Result<(), Explanation>),
-    /// The probe could not be started, or systemd did not answer it, so nothing new is known; with the reason.
+    /// The health is unknown, because the probe could not be started or systemd did not respond.
+    /// Contains the reason.
     NotAsked(String),
 }
 
@@ -33,7 +34,7 @@ impl ProbeResult {
         Self::Answered(Err(why.into()))
     }
 
-    /// Puts what was tried before the reason.
+    /// Prefixes a failure's reason with the name of the probe `what`.
     pub(super) fn about(self, what: &ProbeTarget) -> Self {
         match self {
             Self::Answered(answer) => {
@@ -50,12 +51,13 @@ pub(super) trait Ask: Send {
     fn ask(&mut self) -> impl Future<Output = ProbeResult> + Send;
 }
 
-/// Runs the probe for ever, one try at a time. The interval counts from start to start; a try that
-/// takes longer delays the next. The answers of `asking` must name what was tried.
+/// Runs the probe in a loop, and publishes the health on `report`. The interval is measured from
+/// start to start, and a longer run delays the next. Errors from `asking` must name the probe.
 pub(super) async fn follow(probe: &Probe, mut asking: impl Ask, report: &watch::Sender<Health>) {
     let mut known = report.borrow().clone();
     if let Health::Failing { reason: why, .. } = known {
-        // This host may lead, so after a reload that requires the check, the first answer decides.
+        // A `Failing` host may be leading. If a reload has made the probe mandatory, start from
+        // `Unknown`, so that the first result decides.
         known = if probe.only_prefers {
             Health::Bad(why)
         } else {
@@ -91,7 +93,8 @@ pub(super) async fn follow(probe: &Probe, mut asking: impl Ask, report: &watch::
         let health = match (rise.take(answer).clone(), probe.only_prefers) {
             (Health::Bad(reason), true) => Health::Failing {
                 reason,
-                // A try that runs into its timeout delays the next one.
+                // A run that times out delays the next one, so the effective interval may be the
+                // timeout.
                 interval: Some(probe.interval.max(probe.timeout)),
             },
             (health, _) => health,
@@ -109,7 +112,7 @@ pub(super) fn report_change<T: PartialEq>(report: &watch::Sender<T>, value: T) {
     });
 }
 
-/// Returns the reason for a try that ran into its timeout.
+/// Returns the failure reason for a probe that timed out.
 pub(super) fn too_late(timeout: Duration) -> String {
     format!("did not answer within {}", Go(timeout))
 }
@@ -145,8 +148,8 @@ mod tests {
         }
     }
 
-    /// Plays the answers. Returns when each was asked for, and each change of the health with its
-    /// time.
+    /// Runs the probe loop with scripted results. Returns the start time of each run, and each
+    /// health change with its time, in milliseconds.
     async fn play(
         answers: impl IntoIterator<Item = (u64, ProbeResult)>,
     ) -> (Vec<u128>, Vec<(u128, Health)>) {
@@ -216,7 +219,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn who_cannot_ask_believes_what_it_knew_for_a_minute() {
-        // 59.9 s without an answer, twice, with an answer in between.
+        // The probe cannot be started for 59.9 s, twice, with one success in between.
         let spell = || (0..600).map(|_| not_asked());
         let short = [good()].into_iter().chain(spell()).chain([good()]);
         let (_, changes) = play(short.chain(spell()).map(|tried| (0, tried))).await;
@@ -225,7 +228,7 @@ mod tests {
         let long = [good()].into_iter().chain((0..700).map(|_| not_asked()));
         let (_, changes) = play(long.map(|tried| (0, tried))).await;
         let reason = "health-command cannot be started, 3 times in a row".into();
-        // The first try that could not start was at 100 ms.
+        // The first failed start is at 100 ms; 60 s of grace and three failures follow.
         assert_eq!(changes, [(0, Health::Good), (60_300, Health::Bad(reason))]);
     }
 }

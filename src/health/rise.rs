@@ -1,9 +1,10 @@
-//! Pure: how many equal answers in a row change this host's health.
+//! Pure: debounces probe results. The health changes after `fall` failures or `rise` successes in a
+//! row.
 
 use vip_core::election::health::Health;
 use vip_store::explanation::Explanation;
 
-/// Counts the answers that contradict the current health.
+/// Counts consecutive probe results that contradict the current health.
 #[derive(Debug)]
 pub(super) struct HealthCounter {
     fall: u32,
@@ -15,7 +16,7 @@ pub(super) struct HealthCounter {
 }
 
 impl HealthCounter {
-    /// Starts with the health that is already known. If it is unknown, the first answer decides.
+    /// Creates a counter that starts from `health`. If that is unknown, the first result decides.
     pub(super) fn new(fall: u32, rise: u32, health: Health) -> Self {
         Self {
             fall,
@@ -26,7 +27,7 @@ impl HealthCounter {
         }
     }
 
-    /// Counts one answer, where an error contains the reason, and returns the health after it.
+    /// Records one probe result, and returns the updated health.
     pub(super) fn take(&mut self, answer: Result<(), Explanation>) -> &Health {
         if let Err(reason) = &answer
             && *reason != self.last
@@ -89,15 +90,15 @@ mod tests {
     #[test]
     fn answers_and_what_is_believed() {
         for (fall, rise, answers, expected) in [
-            // The first answer decides.
+            // The first result sets the health immediately.
             (3, 2, "+", "+"),
             (3, 2, "-", "-"),
-            // It takes the full number of answers, in a row.
+            // A change needs `fall` or `rise` consecutive results.
             (3, 2, "+---", "+++-"),
             (3, 2, "+--+--+---", "+++++++++-"),
             (3, 2, "-++", "--+"),
             (3, 2, "-+-+-++", "------+"),
-            // One answer is enough.
+            // With `fall` and `rise` of 1, every result sets the health.
             (1, 1, "+-+-", "+-+-"),
             // Counting starts again after each change.
             (3, 2, "+---++---", "+++--+++-"),

@@ -1,12 +1,14 @@
-//! Applier: reads the scripts of a check, and finds the lines that stop keepalived instead of failing. Nothing is run.
+//! Applier: scans health check scripts, without running them, for lines that stop keepalived
+//! instead of failing.
 //!
-//! Such a script exits with 0, so without keepalived its host would keep the address beside a dead service.
+//! Such a script exits with 0, so under vip-elector its host would keep the VIP although the
+//! service is down.
 
 use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
-/// How much of a file is read, how many files, and how many of their variables.
+/// Limits of the scan: bytes per file, number of files, and number of variable names tracked.
 const MOST_BYTES: usize = 256 * 1024;
 const MOST_FILES: usize = 16;
 const MOST_NAMES: usize = 32;
@@ -23,7 +25,8 @@ const SERVICE_MANAGERS: [&str; 7] = [
     "podman",
 ];
 
-/// Returns a sentence for each such line: in the command, in the files that it names, and in the `.sh` files that those name.
+/// Returns a warning for each line that stops keepalived. It scans `command`, the scripts that it
+/// names, and any `.sh` files that those name.
 pub(crate) fn stops_of_keepalived(command: &str) -> Vec<String> {
     let said = |place: &str| {
         format!("{place} stops keepalived to give the address up, and vip-elector would keep it")
@@ -33,7 +36,7 @@ pub(crate) fn stops_of_keepalived(command: &str) -> Vec<String> {
     for next in 0..MOST_FILES {
         let Some(path) = paths.get(next) else { break };
         let text = read(path.as_ref()).unwrap_or_default();
-        // Any other file may only be what the command looks at.
+        // Skip files that are not scripts; the command may only read them as data.
         if !text.starts_with("#!") && !path.ends_with(".sh") && !is_run_by(command, path) {
             continue;
         }
@@ -48,10 +51,11 @@ pub(crate) fn stops_of_keepalived(command: &str) -> Vec<String> {
     found
 }
 
-/// Returns the text of a script, and none for a compiled program.
+/// Returns the text of a script, or an empty string for a binary.
 pub(crate) fn read(path: &Path) -> io::Result<String> {
     let (about, mut bytes) = (fs::metadata(path)?, Vec::new());
-    // A pipe, a device or a file of the kernel may never end. None of them has a length.
+    // Read only non-empty regular files, since reading a pipe, device or `/proc` file may never
+    // end.
     if about.is_file() && about.len() > 0 {
         bytes = vip_base::file::read_start(&File::open(path)?, MOST_BYTES)?;
     }
@@ -84,11 +88,13 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
 struct Statement<'a> {
     line: usize,
     text: &'a str,
-    /// Whether `||` follows, so that the next one is skipped if this one succeeds.
+    /// Whether `||` follows this statement, so that the next statement is skipped if this one
+    /// succeeds.
     has_fallback: bool,
 }
 
-/// Returns the statements, without comments and those that only print or wait.
+/// Splits a shell script into statements, omitting comments and statements that only print or
+/// sleep.
 fn statements(text: &str) -> impl Iterator<Item = Statement<'_>> {
     let all = text.lines().zip(1..).flat_map(|(mut rest, line)| {
         std::iter::from_fn(move || {
@@ -129,7 +135,8 @@ fn statement_length(line: &str) -> usize {
     line.len()
 }
 
-/// Returns the words of a pipeline, but for the commands that print, wait or leave lines out.
+/// Returns the words of a shell pipeline, omitting commands that only print or sleep, and
+/// `grep -v`.
 fn deeds(statement: &str) -> impl Iterator<Item = &str> {
     let acting = statement.split('|').filter(|command| {
         let program = words(command).find(|word| !["then", "else", "do"].contains(word));
@@ -161,7 +168,7 @@ fn stopping_lines(text: &str) -> Vec<usize> {
         if !has(&names) {
             continue;
         }
-        // A variable may stand for keepalived's name or process id.
+        // Track variables assigned here, since they may hold keepalived's name or PID.
         let variable = text.trim().split_once('=').map(|(name, _)| name);
         names.extend(variable.filter(|_| names.len() < MOST_NAMES));
         let is_managed =
@@ -173,7 +180,8 @@ fn stopping_lines(text: &str) -> Vec<usize> {
                 .any(|signal| text.contains(signal));
         let stops = kills || is_managed && has(&["stop", "--now"]);
         let then_fails = !has_fallback && statements.peek().is_some_and(|next| fails(next.text));
-        // A restart would bring keepalived back, whatever follows it.
+        // A stop is acceptable if the script then fails. A restart never is, since it would start
+        // keepalived again.
         if stops && !then_fails || is_managed && has(&["restart"]) {
             lines.push(line);
         }

@@ -1,4 +1,5 @@
-//! Applier: tries the checks that a reload would add or change, beside those in force.
+//! Applier: test-runs the health checks that a reload would add or change, while the active ones
+//! keep running.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,13 +15,15 @@ use super::probe::{Ask, ProbeResult, too_late};
 use super::{checks, url};
 use crate::config::{Config, Probe, ProbeTarget};
 
-/// A check's own timeout may be an hour, but who has asked for the reload waits for a minute.
+/// The time limit for a test run. A check's own timeout may be an hour, but the client that
+/// requested the reload waits only a minute.
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// How many checks Consul is asked for at the same time.
+/// The maximum number of concurrent check queries to Consul.
 const AT_ONCE: usize = 16;
 
-/// Tries the parts of the probe that are new or newly required, and returns why one fails. Cancel safe.
+/// Runs the parts of the health probe that are new or newly mandatory. Returns the reason if one
+/// fails. Cancel safe.
 pub(crate) async fn try_probe(old: &Config, new: &Config) -> Option<String> {
     let probe = new.probe.as_ref()?;
     let (was, is) = (&old.health_tls.tls, &new.health_tls.tls);
@@ -29,7 +32,8 @@ pub(crate) async fn try_probe(old: &Config, new: &Config) -> Option<String> {
         .probe
         .as_ref()
         .filter(|it| it.timeout <= probe.timeout && (probe.only_prefers || !it.only_prefers));
-    // The others are left alone: a command may not bear to run twice at a time.
+    // Skip unchanged parts: they are already running, and a command may not be safe to run
+    // concurrently.
     let changed = probe.what.parts().iter().filter(|part| {
         known.is_none_or(|it| !it.what.parts().contains(part))
             || has_new_trust && matches!(part, ProbeTarget::Url(_))
@@ -46,7 +50,7 @@ pub(crate) async fn try_probe(old: &Config, new: &Config) -> Option<String> {
     }
 }
 
-/// Returns the IDs of Consul's checks that are new to some groups, each with the names of these.
+/// Returns the Consul check IDs that `new` adds to a group, each with the names of those groups.
 pub(crate) fn new_check_ids<'a>(
     old: &Config,
     new: &'a Config,
@@ -67,7 +71,8 @@ pub(crate) fn new_check_ids<'a>(
     ids
 }
 
-/// Returns for each of these checks why it is not seen passing, if that is so. Cancel safe.
+/// Queries each Consul check in `ids`. Returns `None` for each that passes, and otherwise the
+/// reason. Cancel safe.
 pub(crate) async fn try_check_ids(ids: &[&str], store: &AnyAdmin) -> Vec<Option<String>> {
     let Any::Consul(client) = store else {
         return vec![None; ids.len()];

@@ -1,7 +1,8 @@
-//! Applier: finds out what `systemctl is-active` says of a service.
+//! Applier: the `health-unit` probe, which gets a service's state from `systemctl is-active`.
 //!
-//! In the units' sandbox `systemctl` does not reach systemd, so `vip-elector-is-active.socket` runs it for us. Where that
-//! socket is missing, we run it ourselves. Where that fails too, we only see whether the service has been started.
+//! Inside the daemon's sandbox, `systemctl` cannot reach systemd, so `vip-elector-is-active.socket`
+//! runs it for us. If that socket is missing, we run `systemctl` directly. If that fails too, we
+//! only check whether the service has been started.
 
 use std::io;
 use std::path::Path;
@@ -18,32 +19,35 @@ use vip_store::explanation::Explanation;
 use super::probe::{Ask, ProbeResult, too_late};
 use crate::process::command::Running;
 
-/// What to do if systemd cannot be asked.
+/// The advice shown to the operator when systemd cannot be queried.
 pub(crate) const UNIT_ADVICE: &str = "see that systemd answers, and that the units of this version are installed; then run \
      `systemctl enable --now vip-elector-is-active.socket`";
 
 const SOCKET: &str = "/run/vip-elector-is-active.sock";
 
-/// systemd (236 and later) keeps a link here for each service, from its start until it has stopped or failed, and none for
-/// an alias. The directory is in memory, so nothing waits.
+/// The directory in which systemd (236 and later) keeps a symlink for each service, from its start
+/// until it stops or fails. Aliases have none. It is on tmpfs, so reading it never blocks.
 const LINKS: &str = "/run/systemd/units";
 
-/// How much of an answer is read, in bytes.
+/// The maximum number of bytes read from the output of `systemctl is-active`.
 const LONGEST_ANSWER: u64 = 160;
 
-/// A state such as `activating`, or why there is none.
+/// A systemd unit state such as `activating`, or the reason why the query failed.
 type State = Result<String, String>;
 
-/// A service that has to be active.
+/// A health probe that passes while a systemd service is active.
 pub(super) struct UnitProbe<'a> {
     name: &'a str,
     timeout: Duration,
-    /// Kept, because systemd starts a service for each connection, and logs that.
+    /// The connection to the helper socket. It is reused, because systemd starts and logs a service
+    /// for each new connection.
     connection: Option<UnixStream>,
-    /// A question outlasts its try, so that a systemd that is slower than the timeout is still heard.
+    /// The query in flight. It is kept after a timeout, so that a slow response from systemd is
+    /// still used by a later run.
     question: Option<BoxFuture<'a, (Option<UnixStream>, State)>>,
     has_answered: bool,
-    /// Whether the name has ever had a link. Then it is no alias, and a missing link means that the service has ended.
+    /// Whether the unit has ever had a symlink in `LINKS`. If so, its name is not an alias, and a
+    /// missing symlink means that it has stopped.
     had_link: bool,
     has_warned: bool,
 }
@@ -61,7 +65,7 @@ impl<'a> UnitProbe<'a> {
         }
     }
 
-    /// Returns `None` if there is no answer yet. Cancel safe.
+    /// Queries the unit's state. Returns `None` on a timeout. Cancel safe.
     async fn state(&mut self) -> Option<State> {
         let ask = || Box::pin(ask_systemd(self.name, self.connection.take(), false)) as _;
         let question = self.question.get_or_insert_with(ask);
@@ -81,8 +85,8 @@ impl Ask for UnitProbe<'_> {
                 self.has_answered = true;
                 judge(&state)
             }
-            // The socket to systemd may not be running, for example under a unit file that an
-            // earlier release installed. Such a host must still be able to lead.
+            // Fall back to the unit's symlink. The helper socket may be missing, for example with
+            // unit files from an earlier release, and such a host must still be able to lead.
             Some(Err(error)) if !self.has_answered => {
                 if !std::mem::replace(&mut self.has_warned, true) {
                     warn!(
@@ -95,14 +99,15 @@ impl Ask for UnitProbe<'_> {
                 ProbeResult::Answered(link)
             }
             _ if self.had_link && link.is_err() => ProbeResult::Answered(link),
-            // systemd is silent during a daemon-reload or a reexec, often on all hosts at once. Its services go on.
+            // Treat this as unknown rather than failed: systemd does not respond during a
+            // daemon-reload or reexec, often on all hosts at once, while its services keep running.
             Some(Err(why)) => unknown(&why),
             None => unknown(&too_late(self.timeout)),
         }
     }
 }
 
-/// Asks once, without another thread, which the kernel may refuse.
+/// Queries the unit's state once. It uses the current thread, because spawning another may fail.
 pub(super) async fn try_once(name: &str, limit: Duration) -> ProbeResult {
     match timeout(limit, ask_systemd(name, None, true)).await {
         Ok((_, Ok(state))) => judge(&state),
@@ -114,7 +119,8 @@ pub(super) async fn try_once(name: &str, limit: Duration) -> ProbeResult {
     }
 }
 
-/// Passes the states for which `is-active` exits with 0. The status itself is not used: in a chroot, it is always 0.
+/// Converts a unit state to a probe result, passing the states for which `is-active` exits with 0.
+/// The exit status itself is not used, because it is always 0 in a chroot.
 fn judge(state: &str) -> ProbeResult {
     ProbeResult::Answered(match state {
         "active" | "reloading" | "refreshing" => Ok(()),
@@ -130,14 +136,16 @@ fn unknown(why: &str) -> ProbeResult {
     ProbeResult::NotAsked(format!("cannot be seen, because systemctl {why}"))
 }
 
-/// Also returns the connection for the next question.
+/// Queries a unit's state through the helper socket, or else by running `systemctl`. Also returns
+/// the connection if it can be reused.
 async fn ask_systemd(
     name: &str,
     connection: Option<UnixStream>,
     on_this_thread: bool,
 ) -> (Option<UnixStream>, State) {
     match ask_socket(name, connection).await {
-        // The rest of a line that was cut would be taken for the next answer.
+        // Drop the connection after a truncated line, whose rest would be read as the next
+        // response.
         Ok((connection, line)) => (line.ends_with('\n').then_some(connection), state_in(&line)),
         Err(_) => (None, run_systemctl(name, on_this_thread).await),
     }
@@ -157,7 +165,8 @@ async fn ask_socket(
 }
 
 async fn run_systemctl(name: &str, on_this_thread: bool) -> State {
-    // A sandbox that hides process 1 looks like a chroot to systemctl. The configuration allows no quote in a name.
+    // `SYSTEMD_IGNORE_CHROOT` is needed because systemctl mistakes a sandbox that hides PID 1 for a
+    // chroot. Quoting is safe, since the configuration rejects quotes in unit names.
     let command = format!(
         "SYSTEMD_IGNORE_CHROOT=1 SYSTEMD_LOG_LEVEL=err exec systemctl is-active -- '{name}'"
     );
@@ -181,7 +190,8 @@ async fn first_line(from: impl AsyncRead + Unpin) -> io::Result<String> {
     }
 }
 
-/// A state is one word; anything else is a complaint.
+/// Parses a line from `systemctl is-active`. A state is one lowercase word; anything else is an
+/// error message.
 fn state_in(line: &str) -> State {
     let line = line.trim();
     match !line.is_empty() && line.bytes().all(|byte| byte.is_ascii_lowercase()) {

@@ -1,4 +1,4 @@
-//! Applier: requests a URL as the probe.
+//! Applier: the health probe that sends an HTTP GET to `health-url`.
 
 use std::time::Duration;
 
@@ -14,11 +14,11 @@ use vip_store::tls::{Certificates, Server};
 use super::probe::{Ask, ProbeResult, too_late};
 use crate::config::HealthTls;
 
-/// How much of an answer's body is read, in bytes. A connection is reused for the next try if its
-/// answer was read to the end.
+/// The maximum number of bytes read from a response body. The connection is only reused if the body
+/// was read completely.
 const MAX_BODY: usize = 64 * 1024;
 
-/// The settings of TLS, which a reload replaces.
+/// The TLS settings for `health-url`, which a reload may replace.
 pub(crate) type TlsSettings = watch::Receiver<HealthTls>;
 
 /// Returns settings that never change.
@@ -26,12 +26,13 @@ pub(super) fn fixed(tls: HealthTls) -> TlsSettings {
     watch::channel(tls).1
 }
 
-/// A URL that answers 2xx if this host is healthy.
+/// A health probe that passes if a URL returns HTTP 2xx.
 pub(super) struct UrlProbe {
     url: Url,
     timeout: Duration,
     tls: TlsSettings,
-    /// Created when it is first used, so that a failure to create it is a reason like any other.
+    /// The HTTP client. It is created lazily, so that a failure to create it is reported as a probe
+    /// failure.
     client: Option<Client>,
 }
 
@@ -64,8 +65,8 @@ impl UrlProbe {
             Some(client) => client,
             None => {
                 let (url, tls) = (self.url.clone(), self.tls.borrow_and_update().clone());
-                // On another thread, because it reads the system's trust store, and a lease cannot
-                // wait for a disk.
+                // Create the client on a blocking thread: it reads the system's trust store, and
+                // disk I/O must not delay lease renewals.
                 let made = spawn_blocking(move || Client::new(&url, tls)).await;
                 self.client.insert(made.map_err(cannot_ask)??)
             }
@@ -87,7 +88,8 @@ impl Client {
         let certificates =
             (url.scheme() == "https").then(|| Certificates::new(Server::HealthUrl, &tls, reread));
         let certificates = certificates.transpose().map_err(cannot_ask)?;
-        // Keeps earlier addresses: a slow name server says nothing about this host's health.
+        // `NamedHost` caches resolved addresses, so that a slow DNS server does not make this host
+        // unhealthy.
         let (host, trusted) = (url.domain().map(NamedHost::of), certificates.clone());
         let pool = Pool::new(move || {
             let builder = pool::builder(trusted.as_ref())
@@ -107,7 +109,8 @@ impl Client {
         let _waiting = connections.waiting();
         let send = || connections.client.get(url.clone()).send();
         let sent = match (send().await, &self.certificates) {
-            // A CA that was renewed in time costs no failed try.
+            // Retry at once if the certificates on disk were renewed, so that a CA rotation causes
+            // no failed probe.
             (Err(error), Some(certificates)) if certificates.renewed_after(&error).await => {
                 send().await
             }

@@ -1,4 +1,5 @@
-//! Applier: looks for the verdict whether the hooks of a takeover could start. It never runs them.
+//! Applier: checks, without running them, whether the `on-leader` and `on-address` hooks are
+//! executable. The result feeds the failover readiness verdict.
 
 use std::os::unix::fs::MetadataExt;
 use std::time::{Duration, UNIX_EPOCH};
@@ -14,7 +15,7 @@ use crate::status::checks::HookProgram;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(4);
 
-/// Looks again and again, for as long as it is polled.
+/// Inspects the hook programs periodically, and publishes the results on `board`. Never returns.
 pub(crate) async fn check(board: Board, hooks: watch::Receiver<Hooks>) {
     loop {
         let Hooks {
@@ -40,7 +41,7 @@ pub(crate) async fn check(board: Board, hooks: watch::Receiver<Hooks>) {
 fn inspect(command: String) -> HookProgram {
     let program = command.split_whitespace().next();
     let file = program.filter(|program| program.starts_with('/'));
-    // A copy may keep its modification time, and `chmod` does not change that.
+    // Use ctime, because a copy may preserve mtime, and `chmod` does not update it.
     let changed_at = file.and_then(|file| {
         let file = std::fs::metadata(file).ok()?;
         let (seconds, nanos) = (file.ctime().try_into(), file.ctime_nsec().try_into());

@@ -16,17 +16,18 @@ pub struct HookState {
     pub role: HookKind,
     /// The reason, as a sentence.
     pub reason: String,
-    /// The modify index of the trigger key that showed this host as the holder of the lock, the
-    /// last time that it led. It never falls.
+    /// The trigger key's modify index from the last time that this host acquired the lock. It never
+    /// decreases. `None` if this host has not led yet.
     pub term: Option<u64>,
     /// The trigger value of the leader, if there is one.
     pub leader: Option<String>,
 }
 
-/// Returns the state to report next, if `told` was reported last and `newest` is the current one.
+/// Returns the next state to run a hook for, given the last `reported` state and the `newest` one.
+/// Returns `None` if no hook is due.
 ///
-/// After it was reported that this host leads, the next report is always that it no longer does,
-/// even if it leads again by now. So what one hook has started, exactly one other hook ends.
+/// A leader state is always followed by a standby state, even if this host leads again by now. So
+/// every `on-leader` is matched by exactly one `on-standby`.
 pub(crate) fn next(reported: Option<&HookState>, newest: HookState) -> Option<HookState> {
     let Some(reported) = reported else {
         return Some(newest);
@@ -55,7 +56,7 @@ pub(crate) fn next(reported: Option<&HookState>, newest: HookState) -> Option<Ho
     }
 }
 
-/// Returns the state that ends a reported leadership.
+/// Returns the standby state to report after the leader state `led`.
 pub(super) fn after_leading(led: &HookState) -> HookState {
     HookState {
         role: HookKind::Standby,
@@ -65,21 +66,22 @@ pub(super) fn after_leading(led: &HookState) -> HookState {
     }
 }
 
-/// Derives the state of one group from its snapshots.
+/// Derives the hook state of one group from its status snapshots. It is unrelated to Patroni mode.
 #[derive(Debug, Default)]
 pub(crate) struct Follower {
     state: Option<HookState>,
-    /// The last term, which outlasts a time without a state.
+    /// The term in which this host last led. It is kept while `state` is `None`.
     term: Option<u64>,
-    /// Whether another program has had the address on this host, and it is still open who gets it next.
+    /// Whether another program has had the VIP on this host, and it is not yet decided which host
+    /// gets it next.
     may_inherit: bool,
 }
 
 impl Follower {
-    /// Returns this host's state; `None` while it is not known.
+    /// Updates and returns this host's hook state; `None` while it is unknown.
     ///
-    /// It has none while another program, such as keepalived, has the address on this host: the service is in use then, and
-    /// `on-standby` or `on-fault` may stop it.
+    /// The state is also `None` while another program, such as keepalived, has the VIP on this
+    /// host. The service is in use then, and `on-standby` or `on-fault` might stop it.
     pub(crate) fn follow(&mut self, group: &Snapshot) -> Option<HookState> {
         let held = (!group.about.vips.is_empty()).then_some(group.held);
         if held.is_some() && group.has_foreign_address && !self.is(HookKind::Leader) {
@@ -102,8 +104,8 @@ impl Follower {
         self.state.as_ref().is_some_and(|state| state.role == role)
     }
 
-    /// Returns the state of a host with the trigger value `own`. `held` says whether its address is
-    /// up, and is `None` if this daemon manages no address.
+    /// Updates and returns the hook state of the host named `own`. `held` is whether this host has
+    /// the VIP, or `None` if this daemon manages no VIP.
     fn take(
         &mut self,
         own: &str,
@@ -112,7 +114,8 @@ impl Follower {
         held: Option<bool>,
     ) -> Option<HookState> {
         if self.may_inherit {
-            // The end of a fault does not make a standby of a host that is about to lead.
+            // Clear any fault state, so that its end does not run `on-standby` on a host that is
+            // about to lead.
             self.state = None;
         }
         if let Some((role, reason, leader)) = self.role(own, status, term, held) {
@@ -140,8 +143,8 @@ impl Follower {
         let led = before.filter(|state| state.role == HookKind::Leader);
         let leader = status.holder.as_ref().map(|holder| holder.value.clone());
         if let Phase::Leading(_) = status.phase {
-            // For a leader, a missing address is no change: one that somebody removes is put back
-            // in a moment.
+            // A leader stays leader if its VIP goes missing, because the daemon adds it again at
+            // once.
             let led = led.is_some_and(|state| state.term == term);
             let new = !led && term.is_some() && held != Some(false);
             let reason = "this host holds the lock".to_owned();
@@ -164,7 +167,7 @@ impl Follower {
                 let other = status.occupant.or(status.old_holder)?;
                 Some((HookKind::Standby, other.to_string(), None))
             }
-            // Nobody leads at the moment, or nothing is known yet.
+            // Keep the last state while there is no leader, or the leader is not known yet.
             (None, _) => None,
         }
     }
@@ -191,7 +194,7 @@ fn fault(status: &Status) -> Option<String> {
         | StoreOperation::Joining
         | StoreOperation::Renewing
         | StoreOperation::Locking => Some(trouble.message.clone()),
-        // These do not keep the host from leading.
+        // Failures of these store operations do not keep the host from leading.
         StoreOperation::Watching
         | StoreOperation::Leaving
         | StoreOperation::Living

@@ -1,7 +1,8 @@
-//! Pure: the codes by which the format of the Go tool recognises our log events.
+//! Pure: the codes that identify log events for translation to the log format of vip-elector's Go
+//! implementation.
 //!
-//! A code is the `name:` of an event, as in `info!(name: code::STOPPING, ...)`. It is no field, so no
-//! format writes it, and the message of the event can be reworded freely.
+//! A code is the `name:` of an event, as in `info!(name: code::STOPPING, ...)`. It is not a field,
+//! so no format prints it, and the event's message can be reworded freely.
 
 /// A group starts.
 pub(crate) const GROUP_STARTED: &str = "group-started";
@@ -27,7 +28,7 @@ pub(crate) const CHECK_FAILING: &str = "check-failing";
 pub(crate) const RENEW_FAILED: &str = "renew-failed";
 /// The request that ends our session has failed.
 pub(crate) const DESTROY_FAILED: &str = "destroy-failed";
-/// Any other request has failed, except one that creates a session.
+/// A store request has failed, other than one that creates, renews or destroys a session.
 pub(crate) const REQUEST_FAILED: &str = "request-failed";
 
 #[cfg(test)]
@@ -43,7 +44,8 @@ mod tests {
         }
     }
 
-    /// An event that has lost its code is no longer translated, and the compiler does not notice.
+    /// The compiler does not notice if an event loses its code, which would stop its translation to
+    /// the Go log format.
     #[test]
     fn every_code_is_logged() {
         let sources = sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"));

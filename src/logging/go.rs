@@ -1,7 +1,8 @@
-//! Applier: writes the log in the format of the Go tool of the same name, for programs that read
-//! its log.
+//! Applier: writes the log in the format of vip-elector's Go implementation, for programs that
+//! parse that log.
 //!
-//! Each line has the format of Go's `log/slog`. The module [`words`] decides what it contains.
+//! Each line has the JSON format of Go's `log/slog`. The module [`words`] chooses the messages and
+//! fields.
 
 mod words;
 
@@ -29,11 +30,11 @@ use crate::config::Problems;
 /// Fields, in the order in which they are written.
 type Named = Vec<(&'static str, Value)>;
 
-/// The log in the format of the Go tool, on standard output.
+/// A tracing layer that writes Go-compatible log lines to standard output.
 pub(super) struct Go {
     out: Standard,
-    /// The fields that each group logged when it started: the Go tool repeats some of them later,
-    /// and we do not. Missing for groups that started before a reload turned this format on.
+    /// The fields from each group's start event, because the Go implementation repeats some of them
+    /// in later lines. Groups that started before a reload enabled this format have no entry.
     beginnings: Mutex<BTreeMap<String, Named>>,
 }
 
@@ -79,7 +80,8 @@ impl<S: Subscriber> Layer<S> for Go {
     }
 }
 
-/// Returns what the Go tool writes when it cannot start. Used before our log is running.
+/// Formats a startup error as the Go implementation would log it. This is used before logging is
+/// initialised.
 pub fn cannot_start(error: &(dyn Error + 'static)) -> String {
     match error.downcast_ref::<Problems>() {
         Some(Problems(problems)) => problems.iter().map(refused).map(Line::text).collect(),
@@ -111,7 +113,7 @@ impl Line {
         }
     }
 
-    /// Returns the line as it is written.
+    /// Serialises the line as JSON, with a trailing newline.
     fn text(self) -> String {
         let level = match self.level {
             // slog has no name for levels below DEBUG.

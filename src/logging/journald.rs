@@ -1,8 +1,8 @@
 //! Applier: writes entries to systemd's journal, in its native protocol
 //! (<https://systemd.io/JOURNAL_NATIVE_PROTOCOL/>).
 //!
-//! Each entry has a short timeout, because the election waits meanwhile. An entry that the journal
-//! does not accept goes to standard error instead.
+//! Each send has a short timeout, because it blocks the thread that runs the election. An entry
+//! that the journal does not accept goes to standard error instead.
 
 use std::io::{self, Write};
 use std::os::fd::AsFd;
@@ -20,7 +20,7 @@ use super::standard::{Standard, Writer};
 
 const SOCKET: &str = "/run/systemd/journal/socket";
 
-/// Timeout of an entry, as long as the journal accepts them.
+/// The send timeout for one entry. After a failed send, sends do not block until one succeeds.
 const PATIENCE: Duration = Duration::from_millis(50);
 
 /// The longest field name that the journal accepts.
@@ -35,10 +35,12 @@ pub(super) fn is_behind(stream: impl AsFd) -> bool {
         .is_some_and(|(said, found)| said == format!("{}:{}", found.st_dev, found.st_ino))
 }
 
-/// Prints why the program ends, before there is a log. The journal takes a line without a priority for mere information.
+/// Prints a fatal error to standard error before logging is initialised. Under journald, each line
+/// gets an error priority prefix, since it would otherwise be logged as info.
 ///
 /// # Errors
-/// When standard error does not take it.
+///
+/// Fails if standard error cannot be written.
 pub fn print_failure(text: &str) -> io::Result<()> {
     let prefix = match is_behind(io::stderr()) {
         true => format!("<{}>", priority(Level::ERROR)),
@@ -51,7 +53,7 @@ pub fn print_failure(text: &str) -> io::Result<()> {
 
 /// The connection to the journal.
 pub(super) struct Journald {
-    /// `None` only if this process may not have a socket.
+    /// The socket to journald; `None` if it could not be created.
     socket: Option<UnixDatagram>,
     /// Whether the journal did not accept the last entry.
     clogged: AtomicBool,
@@ -75,7 +77,7 @@ impl Journald {
         let Some(socket) = &self.socket else {
             return Err(io::ErrorKind::NotConnected.into());
         };
-        // Only one entry waits for a journal that hangs, and not each of them.
+        // After a failed send, do not block, so that a hung journald delays only one entry.
         socket.set_nonblocking(self.clogged.load(Ordering::Relaxed))?;
         let sent = socket.send_to(entry, SOCKET);
         self.clogged.store(sent.is_err(), Ordering::Relaxed);

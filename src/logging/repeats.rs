@@ -1,10 +1,9 @@
-//! Applier: keeps a repeated warning from filling the log.
+//! Applier: rate-limits repeated warnings, so that they do not fill the log.
 //!
-//! The first few warnings of a kind are written, and after that one line per window, which says how
-//! many more there were. Warnings are of the same kind if they come from the same place in the
-//! source and differ only in digits. Lines that answer a warning ([`REPEATED`]) are limited as well.
-//! Other lines below the level of a warning, and reports of transitions ([`TRANSITION`]), are always
-//! written.
+//! The first few warnings of a kind are written. After that, one line per window reports how many
+//! were suppressed. Warnings are of the same kind if they come from the same source line and differ
+//! only in digits. Recovery messages ([`REPEATED`]) are limited too. Other lines below the warning
+//! level, and state transitions ([`TRANSITION`]), are always written.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -20,13 +19,13 @@ use vip_base::lock::lock;
 use super::fields::Fields;
 use super::{REPEATED, TRANSITION};
 
-/// How long warnings of a kind are counted together.
+/// The rate-limiting window for each kind of warning.
 const WINDOW: Duration = Duration::from_secs(60);
 
 /// How many warnings of a kind are written in a window.
 const WRITTEN: u32 = 5;
 
-/// How many kinds are counted. Warnings of further kinds are all written.
+/// The maximum number of warning kinds tracked. Further kinds are not rate-limited.
 const KINDS: usize = 64;
 
 /// Counts the warnings that were written and those that were suppressed. Clones share the counts.
@@ -232,13 +231,13 @@ mod tests {
         };
         assert_eq!(account.close(after(60)), [sum]);
         assert_eq!(account.close(after(61)), []);
-        // A kind that goes on stays suppressed.
+        // A warning that keeps repeating stays suppressed in the next window.
         assert_eq!(
             judge(&mut account, after(62), "no answer within 9 ms"),
             Verdict::FirstHeld
         );
         account.close(after(120));
-        // A kind that has paused for a window starts again.
+        // After a whole window without that warning, it is written again.
         assert_eq!(
             judge(&mut account, after(180), "no answer within 1 ms"),
             Verdict::Write

@@ -1,8 +1,8 @@
-//! Applier: writes log lines to standard output and standard error, on a thread of its own.
+//! Applier: writes log lines to standard output and standard error from a dedicated thread.
 //!
-//! The disk of a log file may hang, and so may the reader of a pipe. A thread that logs never waits
-//! for that. Lines go into a queue, and when it is full they are lost and counted. The next line
-//! that finds room reports how many were lost.
+//! A log file's disk or a pipe's reader may hang, and must not block the threads that log. So lines
+//! go into a bounded queue, and are dropped and counted when it is full. The next line that fits is
+//! preceded by a report of how many were lost.
 
 use std::io;
 use std::os::fd::AsFd;
@@ -24,7 +24,7 @@ const QUEUE_SIZE: usize = 1024 * 1024;
 /// How long the process waits for its last lines before it exits.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// The thread that writes. Clones share it.
+/// A handle to the thread that writes log lines. Clones share the thread.
 #[derive(Clone, Debug)]
 pub(super) struct Writer {
     jobs: Sender<Job>,
@@ -43,11 +43,11 @@ enum Job {
     Write {
         stream: Arc<dyn AsFd + Send + Sync>,
         text: Vec<u8>,
-        /// How many lines are lost if this cannot be written: its own, and those that it reports as
-        /// lost.
+        /// The number of lines lost if this write fails: this line, plus the earlier losses that it
+        /// reports.
         lines: u64,
     },
-    /// Answered when all earlier jobs are done.
+    /// A flush request, which is acknowledged once all earlier jobs are done.
     Settle(Sender<()>),
 }
 
@@ -75,7 +75,7 @@ impl Writer {
     }
 }
 
-/// Runs until nothing can log any more.
+/// Processes write jobs until all senders are dropped.
 fn write_all(todo: &Receiver<Job>, account: &Account) {
     for job in todo {
         match job {
@@ -199,7 +199,7 @@ mod tests {
         }
         assert!(longest < PATIENCE, "{longest:?}");
 
-        // The stream is read again.
+        // Start draining the pipe, which unblocks the writer thread.
         let reading = thread::spawn(move || {
             let mut taken = String::new();
             reader.read_to_string(&mut taken).unwrap();
@@ -211,7 +211,8 @@ mod tests {
         let taken = reading.join().unwrap();
         let whole = taken.lines().filter(|it| it.len() == 1023).count();
         assert!((1024..1200).contains(&whole), "{whole}");
-        // Reported once, or twice if the pipe took some lines only after the queue was full.
+        // The loss is reported once, or twice if the pipe accepted some lines after the queue was
+        // full.
         let counts = taken.lines().filter_map(|it| it.strip_suffix(" lost"));
         let lost: usize = counts.map(|count| count.parse::<usize>().unwrap()).sum();
         assert_eq!(whole + lost, 3000);

@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 /// An address of this host, and the network it is in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct OwnAddress {
-    /// The address.
+    /// The IP address.
     pub address: IpAddr,
     /// The prefix length of its network.
     pub prefix: u8,
@@ -15,15 +15,14 @@ pub(crate) struct OwnAddress {
     pub lasts: bool,
 }
 
-/// Returns the address to publish for a socket that listens on `listen`.
+/// Returns the address to publish to other hosts for a socket that listens on `listen`.
 ///
-/// If `listen` names an address, that one is published. Otherwise it is one of `own`, which are the
-/// settled addresses of the interface that the virtual IP goes to, in the kernel's order. An
-/// address that lasts comes first; among those, one in the virtual IP's network, then one of its
-/// family, then any other.
+/// If `listen` has a specific IP, that is published. Otherwise the IP is chosen from `own`, the
+/// usable addresses of the VIP's interface in the kernel's order. Stable addresses are preferred;
+/// among those, one in the VIP's subnet, then one of its family, then any other.
 ///
-/// Virtual IPs are never chosen, because they move, nor are addresses that mean nothing on other
-/// hosts. Returns `None` if no address is left.
+/// VIPs are never chosen, because they move, and neither are loopback or link-local addresses.
+/// Returns `None` if no address qualifies.
 pub(crate) fn on_interface(
     listen: SocketAddr,
     vip: IpAddr,
@@ -46,12 +45,12 @@ pub(crate) fn on_interface(
         .map(|own| (own.address, listen.port()).into())
 }
 
-/// Returns the address to publish for a socket that listens on `listen`, on a host where another
-/// program holds the virtual IP, which may not be known here.
+/// Returns the address to publish to other hosts when another program manages the VIP, so that its
+/// interface may be unknown.
 ///
-/// If `listen` names an address, that one is published. Otherwise it is the first of `sources` that
-/// means something on other hosts. `sources` are the addresses that the kernel would send from, to
-/// Consul and then to anywhere.
+/// If `listen` has a specific IP, that is published. Otherwise it is the first of `sources` that
+/// other hosts can reach. `sources` are the source IPs of the routes to Consul, followed by those
+/// of the default routes.
 pub(crate) fn on_route(listen: SocketAddr, sources: &[IpAddr]) -> Option<SocketAddr> {
     if !listen.ip().is_unspecified() {
         return Some(listen);
@@ -62,8 +61,8 @@ pub(crate) fn on_route(listen: SocketAddr, sources: &[IpAddr]) -> Option<SocketA
         .map(|source| (*source, listen.port()).into())
 }
 
-/// Returns whether a socket for any address receives what is sent to this one: `[::]` receives both
-/// families.
+/// Returns whether a socket bound to the wildcard `listen` receives datagrams sent to `address`.
+/// `[::]` receives both families.
 const fn is_heard(listen: SocketAddr, address: IpAddr) -> bool {
     listen.is_ipv6() || address.is_ipv4()
 }
@@ -91,7 +90,7 @@ const fn same_family(one: IpAddr, other: IpAddr) -> bool {
     one.is_ipv4() == other.is_ipv4()
 }
 
-/// Returns whether an address is in the network of this one.
+/// Returns whether `address` is in the subnet of `own`.
 pub(crate) fn same_network(own: &OwnAddress, address: IpAddr) -> bool {
     let bits = |address: IpAddr| match address {
         IpAddr::V4(v4) => u128::from(v4.to_bits()) << (u128::BITS - u32::BITS),
@@ -129,7 +128,7 @@ mod tests {
         let v4 = "192.0.2.100";
         let v6 = "2001:db8::100";
         for (listen, vip, addresses, expected) in [
-            // The address that it listens on, whatever the interface has.
+            // A specific listen address is always used, whatever the interface has.
             (
                 "198.51.100.7:99",
                 v4,
@@ -145,7 +144,7 @@ mod tests {
                 Some("192.0.2.1:8547"),
             ),
             (ANY, v4, &["192.0.2.100/24"], None),
-            // Nor another group's virtual IP.
+            // Another group's VIP is not chosen either.
             (ANY, v4, &["192.0.2.99/32"], None),
             // Addresses in the virtual IP's network come first, in the kernel's order.
             (
@@ -166,7 +165,7 @@ mod tests {
                 &["2001:db8:1::1/64", "2001:db8::1/64"],
                 Some("[2001:db8::1]:8547"),
             ),
-            // Then addresses of its family.
+            // Next come addresses of the VIP's family.
             (
                 ANY,
                 v4,
@@ -213,7 +212,7 @@ mod tests {
                 &["2001:db8::1/64 for now"],
                 Some("[2001:db8::1]:8547"),
             ),
-            // Never an address that means nothing on other hosts.
+            // Loopback and link-local addresses are never chosen.
             (
                 ANY,
                 v4,

@@ -29,8 +29,8 @@ pub fn fresh_secret() -> Result<Secret, NoRandomness> {
     Ok(secret)
 }
 
-/// Returns what tells this machine from every other one, however they are called: a hash of its
-/// machine id (machine-id(5)), which itself should not leave the host. `None` if it has none.
+/// Returns an ID that is unique to this machine, regardless of its hostname; `None` if it has no
+/// machine-id(5). The ID is a hash, because the machine ID itself should not leave the host.
 pub(crate) fn machine() -> Option<MachineId> {
     let id = vip_base::file::read_text("/etc/machine-id").ok()?;
     let id = id.trim();
@@ -42,8 +42,8 @@ pub(crate) fn machine() -> Option<MachineId> {
     Some(MachineId(u64::from_be_bytes(*first)))
 }
 
-/// Returns the addresses that the kernel would send from, to each of these addresses and then to
-/// anywhere.
+/// Returns the source IPs that the kernel would use for each of `towards`, followed by those of the
+/// default routes.
 pub(crate) fn sources(towards: &[IpAddr]) -> Vec<IpAddr> {
     let destinations = towards.iter().copied().chain(ANYWHERE);
     destinations.filter_map(source_towards).collect()

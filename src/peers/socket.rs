@@ -1,28 +1,29 @@
-//! Driver: the only UDP socket of the process, with an inbox for each group.
+//! Driver: the process's single UDP socket for peers, with an inbox for each group.
 //!
 //! The daemon spawns [`PeerSocket::deliver`] as a single task. It reads datagrams, drops those
-//! without a valid signature, and puts the others into the inboxes of the groups that have the
-//! secret. The task ends when it is dropped, and is cancel safe: a datagram that was not read yet
-//! is lost silently, as any datagram may be.
+//! without a valid signature, and puts the rest into the inboxes of the groups that have the
+//! secret. The task ends when it is dropped, and is cancel safe: unread datagrams are lost, as any
+//! datagram may be.
 //!
-//! A flood of datagrams costs only the time to read them. They are read a few at a time, so that
-//! every other task gets its turn. None is logged above trace level, and none is stored before its
-//! signature is verified. An [`Inquiry`] has none, and is answered at once or not at all.
+//! A flood of datagrams costs only the time to read them. They are read in small batches, so that
+//! other tasks can run. None is logged above trace level, and none is stored before its signature
+//! is verified. An [`Inquiry`] is unsigned, and is answered immediately or not at all.
 //!
 //! # Many groups
 //!
 //! A heartbeat shows that the process behind a session is alive, and groups share sessions. So
-//! groups that share a secret receive each leader's heartbeats together. A group that has nothing to do but to
-//! vouch lets the socket do that, and is not woken; in a large process, only some heartbeats are answered at all. The newest
-//! one is kept for a group that is about to consider a leader silent.
+//! groups that share a secret also share each leader's heartbeats. An idle group lets the socket
+//! vouch for it (reply with a promise not to take the lock), and is not woken. In a process with
+//! many groups, only some heartbeats get a reply. The newest heartbeat is kept, so that a group can
+//! check it before declaring the leader dead.
 //!
-//! A question is sent once for all groups that have it, and the answer goes to all of them.
-//! Otherwise, a single datagram that is lost among those of a thousand groups would end the session
-//! of all. A question is answered once, by the first group that knows the host that asks, because a
-//! host that asks for one group need not be a candidate of another.
+//! A `Question`, which asks a peer whether it still receives a leader's heartbeats, is sent once
+//! for all groups, and the reply goes to all of them. Otherwise, losing one datagram among those of
+//! a thousand groups would end the session that they all share. An incoming `Question` is answered
+//! once, by the first group that knows its sender, since the sender need not belong to every group.
 //!
-//! In the other direction, the socket repeats the heartbeat of a group, once for all groups. It
-//! does so for a shorter time than other hosts wait before they consider a leader silent.
+//! On a leader, the socket repeats the heartbeat once for all groups. When the groups stop sending,
+//! the repeats continue for less than the other hosts' heartbeat timeout.
 
 mod audiences;
 mod confirms;
@@ -70,24 +71,24 @@ use crate::peers::wire::inquiry::Inquiry;
 use crate::peers::wire::list::{self, Part};
 use crate::peers::wire::{Key, SecretId, Unverified, vouch};
 
-/// The size of the socket's buffer in bytes. The usual one is full after 250 datagrams, and a host sends one
-/// for each address when it lists their clients. Heartbeats must find room among them.
+/// The size of the socket's receive buffer in bytes. The default holds about 250 datagrams, but a
+/// leader sends a list of client connections for each VIP, and these must not crowd out heartbeats.
 const BUFFER: usize = 1 << 20;
 
-/// How many datagrams are read before other tasks get their turn.
+/// The maximum number of datagrams read before yielding to other tasks.
 const TURN: usize = 32;
 
-/// A group that sends a heartbeat this often need not be woken when another host vouches for it: it is
-/// soon enough to take note of that with the next heartbeat.
+/// A group whose heartbeat interval is at most this long is not woken by heartbeat replies. It
+/// processes them when it sends its next heartbeat.
 const SOON: Duration = Duration::from_millis(50);
 
-/// How long to wait for the answer to a question.
+/// How long a sent `Question` is remembered in order to match its reply.
 const REMEMBERED: Duration = Duration::from_secs(5);
 
 /// The pause after a failed read, and the longest wait before heartbeats are checked again.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// The pause before a port is tried again that could not be had.
+/// The interval between attempts to bind the UDP port.
 const BIND_PAUSE: Duration = Duration::from_secs(1);
 
 /// The socket could not be opened.
@@ -101,7 +102,7 @@ pub struct BindError {
     pub source: io::Error,
 }
 
-/// Returns whether there is a carrier towards an address.
+/// A callback that returns whether the interface that leads to an IP address has a carrier.
 #[derive(Clone)]
 struct Carriers(Arc<dyn Fn(IpAddr) -> bool + Send + Sync>);
 
@@ -111,7 +112,7 @@ impl fmt::Debug for Carriers {
     }
 }
 
-/// Receives the lists that other hosts send.
+/// A callback that receives the lists of client connections that other hosts send.
 #[derive(Clone)]
 struct Lists(Arc<dyn Fn(Part) + Send + Sync>);
 
@@ -128,12 +129,13 @@ pub struct PeerSocket {
     bound: Arc<OnceLock<(AsyncFd<UdpSocket>, SocketAddr)>>,
     wanted: SocketAddr,
     inboxes: Arc<Mutex<BTreeMap<SecretId, SharedInboxes>>>,
-    /// Rings when an inbox is opened.
+    /// Notified when an inbox is opened.
     opened: Arc<Notify>,
     repeats: Arc<Mutex<BTreeMap<Route, Repeat>>>,
-    /// The questions that were sent recently.
+    /// The recently sent `Question` datagrams, which ask a peer whether it still hears a leader.
     questions: Arc<Mutex<VecDeque<Question>>>,
-    /// The questions that were answered recently: who asked about which leader, and the sequence.
+    /// The `Question` datagrams that were recently answered, each by its sender, leader and
+    /// sequence number.
     answered: Arc<Mutex<VecDeque<(Route, u64)>>>,
     /// The groups for which this process has ever sent a heartbeat.
     led: Arc<Mutex<BTreeSet<GroupId>>>,
@@ -145,21 +147,21 @@ pub struct PeerSocket {
     lists: Option<Lists>,
 }
 
-/// When the socket was read, and whether that was late.
+/// Tracks when the socket's task last ran, in order to detect pauses of this process.
 #[derive(Debug, Default)]
 struct Reading {
     last: Timestamp,
-    /// When it was last read after a pause in which this process was not running.
+    /// When the task last resumed after a pause of this process.
     resumed: Timestamp,
 }
 
-/// The receiver with its secret, and the session that the datagrams are about.
+/// A peer's address and secret, and the leader session that a datagram concerns.
 type Route = (SocketAddr, Secret, SessionId);
 
-/// A question that one of the groups has asked.
+/// A sent query about whether a peer still receives a leader's heartbeats.
 #[derive(Debug)]
 struct Question {
-    /// The receiver, and the leader that the question is about.
+    /// The peer that was queried, and the leader that the query concerns.
     route: Route,
     sequence: u64,
     at: Timestamp,
@@ -198,12 +200,14 @@ impl PeerSocket {
         };
         let failed = |source| BindError { listen, source };
         let socket = bound.map_err(failed)?;
-        // Without a capability, the buffer gets as large as the system's limit allows. A small one works, too.
+        // Without `CAP_NET_ADMIN`, use the largest buffer that the system allows. A small one works
+        // too.
         let _ = setsockopt(&socket, RcvBufForce, &BUFFER)
             .or_else(|_| setsockopt(&socket, RcvBuf, &BUFFER));
         socket.set_nonblocking(true).map_err(failed)?;
         let address = socket.local_addr().map_err(failed)?;
-        // Nothing waits for room to send. Tokio's own socket would wake the thread whenever a datagram has left.
+        // Register only for reads, since sends never wait. Tokio's `UdpSocket` would wake the
+        // thread after every sent datagram.
         #[expect(
             deprecated,
             reason = "the replacement is unsafe because a type may lie about its descriptor; \
@@ -233,11 +237,11 @@ impl PeerSocket {
         }
     }
 
-    /// Sends nothing to an address while there is no carrier towards it.
+    /// Suppresses sends to any IP for which `there` reports no carrier.
     ///
-    /// Otherwise the kernel would ask for that neighbour once a second, and so find it up to a
-    /// second after the carrier is back. Until then, the other host would hear nothing from this
-    /// one, which is long enough to consider it dead.
+    /// Otherwise the kernel would retry ARP or NDP for that peer once a second, and resolve it up
+    /// to a second after the carrier returns. That delay is long enough for the peer to declare
+    /// this host dead.
     #[must_use]
     pub(crate) fn with_carriers(
         self,
@@ -247,21 +251,21 @@ impl PeerSocket {
         Self { carriers, ..self }
     }
 
-    /// Passes each part of a list that another host sends to one of the groups to `take`, which
-    /// must return quickly.
+    /// Sets the callback for each received part of a list of client connections. `take` must return
+    /// quickly.
     #[must_use]
     pub(crate) fn with_lists(self, take: impl Fn(Part) + Send + Sync + 'static) -> Self {
         let lists = Some(Lists(Arc::new(take)));
         Self { lists, ..self }
     }
 
-    /// Returns the address that it listens on, with the port that the kernel chose if 0 was
-    /// requested.
+    /// Returns the socket's local address, with the port that the kernel chose if 0 was requested.
+    /// Until the socket is bound, returns the configured address.
     pub fn listen(&self) -> SocketAddr {
         self.bound_to().unwrap_or(self.wanted)
     }
 
-    /// The same, or `None` while the socket is not open.
+    /// Returns the socket's local address, or `None` if it is not bound yet.
     pub(crate) fn bound_to(&self) -> Option<SocketAddr> {
         self.bound.get().map(|(_, address)| *address)
     }
@@ -283,8 +287,8 @@ impl PeerSocket {
         self.open_inbox(secret, Some(interval), InboxState::of(group, true, is_slow))
     }
 
-    /// Opens the inbox of one of many groups that share this secret. It is woken only for some of the
-    /// heartbeats.
+    /// Opens the inbox of one of many groups that share this secret. The group is woken for only
+    /// some heartbeats.
     pub fn open_sparse(&self, secret: &Secret, interval: Duration, group: GroupId) -> Inbox {
         self.open_inbox(secret, Some(interval), InboxState::of(group, false, false))
     }
@@ -348,15 +352,15 @@ impl PeerSocket {
                     trace!(%error, "nothing can be heard from other hosts");
                     sleep(PAUSE).await;
                 }
-                // Everything was read, so the next wait lets other tasks run.
+                // The socket is drained, so the next wait yields to other tasks.
                 Err(_) => {}
                 Ok(()) => tokio::task::yield_now().await,
             }
         }
     }
 
-    /// Repeats the heartbeats that groups share, and tells them of silent leaders. Returns how long to wait before the
-    /// next call, or `None` if each group does both itself.
+    /// Sends the shared heartbeats that are due, and notifies groups whose leader's heartbeats are
+    /// overdue. Returns the delay until the next call, or `None` if no groups share heartbeats.
     fn keep_time(&self) -> Option<Duration> {
         let slots = lock(&self.inboxes);
         slots.values().find(|slot| slot.interval.is_some())?;
@@ -441,8 +445,8 @@ impl PeerSocket {
         count(&self.counts.overrun, lost);
     }
 
-    /// Signs and sends a datagram. If the kernel has no room, no route or no socket of that family,
-    /// the datagram is lost, as it may be anywhere on its way.
+    /// Signs and sends a datagram. It is dropped if the send buffer is full, there is no route, or
+    /// the socket does not support the address family.
     fn say(&self, contact: &Contact, datagram: &Datagram) {
         let key = self.vouching.key_of(&contact.secret);
         let asking = self.vouching.ask(contact.secret, &key, datagram);
@@ -488,7 +492,8 @@ impl Reading {
         self.last = now;
     }
 
-    /// While groups share heartbeats, it is read at least once every [`PAUSE`].
+    /// Returns whether the socket's task has missed a run. While groups share heartbeats, it runs
+    /// at least once every [`PAUSE`].
     fn is_late(&self, now: Timestamp) -> bool {
         now.since(self.last) > 2 * PAUSE
     }

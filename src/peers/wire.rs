@@ -1,19 +1,20 @@
-//! Pure: the format of the datagrams. All have the same length, except those of a [`list`] and those
-//! by which a host [vouches](vouch), and each is signed for one receiver. Only an [`inquiry`] (kinds 9 and 10) is not.
+//! Pure: the wire format of the datagrams between hosts. All have the same length, except a
+//! connection [`list`] and a [heartbeat reply](vouch). All are signed, except an [`inquiry`] (kinds
+//! 9 and 10).
 //!
 //! ```text
 //!  0  magic "vipe"             54  sequence
-//!  4  version                  62  a question, the group, or 0
+//!  4  version                  62  request ID, group ID, or 0
 //!  5  kind                     70  milliseconds, rounded up, or 0
 //!  6  id of the secret         74  HMAC-SHA256 of all before (RFC 2104)
 //! 22  sender's session        106  end
 //! 38  leader's session
 //! ```
 //!
-//! Numbers are in network byte order. A datagram that is not for this receiver is rejected by the
-//! cheapest check that can tell. [`Unverified::parse`] checks length, magic, version and kind. Then the
-//! caller looks up the [`Key`] by the secret's id. The signature is verified last, and nothing is
-//! allocated before that.
+//! Numbers are in network byte order. Invalid datagrams are rejected as cheaply as possible.
+//! [`Unverified::parse`] checks length, magic, version and kind. Then the caller looks up the
+//! [`Key`] by the secret's ID. The signature is verified last, and nothing is allocated before
+//! that.
 
 pub mod inquiry;
 pub mod list;
@@ -28,7 +29,7 @@ use vip_core::election::candidate::Secret;
 use vip_core::election::peer::{Datagram, GroupId, Message};
 use vip_core::election::session::SessionId;
 
-/// The length of every datagram in bytes, except those of a list.
+/// The length in bytes of every datagram, except connection lists, heartbeat replies and inquiries.
 pub const LENGTH: usize = SIGNED + SIGNATURE;
 
 const MAGIC: [u8; 4] = *b"vipe";
@@ -38,7 +39,7 @@ const HEARTBEAT: u8 = 1;
 const QUESTION: u8 = 2;
 const HEARD: u8 = 3;
 const GIVEN: u8 = 4;
-// 5 and 6 are the kinds of a list, and of a host that vouches.
+// Kinds 5 and 6 are defined in `list.rs` and `vouch.rs`.
 const ASKED: u8 = 7;
 const GIVING_WAY: u8 = 8;
 
@@ -207,14 +208,14 @@ impl<'a> Signed<'a> {
 
     /// Verifies the signature, and returns what follows the ID of the secret.
     fn open(&self, key: &Key) -> Option<&'a [u8]> {
-        // Takes the same time wherever the signatures differ.
+        // The comparison runs in constant time.
         hmac::verify(&key.hmac, self.body, self.signature).ok()?;
         self.body.get(MAGIC.len() + 2 + ID..)
     }
 }
 
-/// Converts to milliseconds. Rounds up, because a leader's patience must not get shorter. The
-/// longest time is 49 days.
+/// Converts to milliseconds, saturating at about 49 days. It rounds up, because a heartbeat timeout
+/// must never be shortened.
 fn milliseconds(time: Duration) -> u32 {
     u32::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(u32::MAX)
 }

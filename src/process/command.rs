@@ -1,5 +1,5 @@
-//! Applier: runs a shell command next to the daemon, and kills it together with all processes that
-//! it started.
+//! Applier: runs a shell command as a child of the daemon, and kills it together with its
+//! descendants.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -42,7 +42,8 @@ const REMOVED_VARIABLES: [&str; 11] = [
 /// number of threads is limited.
 static START_PERMIT: Semaphore = Semaphore::const_new(1);
 
-/// How long the result of a command waits for the start of its pipe's reader, which takes a millisecond unless the disk hangs.
+/// How long a command's result waits for the `cat` that drains its pipe to start. That takes a
+/// millisecond unless the disk hangs.
 const READER_STARTS_WITHIN: Duration = Duration::from_secs(1);
 
 /// How long the search for a command's descendants may take before its process group is killed
@@ -56,7 +57,7 @@ const SEARCH_TIMEOUT: Duration = Duration::from_millis(500);
 /// Background processes that still run after the shell has ended are left alone; see [`Self::release`].
 pub(crate) struct Running {
     child: Child,
-    /// See [`start_guard`].
+    /// A helper process that kills the command if the daemon dies; see [`start_guard`].
     guard: Option<Child>,
     starter: Starter,
     run: RunId,
@@ -68,7 +69,7 @@ pub(crate) struct Running {
 /// Which thread starts the processes of a command.
 #[derive(Clone, Copy)]
 enum Starter {
-    /// The current one, perhaps as another user and group.
+    /// The current thread, optionally switching to this user ID and group ID.
     Here(Option<(u32, u32)>),
     Blocking,
 }
@@ -94,8 +95,8 @@ impl Running {
         for (name, value) in environment {
             shell.env(name, value);
         }
-        // Before the pipe: thousands of commands may have to wait here, and a process has only so many
-        // open files.
+        // Get the permit before creating the pipe, so that thousands of waiting commands do not
+        // exhaust file descriptors.
         let permit = START_PERMIT.acquire().await;
         let output = printing_into_a_pipe(&mut shell).map_err(no_pipe)?;
         Ok((spawn(shell, command.to_owned(), permit).await?, output))
@@ -113,14 +114,15 @@ impl Running {
         }
         let ended = self.child.wait().await;
         if let Some(mut guard) = self.guard.take() {
-            // Before its input is closed.
+            // Kill the guard before its stdin closes, which would make it kill the process group.
             let _ = guard.start_kill();
         }
         ended.map_err(|error| format!("cannot be waited for: {error}"))
     }
 
-    /// Gives the pipe of an ended command to a process that discards what background processes still print. Without a reader,
-    /// their next line would kill them. That process outlives the daemon, and ends with the last of them.
+    /// Hands a finished command's output pipe to a `cat` process that discards the data. Without a
+    /// reader, the command's background processes would die of SIGPIPE when they print. The `cat`
+    /// outlives the daemon, and exits with the last of them.
     pub(super) async fn release(&self, pipe: pipe::Receiver) -> io::Result<()> {
         let start = |user| {
             let mut reader = new_shell(user);
@@ -170,7 +172,8 @@ impl Drop for Running {
     }
 }
 
-/// Returns how a command failed, as the continuation of `health-command`.
+/// Converts a failed exit status to a message that reads on after the option name, such as
+/// `exited with status 1`.
 pub(crate) fn check_exit_status(status: ExitStatus) -> Result<(), String> {
     match (status.code(), status.signal()) {
         (Some(0), _) => Ok(()),
@@ -180,7 +183,8 @@ pub(crate) fn check_exit_status(status: ExitStatus) -> Result<(), String> {
     }
 }
 
-/// Returns what to do if a command works by hand and fails in the sandbox of our units; `None` outside of that.
+/// Returns advice for a command that may be failing because of the systemd unit's sandbox; `None`
+/// if the daemon is not sandboxed.
 pub(crate) fn sandbox_advice() -> Option<&'static str> {
     let is_in_unit = std::env::var_os("UNIT_RUNTIME_DIRECTORY").is_some();
     (is_in_unit && !privileges::are_kept()).then_some(SCRIPTS_DROP_IN)
@@ -249,8 +253,10 @@ fn spawn_here(mut shell: Command, command: &str, starter: Starter) -> Result<Run
     })
 }
 
-/// Starts a process that kills a running command if the daemon dies, which closes its input. With `scripts.conf`, systemd does
-/// not do that, and an old hook would run beside those of the next daemon, without a timeout. The command runs even if this fails.
+/// Starts a helper that kills the command's process group when the daemon dies, which it detects by
+/// its stdin closing. With the drop-in `scripts.conf`, systemd does not kill the command, so an old
+/// hook would keep running without a timeout alongside the next daemon's. The command runs even if
+/// the helper cannot be started.
 fn start_guard(command: &Child) -> Option<Child> {
     let mut guard = new_shell(None);
     guard.process_group(i32::try_from(command.id()?).ok()?);

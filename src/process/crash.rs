@@ -6,14 +6,14 @@ use std::panic::Location;
 use std::thread;
 use std::time::Duration;
 
-/// The time that the last lines of the log need, if nothing blocks them.
+/// How long to wait before aborting, so that the log thread can write its queued lines.
 const LAST_LINES: Duration = Duration::from_millis(20);
 
-/// From this call on, a panic in any thread ends the process with SIGABRT.
+/// Makes a panic in any thread abort the process with SIGABRT.
 ///
-/// If only one task ended, the others would go on with its last state: for example, a host would
-/// count as healthy although nothing checks its health any more. Nothing is cleaned up: the kernel
-/// removes the address when its lifetime is over, and the next process continues with the session.
+/// If only the panicking task ended, the others would keep using its last state; for example, a
+/// host would stay healthy with no health check running. No cleanup is needed: the kernel removes
+/// the VIP when its lifetime expires, and the next process resumes the session.
 pub fn abort_on_panic() {
     std::panic::set_hook(Box::new(|panic| {
         let _ = writeln!(io::stderr(), "{}", say(panic.location(), panic.payload()));

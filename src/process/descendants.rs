@@ -18,7 +18,8 @@ use vip_base::lock::lock;
 /// The environment variable that holds a [`RunId`].
 pub(super) const VARIABLE: &str = "_RUN_ID";
 
-/// Limits the scans of `/proc`, because a process that we may not stop can fork without end.
+/// The maximum number of `/proc` scans, because a process that we lack permission to stop can keep
+/// forking.
 const MAX_SCANS: usize = 16;
 
 /// The commands that are stopped and wait to be killed, by the pid of their shell. One search

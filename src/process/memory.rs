@@ -1,8 +1,9 @@
-//! Applier: keeps the daemon running on a host that is short of memory.
+//! Applier: keeps the daemon responsive under memory pressure, by locking its code in RAM.
 //!
-//! Such a host drops code that is rarely used, and the lease then waits until a busy disk has read it again. So the program
-//! and its libraries are locked in memory. `mlockall` would also lock the heap and the stack of each thread, which reserve
-//! a gigabyte, and would end a process whose stack grows beyond its limit.
+//! Otherwise the kernel evicts rarely used code, and a lease renewal has to wait for a busy disk.
+//! Only the binary and its libraries are locked. `mlockall` would also lock the heap and every
+//! thread's stack, which reserve a gigabyte, and would kill the process if a stack grew beyond the
+//! limit.
 
 use std::ops::Range;
 use std::sync::LazyLock;
@@ -11,17 +12,18 @@ use std::{fs, io};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use vip_netlink::lock_in_memory;
 
-/// The kernel locks a range whole or not at all, and the code alone is above the usual limit of 8 MB. This is a multiple of
-/// each page size.
+/// The chunk size for `mlock`, a multiple of every page size. The kernel locks a range entirely or
+/// not at all, and the code alone exceeds the usual limit of 8 MB.
 const PIECE: usize = 64 << 10;
 
-/// Locks the files that this process has mapped. Call it before `CAP_IPC_LOCK` is given up.
+/// Locks the files that this process has mapped in RAM. Call this before dropping `CAP_IPC_LOCK`.
 ///
-/// The units raise only the hard limit, and the soft one is put back, so that commands run with the usual one.
+/// The systemd units raise only the hard `RLIMIT_MEMLOCK`. The soft limit is restored afterwards,
+/// so that child processes run with the usual one.
 pub(crate) fn lock_program() -> io::Result<()> {
     let (soft, hard) = getrlimit(Resource::RLIMIT_MEMLOCK)?;
     setrlimit(Resource::RLIMIT_MEMLOCK, hard, hard)?;
-    // Under a low limit, what fits is locked.
+    // Continue after an error, so that as much as fits under a low limit is locked.
     let lock_all = |maps: String| {
         mapped_files(&maps)
             .flat_map(pieces)
@@ -38,7 +40,8 @@ fn pieces(Range { start, end }: Range<usize>) -> impl Iterator<Item = Range<usiz
     starts.map(move |start| start..end.min(start.saturating_add(PIECE)))
 }
 
-/// Returns the readable parts of files in the text of proc_pid_maps(5). Our own code is first, since no other process keeps it in use.
+/// Returns the readable file mappings listed in proc_pid_maps(5). Our own code comes first, since
+/// no other process keeps it in the page cache.
 fn mapped_files(maps: &str) -> impl Iterator<Item = Range<usize>> {
     let mut parts = Vec::from_iter(maps.lines().filter_map(|line| {
         let mut fields = line.split_whitespace();
@@ -52,7 +55,8 @@ fn mapped_files(maps: &str) -> impl Iterator<Item = Range<usize>> {
     parts.into_iter()
 }
 
-/// Returns whether the OOM killer spares this process, as the units ask. A child inherits that. The first call reads `/proc`.
+/// Returns whether this process has a negative `oom_score_adj`, as set by the systemd units.
+/// Children inherit that protection from the OOM killer. The first call reads `/proc`.
 pub(super) fn is_spared() -> bool {
     static IS_SPARED: LazyLock<bool> = LazyLock::new(|| {
         fs::read_to_string("/proc/self/oom_score_adj").is_ok_and(|score| score.starts_with('-'))

@@ -1,11 +1,9 @@
-//! Applier: collects ended child processes that nothing else collects, if this process is number 1
-//! of a container.
+//! Applier: reaps orphaned processes when the daemon runs as PID 1 in a container.
 //!
-//! Process 1 inherits the processes that others leave behind, such as `something &` in a health
-//! command, or the children of a command that was killed. Each stays in the process table until it
-//! is collected, and when the container's limit is reached, no process can be started any more. Our
-//! own commands are not collected here, because the code that started them waits for their exit
-//! status.
+//! PID 1 inherits orphans, such as `something &` in a health command, or the children of a killed
+//! command. Each stays a zombie until it is reaped, and at the container's process limit nothing
+//! more can be started. Commands that the daemon started itself are not reaped here, because their
+//! callers wait for the exit status.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -19,23 +17,22 @@ use vip_base::lock::lock;
 
 use crate::process::privileges;
 
-/// How long to wait before looking again when one of our own commands has ended. The code that
-/// started it collects it within that time.
+/// The retry delay when the exited child is one of our own commands, whose caller will reap it.
 const OWN_COMMAND_DELAY: Duration = Duration::from_millis(10);
 
-/// How long to wait before looking again when there was no child process.
+/// The retry delay when there is no child process.
 const NO_CHILD_DELAY: Duration = Duration::from_secs(1);
 
 /// The running commands that this daemon started itself.
 static OWN_COMMANDS: Mutex<BTreeSet<Pid>> = Mutex::new(BTreeSet::new());
 
-/// Marks one of our own commands until this is dropped.
+/// A guard that keeps the orphan reaper from reaping a command that the daemon started.
 #[derive(Debug)]
 pub(crate) struct OwnCommand(Pid);
 
 impl OwnCommand {
-    /// Starts a command and marks it as our own. It cannot be collected here, even if it ends
-    /// immediately.
+    /// Starts a command and registers its PID atomically, so that the orphan reaper skips it even
+    /// if it exits immediately.
     pub(crate) fn start<T>(start: impl FnOnce() -> io::Result<(T, Pid)>) -> io::Result<(T, Self)> {
         let mut ours = ours();
         let (started, pid) = start()?;
@@ -50,7 +47,7 @@ impl Drop for OwnCommand {
     }
 }
 
-/// Starts a thread that collects all other child processes for as long as this process runs.
+/// Starts a thread that reaps all child processes except the daemon's own commands.
 ///
 /// # Errors
 ///
@@ -66,15 +63,15 @@ pub fn collect() -> io::Result<()> {
     Ok(())
 }
 
-/// Waits until a child process ends, and collects it unless it is one of our own commands. Returns
-/// how long to wait before the next call.
+/// Waits for a child to exit, and reaps it unless it is one of our own commands. Returns the delay
+/// before the next call.
 fn next() -> Duration {
-    // The process is not collected yet (`WNOWAIT`).
+    // `WNOWAIT` reports the child without reaping it.
     let ended = waitid(Id::All, WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT);
     match ended.map(|ended| ended.pid()) {
         Ok(Some(pid)) if ours().contains(&pid) => OWN_COMMAND_DELAY,
         Ok(Some(pid)) => {
-            // This only fails if the process was collected in the meantime.
+            // This only fails if the process was reaped in the meantime.
             let _ = waitpid(pid, Some(WaitPidFlag::WNOHANG));
             Duration::ZERO
         }

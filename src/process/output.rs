@@ -1,4 +1,4 @@
-//! Applier: reads the output of a command line by line, and keeps its last words.
+//! Applier: reads a command's output line by line, and keeps the last line for error messages.
 
 use std::convert::Infallible;
 use std::future;
@@ -27,9 +27,9 @@ const LAST_CHUNKS: usize = 32;
 #[derive(Debug, Default)]
 pub(crate) struct Failed {
     pub(crate) why: String,
-    /// Its exit status, if it has ended by itself.
+    /// The command's exit code; `None` if it was killed or never started.
     pub(crate) code: Option<i32>,
-    /// The last line that it has printed; empty if there is none.
+    /// The last non-empty line that the command printed; empty if there is none.
     pub(crate) said: String,
 }
 
@@ -74,7 +74,8 @@ impl<F: FnMut(&str)> Output<F> {
     pub(crate) async fn follow(&mut self) -> Infallible {
         while self.pipe.readable().await.is_ok() {
             match self.read(false) {
-                // A command that prints without end must not keep this thread from the elections.
+                // Yield, so that a command with endless output cannot starve the election on this
+                // thread.
                 Read::Some => tokio::task::yield_now().await,
                 Read::NothingYet => {}
                 Read::End => break,
@@ -111,7 +112,8 @@ impl<F: FnMut(&str)> Output<F> {
     fn read(&mut self, is_last: bool) -> Read {
         let mut chunk = [0; CHUNK];
         let read = match is_last {
-            // The runtime may not have noticed yet what a command has printed just before its end.
+            // Read the pipe directly, because tokio may not have seen it become readable just
+            // before the exit.
             true => nix::unistd::read(&self.pipe, &mut chunk).map_err(std::io::Error::from),
             false => self.pipe.try_read(&mut chunk),
         };

@@ -1,5 +1,5 @@
-//! Applier: restricts the process to the two capabilities that are needed to hold an address, or to
-//! none. For a command of root's, also to what the daemon's user may read.
+//! Applier: restricts the process to the two capabilities needed to manage a VIP, or to none. It
+//! also lets a CLI command run by root read files with the permissions of the daemon's user.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fs, io};
@@ -14,12 +14,13 @@ use thiserror::Error;
 use tracing::error;
 use vip_base::error_chain::Chain;
 
-/// How a service gets the capabilities: the package has a file for that.
+/// The advice on how to grant the capabilities to the systemd service, using the packaged drop-in.
 pub(crate) const DROP_IN: &str = "give the service AmbientCapabilities=CAP_NET_ADMIN CAP_NET_RAW, as the drop-in manage-vip.conf does: \
      copy it from /usr/share/doc/vip-elector/examples/vip-elector.service.d to the directory of the unit, like \
      /etc/systemd/system/vip-elector.service.d, then systemctl daemon-reload";
 
-/// Whether `--keep-privileges` is in force. Threads that a runtime starts have no other way to know.
+/// Whether `--keep-privileges` is set. It is global because threads started by a runtime have no
+/// access to the configuration.
 static ARE_KEPT: AtomicBool = AtomicBool::new(false);
 
 /// Why the process lacks privileges that it needs, or could not give up others.
@@ -92,7 +93,8 @@ pub(crate) fn restrict(manage_vip: bool) -> Result<(), Error> {
     Ok(())
 }
 
-/// Stands in place of [`restrict`] with `--keep-privileges`: commands get all that this process was started with.
+/// Used instead of [`restrict`] with `--keep-privileges`. It only checks for the needed
+/// capabilities, so child commands inherit all of this process's privileges.
 pub(crate) fn keep(manage_vip: bool) -> Result<(), Error> {
     ARE_KEPT.store(true, Ordering::Relaxed);
     require(manage_vip)
@@ -117,7 +119,8 @@ pub(crate) fn is_unrestricted(pid: u32) -> bool {
         && field(&pid.to_string(), "NoNewPrivs:") == Some(0)
 }
 
-/// Returns whether a process has a thread that may read every file, as a follower has.
+/// Returns whether any thread of a process has `CAP_DAC_READ_SEARCH`, as a daemon in Patroni mode
+/// does.
 pub(crate) fn reads_all_files(pid: u32) -> bool {
     let threads = fs::read_dir(format!("/proc/{pid}/task"))
         .into_iter()
@@ -129,7 +132,8 @@ pub(crate) fn reads_all_files(pid: u32) -> bool {
             "CapEff:",
         )
     });
-    // Anybody can have capabilities in a new user namespace. There is no way back from there, so that is looked at last.
+    // Any user can gain capabilities in a new user namespace. A process cannot leave one, so
+    // checking the namespace last avoids a race.
     sets.any(|set| set & Capability::CAP_DAC_READ_SEARCH.bitmask() != 0) && shares("user", pid)
 }
 
@@ -145,7 +149,7 @@ pub(crate) fn has_net_admin(pid: i32) -> bool {
         && caps::has_cap(Some(pid), CapSet::Permitted, Capability::CAP_NET_ADMIN).unwrap_or(false)
 }
 
-/// Returns a hexadecimal number in the status of a process.
+/// Reads the hexadecimal field `name` from `/proc/PROCESS/status`.
 fn field(process: &str, name: &str) -> Option<u64> {
     let status = fs::read_to_string(format!("/proc/{process}/status")).ok()?;
     let value = status.lines().find_map(|line| line.strip_prefix(name))?;
@@ -159,8 +163,9 @@ fn shares(kind: &str, pid: u32) -> bool {
     own.is_some() && own == its
 }
 
-/// Lets the calling thread, and the programs that it starts, see the files and processes that a service sees. Does nothing for
-/// a process in a container or in a user namespace: somebody else than root may have made its mounts.
+/// Moves the calling thread into the mount namespace of `pid`, so that it and its children see the
+/// same files as that service. Does nothing if `pid` is in another user or PID namespace, where an
+/// unprivileged user may control the mounts.
 pub(crate) fn enter_mounts_of(pid: u32) -> io::Result<()> {
     if shares("mnt", pid) || !shares("user", pid) || !shares("pid", pid) {
         return Ok(());
@@ -250,7 +255,7 @@ fn log_failure(restricted: Result<(), Error>) {
     }
 }
 
-/// What a user may do with files.
+/// The credentials that determine a process's file access.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct FileRights {
     pub(crate) user: u32,
@@ -271,7 +276,7 @@ impl FileRights {
             let line = status.lines().find_map(|line| line.strip_prefix(name))?;
             line.split_whitespace().map(|id| id.parse().ok()).collect()
         };
-        // The last of the four is the one that counts for files (proc(5)).
+        // The fourth ID in each line is the filesystem ID (proc(5)).
         let (users, groups) = (numbers("Uid:"), numbers("Gid:"));
         let rights = users.zip(groups).and_then(|(users, groups)| {
             Some(Self {
@@ -284,17 +289,17 @@ impl FileRights {
         rights.ok_or_else(|| io::ErrorKind::InvalidData.into())
     }
 
-    /// Returns the user and the group.
+    /// Returns the user ID and the group ID.
     pub(crate) const fn user(&self) -> (u32, u32) {
         (self.user, self.group)
     }
 
-    /// Does something with these rights. Only root may do that for another user; root itself keeps its
-    /// own. Call this while no other thread works, or has given capabilities up.
+    /// Runs `work` with these file permissions, which needs root unless they belong to the current
+    /// user. Call this only while no other thread is working or has dropped capabilities.
     ///
     /// # Errors
     ///
-    /// When the kernel refuses. Then nothing was done.
+    /// When the kernel refuses to switch credentials. In that case `work` has not run.
     pub(crate) fn during<T>(&self, work: impl FnOnce() -> T) -> Result<T, Error> {
         let root = Uid::effective();
         if self.user == root.as_raw() {
@@ -305,20 +310,22 @@ impl FileRights {
         let others: Vec<_> = self.groups.iter().copied().map(Gid::from_raw).collect();
         setgroups(&others).map_err(refused(what))?;
         let group = setfsgid(Gid::from_raw(self.group));
-        // With the user, the kernel takes the capabilities that open every file (capabilities(7)).
+        // Switching the fsuid also drops the capabilities that bypass file permissions
+        // (capabilities(7)).
         setfsuid(Uid::from_raw(self.user));
-        // These calls do not say whether they have worked; the next one returns what was in force.
+        // `setfsuid` and `setfsgid` report no errors, but a second call returns the ID in effect.
         let is_other = setfsuid(Uid::from_raw(self.user)).as_raw() == self.user
             && setfsgid(Gid::from_raw(self.group)).as_raw() == self.group;
         if self.reads_all {
-            // If this fails, the work reports the file that it cannot read.
+            // If this fails, `work` will report the file that it cannot read.
             let _ = caps::raise(None, CapSet::Effective, Capability::CAP_DAC_READ_SEARCH);
         }
         let done = is_other.then(work);
         setfsuid(root);
         setfsgid(group);
         setgroups(&groups).map_err(refused(what))?;
-        // The kernel opens the memory again where the user changes (prctl(2), PR_SET_DUMPABLE).
+        // Changing credentials resets the dumpable flag (prctl(2), `PR_SET_DUMPABLE`), so clear it
+        // again.
         conceal_memory()?;
         done.ok_or(Error::Refused {
             what,

@@ -1,4 +1,5 @@
-//! Applier: the one thread that may still read the files of other users after the process has given that up.
+//! Applier: a thread that keeps `CAP_DAC_READ_SEARCH`, to read other users' files after the rest of
+//! the process has dropped it.
 
 use std::io;
 use std::path::Path;
@@ -22,7 +23,8 @@ pub(crate) fn start() -> io::Result<()> {
     run(privileges::keep_reading)
 }
 
-/// Has that thread call `read`, and waits for it. A process without the thread calls it here.
+/// Runs `read` on the privileged reader thread, and waits for the result. If that thread was not
+/// started, runs it on the current one.
 pub(crate) fn run<T: Send + 'static>(read: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
     let Some(jobs) = JOBS.get() else {
         return Ok(read());
@@ -32,7 +34,7 @@ pub(crate) fn run<T: Send + 'static>(read: impl FnOnce() -> T + Send + 'static) 
     answered.recv().map_err(io::Error::other)
 }
 
-/// Does the same for one file or folder.
+/// Calls `read(path)` on the privileged reader thread.
 pub(crate) fn at<T: Send + 'static>(
     path: &Path,
     read: fn(&Path) -> io::Result<T>,

@@ -1,28 +1,30 @@
-//! Applier: gives a command to a shell in such a way that the command cannot find itself in the list of processes.
+//! Applier: passes a command to a shell without showing it in the shell's command line.
 //!
-//! `pgrep -f webd` would find `sh -c 'pgrep -f webd'`, and never fail.
+//! Otherwise `pgrep -f webd` would match its own `sh -c 'pgrep -f webd'`, and never fail.
 
 use std::path::Path;
 use std::process::Command;
 
 pub(super) const PATH: &str = "/bin/sh";
 
-/// The first arguments of a shell that gives up the daemon's protection from the OOM killer: a command may start anything.
-/// A second shell replaces it, and gets the arguments that follow.
+/// Shell arguments that reset `oom_score_adj` to 0, so that commands do not inherit the daemon's
+/// protection from the OOM killer. The shell then execs a second one with the remaining arguments.
 pub(super) const EXPOSE: [&str; 3] = [
     "-c",
     r#"echo 0 2>/dev/null >/proc/self/oom_score_adj; exec "$0" "$@""#,
     PATH,
 ];
 
-/// Holds the command until the shell has read it. The name is in the list of processes, so it has no word that a check looks for.
+/// The environment variable that carries the command to the shell. Its name appears in the process
+/// list, so it contains no word that a health check might grep for.
 const VARIABLE: &str = "_0";
 
-/// Gives a shell its arguments. This may block on the disk.
+/// Adds the arguments that make `shell` run `command`. This may block on the disk.
 pub(super) fn pass(shell: &mut Command, command: &str) {
     shell.arg("-c");
     if is_one_program(command) && replaces_itself(Path::new(shell.get_program())) {
-        // No shell is left to be found. `eval` would keep one, and the program would no longer lead its process group.
+        // The shell will exec the program, so no shell remains for `pgrep` to match. With `eval` it
+        // would remain, and the program would not be its process group's leader.
         shell.arg(command);
     } else {
         shell.arg(format!("eval \"unset {VARIABLE}; ${VARIABLE}\""));
@@ -52,7 +54,8 @@ pub(super) fn mask_command(line: &mut Vec<u8>) {
     *line = format!("{PATH}: {kept} ***").into_bytes();
 }
 
-/// Returns whether a shell is known to become its only command. Debian's dash stays beside it.
+/// Returns whether the shell is known to exec a single `-c` command instead of forking. Debian's
+/// dash forks.
 fn replaces_itself(shell: &Path) -> bool {
     let target = shell.canonicalize();
     target.is_ok_and(|target| target.ends_with("bash") || target.ends_with("busybox"))
@@ -86,7 +89,8 @@ mod tests {
         shell.output().unwrap()
     }
 
-    /// Only a privileged process could start with a score below 0.
+    /// The test starts from a positive `oom_score_adj`, because setting a negative one needs
+    /// privileges.
     #[test]
     fn a_command_starts_with_the_usual_score_for_the_oom_killer() {
         let mut shell = Command::new(PATH);

@@ -78,7 +78,7 @@ fn a_leader_is_one_when_its_term_is_known_and_its_address_is_up() {
     assert_eq!(after(&mut follower, Some(7), Some(false)), "nothing");
     let leads = "leader term=7 leader=web1: this host holds the lock";
     assert_eq!(after(&mut follower, Some(7), Some(true)), leads);
-    // Somebody removed the address, and it is put back.
+    // The state stays the same while an externally removed VIP is added again.
     assert_eq!(after(&mut follower, Some(7), Some(false)), leads);
     // The lock was lost and won again in between.
     assert_eq!(after(&mut follower, None, Some(false)), leads);
@@ -163,7 +163,7 @@ fn each_status_and_what_it_is_told_as() {
             lost,
             "standby term=- leader=-: stopping",
         ),
-        // After a leader, a standby is reported first, and not the fault.
+        // A leader that becomes unhealthy is reported as a standby first, not as a fault.
         (
             Some(HookKind::Leader),
             unwell,
@@ -213,10 +213,10 @@ fn what_is_told_after_what() {
     let rows = [
         (None, (fault, 1, "a"), Some(fault)),
         (Some((leader, 1, "a")), (leader, 1, "a"), None),
-        // Also if the host leads again, because the first leadership has ended.
+        // A new term also reports standby first, to end the previous leadership.
         (Some((leader, 1, "a")), (leader, 2, "a"), Some(standby)),
         (Some((leader, 1, "a")), (standby, 2, "b"), Some(standby)),
-        // Never the fault at once: what on-leader has started, on-standby ends.
+        // A leader never goes straight to fault, because `on-standby` must undo `on-leader`.
         (Some((leader, 1, "a")), (fault, 1, "a"), Some(standby)),
         (Some((standby, 1, "a")), (fault, 1, "a"), Some(fault)),
         (Some((standby, 1, "a")), (standby, 2, "a"), None),

@@ -1,8 +1,7 @@
-//! Pure: translates our log events into those of the Go tool.
+//! Pure: translates our log events into those of vip-elector's Go implementation.
 //!
-//! Programs of its users look for its messages and field names, so these are the same word for
-//! word. A field that the Go tool does not have keeps our name, and an event that it does not have
-//! keeps our message.
+//! Users' programs match its messages and field names, so these must stay identical. Fields and
+//! events that have no Go equivalent keep our names and messages.
 
 use std::str::FromStr;
 
@@ -24,7 +23,7 @@ pub(super) struct LogEvent {
     pub(super) level: Level,
     pub(super) message: String,
     pub(super) fields: Named,
-    /// The fields that its group logged when it started.
+    /// The fields from the start event of this event's group.
     pub(super) beginning: Named,
 }
 
@@ -132,7 +131,7 @@ pub(super) fn to_go_lines(mut said: LogEvent) -> Vec<Line> {
     lines
 }
 
-/// Chooses between what the Go tool says of a session, and of a lease.
+/// Returns the `session` wording on Consul, and the `lease` wording on etcd.
 fn either<T>(session: T, lease: T) -> T {
     match wording::store().go_says_lease {
         true => lease,
@@ -154,7 +153,7 @@ pub(super) fn fatal(error: &str) -> Line {
 pub(super) fn refused(problem: &Problem) -> Line {
     let error = Chain(problem);
     fatal(&match &problem.origin {
-        // The file cannot be read.
+        // The vip-manager config file named by the flag cannot be read.
         Origin::Flag(flag) if *flag == VIP_MANAGER_CONFIG.flag && problem.value.is_some() => {
             format!("failed to load vip-manager config: {error}")
         }
@@ -171,9 +170,8 @@ pub(super) fn refused(problem: &Problem) -> Line {
 }
 
 impl LogEvent {
-    /// Removes a field and returns its value, so that it is not written under our name too. If the
-    /// event does not have the field, its value is the one that the group logged when it started,
-    /// or else empty, as in Go.
+    /// Removes a field and returns its value, so that it is not also written under our name. A
+    /// missing field falls back to the group's start event, and then to an empty string, as in Go.
     fn take(&mut self, name: &str) -> Value {
         let mut known = self.fields.iter().chain(&self.beginning);
         let value = known.find(|(known, _)| *known == name);

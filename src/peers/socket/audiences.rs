@@ -1,10 +1,11 @@
-//! Pure: which groups listen to which leader. Hundreds of heartbeats arrive in a second, each for a few groups only.
+//! Pure: an index from each leader to the groups that receive its heartbeats. It avoids scanning
+//! all groups for each of hundreds of heartbeats per second.
 
 use std::collections::BTreeMap;
 
 use vip_core::election::session::SessionId;
 
-/// The listeners of each leader, by their numbers.
+/// For each leader's session, the subscribed inboxes by inbox number.
 #[derive(Debug)]
 pub(super) struct Audiences<T>(BTreeMap<SessionId, BTreeMap<u64, T>>);
 

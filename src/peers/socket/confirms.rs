@@ -1,7 +1,8 @@
-//! Tells the kernel which hosts are reached, as TCP does with each acknowledgement.
+//! Confirms to the kernel that a peer is reachable (`MSG_CONFIRM`), as TCP does with each ACK.
 //!
-//! Otherwise a leader's kernel asks for all standbys by ARP about twice a minute, and at the same instant, because their
-//! heartbeats leave together. A switch with ARP inspection counts these frames.
+//! Otherwise a leader's kernel sends ARP requests for all standbys about twice a minute, and all at
+//! once, because their heartbeats are sent together. Such a burst can exceed a switch's ARP
+//! inspection limit.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -19,14 +20,16 @@ pub(super) struct Confirms(Mutex<BTreeSet<IpAddr>>);
 impl Confirms {
     pub(super) fn answered(&self, from: IpAddr) {
         let mut hosts = lock(&self.0);
-        // An answer may come from an address that nothing is sent to.
+        // Bound the set: a reply may come from an IP that we never send to, so its entry is never
+        // taken.
         if hosts.len() > GroupRead::MAX_CANDIDATES {
             hosts.clear();
         }
         hosts.insert(from.to_canonical());
     }
 
-    /// Returns the flags for the next datagram to a host. An answer counts once, so a silent host is asked for again.
+    /// Returns `MSG_CONFIRM` if the host has replied since the last datagram to it. Each reply is
+    /// used once, so the kernel resumes ARP or NDP for a host that stops replying.
     pub(super) fn take_flags(&self, to: IpAddr) -> MsgFlags {
         match lock(&self.0).remove(&to.to_canonical()) {
             true => MsgFlags::from_bits_retain(MSG_CONFIRM),

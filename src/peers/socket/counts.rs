@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// What was counted since the socket was opened, for all groups together.
+/// Datagram counters for all groups together, since the socket was opened.
 #[derive(Debug, Default)]
 pub struct Counts {
     pub(super) heard: AtomicU64,
@@ -13,7 +13,7 @@ pub struct Counts {
 }
 
 impl Counts {
-    /// Returns how many datagrams had a valid signature. Parts of lists are not counted.
+    /// Returns how many datagrams had a valid signature, excluding lists of client connections.
     pub fn heard(&self) -> u64 {
         self.heard.load(Ordering::Relaxed)
     }

@@ -19,11 +19,12 @@ use super::{LONGEST_SPARSE_BEAT, PeerSocket, Question, REMEMBERED, Repeat};
 use crate::peers::wire::Key;
 use crate::peers::{Heard, News};
 
-/// For how many intervals the heartbeat of a group is repeated that sends one in each interval itself.
+/// For how many intervals the socket keeps repeating the heartbeat of a group that normally sends
+/// one every interval.
 const PROMPT_REPEATS: u32 = 5;
 
-/// How many questions are remembered in each direction: one for each candidate and each witness. With fewer, every
-/// group would ask every host itself.
+/// How many sent and answered `Question` datagrams are remembered for deduplication: one per
+/// candidate and witness. With fewer, every group would query every host separately.
 const QUESTIONS: usize = 2 * GroupRead::MAX_CANDIDATES;
 
 /// A group's access to the other hosts: receives their datagrams, and sends its own.
@@ -31,20 +32,21 @@ const QUESTIONS: usize = 2 * GroupRead::MAX_CANDIDATES;
 pub struct Inbox {
     pub(super) socket: PeerSocket,
     pub(super) inside: Arc<InboxState>,
-    /// Tells it from the other inboxes with this secret.
+    /// Distinguishes this inbox from the others with the same secret.
     pub(super) number: u64,
     pub(super) audiences: Arc<Mutex<Audiences<Weak<InboxState>>>>,
     pub(super) listens_to: Option<SessionId>,
-    /// Whether the group has given notice.
+    /// Whether the group is about to stop, so its heartbeat replies warn the leader not to rely on
+    /// them.
     pub(super) is_leaving: bool,
-    /// Whether the socket knows that the group has sent a heartbeat.
+    /// Whether this group is already recorded in the socket's `led` set.
     pub(super) has_led: bool,
     pub(super) heartbeats: Arc<Mutex<BTreeMap<SessionId, LatestHeartbeat>>>,
     /// The time between two heartbeats, if several groups share them.
     pub(super) interval: Option<Duration>,
     pub(super) key: Key,
     pub(super) listeners: Listeners,
-    /// The leader and the sequence of the last heartbeat that was taken out, and when it arrived.
+    /// The leader, sequence number and arrival time of the last heartbeat delivered to the group.
     pub(super) last: Option<(SessionId, u64, Timestamp)>,
 }
 
@@ -68,8 +70,9 @@ impl Inbox {
         }
     }
 
-    /// Takes out the newest heartbeat of this leader, unless it was taken out before. If `at_once`
-    /// is not set, it must also have arrived some time after the last one.
+    /// Returns this leader's newest heartbeat, unless it was already delivered. For a group that
+    /// skips heartbeats, it must also be a quarter of the heartbeat timeout newer than the last,
+    /// unless `at_once` is set.
     fn take_heartbeat(&mut self, leader: &SessionId, at_once: bool) -> Option<Heard> {
         let beats = lock(&self.heartbeats);
         let Heard {
@@ -88,7 +91,8 @@ impl Inbox {
         self.last = Some((leader.clone(), said.sequence, *came_at));
         let mut heard = beats.get(leader)?.heard.clone();
         drop(beats);
-        // To vouch again now would put a takeover off.
+        // The socket has already replied to this heartbeat, so clear its request ID. A second
+        // promise not to take the lock would delay a takeover.
         if lock(&self.inside.proxy).has_answered(question) {
             heard.said.message = Message::Heartbeat {
                 patience,
@@ -98,7 +102,8 @@ impl Inbox {
         Some(heard)
     }
 
-    /// Asks a question, unless another group has just asked the same.
+    /// Asks a peer whether it still hears a leader. If another group has just sent the same query,
+    /// its reply is shared instead.
     fn ask(&self, now: Timestamp, interval: Duration, contact: &Contact, question: &Datagram) {
         let leader = question.leader.clone();
         *lock(&self.inside.asked) = Some((leader.clone(), question.sequence));
@@ -132,7 +137,7 @@ impl Inbox {
         }
     }
 
-    /// Answers a question, unless another group has already answered it.
+    /// Replies to a peer's `Question`, unless another group has already done so.
     fn answer(&self, contact: &Contact, question: u64, answer: &Datagram) {
         let route = (contact.address, contact.secret, answer.leader.clone());
         let one = (route, question);
@@ -173,13 +178,15 @@ impl Inbox {
             }
         }
         let route = (contact.address, contact.secret, datagram.from.clone());
-        // The group's own next heartbeat may be late by an interval, and a group of a large process may be missed.
+        // Keep repeating long enough to cover a late heartbeat from this group. In a process with
+        // many groups, the gaps are longer.
         let until = match self.inside.is_prompt {
             true => now + interval * PROMPT_REPEATS,
             false => now + interval + (LONGEST_SPARSE_BEAT * 2).max(interval),
         };
         let mut repeats = lock(&self.socket.repeats);
-        // A group whose lease has run out asks for no vouch, but the others of its session need one.
+        // A group whose lease has expired sends heartbeats that request no reply. They must not
+        // replace those of the session's other groups, which need replies.
         let asks =
             |said: &Datagram| matches!(said.message, Message::Heartbeat { question: 1.., .. });
         if !asks(datagram) && repeats.get(&route).is_some_and(|it| asks(&it.said)) {
@@ -203,8 +210,8 @@ impl Inbox {
         }
     }
 
-    /// Waits for news from another host. `leader` is the leader that the group listens to. Cancel
-    /// safe.
+    /// Waits for the next update from other hosts. Only heartbeats from `leader` are delivered.
+    /// Cancel safe.
     pub async fn news(&mut self, leader: Option<SessionId>) -> News {
         self.listen_to(leader.as_ref());
         loop {
@@ -217,8 +224,8 @@ impl Inbox {
             }
             let heard = lock(&self.inside.queue).pop_front();
             if let Some(heard) = heard {
-                // A group that is asked how long a leader has been silent must not count from the
-                // heartbeat that it was last woken for, so it gets the newest one first.
+                // Deliver the newest heartbeat before a `Question`, so that the group's reply
+                // reports the true time since the leader was last heard.
                 if heard.said.message == Message::Question
                     && let Some(beat) = self.take_heartbeat(&heard.said.leader, true)
                 {
@@ -237,12 +244,13 @@ impl Inbox {
         }
     }
 
-    /// Returns whether [`news`](Self::news) tells when this leader falls silent. It does not if the group is
-    /// woken for every heartbeat.
+    /// Returns whether [`news`](Self::news) will report when this leader's heartbeats stop. It will
+    /// not if the group is woken for every heartbeat.
     pub fn reports_silence_of(&self, leader: &SessionId) -> bool {
         let sleeps = !self.inside.is_prompt || lock(&self.inside.proxy).is_given();
         let beats = lock(&self.heartbeats);
-        // A leader that asks for no vouch is heard, and may have to be replaced all the same.
+        // A leader whose heartbeats request no reply may need replacing although they still arrive,
+        // so the group must monitor it itself.
         let counts = |beat: &LatestHeartbeat| {
             let message = beat.heard.said.message;
             !self.inside.is_prompt || !matches!(message, Message::Heartbeat { question: 0, .. })
@@ -253,7 +261,7 @@ impl Inbox {
                 .is_some_and(|beat| !beat.is_missed && counts(beat))
     }
 
-    /// Returns whether the socket was read all the time since then.
+    /// Returns whether the socket has been read continuously since `then`, without a process pause.
     pub fn has_listened_since(&self, then: Timestamp) -> bool {
         lock(&self.socket.reading).has_gone_on_since(then, clock::now())
     }

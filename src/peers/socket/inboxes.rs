@@ -1,4 +1,4 @@
-//! The inboxes of the groups that share a secret, and which datagram goes into which of them.
+//! Routes incoming datagrams to the inboxes of the groups that share a secret.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,26 +21,27 @@ use crate::peers::wire::Key;
 /// How many datagrams an inbox holds. A full one drops the oldest, which is the least useful.
 const ROOM: usize = 64;
 
-/// Each group may have another leader. Heartbeats are kept from so many more, whom a group may be about to see.
+/// How many leaders' heartbeats are kept beyond one per group, for new leaders that a group has not
+/// yet seen in the store.
 const SPARE_LEADERS: usize = 64;
 
 /// For how long the last heartbeat of a leader is kept.
 const HEARTBEAT_RETENTION: Duration = Duration::from_secs(60);
 
-/// Of a large process, each question about a leader is given to one group of so many. All of them know the same, but
-/// some may not know who asks; the next question goes to others.
+/// In a process with many groups, an incoming `Question` goes to one group in this many. All have
+/// the same heartbeat data, but some may not know the sender, so the selection rotates.
 const ASKED: u64 = 16;
 
 /// The inboxes that belong to one secret.
 #[derive(Debug)]
 pub(super) struct SharedInboxes {
     pub(super) key: Key,
-    /// The time between two heartbeats, if the groups send and receive everything together.
+    /// The heartbeat interval if these groups share heartbeats; `None` if they do not.
     pub(super) interval: Option<Duration>,
-    /// The inboxes by group. A group that starts again may open a new one before the old one is gone, so
-    /// each has a number as well.
+    /// The inboxes by group ID and inbox number. The number is needed because a restarting group
+    /// may open a new inbox before the old one is dropped.
     inboxes: BTreeMap<(GroupId, u64), Weak<InboxState>>,
-    /// Whether any group was ever to be woken for each heartbeat.
+    /// Whether any inbox was ever added whose group is woken for every heartbeat.
     has_prompt: bool,
     /// How many inboxes were ever added.
     added: u64,
@@ -54,7 +55,7 @@ pub(super) struct LatestHeartbeat {
     pub(super) heard: Heard,
     /// When the groups were last woken for a heartbeat of this leader.
     pub(super) woken_at: Timestamp,
-    /// Whether the groups were told that the leader has been silent since.
+    /// Whether the groups have been notified that the leader's next heartbeat is overdue.
     pub(super) is_missed: bool,
 }
 
@@ -64,16 +65,16 @@ pub(super) struct InboxState {
     pub(super) group: GroupId,
     /// Whether the group is woken for each heartbeat, and not only for some.
     pub(super) is_prompt: bool,
-    /// Whether the group is woken when a host vouches for this one.
+    /// Whether the group is woken by replies to its own heartbeats.
     pub(super) is_woken_by_answers: bool,
     pub(super) queue: Mutex<VecDeque<Heard>>,
     pub(super) wakeup: Notify,
-    /// The newest answer of each host that vouches for this one, by its secret.
+    /// The newest heartbeat reply from each voter, keyed by the voter's secret.
     pub(super) vouches: Mutex<BTreeMap<Secret, VoterAnswer>>,
     pub(super) proxy: Mutex<Proxy>,
-    /// Whether to tell the group that its leader is silent.
+    /// Set when the leader's heartbeats are overdue, and cleared once the group has been notified.
     pub(super) misses_leader: AtomicBool,
-    /// The group's last question: about which leader, and its sequence.
+    /// The leader and sequence number of the last `Question` that this group sent.
     pub(super) asked: Mutex<Option<(SessionId, u64)>>,
 }
 
@@ -90,8 +91,8 @@ impl SharedInboxes {
         }
     }
 
-    /// Keeps a heartbeat that the groups share, and wakes those that have to look at it. Returns the groups for
-    /// which the socket has to vouch, each with whether it is prompt.
+    /// Stores a shared heartbeat, and wakes the groups that must process it. Returns the groups on
+    /// whose behalf the socket must reply, each with its `is_prompt` flag.
     pub(super) fn put_heartbeat(&mut self, heard: Heard) -> Vec<(GroupId, bool)> {
         let (leader, message, at) = (heard.said.leader.clone(), heard.said.message, heard.at);
         let is_for_all = self.beat(heard).filter(|all| *all || self.has_prompt);
@@ -119,7 +120,8 @@ impl SharedInboxes {
         }
         match heard.said.message {
             Message::Heartbeat { .. } => 0,
-            // Then it is about a session of this process, whose address a standby misses.
+            // No group here follows that leader, so it is this process's own session, and the
+            // sender is a standby that cannot reach its VIP.
             Message::Question if self.listening_to(&heard.said.leader).next().is_none() => {
                 self.open().filter(|inside| inside.is_prompt).map(put).sum()
             }
@@ -160,7 +162,7 @@ impl SharedInboxes {
         Vec::from_iter(listening).into_iter()
     }
 
-    /// Adds an inbox, and returns its number. Forgets those that are gone now and then.
+    /// Adds an inbox, and returns its number. Occasionally prunes dropped inboxes.
     pub(super) fn add(&mut self, inside: &Arc<InboxState>) -> u64 {
         if self.inboxes.len().is_power_of_two() {
             self.inboxes.retain(|_, inside| inside.strong_count() > 0);
@@ -172,8 +174,8 @@ impl SharedInboxes {
         self.added
     }
 
-    /// Tells the groups that listen to a leader when it has been silent for too long. Returns when
-    /// to look again, if any leader is heard.
+    /// Notifies the groups of each leader whose heartbeats are overdue. Returns the next deadline,
+    /// or `None` if no heartbeats are expected.
     pub(super) fn look_for_silence(&self, now: Timestamp) -> Option<Timestamp> {
         let interval = self.interval?;
         let mut next = None;
@@ -198,8 +200,8 @@ impl SharedInboxes {
         next
     }
 
-    /// Keeps the newest heartbeat of each leader. Returns whether to wake all its groups for this one, or
-    /// `None` if it is not new.
+    /// Stores a leader's newest heartbeat. Returns whether all of its groups should be woken, or
+    /// `None` for a duplicate or older heartbeat.
     fn beat(&mut self, heard: Heard) -> Option<bool> {
         let (now, said) = (heard.at, &heard.said);
         let Message::Heartbeat { patience, question } = said.message else {
@@ -227,7 +229,8 @@ impl SharedInboxes {
         }
         beat.heard = heard;
         beat.is_missed = false;
-        // Who is not asked to vouch looks for the newest heartbeat itself before it misses one.
+        // A heartbeat that requests no reply wakes no group; each fetches the newest one before it
+        // times out.
         let wakes = question > 0 && now.since(beat.woken_at) >= patience / 2;
         if wakes {
             beat.woken_at = now;
@@ -264,8 +267,8 @@ impl InboxState {
         u64::from(full)
     }
 
-    /// Adds the answer to a question that another group may have asked, if this group has asked the
-    /// same. Returns how many older datagrams were dropped to make room.
+    /// Delivers the reply to a shared `Question`, if this group's last query was about the same
+    /// leader. Returns how many older datagrams were dropped to make room.
     pub(super) fn answer(&self, heard: &Heard, ago: Duration) -> u64 {
         let asked = lock(&self.asked).clone();
         let Some((_, question)) = asked.filter(|(leader, _)| *leader == heard.said.leader) else {
@@ -289,7 +292,7 @@ mod tests {
         SessionId::new(number.to_string())
     }
 
-    /// Returns so many groups, each of which listens to the leader with its own number.
+    /// Creates `count` groups, where group N receives the heartbeats of leader N.
     fn groups(count: u64) -> (SharedInboxes, Vec<Arc<InboxState>>) {
         let key = Key::new(&fresh_secret().unwrap());
         let mut inboxes = SharedInboxes::new(key, Some(Duration::from_millis(50)));

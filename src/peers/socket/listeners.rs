@@ -14,7 +14,8 @@ use super::PeerSocket;
 use crate::peers::wire::Key;
 use crate::peers::wire::list::UnsignedPart;
 
-/// For how long a heartbeat counts as recent. This is longer than any interval between two of them.
+/// How long a host stays listed after the last heartbeat sent to it. This exceeds every heartbeat
+/// interval.
 const LATELY: Duration = Duration::from_secs(45);
 
 /// The hosts that receive the heartbeats of a group's leader on this host.
@@ -77,8 +78,8 @@ impl Listeners {
         (!hosts.is_empty()).then_some((leader, hosts))
     }
 
-    /// Sends a part of a list to one of these hosts. It is lost if it cannot be sent at once. Any
-    /// thread may call this.
+    /// Sends one part of a list of client connections to `host`. It is dropped if it cannot be sent
+    /// at once. Any thread may call this.
     pub(crate) fn tell(&self, host: &Contact, part: &UnsignedPart) {
         let bytes = part.sign(&Key::new(&host.secret));
         self.socket.send(host.address, &bytes);

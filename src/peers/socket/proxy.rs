@@ -1,19 +1,21 @@
-//! Pure: a group's permission for the socket to vouch in its name, so that the group is not woken for heartbeats.
+//! Pure: lets a group delegate vouching to the socket, so that the group is not woken for
+//! heartbeats.
 //!
-//! To vouch is to promise not to ask for the lock for a while. A group that has given the permission is asleep, and
-//! asks for nothing. Before it acts again, it takes the permission back, and learns in the same step whether a promise
-//! was made. The socket records the promise before it sends it, so the group overlooks none.
+//! To vouch is to reply to a heartbeat with a promise not to take the lock for one lock-delay.
+//! While a group delegates this, it is idle and does not request the lock. Before it acts again, it
+//! revokes the delegation, and atomically learns whether a promise was made. The socket records
+//! each promise before sending it, so the group never misses one.
 
 use vip_core::election::time::Timestamp;
 
-/// Whether the socket may vouch for a group, and whether it has.
+/// Whether the socket may reply to heartbeats on a group's behalf, and whether it has done so.
 #[derive(Debug, Default)]
 pub(super) struct Proxy {
     is_given: bool,
     is_used: bool,
-    /// The last question that the socket has answered for the group.
+    /// The request ID of the last heartbeat that the socket replied to for the group.
     answered: Option<u64>,
-    /// When that question came.
+    /// When the heartbeat in `answered` arrived.
     answered_at: Option<Timestamp>,
 }
 
@@ -26,7 +28,8 @@ impl Proxy {
         self.is_given
     }
 
-    /// Returns whether the socket may answer this question for the group, and records that it does.
+    /// Returns whether the socket handles heartbeats for the group. If so, and `question` is a
+    /// nonzero request ID, records that the socket replies to it.
     pub(super) const fn answer(&mut self, question: u64, came_at: Timestamp) -> bool {
         if self.is_given && question != 0 {
             self.is_used = true;
@@ -44,7 +47,7 @@ impl Proxy {
         self.answered_at
     }
 
-    /// Ends the permission. Returns whether it was used.
+    /// Revokes the delegation. Returns whether the socket has replied to a heartbeat under it.
     pub(super) fn take_back(&mut self) -> bool {
         self.is_given = false;
         std::mem::take(&mut self.is_used)

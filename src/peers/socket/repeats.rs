@@ -9,7 +9,8 @@ use vip_core::election::time::Timestamp;
 
 use super::{PAUSE, PeerSocket};
 
-/// For how many intervals a group's patience counts in the heartbeats that it shares with others.
+/// For how many intervals one group's shorter heartbeat timeout overrides the longer ones of the
+/// groups that share its heartbeats.
 const PATIENCE_KEPT: u32 = 3;
 
 /// A heartbeat that is sent repeatedly.
@@ -20,13 +21,15 @@ pub(super) struct Repeat {
     pub(super) interval: Duration,
     pub(super) sent_at: Timestamp,
     pub(super) until: Timestamp,
-    /// Until when the patience in it gets no longer, because the group that has said it may still mean it.
+    /// The heartbeat timeout in `said` is not raised before this time, because the group that set
+    /// it may still need it.
     pub(super) patience_until: Timestamp,
 }
 
 impl Repeat {
-    /// Takes the newest heartbeat of one of the groups, but keeps the shortest patience that any has said lately.
-    /// A voter that stops goes on vouching until no lease is short any more, and learns that from the patience.
+    /// Replaces the repeated heartbeat with `said`, but keeps the shortest heartbeat timeout that
+    /// any group has recently sent. A stopping voter keeps replying until no group has a short
+    /// lease, and infers that from the timeout.
     pub(super) fn update(&mut self, now: Timestamp, mut said: Datagram) {
         let message = (self.said.message, &mut said.message);
         if let (Message::Heartbeat { patience: last, .. }, Message::Heartbeat { patience, .. }) =

@@ -1,7 +1,8 @@
-//! Vouching for the leaders of other hosts, and hearing that others vouch for those of this one.
+//! Sends and receives vouches: heartbeat replies that promise not to take the leader's lock.
 //!
-//! A host that vouches repeats the question in the leader's heartbeat. Nobody can guess a question
-//! who has not seen the heartbeat, and an old answer says when it was asked for.
+//! A vouch echoes the request ID (`question`) from the leader's heartbeat. The ID cannot be guessed
+//! without seeing the heartbeat, and encodes its send time, so an old reply cannot pass for a new
+//! one.
 
 use std::collections::BTreeMap;
 use std::collections::hash_map::RandomState;
@@ -23,25 +24,27 @@ use super::{Inbox, PeerSocket};
 use crate::peers::wire::vouch::{MAX_GROUPS, Unverified, Vouch};
 use crate::peers::wire::{Key, SecretId};
 
-/// For how long the answers of a host are accepted after it was last asked.
+/// How long a host's replies are accepted after the last heartbeat that requested one.
 const ACCEPTED: Duration = Duration::from_secs(60);
 
-/// How long the groups that share a secret are waited for, so that they vouch together.
+/// How long to wait for other groups with the same secret, so that they reply in one datagram.
 const GATHER: Duration = Duration::from_millis(3);
 
-/// The leader's address, its question, and whether the groups that answer are prompt.
+/// The key for batching heartbeat replies: the leader's address, the heartbeat's request ID, and
+/// whether the groups reply to every heartbeat.
 type Occasion = (SocketAddr, u64, bool);
 
-/// What the socket remembers in order to ask others to vouch, and to vouch itself.
+/// The socket's state for requesting heartbeat replies from voters, and for sending its own.
 #[derive(Debug)]
 pub(super) struct Vouching {
-    /// Turns the time at which a question is sent into a number that cannot be guessed, and back.
+    /// A random value that is XORed with a heartbeat's send time to make an unguessable request ID.
     mask: u64,
-    /// The hosts that are asked to vouch, and until when their answers are accepted.
+    /// The hosts from which heartbeat replies were requested, and until when their replies are
+    /// accepted.
     asked: Mutex<BTreeMap<SecretId, (Key, Secret, Timestamp)>>,
-    /// The groups that are about to vouch.
+    /// The groups whose heartbeat replies are waiting to be sent in a batch.
     gathering: Mutex<BTreeMap<Occasion, Vec<GroupId>>>,
-    /// Whether the store's own leader runs on this host.
+    /// Whether the store's raft leader runs on this host.
     beside_store_leader: Arc<AtomicBool>,
 }
 
@@ -57,14 +60,16 @@ impl Default for Vouching {
 }
 
 impl Vouching {
-    /// Returns the key of a host. To make one takes longer than to sign with it, and a host that is asked has one.
+    /// Returns the signing key for a host's secret. It reuses the key cached in `asked` if
+    /// possible, since deriving one is slower than signing.
     pub(super) fn key_of(&self, secret: &Secret) -> Key {
         let asked = lock(&self.asked);
         let known = asked.values().find(|(_, of, _)| of == secret);
         known.map_or_else(|| Key::new(secret), |(key, ..)| key.clone())
     }
 
-    /// If a datagram asks its receiver to vouch, returns it as it is sent, and accepts the answer.
+    /// For a heartbeat that requests a reply, returns a copy with its request ID masked, and starts
+    /// accepting replies from the receiver. Returns `None` for other datagrams.
     pub(super) fn ask(&self, to: Secret, key: &Key, datagram: &Datagram) -> Option<Datagram> {
         let Message::Heartbeat { patience, question } = datagram.message else {
             return None;
@@ -89,7 +94,8 @@ impl Vouching {
         })
     }
 
-    /// Returns which host vouches, and what it says, if it was asked to.
+    /// Verifies a heartbeat reply, and returns the sender's secret with the content. Returns `None`
+    /// if no reply was requested from that host, or the signature is wrong.
     pub(super) fn open(&self, sealed: &Unverified<'_>) -> Option<(Secret, Vouch)> {
         let asked = lock(&self.asked);
         let (key, by, _) = asked.get(&sealed.by())?;
@@ -99,8 +105,8 @@ impl Vouching {
     }
 }
 
-/// Passes what a host has said to the groups that it vouches for. A question that was not asked yet
-/// is forged, and the group ignores it.
+/// Delivers a voter's heartbeat reply to the groups that it names. A request ID from the future is
+/// forged, and the group ignores it.
 pub(super) fn deliver(inboxes: &SharedInboxes, by: Secret, said: &Vouch) {
     let answer = VoterAnswer {
         by,
@@ -114,7 +120,7 @@ pub(super) fn deliver(inboxes: &SharedInboxes, by: Secret, said: &Vouch) {
             *newest = answer;
         }
         drop(vouches);
-        // Others find this when they send their next heartbeat.
+        // Groups that are not woken process the reply when they send their next heartbeat.
         if inside.is_woken_by_answers {
             inside.wakeup.notify_one();
         }
@@ -122,18 +128,19 @@ pub(super) fn deliver(inboxes: &SharedInboxes, by: Secret, said: &Vouch) {
 }
 
 impl PeerSocket {
-    /// Says whether the store's own leader runs on this host.
+    /// Records whether the store's raft leader runs on this host.
     pub fn set_beside_store_leader(&self, is_there: bool) {
         let beside = &self.vouching.beside_store_leader;
         beside.store(is_there, Ordering::Relaxed);
     }
 
-    /// Returns whether the store's own leader runs on this host, which is kept up to date.
+    /// Returns the shared flag that shows whether the store's raft leader runs on this host.
     pub(crate) fn beside_store_leader(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.vouching.beside_store_leader)
     }
 
-    /// Vouches in the name of these groups, each of which is prompt or not.
+    /// Replies to a heartbeat on behalf of `groups`. Each group's flag is whether it replies to
+    /// every heartbeat.
     pub(super) fn vouch_by_proxy(
         &self,
         key: &Key,
@@ -167,30 +174,34 @@ impl PeerSocket {
 }
 
 impl Inbox {
-    /// Lets the socket vouch for the leader that the group listens to. The group is not woken for heartbeats until
-    /// it calls [`take_proxy_back`](Self::take_proxy_back). This has no effect on a group with a secret of its own.
+    /// Lets the socket reply to the leader's heartbeats on the group's behalf. The group is not
+    /// woken for heartbeats until it calls [`take_proxy_back`](Self::take_proxy_back). This has no
+    /// effect on a group that does not share its secret.
     pub fn give_proxy(&self) {
         lock(&self.inside.proxy).give();
     }
 
-    /// Ends that. Returns whether the socket has vouched meanwhile.
+    /// Stops the socket from replying to heartbeats on the group's behalf. Returns whether it has
+    /// replied to any.
     #[must_use]
     pub fn take_proxy_back(&self) -> bool {
         lock(&self.inside.proxy).take_back()
     }
 
-    /// Returns when the last question came that the socket has answered for the group.
+    /// Returns the arrival time of the last heartbeat that the socket replied to on the group's
+    /// behalf.
     pub(crate) fn vouched_at(&self) -> Option<Timestamp> {
         lock(&self.inside.proxy).answered_at()
     }
 
-    /// Makes [`vouch`](Self::vouch) say from now on that the leader cannot count on every answer.
+    /// Makes every later [`vouch`](Self::vouch) warn the leader that this host may not reply to
+    /// every heartbeat.
     pub(crate) const fn give_notice(&mut self) {
         self.is_leaving = true;
     }
 
-    /// Vouches for the host at this address, in answer to this question. Groups that share a secret
-    /// do so together.
+    /// Replies to the heartbeat from `to` with a promise not to take the lock. `question` is the
+    /// heartbeat's request ID. Replies of groups that share a secret are batched.
     pub fn vouch(&self, to: SocketAddr, question: u64) {
         let (group, is_prompt) = (self.inside.group, self.inside.is_prompt && !self.is_leaving);
         if self.interval.is_none() {

@@ -1,4 +1,5 @@
-//! Pure: the datagrams by which an operator's command asks whether the process that has led a group still runs.
+//! Pure: the datagrams by which a CLI command checks whether a group's former leader is still
+//! running.
 //!
 //! ```text
 //!  0  magic "vipe"      6  the group
@@ -6,8 +7,9 @@
 //!  5  kind             22  end
 //! ```
 //!
-//! They are not signed, because that leader's secret went from the store with its session. A forged answer only makes
-//! the command refuse. An answer is as long as its question and is never answered, so nobody can amplify traffic by it.
+//! They are unsigned, because that leader's secret was deleted from the store with its session. A
+//! forged reply only makes the command refuse to proceed. A reply is as long as its request and is
+//! never itself answered, so it cannot be used for traffic amplification.
 
 use vip_core::election::peer::GroupId;
 
@@ -19,17 +21,18 @@ pub(crate) const LENGTH: usize = 22;
 const QUESTION: u8 = 9;
 const ANSWER: u8 = 10;
 
-/// The question whether the receiver has led a group. Only one that has answers.
+/// A request that asks whether the receiving process has led a group. Only a process that has will
+/// reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Inquiry {
-    /// The group.
+    /// The group that the request is about.
     pub group: GroupId,
     /// A random number, which the answer repeats.
     pub nonce: u64,
 }
 
 impl Inquiry {
-    /// Reads a question. Returns `None` for anything else, an answer included.
+    /// Parses a request. Returns `None` for anything else, including a reply.
     pub fn parse(mut bytes: &[u8]) -> Option<Self> {
         let rest = &mut bytes;
         let is_question = take(rest)? == MAGIC && take(rest)? == [VERSION, QUESTION];
@@ -38,12 +41,12 @@ impl Inquiry {
         (is_question && rest.is_empty()).then_some(Self { group, nonce })
     }
 
-    /// Writes the question.
+    /// Encodes the request.
     pub fn question(self) -> [u8; LENGTH] {
         self.write(QUESTION)
     }
 
-    /// Writes the answer.
+    /// Encodes the reply to this request.
     pub fn answer(self) -> [u8; LENGTH] {
         self.write(ANSWER)
     }

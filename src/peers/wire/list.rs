@@ -1,19 +1,19 @@
-//! Pure: the format of a list of connections to an address, which its holder sends to the other
+//! Pure: the wire format of a VIP's list of client connections, which the leader sends to the other
 //! hosts.
 //!
 //! A list is sent in parts. Each is signed for one receiver, and none is longer than [`LONGEST`]:
 //!
 //! ```text
 //!  0  magic "vipe"             46  group
-//!  4  version                  54  address (an IPv4 one mapped, RFC 4291, section 2.5.5.2)
+//!  4  version                  54  VIP (an IPv4 one mapped, RFC 4291, section 2.5.5.2)
 //!  5  kind                     70  which part, from 0
 //!  6  id of the secret         72  how many parts
 //! 22  sender's session         74  runs: server's port, how many clients, and each one's address and port
 //! 38  sequence of the list     ..  HMAC-SHA256 of all before
 //! ```
 //!
-//! The address of a client takes 4 bytes if the listed address is an IPv4 one, and 16 otherwise.
-//! The rest is as in other datagrams.
+//! A run holds the clients of one server port. A client's IP takes 4 bytes for an IPv4 VIP, and 16
+//! otherwise. The other fields are encoded as in `wire.rs`.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -25,45 +25,45 @@ use super::{ID, Key, MAGIC, SIGNATURE, SecretId, Signed, VERSION, hmac, take, uu
 /// The maximum length of a part in bytes. Every network can carry it without fragmentation.
 pub const LONGEST: usize = 1200;
 
-/// How many connections of one address are listed at most.
+/// The maximum number of connections listed for one VIP.
 pub(crate) const MAX_CONNECTIONS: usize = 50_000;
 
 const KIND: u8 = 5;
 const HEAD: usize = 74;
 const PORT: usize = 2;
-/// The length of a run's beginning: the server's port, and how many clients follow.
+/// The header size of a run (the clients of one server port): the port, and the number of clients.
 const RUN: usize = 2 * PORT;
 
-/// A connection to an address.
+/// A client's TCP connection to a VIP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Connection {
-    /// The port on the address.
+    /// The server port on the VIP.
     pub port: u16,
     /// The client's address and port.
     pub client: SocketAddr,
 }
 
-/// What a part contains before its connections.
+/// The header that every datagram of a connection list carries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Head {
     /// The session of the leader that sends the list.
     pub from: SessionId,
     /// Increases from one list of a sender to its next.
     pub sequence: u64,
-    /// The group that the address belongs to.
+    /// The group that the VIP belongs to.
     pub group: GroupId,
-    /// The address that the clients are connected to.
+    /// The VIP that the clients are connected to.
     pub address: IpAddr,
 }
 
-/// A part that is not signed yet.
+/// One encoded datagram of a connection list, before it is signed for a receiver.
 #[derive(Clone, Debug)]
 pub struct UnsignedPart(Vec<u8>);
 
-/// A part as it was received.
+/// One received and verified datagram of a connection list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Part {
-    /// The head of the list that it belongs to.
+    /// The header of the list that this part belongs to.
     pub head: Head,
     /// The number of this part, from 0.
     pub number: u16,
@@ -80,7 +80,7 @@ pub fn write(head: &Head, connections: &[Connection]) -> Option<Vec<UnsignedPart
         let mut bytes = Vec::with_capacity(LONGEST);
         bytes.extend(MAGIC);
         bytes.extend([VERSION, KIND]);
-        // The id of the secret, which differs for each receiver.
+        // Leave room for the secret's ID, which `sign` fills in for each receiver.
         bytes.extend([0; ID]);
         bytes.extend(session);
         bytes.extend(head.sequence.to_be_bytes());
@@ -128,7 +128,7 @@ pub fn write(head: &Head, connections: &[Connection]) -> Option<Vec<UnsignedPart
 }
 
 impl UnsignedPart {
-    /// Signs it for the host that has this secret.
+    /// Returns this part's bytes, signed for the host that has `key`.
     pub fn sign(&self, key: &Key) -> Vec<u8> {
         let mut bytes = self.0.clone();
         if let Some(id) = bytes.get_mut(MAGIC.len() + 2..MAGIC.len() + 2 + ID) {
@@ -140,7 +140,7 @@ impl UnsignedPart {
     }
 }
 
-/// Bytes that look like a part. The sender is not verified yet.
+/// Bytes with the header of a connection list datagram, whose signature is not verified yet.
 #[derive(Clone, Copy, Debug)]
 pub struct Unverified<'a>(Signed<'a>);
 
@@ -191,7 +191,7 @@ impl Part {
     }
 }
 
-/// Reads the connections of all runs one after the other, and stops where the bytes are cut off.
+/// An iterator that decodes the connections in a part, and stops at truncated data.
 struct Runs<'a> {
     address: IpAddr,
     rest: &'a [u8],
@@ -224,7 +224,7 @@ impl Iterator for Runs<'_> {
             IpAddr::V6(_) => Ipv6Addr::from(take(&mut rest)?).into(),
         };
         let client = SocketAddr::new(ip, u16::from_be_bytes(take(&mut rest)?));
-        // Otherwise, a run of no clients would be read as one of 65,536.
+        // Reject a client count of zero, which would otherwise wrap around to 65,536.
         self.left = self.left.checked_sub(1)?;
         self.rest = rest;
         let port = self.port;

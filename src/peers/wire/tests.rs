@@ -32,7 +32,7 @@ fn read(bytes: &[u8], secret: &Secret) -> Option<Datagram> {
         .flatten()
 }
 
-/// Signs again after a change, which only somebody with the secret can do.
+/// Recomputes the signature of modified bytes, as a sender with the secret could.
 fn signed(mut bytes: [u8; LENGTH]) -> [u8; LENGTH] {
     let hmac = hmac::Key::new(hmac::HMAC_SHA256, &OURS.0);
     let tag = hmac::sign(&hmac, &bytes[..SIGNED]);
@@ -54,7 +54,8 @@ fn the_layout_is_as_documented() {
     assert_eq!(read(&bytes, &OURS), Some(heartbeat()));
 }
 
-/// The released version knows the kinds 1 to 4, and drops all others.
+/// `Asked` needs a kind of its own, because early releases know only the kinds 1 to 4 and drop all
+/// others.
 #[test]
 fn what_a_standby_has_found_is_nothing_to_the_released_version() {
     let asked = Datagram {
@@ -140,7 +141,7 @@ fn another_secret_reads_nothing() {
     other.0[31] ^= 1;
     let bytes = sealed();
     assert_eq!(read(&bytes, &other), None);
-    // Not even if the id were right.
+    // Verification also fails if the lookup by secret ID is bypassed.
     assert_eq!(
         Unverified::parse(&bytes).unwrap().open(&Key::new(&other)),
         None

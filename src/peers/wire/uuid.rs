@@ -22,7 +22,7 @@ pub(super) fn parse(text: &str) -> Option<[u8; LENGTH]> {
     digits.next().is_none().then_some(bytes)
 }
 
-/// Returns the text for these bytes.
+/// Formats the bytes as a lowercase, hyphenated UUID.
 pub(crate) fn format(bytes: [u8; LENGTH]) -> String {
     let mut text = String::with_capacity(TEXT);
     for (place, byte) in bytes.into_iter().enumerate() {

@@ -1,41 +1,43 @@
-//! Pure: the format of the datagram by which a host vouches for a leader.
+//! Pure: the wire format of a vouch, the heartbeat reply by which a host promises not to take the
+//! lock.
 //!
 //! ```text
-//!  0  magic "vipe"             22  what the leader may expect of this host
-//!  4  version                  23  the question in the leader's heartbeat
+//!  0  magic "vipe"             22  how reliably this host replies (`VoterKind`)
+//!  4  version                  23  the request ID from the heartbeat
 //!  5  kind                     31  the groups that the host vouches for, 8 bytes each
 //!  6  id of the secret         ..  HMAC-SHA256 of all before
 //! ```
 //!
-//! Other datagrams are signed with the secret of their receiver. This one is signed with the secret
-//! of its *sender*, which the leader knows because it has sent the heartbeat with it. So a host can
-//! vouch that has just been restarted, and does not know the leader's secret.
+//! Other datagrams are signed with their receiver's secret. This one is signed with its *sender's*
+//! secret, which the leader knows because it signed the heartbeat with it. So a host can vouch even
+//! right after a restart, before it knows the leader's secret.
 
 use vip_core::election::peer::GroupId;
 use vip_core::election::voters::VoterKind;
 
 use super::{ID, Key, MAGIC, SIGNATURE, SecretId, Signed, VERSION, hmac, take};
 
-/// How many groups a datagram can name. Every network can carry it without fragmentation.
+/// The maximum number of groups in one datagram, which keeps it small enough to avoid
+/// fragmentation.
 pub const MAX_GROUPS: usize = 128;
 
 const KIND: u8 = 6;
 const HEAD: usize = MAGIC.len() + 2 + ID + 1 + 8;
 const GROUP: usize = 8;
 
-/// What a host says when it vouches.
+/// A reply to a leader's heartbeat, in which the sender promises not to take the lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Vouch {
-    /// The question in the leader's heartbeat.
+    /// The request ID, echoed from the leader's heartbeat.
     pub question: u64,
-    /// What the leader may expect of this host.
+    /// How reliably the leader can expect this host to reply.
     pub voter: VoterKind,
-    /// The groups for whose leader it vouches, [`MAX_GROUPS`] at most.
+    /// The groups that the promise applies to, at most [`MAX_GROUPS`].
     pub groups: Vec<GroupId>,
 }
 
 impl Vouch {
-    /// Writes and signs it with the sender's secret.
+    /// Encodes this reply, and signs it with the sender's secret.
     pub fn sign(&self, key: &Key) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(HEAD + GROUP * self.groups.len() + SIGNATURE);
         bytes.extend(MAGIC);
@@ -56,7 +58,7 @@ impl Vouch {
     }
 }
 
-/// Bytes that look like such a datagram. The sender is not verified yet.
+/// Bytes with the header of a heartbeat reply, whose signature is not verified yet.
 #[derive(Clone, Copy, Debug)]
 pub struct Unverified<'a>(Signed<'a>);
 
@@ -74,8 +76,7 @@ impl<'a> Unverified<'a> {
         self.0.id
     }
 
-    /// Returns what it says if it was signed with the secret of this key, and has not been changed
-    /// since.
+    /// Verifies the signature with `key`, and decodes the reply.
     pub fn open(&self, key: &Key) -> Option<Vouch> {
         let mut rest = self.0.open(key)?;
         let voter = match take(&mut rest)? {
@@ -127,7 +128,7 @@ mod tests {
                 let mut changed = bytes.clone();
                 changed[place] ^= 1;
                 let opened = Unverified::parse(&changed).and_then(|sealed| sealed.open(&ours));
-                // The id only says which secret to look for.
+                // The signature covers every byte, including the secret's ID.
                 assert!(opened.is_none(), "byte {place}");
             }
             assert!(Unverified::parse(&bytes[..bytes.len() - 1]).is_none());

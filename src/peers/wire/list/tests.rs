@@ -35,7 +35,7 @@ fn read(bytes: &[u8]) -> Option<Part> {
     sealed.open(&key())
 }
 
-/// Signs again after a change, which only somebody with the secret can do.
+/// Recomputes the signature of modified bytes, as a sender with the secret could.
 fn signed(mut bytes: Vec<u8>) -> Vec<u8> {
     bytes.truncate(bytes.len() - SIGNATURE);
     let signature = hmac::sign(&key().hmac, &bytes);
