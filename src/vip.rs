@@ -1,4 +1,5 @@
-//! Applier: makes the kernel's addresses match what [`vip_core::vip`] has decided, announces them, and asks who else has them.
+//! Applier: adds and removes VIPs as [`vip_core::vip`] decides, announces them, and probes for
+//! other machines that have them.
 
 pub mod add_permits;
 pub(crate) mod announcement_queue;

@@ -1,9 +1,11 @@
-//! Applier: the groups of a process take turns to add their addresses, so that those which are up stay up.
+//! Applier: limits how many groups add their VIPs at once, so that refreshes of existing VIPs are
+//! not starved.
 //!
-//! Linux looks at all addresses of an interface for each one that is added, which takes milliseconds when there
-//! are thousands. If thousands of tasks did that one after the other, no address would be prolonged for seconds.
-//! Those that expired would have to be added again, and so on for ever. So only a few tasks add an address before
-//! all other work that is due has been done. On a thread with nothing else to do, nobody waits for long.
+//! Linux scans all addresses of an interface for each one added, which takes milliseconds when
+//! there are thousands. If thousands of tasks did that back to back, no VIP's lifetime would be
+//! refreshed for seconds. VIPs would expire and need adding again, in an endless cycle. So only a
+//! few tasks may add VIPs before all other ready tasks have run. On an otherwise idle thread, the
+//! wait is short.
 
 use std::sync::Arc;
 
@@ -11,10 +13,10 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// How many groups add their addresses before other work goes on.
+/// How many groups may add their VIPs before other ready tasks get to run.
 pub const AT_ONCE: usize = 32;
 
-/// The turns of all groups of a process. Clones share them.
+/// The semaphore that limits concurrent VIP additions across all groups. Clones share it.
 #[derive(Clone, Debug)]
 pub struct AddPermits(Arc<Semaphore>);
 
@@ -24,25 +26,27 @@ impl Default for AddPermits {
     }
 }
 
-/// The turn of one group.
+/// One group's permit to add VIPs, or its place in the queue for one.
 pub(super) struct AddPermit {
     turns: AddPermits,
     state: State,
-    /// Whether the current pass has asked for it.
+    /// Whether the current reconciliation pass has requested the permit.
     is_wanted: bool,
 }
 
 enum State {
     Idle,
-    /// It keeps its place in the queue while the task does other things.
+    /// The group is queued for a permit. The stored future keeps its place while the task does
+    /// other work.
     Awaited(BoxFuture<'static, Option<OwnedSemaphorePermit>>),
-    /// It lasts until the end of the pass.
+    /// The group may add VIPs until the end of the current reconciliation pass.
     Taken,
 }
 
 impl State {
-    /// Passes the permit on as soon as all tasks that are due have run, which is when a new task runs. The group
-    /// itself may take much longer, if it waits for nftables or for its neighbours.
+    /// Returns `Taken`, and releases the permit from a new task, which runs after all tasks that
+    /// are ready now. The group does not keep the permit, since it may wait a long time for
+    /// nftables or a probe.
     fn taken(permit: Option<OwnedSemaphorePermit>) -> Self {
         tokio::spawn(async move { drop(permit) });
         Self::Taken
@@ -58,7 +62,7 @@ impl AddPermit {
         }
     }
 
-    /// Returns whether the group may add its addresses now. If not, it joins the queue.
+    /// Returns whether the group may add its VIPs now. If not, it joins the queue for a permit.
     pub(super) fn take(&mut self) -> bool {
         self.is_wanted = true;
         if let State::Idle = self.state {
@@ -71,7 +75,8 @@ impl AddPermit {
         matches!(self.state, State::Taken)
     }
 
-    /// Waits until it is the group's turn; for ever if it is not in the queue. Cancel safe.
+    /// Waits until the group gets its permit. Never returns if the group is not queued. Cancel
+    /// safe.
     pub(super) async fn come(&mut self) {
         match &mut self.state {
             State::Awaited(permit) => self.state = State::taken(permit.await),
@@ -79,7 +84,7 @@ impl AddPermit {
         }
     }
 
-    /// Ends the turn after a pass, or leaves the queue if there is nothing to add any more.
+    /// Gives up the permit after a reconciliation pass, or leaves the queue if no VIP needs adding.
     pub(super) fn end_pass(&mut self) {
         let is_wanted = std::mem::take(&mut self.is_wanted);
         if !is_wanted || matches!(self.state, State::Taken) {

@@ -1,11 +1,12 @@
-//! Applier: announces the addresses of all groups, one after the other, through one packet socket.
+//! Applier: rate-limits the gratuitous ARP and Neighbor Advertisements for all groups' VIPs, and
+//! sends them through one packet socket.
 //!
-//! An announcement says what is true when it is sent, not what was true when it was queued. An
-//! address that has been removed meanwhile, or that may not be used yet, is not announced, and the
-//! frame has the Ethernet address that the interface has at that moment.
+//! Each announcement reflects the state when it is sent, not when it was queued. A VIP that has
+//! been removed meanwhile, or is still tentative, is skipped, and the frame carries the interface's
+//! current MAC address.
 //!
-//! The tasks are spawned with the queue and end with it. Aborting them loses only announcements that
-//! are repeated anyway.
+//! The tasks are spawned with the queue and end with it. Aborting them loses only announcements
+//! that would be repeated anyway.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::net::IpAddr;
@@ -31,10 +32,10 @@ use crate::vip::fence::AddressFence;
 /// drops frames that arrive in a burst.
 const ANNOUNCEMENT_RATE: RateLimit = RateLimit::new(32, Duration::from_millis(1));
 
-/// Announces addresses, and queues announcements that would exceed the rate limit.
+/// Announces VIPs by ARP or NDP, and queues announcements that would exceed the rate limit.
 pub(crate) struct AnnouncementQueue {
     shared: Arc<Shared>,
-    /// Sends questions through the same socket.
+    /// Sends probes through the same packet socket.
     pub(crate) asker: Arc<Asker>,
     // Dropping this ends the tasks.
     _task: JoinSet<()>,
@@ -43,9 +44,9 @@ pub(crate) struct AnnouncementQueue {
 /// The priority of an announcement in the queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Urgency {
-    /// The neighbours look for the address elsewhere.
+    /// Neighbours may still map the VIP to another MAC address, so this announcement goes first.
     News,
-    /// The address has been announced before, so this only repeats it.
+    /// The VIP has been announced before, and this is only a repeat.
     Again,
 }
 
@@ -56,7 +57,7 @@ struct Shared {
     clients: Option<Clients>,
     queue: Mutex<Queue>,
     filled: Notify,
-    /// The addresses that wait for a routine announcement.
+    /// The VIPs that are waiting for a periodic, low-priority announcement.
     routine: Mutex<BTreeSet<Wanted>>,
     routine_filled: Notify,
 }
@@ -65,18 +66,18 @@ struct Queue {
     pace: RateLimit,
     news: VecDeque<Wanted>,
     again: VecDeque<Wanted>,
-    /// What is in the two lines. They may be too long to look through.
+    /// The contents of `news` and `again` as a set, for fast duplicate checks.
     queued: BTreeSet<(Urgency, Wanted)>,
 }
 
-/// The kernel's number of an interface, and an address on it.
+/// An interface index, and a VIP to announce on it.
 type Wanted = (u32, IpAddr);
 
 impl AnnouncementQueue {
-    /// Opens the packet socket, and spawns the task on the current tokio runtime.
+    /// Opens the packet socket, and spawns the tasks on the current tokio runtime.
     ///
-    /// The nftables rules of `fence` do not see frames from a packet socket, so the queue itself
-    /// skips the addresses that the fence mutes.
+    /// Frames from a packet socket bypass the nftables rules of `fence`, so the queue itself skips
+    /// VIPs whose lease has expired.
     ///
     /// # Errors
     ///
@@ -110,17 +111,17 @@ impl AnnouncementQueue {
         })
     }
 
-    /// Returns whether the lease of an address is over, so that the fence mutes it.
+    /// Returns whether a VIP's lease has expired, so that the fence drops its packets.
     pub(super) fn is_mute(&self, address: IpAddr) -> bool {
         self.shared.is_mute(address)
     }
 
-    /// Announces an address on an interface, at once if the queue is empty and the rate limit
-    /// allows it. Otherwise the announcement is queued.
+    /// Announces a VIP on an interface: at once if the queue is empty and the rate limit allows,
+    /// and otherwise through the queue.
     ///
     /// # Errors
     ///
-    /// Those of [`Announcer::announce`], if the address was announced at once. Later failures are
+    /// Those of [`Announcer::announce`], if the VIP was announced at once. Later failures are
     /// logged.
     pub(crate) async fn announce(
         &self,
@@ -136,13 +137,14 @@ impl AnnouncementQueue {
         Ok(())
     }
 
-    /// Queues an announcement that nobody waits for. These are sent [`ARP_GAP`] apart.
+    /// Queues a periodic, low-priority announcement. These are sent [`ARP_GAP`] apart.
     pub(super) fn announce_routinely(&self, interface: u32, address: IpAddr) {
         lock(&self.shared.routine).insert((interface, address));
         self.shared.routine_filled.notify_one();
     }
 
-    /// Asks who else has an address that this host has, in the name of `source`. Does not wait for an answer.
+    /// Sends a probe from `source` for other machines that have this host's VIP `address`. Does not
+    /// wait for a reply.
     ///
     /// # Errors
     ///
@@ -253,7 +255,7 @@ impl Shared {
         }
     }
 
-    /// Announces an address if it is on the interface and may be used.
+    /// Announces a VIP, unless it is missing from the interface, tentative, or past its lease.
     async fn tell(&self, (interface, address): Wanted) -> Result<(), Error> {
         let there = self.netlink.look(|tables| {
             let usable = tables.at(interface, address).any(|one| !one.tentative);
@@ -274,7 +276,8 @@ impl Shared {
         told
     }
 
-    /// A daemon that was frozen wakes with announcements that are due, and the address may be another host's by then.
+    /// Returns whether a VIP's lease has expired. A daemon that resumes from a pause has overdue
+    /// announcements, but another host may have the VIP by then.
     fn is_mute(&self, address: IpAddr) -> bool {
         self.fence
             .as_ref()
@@ -284,7 +287,7 @@ impl Shared {
 
 pub(super) fn node_kind(link: &Link, address: IpAddr) -> NodeKind {
     if address.is_ipv4() {
-        // ARP does not carry this information.
+        // ARP has no router flag, so the value does not matter for IPv4.
         return NodeKind::Host;
     }
     match ipv6_forwarding(&link.name) {

@@ -1,7 +1,8 @@
-//! Applier: asks whether the addresses of other leaders answer this host, for all groups of a process.
+//! Applier: probes from a standby whether each group's VIPs respond on the leader.
 //!
-//! For each address family, one task asks by the timetable that all standbys share. After a surprise it asks again
-//! each second, until [`LeaderWatch`] is sure. The tasks are spawned with the monitor and end with it. Aborting them loses nothing.
+//! One task per address family sends probes on a timetable that all standbys share. After an
+//! unexpected result, it probes every second until [`LeaderWatch`] reaches a conclusion. The tasks
+//! are spawned with the monitor and end with it. Aborting them loses nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -29,32 +30,35 @@ use crate::vip::ask::service::connect;
 use crate::vip::ask::{Asker, source};
 use crate::vip::reach::Reach;
 
-/// The shortest time between two ARP requests outside the timetable: all addresses may fall silent at once.
+/// The minimum interval between repeated ARP probes. It prevents a burst when all VIPs stop
+/// responding at once.
 const REPEAT_GAP: Duration = Duration::from_millis(200);
 
-/// For how long an answer counts after the next question was due. A silence is noticed as soon.
+/// How long a reply stays valid after the next probe was due. This is enough time to detect that
+/// the VIP has stopped responding.
 const ANSWER_GRACE: Duration = Duration::from_secs(5);
 
-/// How long to wait for each answer: to ARP or NDP, and of the service.
+/// The timeout for an ARP or NDP reply, and for connecting to the service.
 const WITHIN: Duration = Duration::from_millis(300);
 
-/// Asks whether the addresses of other leaders answer.
+/// Probes whether VIPs that other hosts hold are reachable from this host.
 pub(crate) struct AnswerMonitor {
     shared: Arc<Shared>,
     // Dropping this ends the tasks.
     _tasks: JoinSet<()>,
 }
 
-/// Whether the address of a leader answers this host, if that is known.
+/// The result of probing a leader's VIPs from this host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Finding {
-    /// The session of that leader.
+    /// The session of the leader whose VIPs were probed.
     pub leader: SessionId,
-    /// `None` if this host cannot ask, or is cut off from that network itself.
+    /// The probe result. `None` if this host cannot probe, or is itself cut off from the VIP's
+    /// network.
     pub found: Option<Reachability>,
 }
 
-/// The addresses of one group, and which leader should have them.
+/// A group's handle for choosing which leader's VIPs to probe, and for receiving the results.
 pub(crate) struct WatchedGroup {
     state: Arc<GroupState>,
     bell: watch::Sender<()>,
@@ -65,30 +69,31 @@ struct GroupState {
     name: String,
     vips: Vec<Vip>,
     seat: Mutex<Seat>,
-    /// Whether a series of questions is under way, for each address.
+    /// For each VIP, whether a series of probes is in progress.
     is_busy: [AtomicBool; MOST_ADDRESSES],
     watch: Arc<Mutex<LeaderWatch>>,
     findings: watch::Sender<Option<Finding>>,
 }
 
-/// When to ask for which address of which group.
+/// A scheduled probe: its delay, the group, and the index of the VIP in that group.
 type Question = (Duration, Arc<GroupState>, usize);
 
 struct Shared {
     netlink: Arc<Netlink>,
     asker: Arc<Asker>,
     reach: Arc<Reach>,
-    /// By name, so that all hosts have them in the same order.
+    /// The monitored groups, sorted by name so that all hosts compute the same probe timetable.
     groups: Mutex<BTreeMap<String, Weak<GroupState>>>,
-    /// The port of the service behind the address, by the group's name.
+    /// The TCP port of the service behind the VIP, by group name.
     ports: Mutex<BTreeMap<String, u16>>,
-    /// Rings when a group comes, or begins to follow a leader.
+    /// Signalled when a group is added, or starts or stops probing a leader.
     bell: watch::Sender<()>,
-    /// Rings when the addresses of a group begin to answer.
+    /// Notified when a group's VIPs start responding.
     first_answer: Notify,
-    /// Who repeats an ARP request holds this for [`REPEAT_GAP`] first.
+    /// Held for [`REPEAT_GAP`] before each repeated ARP probe, to space them out.
     repeating: tokio::sync::Mutex<()>,
-    /// When the other machines on each interface were last asked, and who has answered.
+    /// For each interface, the time and result of the last check that other machines respond on its
+    /// network.
     connected: tokio::sync::Mutex<BTreeMap<String, (Instant, Option<Neighbours>)>>,
 }
 
@@ -120,7 +125,7 @@ impl AnswerMonitor {
         }
     }
 
-    /// Updates at which port the service of each group answers. It may change while the group runs.
+    /// Updates each group's service port, which a reload may change while the group runs.
     pub(crate) fn set_ports(&self, groups: &[Arc<Group>]) {
         let ports = groups
             .iter()
@@ -128,18 +133,19 @@ impl AnswerMonitor {
         *lock(&self.shared.ports) = ports.collect();
     }
 
-    /// Returns who has lately answered for all addresses of a group.
+    /// Returns which machine, if any, has recently replied to probes for all VIPs of a group.
     pub(crate) fn answerer(&self, group: &str) -> Option<Answerer> {
         let group = lock(&self.shared.groups).get(group)?.upgrade()?;
         Some(lock(&group.watch).answerer(clock::now()))
     }
 
-    /// Waits until a group has an [`answerer`](Self::answerer) that had none.
+    /// Waits until [`answerer`](Self::answerer) finds a machine for a group that had none.
     pub(crate) async fn first_answer(&self) {
         self.shared.first_answer.notified().await;
     }
 
-    /// Returns a group's access to what is found out. Nothing is asked before it follows a leader.
+    /// Registers a group, and returns its handle. No probes are sent until a leader is set with
+    /// `follow`.
     pub(crate) fn watch_group(&self, group: &Group) -> WatchedGroup {
         let (sender, findings) = watch::channel(None);
         let state = Arc::new(GroupState {
@@ -161,15 +167,16 @@ impl AnswerMonitor {
 }
 
 impl WatchedGroup {
-    /// Asks for the address of this leader from now on, or for none. A standby that has to look again who
-    /// leads pauses for a moment, and then goes on counting.
+    /// Starts probing the VIPs of `leader`, or stops if it is `None`. Progress is kept if the same
+    /// leader is set again, as after a standby rereads the store.
     pub(crate) fn follow(&self, leader: Option<&SessionId>) {
         let mut watch = lock(&self.state.watch);
         if watch.leader().is_some() != leader.is_some() {
             self.bell.send_replace(());
         }
         watch.follow(leader);
-        // What was found in one outage of the store says nothing about the next.
+        // Discard results gathered while the leader was unknown, since they do not apply to the
+        // next store outage.
         if leader.is_none() && watch.forget(UNKNOWN_LEADER) {
             self.state.findings.send_replace(None);
         }
@@ -179,7 +186,7 @@ impl WatchedGroup {
         Arc::clone(&self.state.watch)
     }
 
-    /// Sets how many standbys the group has, and how many of them ask before this host.
+    /// Sets the number of standbys that take turns to probe, and this host's position among them.
     pub(crate) fn set_rank(&self, rank: u32, standbys: u32) {
         *lock(&self.state.seat) = Seat { rank, standbys };
     }
@@ -192,7 +199,7 @@ impl WatchedGroup {
         lock(&self.state.watch).is_missed()
     }
 
-    /// Returns what has last been found, if that is about this leader.
+    /// Returns the latest probe result, if it concerns this leader.
     pub(crate) fn found_for(&self, leader: &SessionId) -> Option<Reachability> {
         let last = self.findings.borrow();
         last.as_ref()
@@ -200,7 +207,7 @@ impl WatchedGroup {
             .found
     }
 
-    /// Waits until something else is found than before. Cancel safe.
+    /// Waits until the probe result changes, and returns it. Cancel safe.
     pub(crate) async fn news(&mut self) -> Finding {
         loop {
             if self.findings.changed().await.is_err() {
@@ -222,7 +229,7 @@ impl GroupState {
         self.vips.iter().take(MOST_ADDRESSES).enumerate()
     }
 
-    /// Records a question, and returns whether to ask again soon.
+    /// Records and publishes a probe's result. Returns whether the probe should be repeated soon.
     fn record(&self, asked: &Asked, neighbours: Option<Neighbours>) -> bool {
         let mut watch = lock(&self.watch);
         if watch.record(asked, neighbours) {
@@ -243,7 +250,8 @@ impl Shared {
         loop {
             while questions.try_join_next().is_some() {}
             let now = clock::since_epoch();
-            // Each plan begins where the last one has ended, unless this task has paused or the clock was set.
+            // Each round starts where the last one ended. Resynchronise after a pause or a clock
+            // change.
             if now.abs_diff(from) > ARP_SLOT {
                 from = now;
             }
@@ -253,7 +261,8 @@ impl Shared {
             let (round, plan) = plan.unwrap_or_default();
             for (wait, group, number) in plan {
                 sleep_until(begin + wait).await;
-                // To catch up after a pause would be a burst.
+                // Skip probes that are overdue after a pause, since catching up would cause a
+                // burst.
                 if begin.elapsed() < wait + ARP_SLOT
                     && !group.is_busy[number].swap(true, Ordering::Relaxed)
                 {
@@ -268,7 +277,8 @@ impl Shared {
         }
     }
 
-    /// Returns how long a round takes, and the questions of the next second; `None` if this host follows no address of the family.
+    /// Returns the duration of a full cycle through all VIPs, and this host's probes for the next
+    /// second. Returns `None` if no VIP of this family is being probed.
     fn plan(
         &self,
         is_v4: bool,
@@ -276,7 +286,8 @@ impl Shared {
         from: Duration,
     ) -> Option<(Duration, Vec<Question>)> {
         let groups = self.groups();
-        // The groups that this host leads have their slots, too: it answers in them.
+        // Include the groups that this host leads, since other hosts use their slots to probe this
+        // one.
         let mut addresses = Vec::new();
         for group in &groups {
             let vips = group
@@ -308,7 +319,7 @@ impl Shared {
         groups.values().filter_map(Weak::upgrade).collect()
     }
 
-    /// Asks for one address of a group, and records what follows.
+    /// Probes one VIP of a group and records the result, repeating until it is conclusive.
     async fn ask_until_sure(
         self: Arc<Self>,
         group: Arc<GroupState>,
@@ -316,7 +327,8 @@ impl Shared {
         round: Duration,
     ) {
         let vip = &group.vips[number];
-        // While only the service is in question, the leader is spared the frames, but for the one that decides.
+        // If the VIP responds and only the service is in doubt, reuse the last ARP or NDP result.
+        // Only the final attempt probes again.
         let mut found_on = None;
         while let Some(leader) = group.leader() {
             let (at, again) = (clock::now(), Instant::now() + ROUND);
@@ -370,7 +382,8 @@ impl Shared {
         group.is_busy[number].store(false, Ordering::Relaxed);
     }
 
-    /// Asks by ARP or NDP for an address that the leader serves. Returns the number of the interface, and who has answered.
+    /// Probes one of the leader's VIPs by ARP or NDP. Returns the interface index and the MAC
+    /// addresses that replied, or `None` if no probe could be sent.
     async fn find(&self, group: &GroupState, number: usize) -> Option<(u32, Vec<[u8; 6]>)> {
         let vip = &group.vips[lock(&group.watch)
             .served()
@@ -390,8 +403,8 @@ impl Shared {
         ))
     }
 
-    /// Returns whether any other machine answers on the network of the first served address. Without one,
-    /// this host may be the one that is cut off.
+    /// Checks whether any other machine responds on the network of the group's first active VIP. If
+    /// none does, this host may be the one that is cut off.
     async fn neighbours(&self, group: &GroupState) -> Option<Neighbours> {
         let vip = &group.vips[lock(&group.watch).served().next()?];
         let mut connected = self.connected.lock().await;

@@ -1,6 +1,6 @@
-//! Applier: asks the network who answers for an address. No other code sends such a question.
+//! Applier: sends all probes that find out which machine has an IP address.
 //!
-//! What the answers mean is decided in [`vip_core::vip`].
+//! [`vip_core::vip`] interprets the replies.
 
 mod answers;
 pub(crate) mod datagram;

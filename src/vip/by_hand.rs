@@ -1,4 +1,5 @@
-//! Applier: the kernel's side of an address that an operator adds by hand: the commands for it, whether it is up, and its announcement.
+//! Applier: supports adding a VIP manually, without the daemon. It generates the shell commands,
+//! detects such a VIP, and announces it.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -13,25 +14,27 @@ use super::announcement_queue::node_kind;
 use super::fence::leftovers;
 use crate::config::{self, Group};
 
-/// Marks the routes, so that neither a daemon takes them for its own, nor the way back removes one of the host's.
+/// The protocol ID of manually added routes. It keeps a daemon from treating them as its own, and
+/// the undo commands from deleting the host's other routes.
 const PROTOCOL: u8 = PROTOCOL_MARK + 1;
 
-/// An announcement may be lost.
+/// How many times each VIP is announced, since a frame may be lost.
 const ANNOUNCEMENTS: usize = 3;
 const GAP: Duration = Duration::from_millis(200);
 
-/// Lines for root's shell.
+/// The shell commands, to be run as root, that add a group's VIPs and remove them again.
 #[derive(Default)]
 pub(crate) struct Commands {
     pub(crate) add: Vec<String>,
     pub(crate) remove: Vec<String>,
 }
 
-/// Returns those of the addresses that are on this host in the way that [`commands`] adds them.
+/// Returns those of `addresses` that were added to this host manually, as by [`commands`].
 pub(crate) async fn present(addresses: &[IpAddr]) -> Result<Vec<IpAddr>, Error> {
     let read = |tables: &Tables| {
         let is_hand_made = |address: &IpAddr| {
-            // A copy on lo, as for a balancer's direct routing, answers no neighbour.
+            // Skip `lo`: a copy there, as for a load balancer's direct routing, is not meant for
+            // neighbours.
             let links = tables.links().filter(|link| link.arp && link.name != "lo");
             let mut copies = links.flat_map(|link| tables.at(link.index, *address));
             copies
@@ -42,7 +45,8 @@ pub(crate) async fn present(addresses: &[IpAddr]) -> Result<Vec<IpAddr>, Error> 
     Netlink::open()?.look(read).await
 }
 
-/// Returns the commands that do what a leader does. `is_source` is the option `vip-source`.
+/// Returns the shell commands that add and remove a group's VIPs and routes as a leader would.
+/// `is_source` is the option `vip-source`.
 pub(crate) async fn commands(group: &Group, is_source: bool) -> Result<Commands, Error> {
     let (mut commands, mut announce) = (Commands::default(), "vip-elector announce".to_owned());
     for vip in &group.vips {
@@ -83,7 +87,8 @@ pub(crate) async fn commands(group: &Group, is_source: bool) -> Result<Commands,
     Ok(commands)
 }
 
-/// Returns the routes to the networks in which this host has no other address, and then those of the configuration.
+/// Returns a subnet route for each VIP whose subnet this host has no other address in, followed by
+/// the configured routes.
 fn routes(tables: &Tables, group: &Group) -> Vec<Route> {
     let lone_network = |vip: &config::Vip| {
         let is_alone = !is_covered(
@@ -99,7 +104,8 @@ fn routes(tables: &Tables, group: &Group) -> Vec<Route> {
             via: None,
             interface: Some(vip.interface.clone()),
             source: Some(vip.address),
-            // Every other route is preferred, and two addresses may share a network.
+            // Use the lowest priority, with a distinct metric per VIP, since two VIPs may share a
+            // subnet.
             metric: Some(u32::MAX - 1 - number),
             table: None,
             is_onlink: false,
@@ -117,7 +123,8 @@ fn routes(tables: &Tables, group: &Group) -> Vec<Route> {
             .is_some_and(|(network, via)| covers(network, via));
         Route {
             source: route.source.or(is_source.then_some(*owner)),
-            // IPv6 would share the packets with a route of the usual metric.
+            // IPv6 defaults to metric 1 here, because routes with equal metrics would share the
+            // traffic.
             metric: route.metric.or(route.to.address().is_ipv6().then_some(1)),
             ..route.clone()
         }
@@ -132,7 +139,8 @@ fn routes(tables: &Tables, group: &Group) -> Vec<Route> {
     networks.chain(configured).map(complete).collect()
 }
 
-/// Tells the neighbours that this host has these addresses. An ordinary Debian has no program for that.
+/// Sends gratuitous ARP or Neighbor Advertisements for these VIPs. A default Debian install has no
+/// tool for that.
 pub(crate) async fn announce(addresses: &[IpAddr]) -> Result<(), String> {
     let failed = |error: Error| format!("announcing the addresses: {}", Chain(&error));
     let read = |tables: &Tables| {

@@ -1,8 +1,9 @@
-//! Applier: notices when other machines claim an address of ours, or answer for it.
+//! Applier: detects other machines that announce one of this host's VIPs, or reply to probes for
+//! it.
 //!
-//! There is one socket for each address family, open only while this process has an address of that
-//! family up. The tasks are spawned with the monitor and end with it; aborting them loses nothing.
-//! If a socket cannot be opened, this is logged once, and the daemon works without it.
+//! There is one socket per address family, open only while this process holds a VIP of that family.
+//! The tasks are spawned with the monitor and end with it; aborting them loses nothing. If a socket
+//! cannot be opened, this is logged once, and the daemon continues without it.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -27,18 +28,18 @@ use crate::vip::conflict_questions::{ConflictQuestions, Place};
 /// The pause after a failed read.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// The time between two questions for contested addresses. With the announcements that follow, these are at most
-/// six frames a second.
+/// The interval between probes for VIPs that have a conflict. With the announcements that follow,
+/// this makes at most six frames a second.
 const FOLLOW_UP: Duration = Duration::from_millis(600);
 
-/// Watches for other machines that claim the addresses that are up.
+/// Watches for other machines that claim a VIP that this host holds.
 pub(crate) struct ConflictMonitor {
     shared: Arc<Shared>,
     // Dropping this ends the tasks.
     _tasks: JoinSet<()>,
 }
 
-/// The group that an address belongs to, for reporting conflicts.
+/// The group that a VIP belongs to, for reporting conflicts.
 #[derive(Clone, Debug)]
 pub(crate) struct MonitoredGroup {
     /// The group's name.
@@ -51,16 +52,18 @@ struct Shared {
     netlink: Arc<Netlink>,
     announcements: Arc<AnnouncementQueue>,
     monitored: Mutex<BTreeMap<Place, (MonitoredGroup, AddressDefence)>>,
-    /// The last conflict that was told of each address, until the other machine has gone. Taken after `monitored`.
+    /// The last reported conflict for each VIP, kept until the other machine stops claiming it.
+    /// Lock this after `monitored`.
     told: Mutex<BTreeMap<Place, Conflict>>,
     questions: ConflictQuestions,
-    /// Tells the election of a group who claims an address. It is open only while the leader would give way.
+    /// By group name, the channel that forwards conflicts to the election. It is open only while a
+    /// conflict would make the leader step down.
     claims: Mutex<BTreeMap<String, mpsc::Sender<Occupant>>>,
     v4: Notify,
     v6: Notify,
-    /// Rings when an address has come up.
+    /// Notified when a VIP is added to the monitor.
     asking: Notify,
-    /// Rings when another machine was heard.
+    /// Notified when another machine claims a monitored VIP.
     contested: Notify,
 }
 
@@ -95,7 +98,7 @@ impl ConflictMonitor {
         }
     }
 
-    /// Starts watching an address that has come up on an interface.
+    /// Starts watching for conflicts on a VIP that was added to an interface.
     pub(crate) fn watch_address(&self, interface: u32, address: IpAddr, group: MonitoredGroup) {
         let guard = AddressDefence::new(clock::now());
         let monitored = &mut lock(&self.shared.monitored);
@@ -104,14 +107,15 @@ impl ConflictMonitor {
         self.shared.asking.notify_one();
     }
 
-    /// Stops watching an address on an interface.
+    /// Stops watching for conflicts on a VIP.
     pub(crate) fn forget_address(&self, interface: u32, address: IpAddr) {
         lock(&self.shared.monitored).remove(&(interface, address));
         lock(&self.shared.told).remove(&(interface, address));
         self.shared.bell(address.is_ipv4()).notify_one();
     }
 
-    /// Passes the claims of a group's addresses on instead of answering them, for as long as the receiver lives.
+    /// Returns a channel for conflicting claims to a group's VIPs. While it is open, claims are
+    /// forwarded to it, and the VIP is not defended with an announcement.
     pub(crate) fn pass_claims_on(&self, group: &str) -> mpsc::Receiver<Occupant> {
         let (sender, receiver) = mpsc::channel(1);
         let mut claims = lock(&self.shared.claims);
@@ -122,13 +126,14 @@ impl ConflictMonitor {
 }
 
 impl Shared {
-    /// Passes a claim on to the election if that waits for one, and returns whether it does.
+    /// Forwards a conflicting claim to the group's election if that has subscribed. Returns whether
+    /// it has.
     fn gives_way_to(&self, group: &str, Claim { address, mac, .. }: Claim) -> bool {
         let claims = lock(&self.claims);
         let Some(claims) = claims.get(group).filter(|claims| !claims.is_closed()) else {
             return false;
         };
-        // One claim is enough.
+        // Ignore a full channel: one claim is enough to make the leader step down.
         let _ = claims.try_send(Occupant {
             address,
             mac: mac.0,
@@ -143,7 +148,8 @@ impl Shared {
                 self.bell(is_v4).notified().await;
             }
             let listener = match Listener::open(interest) {
-                // A proxy may answer what this host has asked just before it had the address.
+                // Classify all ARP replies as answers, because a proxy may reply late to a request
+                // that this host sent just before it added the VIP.
                 Ok(listener) => listener.marking_all_answers(),
                 Err(error) => {
                     warn!(
@@ -169,7 +175,7 @@ impl Shared {
         }
     }
 
-    /// Asks for the addresses that are up, round after round.
+    /// Periodically probes all held VIPs for duplicates.
     async fn ask(&self) {
         loop {
             let places: Vec<Place> = lock(&self.monitored).keys().copied().collect();
@@ -180,7 +186,8 @@ impl Shared {
         }
     }
 
-    /// Asks for the contested addresses in turn, and announces each when its guard says so.
+    /// Probes each VIP that has a conflict in turn, and announces it again when its
+    /// `AddressDefence` requires.
     async fn follow_up(&self) {
         loop {
             let places: Vec<Place> = lock(&self.monitored)
@@ -205,7 +212,8 @@ impl Shared {
         }
     }
 
-    /// Stops reporting a machine that has gone. The group may have a conflict about another address, too.
+    /// Clears a VIP's conflict if the other machine has stopped claiming it. The group then reports
+    /// its newest conflict on another VIP, if any.
     fn end_conflict(&self, place: Place) {
         let monitored = lock(&self.monitored);
         let mut told = lock(&self.told);
@@ -236,8 +244,8 @@ impl Shared {
         if !is_control && !lock(&self.monitored).contains_key(&key) {
             return;
         }
-        // Some switches send our own frames back to us, and other interfaces of this host answer,
-        // too. Also, the kernel may have removed the address meanwhile.
+        // Ignore this host's own MACs, since some switches reflect our frames and other local
+        // interfaces may reply. Also ignore a VIP that the kernel has removed meanwhile.
         let concerns =
             |tables: &Tables| !tables.is_own(mac) && tables.at(interface, address).next().is_some();
         if self.netlink.look(concerns).await.ok() != Some(true) {
@@ -255,9 +263,10 @@ impl Shared {
         }
         let is_mute = self.announcements.is_mute(address);
         let verdict = match lock(&self.monitored).get_mut(&key) {
-            // An announcement would take the clients to an address that is about to go.
+            // The leader is about to step down, so do not attract clients with an announcement.
             Some((group, _)) if !is_answer && self.gives_way_to(&group.group, claim) => return,
-            // A leader that wakes up from a pause hears its successor before it has removed its own, mute copy.
+            // A leader that resumes from a pause may hear its successor before removing its own
+            // expired VIP. That is no conflict.
             Some(_) if is_mute => return,
             Some((group, guard)) => {
                 let verdict = guard.hear(clock::now(), is_answer);

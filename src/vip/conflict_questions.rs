@@ -1,13 +1,13 @@
-//! Applier: asks the other machines of a network whether they have an address that is up here.
+//! Applier: probes whether other machines also have a VIP that this host holds.
 //!
-//! A machine that has the address and stays quiet is not noticed otherwise. Nobody waits for the
-//! answers here: the conflict monitor hears them. The questions change no neighbour's entry for the
-//! address, nor do the answers, which only this host receives.
-//!
+//! A machine that has the VIP but sends nothing would otherwise go unnoticed. This module only
+//! sends; the conflict monitor receives the replies. Neither the probes nor their unicast replies
+//! change any neighbour's cache entry for the VIP.
 //! `a_holder_asks_who_else_has_its_address_and_keeps_its_clients` in `vip-netlink` tests that.
 //!
-//! A machine that also answers for this host's own address counts as one that answers for every address. So somebody
-//! on the network can hide such answers from the operator, but not claims.
+//! A machine that also replies for this host's own IP is treated as a proxy for every address. So a
+//! machine on the network can hide its replies from the operator that way, but not its
+//! announcements.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -24,33 +24,34 @@ use crate::vip::announcement_queue::AnnouncementQueue;
 use crate::vip::ask::pace::least_gap;
 use crate::vip::ask::source;
 
-/// In which time every address is asked for once. With many addresses, it takes longer.
+/// The period in which every VIP is probed once. With many VIPs, the rate limit makes it longer.
 const ROUND: Duration = Duration::from_secs(60);
 
-/// How long an address is up, at least, before it is asked for. Until then, its last holder may still
-/// answer.
+/// The minimum time between adding a VIP and probing it, since its previous holder may still reply
+/// at first.
 const HEAD_START: Duration = Duration::from_secs(5);
 
-/// The kernel's number of an interface, and an address on it.
+/// An interface index, and an IP address on that interface.
 pub(crate) type Place = (u32, IpAddr);
 
-/// Asks for addresses, and knows which machines answer for every address.
+/// Sends conflict probes, and tracks which machines are proxies that reply for every address.
 pub(crate) struct ConflictQuestions {
     netlink: Arc<Netlink>,
     announcements: Arc<AnnouncementQueue>,
-    /// Addresses that only this host has, and who answers for them all the same.
+    /// This host's own IPs, which are probed as controls. Any machine that replies for one is a
+    /// proxy.
     controls: Mutex<BTreeMap<Place, Control>>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Control {
     answered_by: Option<Mac>,
-    /// The machine that was last logged.
+    /// The proxy that the last warning named, so that it is logged only once.
     told: Option<Mac>,
 }
 
 impl ConflictQuestions {
-    /// Creates it on top of these connections.
+    /// Creates a prober that uses the given netlink connection and packet socket.
     pub(crate) fn new(netlink: Arc<Netlink>, announcements: Arc<AnnouncementQueue>) -> Self {
         Self {
             netlink,
@@ -59,7 +60,7 @@ impl ConflictQuestions {
         }
     }
 
-    /// Asks for each of these addresses once, evenly spread over the time of a round.
+    /// Probes each of these VIPs once, spread evenly over `ROUND`.
     pub(crate) async fn ask_for_all(&self, places: &[Place]) {
         self.ask_for_own(places).await;
         sleep(HEAD_START).await;
@@ -70,12 +71,12 @@ impl ConflictQuestions {
         }
     }
 
-    /// Returns whether this is an address of this host itself that was asked for.
+    /// Returns whether `place` is one of this host's own IPs that is probed to detect proxies.
     pub(crate) fn is_control(&self, place: Place) -> bool {
         lock(&self.controls).contains_key(&place)
     }
 
-    /// Records that another machine answers for an address of this host itself.
+    /// Records that the machine `by` replied for this host's own IP, and so is probably a proxy.
     pub(crate) fn control_answered(&self, place: Place, by: Mac) {
         if let Some(control) = lock(&self.controls).get_mut(&place) {
             control.answered_by = Some(by);
@@ -91,20 +92,21 @@ impl ConflictQuestions {
         }
     }
 
-    /// Returns whether a machine answers for every address on an interface.
+    /// Returns whether `mac` is a proxy that replies for every address on this interface.
     pub(crate) fn answers_for_all(&self, interface: u32, mac: Mac) -> bool {
         let controls = lock(&self.controls);
         let mut here = controls.iter().filter(|((at, _), _)| *at == interface);
         here.any(|(_, control)| control.answered_by == Some(mac))
     }
 
-    /// Asks for one address of this host itself on each interface and for each family.
+    /// Probes one of this host's own IPs per interface and family, to detect proxies.
     async fn ask_for_own(&self, places: &[Place]) {
         let wanted =
             BTreeMap::from_iter(places.iter().map(|&(at, vip)| ((at, vip.is_ipv4()), vip)));
         let own = |tables: &Tables| -> BTreeSet<Place> {
             let own = wanted.iter().filter_map(|(&(interface, _), &vip)| {
-                // Somebody may have put a virtual IP here as well, with a network.
+                // Exclude VIPs, which another program may also have added here with a subnet
+                // prefix.
                 let is_vip = |own: &IpAddr| places.contains(&(interface, *own));
                 Some((interface, source::unique(tables, interface, vip, is_vip)?))
             });
@@ -120,7 +122,7 @@ impl ConflictQuestions {
             *controls = own.iter().map(|place| (*place, kept(place))).collect();
         }
         for (number, place) in own.into_iter().enumerate() {
-            // Many interfaces may be on one port of the switch.
+            // Space out the probes, since several interfaces may share one switch port.
             if number > 0 {
                 sleep(least_gap(place.1)).await;
             }
@@ -128,10 +130,11 @@ impl ConflictQuestions {
         }
     }
 
-    /// Asks for an address, if the interface has it and other machines can have it, too.
+    /// Probes for duplicates of `address`, if it is usable on the interface.
     pub(super) async fn ask_for(&self, (interface, address): Place) {
         let there = |tables: &Tables| {
-            // An answer would make the kernel give up an address that it is still checking.
+            // Skip a tentative address, since a reply would make duplicate address detection remove
+            // it.
             let usable = tables.at(interface, address).any(|one| !one.tentative);
             let link = tables.link_at(interface).filter(|_| usable)?;
             Some((link.clone(), source::neutral(tables, interface, address)?))

@@ -1,5 +1,5 @@
-//! Driver: asks, for the VIP task of a leader with several addresses, which of them other machines have.
-//! [`OtherMachines`] decides what is asked, and what follows.
+//! Driver: probes which of a leader's several VIPs other machines still have. [`OtherMachines`]
+//! decides what to probe, and which VIPs to withhold.
 
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
@@ -22,13 +22,15 @@ pub(crate) struct DuplicateWatch {
     pub(crate) asker: Arc<Asker>,
     pub(crate) group: Arc<Group>,
     pub(crate) lock_delay: Duration,
-    /// That of the elections. On the thread of the VIP tasks, a wait for the kernel would pass for silence.
+    /// The runtime of the elections, on which the probes run. The VIP tasks' thread can block in
+    /// the kernel, which would make a probe appear unanswered.
     pub(crate) runtime: Handle,
     pub(crate) question: JoinSet<Vec<(IpAddr, Reply)>>,
 }
 
 impl DuplicateWatch {
-    /// Keeps a question under way for as long as this host leads and may not add every address.
+    /// Keeps a probe in flight while this host leads and some of its VIPs are not yet known to be
+    /// free.
     pub(super) fn follow(&mut self, leads: bool) {
         let mut others = lock(&self.others);
         if !leads {
@@ -50,12 +52,14 @@ impl DuplicateWatch {
         }
     }
 
-    /// Waits for the end of a question. Cancel safe.
+    /// Waits for the probe in flight, and returns its results; `None` if there is no probe. Cancel
+    /// safe.
     pub(super) async fn replies(&mut self) -> Option<Vec<(IpAddr, Reply)>> {
         Some(self.question.join_next().await?.unwrap_or_default())
     }
 
-    /// Records the replies, and logs what is still withheld after its first question.
+    /// Records probe results, and warns of each VIP that is newly withheld because it may be in
+    /// use.
     pub(super) fn record(&self, replies: &[(IpAddr, Reply)], reports: &[Option<VipReport>]) {
         let newly_withheld = lock(&self.others).record(replies, reports);
         for (address, occupant) in newly_withheld {

@@ -1,9 +1,10 @@
-//! Applier: mutes our addresses when their leases end, through the fence of `vip-netlink`.
+//! Applier: manages this process's VIPs in the fence, the nftables rules that drop a VIP's packets
+//! once its lease expires.
 //!
-//! A change to the fence waits while another program changes nftables, which may take seconds. So
-//! one thread makes all changes, one after the other, and the elections go on meanwhile. It also puts
-//! the fence back whenever another program has removed it. [`AddressFence::open`] starts it, and it
-//! ends with the last reference to the fence. Renewals never wait, and need no thread.
+//! A change to the fence blocks while another program is changing nftables, which may take seconds.
+//! So a dedicated thread makes all changes in order, while the elections continue. It also restores
+//! the fence if another program removes it. [`AddressFence::open`] starts the thread, which ends
+//! when the fence is dropped. Renewals never block, and do not use that thread.
 
 mod keeper;
 mod leases;
@@ -27,10 +28,10 @@ use self::keeper::{Change, Keeper, report_missing};
 use self::leases::{Leases, Stage};
 use crate::process::privileges;
 
-/// The kernel takes no renewal for less.
+/// The shortest lease renewal that the fence's rules support.
 const SHORTEST_RENEWAL: Duration = Duration::from_millis(20);
 
-/// The kernel's fence.
+/// The operations of the nftables fence, as a trait so that tests can replace the kernel.
 pub(crate) trait KernelFence: Send + Sync + 'static {
     /// As [`Fence::hold`].
     ///
@@ -108,7 +109,7 @@ impl KernelFence for Fence {
     }
 }
 
-/// The fence, and the addresses of this process that are in it.
+/// The nftables fence, and the leases of this process's VIPs in it.
 pub(crate) struct AddressFence<K = Fence> {
     kernel: Arc<K>,
     leases: Arc<Mutex<Leases>>,
@@ -117,21 +118,23 @@ pub(crate) struct AddressFence<K = Fence> {
 }
 
 impl AddressFence {
-    /// Opens the fence, and puts it back whenever somebody removes it.
+    /// Opens the fence, and starts the thread that restores it if another program removes it.
     ///
     /// # Errors
     ///
-    /// Why this host has none, in a few words.
+    /// Returns a short reason why this host cannot have a fence.
     pub(crate) fn open() -> Result<Self, String> {
         Self::start(Fence::open)
     }
 
-    /// Returns whether an address is known to be in the fence, whichever process has put it there.
+    /// Returns whether a VIP is in the fence, whichever process added it. Returns false on an
+    /// error.
     pub(crate) fn has(&self, address: IpAddr) -> bool {
         self.kernel.has(address).unwrap_or(false)
     }
 
-    /// Returns whether the lease of an address that an earlier process has left may be over.
+    /// Returns whether the fence is dropping a VIP's packets, as for an expired VIP of an earlier
+    /// process. Returns true on an error.
     pub(crate) fn mutes(&self, address: IpAddr) -> bool {
         self.kernel.mutes(address).unwrap_or(true)
     }
@@ -184,19 +187,21 @@ impl<K: KernelFence> AddressFence<K> {
         })
     }
 
-    /// Returns why the fence is not there at present, if somebody has removed it.
+    /// Returns a channel that holds an error message while the fence is missing, and `None` while
+    /// it works.
     pub(crate) fn trouble(&self) -> watch::Receiver<Option<String>> {
         self.trouble.subscribe()
     }
 
-    /// Returns whether an address is in the fence, and has no lease of this process that lasts.
+    /// Returns whether a VIP is in the fence without an unexpired lease from this process.
     pub(super) fn has_ended(&self, address: IpAddr) -> bool {
         let leases = lock(&self.leases);
         let lease = leases.fenced.get(&address);
         lease.is_some_and(|lease| lease.stage > Stage::Outside) && leases.left(address).is_zero()
     }
 
-    /// Returns whether an address stays mute for longer than some seconds after its lease.
+    /// Returns whether a VIP has a permanent entry in the fence. Without one, it is muted for only
+    /// a few seconds after its lease expires.
     pub(super) fn is_pinned(&self, address: IpAddr) -> bool {
         lock(&self.leases)
             .fenced
@@ -204,7 +209,8 @@ impl<K: KernelFence> AddressFence<K> {
             .is_some_and(|lease| lease.is_pinned)
     }
 
-    /// Returns how often an address has stayed up from one lease to another. Another host may have had it in between.
+    /// Returns how often a VIP was muted and then got a new lease without being removed. Another
+    /// host may have had it in between.
     pub(super) fn revivals(&self, address: IpAddr) -> u32 {
         lock(&self.leases)
             .fenced
@@ -212,9 +218,9 @@ impl<K: KernelFence> AddressFence<K> {
             .map_or(0, |lease| lease.revivals)
     }
 
-    /// Records an address that an earlier process has put on this interface. If that process had it
-    /// muted at the end of its lease, that stays so. But if somebody removes the fence now, nobody knows
-    /// that end, and the address is mute until it has a lease again.
+    /// Records a VIP that an earlier process left on this interface. That process's lease in the
+    /// fence stays in effect. Its expiry time is unknown here, so if the fence has to be restored,
+    /// the VIP is muted until it gets a new lease.
     pub(crate) fn inherit(&self, link: &Link, address: IpAddr) {
         let is_there = self.kernel.has(address).unwrap_or(true);
         let stage = if is_there {
@@ -225,8 +231,9 @@ impl<K: KernelFence> AddressFence<K> {
         lock(&self.leases).entry(link, address).reach(stage);
     }
 
-    /// Lets the lease of an address end at `end`, whatever the other methods are told from now on. Never waits.
-    /// Returns whether that is all there is to do.
+    /// Sets a VIP's lease to expire at `end`, overriding the `end` passed to other methods from now
+    /// on. Never blocks. Returns true if the renewal succeeded and the VIP's kernel lifetime needs
+    /// no refresh.
     pub(super) fn order(&self, address: IpAddr, end: Timestamp) -> bool {
         lock(&self.leases).ordered.insert(address, end);
         self.renew(address)
@@ -236,14 +243,15 @@ impl<K: KernelFence> AddressFence<K> {
                 .is_some_and(|lease| end < lease.covered_until)
     }
 
-    /// Records that the lifetime of an address is enough for leases that end before `until`.
+    /// Records that the VIP's kernel lifetime needs no refresh for leases that end before `until`.
     pub(super) fn cover(&self, address: IpAddr, until: Timestamp) {
         if let Some(lease) = lock(&self.leases).fenced.get_mut(&address) {
             lease.covered_until = until;
         }
     }
 
-    /// Returns the end that was last [ordered](Self::order), unless the fence is known not to work.
+    /// Returns the lease expiry last set by [`order`](Self::order), or `None` if restoring the
+    /// fence has failed.
     pub(super) fn ordered_end(&self, address: IpAddr) -> Option<Timestamp> {
         let leases = lock(&self.leases);
         leases
@@ -253,12 +261,12 @@ impl<K: KernelFence> AddressFence<K> {
             .filter(|_| !leases.has_failed)
     }
 
-    /// Lets an address on this interface be used until `end`, and no longer, whatever happens to this
-    /// process. To be called before the address is added, which must wait for the result.
+    /// Fences a VIP, so that the kernel drops its packets after `end` even if this process dies.
+    /// Await this before adding the VIP to the interface.
     ///
     /// # Errors
     ///
-    /// Those of [`Fence::hold`], or [`Error::NoAnswer`] if the kernel has not done it before `end`.
+    /// Those of [`Fence::hold`], or [`Error::NoAnswer`] if the change is not complete before `end`.
     pub(crate) async fn mute_at(
         &self,
         link: &Link,
@@ -287,19 +295,19 @@ impl<K: KernelFence> AddressFence<K> {
         lock(&self.leases)
             .entry(link, address)
             .reach(Stage::Confirmed);
-        // The lease may have run out during the wait, and have been prolonged.
+        // Renew again, since the lease may have expired or been extended during the wait.
         self.renew(address);
         Ok(())
     }
 
-    /// Extends the lease of an address that is already up until `end`. Never waits.
+    /// Extends the lease of a VIP that is already on the interface until `end`. Never blocks.
     ///
-    /// The address stays up while the fence is missing: [`trouble`](Self::trouble) reports that, and
-    /// the leader then makes the other hosts wait longer.
+    /// The VIP is kept even while the fence is missing: [`trouble`](Self::trouble) reports that,
+    /// and the leader then makes the other hosts wait longer before a takeover.
     ///
     /// # Errors
     ///
-    /// [`Error::NoAnswer`] if too little is left of the lease.
+    /// [`Error::NoAnswer`] if too little of the lease is left to renew it.
     pub(crate) fn prolong(
         &self,
         link: &Link,
@@ -320,7 +328,8 @@ impl<K: KernelFence> AddressFence<K> {
         Err(Error::NoAnswer(operation))
     }
 
-    /// Gives the kernel what is left of a lease, if the address is to be in the fence. Returns whether the address is live.
+    /// Writes a fenced VIP's remaining lease time to the kernel. Returns whether the VIP is now
+    /// unmuted.
     fn renew(&self, address: IpAddr) -> bool {
         let end = {
             let mut leases = lock(&self.leases);
@@ -337,7 +346,8 @@ impl<K: KernelFence> AddressFence<K> {
         let left = || lock(&self.leases).left(address);
         let was_live = matches!(self.kernel.renew(address, &left), Ok(true));
         let is_live = was_live || matches!(self.kernel.revive(address, &left), Ok(true));
-        // The kernel tells of a flush only when all that came with it is done.
+        // A failed renewal with time left means that the fence is gone. Report it now, because the
+        // kernel only notifies us of a ruleset flush once the whole transaction is done.
         let has_time =
             end.is_some_and(|end| end.since(clock::now()).min(left()) >= SHORTEST_RENEWAL);
         if !is_live && has_time && report_missing(&self.trouble) {
@@ -355,8 +365,8 @@ impl<K: KernelFence> AddressFence<K> {
         is_live
     }
 
-    /// Takes an address out that is gone, or that has to do without the fence, whichever process has put it there. It is kept
-    /// out when somebody loads a saved ruleset that has it. Never waits.
+    /// Removes a VIP from the fence, whichever process added it, because it is gone or must work
+    /// unfenced. It is removed again if a saved ruleset brings it back. Never blocks.
     pub(super) fn exempt(&self, address: IpAddr) {
         let mut leases = lock(&self.leases);
         leases.fenced.remove(&address);
@@ -365,7 +375,8 @@ impl<K: KernelFence> AddressFence<K> {
         }
     }
 
-    /// Does the same, but returns only when the kernel has taken the address out, so that a copy of it answers again.
+    /// Like `exempt`, but waits until the VIP is out of the fence, so that another program's copy
+    /// of it responds again.
     pub(crate) async fn unmute(&self, address: IpAddr) {
         let is_exempt = lock(&self.leases).exempt.contains(&address);
         self.exempt(address);
@@ -374,7 +385,8 @@ impl<K: KernelFence> AddressFence<K> {
         }
     }
 
-    /// Leaves addresses to whichever process manages them next, once all changes are made. One that may be up stays mute.
+    /// Stops tracking these VIPs, and waits for pending fence changes. The nftables entries stay
+    /// for the next process, so a VIP that is still on an interface stays muted after its lease.
     pub(crate) async fn hand_back(&self, addresses: &[IpAddr]) {
         for address in addresses {
             let mut leases = lock(&self.leases);
@@ -385,7 +397,7 @@ impl<K: KernelFence> AddressFence<K> {
         self.until_made().await;
     }
 
-    /// Waits until all changes that were asked for are made.
+    /// Waits until the fence thread has applied all queued changes.
     async fn until_made(&self) {
         let (done_tx, done) = oneshot::channel();
         let _ = self.changes.send(Change::Tell(done_tx));
@@ -393,7 +405,8 @@ impl<K: KernelFence> AddressFence<K> {
     }
 }
 
-/// Returns why a daemon on this host would have no fence, or `None` if this process may not find that out.
+/// Tests whether a daemon on this host could use the fence. Returns `None` if this process lacks
+/// the permission to test it.
 pub(crate) fn check() -> Option<Result<(), String>> {
     match Fence::check() {
         Err(error) if error.is_permission() => None,
@@ -401,7 +414,7 @@ pub(crate) fn check() -> Option<Result<(), String>> {
     }
 }
 
-/// Returns in a few words what keeps this host from having a fence.
+/// Returns a short reason why the fence is unavailable on this host.
 fn why_not(error: &Error) -> String {
     if let Error::Unsupported { missing, .. } = error {
         format!("the kernel has no {missing}")

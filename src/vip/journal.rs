@@ -1,4 +1,4 @@
-//! Applier: logs what is done to one virtual IP, each event once.
+//! Applier: logs the changes to one VIP, without repeating the same event.
 
 use std::net::IpAddr;
 
@@ -9,26 +9,26 @@ use vip_core::vip::reconcile::{Observed, Step};
 
 use crate::logging::TRANSITION;
 
-/// What was last logged about an address.
+/// The last logged state of a VIP, used to suppress repeated messages.
 #[derive(Debug)]
 pub(super) struct Journal {
     group: String,
     address: IpAddr,
     blocker: Option<Blocker>,
-    /// Whether the address is up because we have added it.
+    /// Whether this daemon has added the VIP, and has not seen it go since.
     up: bool,
-    /// The prefix length of a copy that somebody else has added beside ours.
+    /// The prefix length of another program's copy of the VIP on the same interface, if any.
     copy: Option<u8>,
-    /// Whether there is such a copy only on another interface.
+    /// Whether another program has the VIP on a different interface, and not on this one.
     has_copy_elsewhere: bool,
     /// The last failure; `None` after a step that succeeded.
     failure: Option<String>,
-    /// Why the last look at the interface failed, as it was logged.
+    /// The last logged error from reading the interface; `None` after a successful read.
     look_failure: Option<String>,
 }
 
 impl Journal {
-    /// Creates the journal of an address that nothing has been done to yet.
+    /// Creates the log state for a VIP that has not been touched yet.
     pub(super) fn of(group: &str, address: IpAddr) -> Self {
         Self {
             group: group.to_owned(),
@@ -42,8 +42,8 @@ impl Journal {
         }
     }
 
-    /// Logs when the address is gone although we have not removed it. No other message would
-    /// explain why it is added again next.
+    /// Logs external changes found by a read of the interface. In particular, it warns if the VIP
+    /// has vanished, which explains why it is added again next.
     pub(super) fn looked(&mut self, seen: &Observed) {
         self.look_failure = None;
         self.found_copy(seen);
@@ -61,9 +61,8 @@ impl Journal {
         }
     }
 
-    /// Logs when somebody else has added a copy of the address. It harms nobody while this host
-    /// leads, but once another host leads, two hosts have the address, and that host cannot log the
-    /// reason.
+    /// Warns when another program has added a second copy of the VIP. That is harmless while this
+    /// host leads, but causes split brain after a move, and the new leader cannot log the cause.
     fn found_copy(&mut self, seen: &Observed) {
         let foreign = seen.vips.iter().find(|vip| !vip.ours && seen.is_held());
         let copy = foreign.map(|vip| vip.prefix);
@@ -81,7 +80,8 @@ impl Journal {
         self.copy = copy;
     }
 
-    /// Logs a copy on another interface, which is no blocker. Nothing else would say why this host does not hand over.
+    /// Warns when another program has the VIP on a different interface. This host can still lead
+    /// then, so no other message would explain why it does not hand over.
     fn found_copy_elsewhere(&mut self, seen: &Observed) {
         let is_beside = seen.vips.iter().any(|vip| !vip.ours);
         let other = seen.bypass.as_deref().filter(|_| !is_beside);

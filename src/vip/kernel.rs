@@ -1,4 +1,4 @@
-//! Applier: one virtual IP on one interface, through `vip-netlink`.
+//! Applier: reads and changes one VIP on one interface, through `vip-netlink`.
 
 mod lifetime;
 
@@ -38,42 +38,47 @@ pub(crate) struct LinkKernel {
     vip: config::Vip,
     shared: Arc<SharedKernel>,
     changes: Changes,
-    /// Why the kernel cannot mute the address at present.
+    /// The reason why the fence is currently unavailable, if it is.
     no_fence: watch::Receiver<Option<String>>,
-    /// `None` where the kernel marks addresses.
+    /// Tracks ownership of the VIP on kernels without address protocol IDs; `None` on Linux 5.18
+    /// and later.
     unmarked: Option<Box<UnmarkedAddress>>,
     link: Option<Link>,
-    /// The number of the interface on which the address was put. The interface may have been
-    /// renamed since, and another one may have its name.
+    /// The index of the interface to which the VIP was added. That interface may have been renamed
+    /// since, and another may have taken its name.
     placed: Option<u32>,
-    /// Whether it is known on which interface an earlier process has put the address.
+    /// Whether the search of other interfaces for a VIP left by an earlier process is done, or
+    /// impossible on this kernel.
     looked: bool,
-    /// The priority of the next announcement: high while neighbours look for the address elsewhere.
+    /// The priority of the next announcement: high while neighbours may still have the VIP's old
+    /// MAC address.
     urgency: Urgency,
     announced_at: Timestamp,
     carrier: Carrier,
-    /// Whether the interface had an address of the host itself at the last look.
+    /// Whether the interface had one of the host's own addresses at the last read.
     has_own_address: bool,
-    /// Whether the address was on this host when that was last known.
+    /// Whether this daemon's VIP was on this host at the last read or change.
     is_here: bool,
-    /// Whether the kernel was last given the address for a limited time.
+    /// Whether the VIP was last added or refreshed with a finite lifetime.
     is_lent: bool,
-    /// The interface on which the kernel keeps the address, and for how long.
+    /// The interface index and the lifetime from the last add or refresh; `None` if the VIP is gone
+    /// or was modified.
     kept: Option<(u32, Given)>,
     /// The value of `address-lifetime`.
     chosen_lifetime: Option<Duration>,
-    /// Whether this host reaches the network of the address only by a route of ours.
+    /// Whether this host needs us to add a route in order to reach the VIP's subnet.
     needs_route: bool,
-    /// Whether a route of ours may exist. An earlier process may have left one.
+    /// Whether our route to the VIP's subnet may exist. It starts as true, since an earlier process
+    /// may have left one.
     has_route: bool,
     own_routes: OwnRoutes,
     group: MonitoredGroup,
-    /// The number of the interface on which conflicts are watched for.
+    /// The index of the interface on which the VIP is monitored for conflicts, if it is.
     monitored_on: Option<u32>,
 }
 
 impl LinkKernel {
-    /// Starts watching the interface and the address, and changes neither.
+    /// Subscribes to changes of the VIP and its interface, without modifying either.
     pub(crate) fn new(
         vip: config::Vip,
         hands: Arc<SharedKernel>,
@@ -110,20 +115,22 @@ impl LinkKernel {
         }
     }
 
-    /// Gives the address these routes.
+    /// Sets the configured routes, which are added while this host holds the VIP.
     pub(crate) fn with_routes(mut self, routes: impl Iterator<Item = Route>) -> Self {
         self.own_routes = OwnRoutes::new(routes);
         self
     }
 
-    /// Gives the address at least this lifetime while it is behind the fence.
+    /// Sets the VIP's minimum kernel lifetime (`address-lifetime`), which applies while the fence
+    /// works.
     pub(crate) fn with_lifetime(mut self, lifetime: Option<Duration>) -> Self {
         self.chosen_lifetime = lifetime;
         self
     }
 
-    /// Whether the interface has an address of the host itself in the family of ours. Old kernels do not mark those of
-    /// other daemons, so the lifetime counts, too.
+    /// Returns whether the interface has one of the host's own addresses in the VIP's family.
+    /// Addresses with a short lifetime are excluded, since old kernels cannot otherwise identify
+    /// other daemons' VIPs.
     fn finds_own_address(&self, tables: &Tables) -> bool {
         let vip = self.vip.address;
         let link = tables.link(&self.vip.interface);
@@ -136,8 +143,9 @@ impl LinkKernel {
         })
     }
 
-    /// Returns an interface on which somebody else's copy of the address answers the neighbours. Linux answers on one
-    /// interface for the addresses of another. But a copy on lo or on a dummy, as for a balancer, is on every host.
+    /// Returns an interface on which another program's copy of the VIP is reachable from the
+    /// network. Linux replies on any interface for the addresses of another. Copies on `lo` or a
+    /// dummy interface are ignored, since load balancer setups put them on every host.
     fn bypass(&self, tables: &Tables) -> Option<Arc<str>> {
         let address = self.vip.address;
         let named = tables.link(&self.vip.interface).map(|link| link.index);
@@ -149,7 +157,7 @@ impl LinkKernel {
         Some(link.name.as_str().into())
     }
 
-    /// Whether this process or an earlier one has added this address.
+    /// Returns whether this daemon, or an earlier process of it, added `address`.
     fn is_ours(&self, address: &Address) -> bool {
         address.is_ours()
             || self
@@ -179,7 +187,7 @@ impl LinkKernel {
         }
     }
 
-    /// Reads the state of the named interface. If our address is on another interface, reads that
+    /// Reads the state of the configured interface. If our VIP is on another interface, reads that
     /// one instead.
     fn read(&self, tables: &Tables) -> KernelView {
         let address = self.vip.address;
@@ -203,8 +211,8 @@ impl LinkKernel {
             let mut vips = seen_at(index);
             vips.retain(|vip| vip.ours);
             if !vips.is_empty() {
-                // Our address must not stay on that interface, and is removed there before anything
-                // else.
+                // Report only the misplaced VIP, so that it is removed from that interface before
+                // anything else.
                 return KernelView {
                     placed,
                     link: tables.link_at(index).cloned(),
@@ -252,7 +260,7 @@ impl LinkKernel {
     }
 }
 
-/// The result of one look at the kernel.
+/// The result of one read of the kernel's state for a VIP.
 struct KernelView {
     placed: Option<u32>,
     /// The interface to act on.
@@ -287,7 +295,8 @@ impl Kernel for LinkKernel {
         if let Some(fence) = &self.shared.fence {
             match (observed.is_held(), &link) {
                 (true, Some(link)) if !self.is_here => fence.inherit(link, self.vip.address),
-                // The lock may be released as soon as this look is reported, and the next leader's ping must find the copy.
+                // Wait until the other program's copy is unmuted. The lock may be released as soon
+                // as this read is reported, and the next leader's ping must then find that copy.
                 (false, _) if is_gone && observed.bypass.is_some() => {
                     fence.unmute(self.vip.address).await
                 }
@@ -296,8 +305,8 @@ impl Kernel for LinkKernel {
             }
             revivals = fence.revivals(self.vip.address);
         }
-        // A lost carrier is tolerated only while the address is here: otherwise, nothing is lost if
-        // another host has the address.
+        // Tolerate a brief carrier loss only while this host has the VIP. Otherwise there is no
+        // cost in leaving it to another host.
         let bears = self.carrier.seen(clock::now(), has_carrier) && observed.is_held();
         if let Some(link) = &mut observed.link {
             link.up &= has_carrier || bears;
@@ -337,7 +346,8 @@ impl Kernel for LinkKernel {
 
     async fn apply(&mut self, step: Step) -> Result<(), String> {
         if matches!(step, Step::Add { .. }) {
-            // Set before the kernel answers, because its answer may be lost.
+            // Record this before the request, because the add may succeed even if its response is
+            // lost.
             self.placed = self.link.as_ref().map(|link| link.index);
             self.urgency = Urgency::News;
         }
@@ -357,10 +367,12 @@ impl Kernel for LinkKernel {
         }
         match (step, &done) {
             (Step::Add { .. } | Step::Refresh { .. }, Ok(())) => {
-                // The fence may have come back while the step waited.
+                // Check `muted_at` again, since the fence may have been restored while the step was
+                // blocked.
                 match (&self.shared.fence, muted_at.or(self.muted_at(step))) {
                     (Some(fence), None) => fence.exempt(self.vip.address),
-                    // The last process may have had a fence. If this one cannot look, the kernel has none.
+                    // This process has no fence, but the previous one may have left the VIP muted.
+                    // An error means that the kernel has no fence either.
                     (None, _) if self.monitored_on.is_none() => {
                         drop(leftovers::remove(self.vip.address))
                     }
@@ -394,19 +406,20 @@ impl Kernel for LinkKernel {
         };
         let changed = tokio::select! {
             changed = changed => changed,
-            // This fails at once where there is no fence to watch.
+            // Without a fence, this channel is closed, and the error disables the branch.
             Ok(()) = self.no_fence.changed() => Ok(()),
         };
         if changed.is_err() {
-            // The connection is lost, which the next look reports.
+            // The netlink connection is lost. Sleep to avoid spinning; the next read reports the
+            // error.
             Box::pin(tokio::time::sleep(Duration::from_millis(200))).await;
         }
     }
 }
 
 impl LinkKernel {
-    /// Records whether the address is here. When it has gone, tells `Clients`, because nobody is
-    /// connected to it any more.
+    /// Records whether this host has the VIP. When the VIP goes away, notifies `Clients`, because
+    /// its connections are now dead.
     fn set_here(&mut self, is_here: bool) {
         let was_here = std::mem::replace(&mut self.is_here, is_here);
         if let (true, false, Some(clients)) = (was_here, is_here, &self.shared.clients) {
@@ -431,8 +444,8 @@ impl LinkKernel {
         };
     }
 
-    /// Adds a route to the network of the address while the address is held, if no other address
-    /// brings that network. Removes the route otherwise.
+    /// Adds the route to the VIP's subnet while this host has the VIP and no other address provides
+    /// that route. Removes it otherwise.
     fn keep_route(&mut self, is_held: bool) {
         let wanted = is_held && self.needs_route;
         let network = Vip::new(self.vip.address, self.vip.prefix);
@@ -441,14 +454,14 @@ impl LinkKernel {
         };
         let netlink = &self.shared.netlink;
         let done = match (wanted, self.has_route) {
-            // Added each time, because somebody may have removed it.
+            // Add the route every time, because another program may have removed it.
             (true, _) => netlink.add_route(link, network),
             (false, true) => netlink.remove_route(link, network),
             (false, false) => return,
         };
         self.has_route = wanted;
         match done {
-            // If the address is not there, the next look shows that.
+            // A missing VIP is handled at the next read.
             Ok(()) | Err(Error::NotThere(_)) => {}
             Err(error) => warn!(
                 address = %self.vip.address,
@@ -459,8 +472,9 @@ impl LinkKernel {
         }
     }
 
-    /// Returns when the fence is to mute the address that a step gives to the kernel. A lifetime that ends within the lease
-    /// needs that only while the kernel is busy, and does without a fence that has failed.
+    /// Returns when the fence must start dropping the VIP's packets after `step`, or `None` if it
+    /// is not fenced. If the lifetime itself ends within the lease, the fence only guards against a
+    /// busy kernel, and is skipped when it has failed.
     fn muted_at(&self, step: Step) -> Option<Timestamp> {
         let (Step::Add { lifetime, .. } | Step::Refresh { lifetime, .. }) = step else {
             return None;
@@ -567,8 +581,8 @@ impl LinkKernel {
         }
     }
 
-    /// Asks whether another machine has the address, and fails only if one answers. If it is
-    /// impossible to ask, this host takes the address all the same.
+    /// Probes whether another machine has the VIP, and fails only if one replies. If the probe
+    /// cannot be sent, this host takes the VIP anyway.
     async fn ask(&self, link: &Link, within: Duration) -> Result<(), String> {
         let address = self.vip.address;
         let asker = &self.shared.announcements.asker;
@@ -618,8 +632,8 @@ impl Drop for LinkKernel {
     }
 }
 
-/// Returns whether the kernel stores `IFA_PROTO` with an address (Linux 5.18). If it does, records
-/// in files are ignored.
+/// Returns whether the kernel stores `IFA_PROTO` with an address (Linux 5.18). If it does, the
+/// ownership records on disk are ignored.
 pub(crate) fn marks_addresses() -> bool {
     is_at_least((5, 18))
 }

@@ -1,5 +1,6 @@
-//! Applier: the routes that an operator has given a virtual IP. They are added whenever it is seen to be up, because the kernel
-//! drops some with their address or interface, and are removed when it is seen to be off.
+//! Applier: manages the routes that the operator has configured for a VIP. They are added again
+//! whenever the VIP is seen on the interface, because the kernel deletes some along with an address
+//! or interface. They are removed when the VIP is gone.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
@@ -10,7 +11,7 @@ use vip_netlink::{Netlink, Route, Tables, Vip, covers, is_covered};
 
 use crate::config::Group;
 
-/// The routes of one address.
+/// The configured routes of one VIP, each with its state in the kernel.
 #[derive(Default)]
 pub(super) struct OwnRoutes {
     routes: Vec<(Route, State)>,
@@ -18,11 +19,11 @@ pub(super) struct OwnRoutes {
 
 #[derive(PartialEq, Eq)]
 enum State {
-    /// An earlier process may have left it.
+    /// The initial state: an earlier process may have left the route in the kernel.
     Unknown,
     Added,
     Refused,
-    /// It could not be removed.
+    /// The last attempt to remove the route failed.
     Stuck,
     Removed,
 }
@@ -34,8 +35,9 @@ impl OwnRoutes {
         }
     }
 
-    /// Adds the routes of `network`'s address. `is_alone` says that this host has no other address in that network. Then it
-    /// is the source for a gateway there, as it would be if it had been added with its network.
+    /// Adds the routes of the VIP in `network`. `is_alone` means that this host has no other
+    /// address in that subnet. Routes through a gateway there then use the VIP as their source, as
+    /// if it had been added with its subnet prefix.
     pub(super) fn add(&mut self, netlink: &Netlink, network: Vip, is_alone: bool) {
         let address = network.address();
         for (route, state) in &mut self.routes {
@@ -81,7 +83,7 @@ impl OwnRoutes {
             .filter(|(_, state)| *state != State::Removed)
         {
             match through_interface(netlink, route, Netlink::delete_route) {
-                // The routes of an interface go with it.
+                // A missing interface is no error, since its routes were deleted with it.
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
                     if std::mem::replace(state, State::Stuck) != State::Stuck {
                         warn!(%address, %route, %error, "cannot remove the route, and goes on trying");
@@ -93,7 +95,7 @@ impl OwnRoutes {
     }
 }
 
-/// Returns why the kernel would refuse a route if this host held the addresses of its group.
+/// Returns why the kernel would reject `route` once this host has the group's VIPs, if it would.
 pub(crate) fn obstacle(tables: &Tables, group: &Group, route: &Route) -> Option<String> {
     let link = match route
         .interface
@@ -133,7 +135,7 @@ pub(crate) fn obstacle(tables: &Tables, group: &Group, route: &Route) -> Option<
     (!is_near).then(|| format!("{gateway} is in none of its networks"))
 }
 
-/// Returns whether a route of the host's own leads to an address without a gateway. Nothing is sent.
+/// Returns whether this host can reach `address` directly, without a gateway. No packet is sent.
 fn is_on_link(address: IpAddr) -> bool {
     match address {
         IpAddr::V6(v6) => v6.is_unicast_link_local(),

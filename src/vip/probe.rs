@@ -1,4 +1,4 @@
-//! Applier: finds out whether somebody else has put a group's address on a machine: another group on another one, or
+//! Applier: detects a group's VIP where this daemon did not add it: on another machine, or added by
 //! vip-manager on this one.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,9 +18,9 @@ use crate::interfaces::{exposes_address, lacks_address};
 use crate::vip::ask::Manner;
 use crate::vip::shared_kernel::SharedKernel;
 
-/// Asks for all groups of a process, as the newest configuration has them.
+/// Checks whether VIPs are in use, for all groups in the current configuration.
 pub(crate) struct Prober {
-    /// `None` beside vip-manager.
+    /// The access to the kernel for sending probes; `None` if vip-manager manages the VIPs.
     pub(crate) kernel: Option<Arc<SharedKernel>>,
     /// The settings of vip-manager, by group.
     managers: Mutex<BTreeMap<String, Manager>>,
@@ -36,7 +36,8 @@ impl Prober {
         }
     }
 
-    /// Takes the groups of a new configuration. Another `ip` or `interval` for vip-manager starts no group over.
+    /// Updates the groups after a reload. This is needed because changing vip-manager's `ip` or
+    /// `interval` does not restart a group.
     pub(crate) fn set_groups(&self, groups: &[Arc<Group>]) {
         *lock(&self.vips) = groups.iter().flat_map(|group| group.addresses()).collect();
         let managers = groups
@@ -45,10 +46,11 @@ impl Prober {
         *lock(&self.managers) = managers.collect();
     }
 
-    /// Returns how long vip-manager may need to take the address off, unless this host certainly does not have it;
-    /// and whether this host has a VIP that would conflict with the next leader's.
+    /// Returns how long vip-manager may need to remove the VIP (`None` if this host certainly lacks
+    /// it), and whether this host has a VIP that would conflict with the next leader's.
     pub(crate) fn look_for_address(&self, group: &Group) -> (Option<Duration>, bool) {
-        // vip-manager may still run with what the file said when the group began.
+        // Check both the old and the new settings, since vip-manager may still run with those from
+        // the group's start.
         let newest = lock(&self.managers).get(group.name()).copied();
         let both = Manager::of(group).into_iter().chain(newest);
         let left: Vec<_> = both
@@ -59,7 +61,7 @@ impl Prober {
         (removal_time, is_seen)
     }
 
-    /// Returns the longest time that any vip-manager may need for that.
+    /// Returns the longest time that vip-manager may need to remove a VIP, across all groups.
     pub(crate) fn longest_removal(&self) -> Duration {
         lock(&self.managers)
             .values()
@@ -68,8 +70,8 @@ impl Prober {
             .unwrap_or_default()
     }
 
-    /// Returns one machine for each of these VIPs that is in use; proxies do not count. A VIP that
-    /// cannot be probed, as on loopback, has no occupant.
+    /// Probes `vips`, and returns one machine for each VIP that is in use. ARP and NDP proxies are
+    /// ignored, and so are VIPs that cannot be probed, as on loopback.
     pub(crate) async fn occupants(&self, vips: &[Vip], is_urgent: bool) -> Vec<Occupant> {
         let Some(kernel) = &self.kernel else {
             return Vec::new();
@@ -107,7 +109,7 @@ pub(crate) struct Manager {
 }
 
 impl Manager {
-    /// Returns `None` with `manage-vip`.
+    /// Returns the group's vip-manager settings, or `None` with `manage-vip`.
     pub(crate) fn of(group: &Group) -> Option<Self> {
         Some(Self {
             vip: group.unmanaged.first().copied(),
@@ -116,7 +118,8 @@ impl Manager {
         })
     }
 
-    /// Returns the VIP if this host has it in a way that only the leader should.
+    /// Returns the VIP if it is on this host and reachable from the network, so that it would
+    /// conflict with another leader's.
     pub(crate) fn exposed_vip(&self) -> Option<IpAddr> {
         self.vip
             .filter(|vip| !self.is_routed && exposes_address(*vip))

@@ -1,15 +1,17 @@
-//! Applier: finds out whether this host is cut off from the network of an address.
+//! Applier: finds out whether this host is cut off from a VIP's network.
 //!
-//! A standby that no longer hears the leader, and gets no answer from the other hosts, asks the
-//! gateway and the machines that it has recently seen on that network. An answer shows that the
-//! cable is plugged in, and that the switch port is in the right network. The virtual IPs are not
-//! asked, because they may be on any host. An answer from the leader's host does not count: it
-//! shows that the leader's host is alive, and perhaps only the heartbeats do not get through.
+//! A standby that receives nothing from the leader or the other hosts sends ARP or NDP requests to
+//! the gateway and to recently seen neighbours. A reply shows that the cable is plugged in, and
+//! that the switch port is in the right network. VIPs are not probed, because they may be on any
+//! host. A reply from the leader's host is reported separately: it shows that the host is alive,
+//! and that perhaps only its heartbeats are lost.
 //!
-//! Some switches drop probes, which come from no address. So this host asks in its own name where it can.
+//! Some switches drop probes without a source IP, so this host uses its own IP where it can.
 //!
-//! A probe also says that its sender wants the address (RFC 5227 section 2.1.1, RFC 4862 section 5.4.3). A host that is
-//! just configuring that address gives it up. So the leader's host is probed only once somebody has answered for it.
+//! A probe without a source IP also signals that its sender wants the address (RFC 5227 section
+//! 2.1.1, RFC 4862 section 5.4.3), so a host that is just configuring that address would give it
+//! up. Therefore the leader's host is only sent one after an ordinary request got a reply, unless
+//! it is in another subnet.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -31,23 +33,25 @@ use crate::vip::announcement_queue::AnnouncementQueue;
 use crate::vip::ask::source::{self, Source};
 use crate::vip::ask::{Asker, answers_probe};
 
-/// How many machines are asked: the gateways, and the machines that were seen last.
+/// The maximum number of machines probed: the gateways first, then the most recently seen
+/// neighbours.
 const ASKED: usize = 8;
 
-/// For how long an answer is shared between groups, because many of them ask at once.
+/// How long a result is reused by other groups, since many of them probe at once.
 const SHARED: Duration = Duration::from_millis(50);
 
-/// Finds out who answers on a network, for all groups of a process.
+/// Checks whether other machines respond on an interface's network, for all groups of a process.
 pub(crate) struct Reach {
     netlink: Arc<Netlink>,
     asker: Arc<Asker>,
     answers: Mutex<BTreeMap<Question, Arc<Answer>>>,
 }
 
-/// The name of the interface, and the address of the leader's host, if it is known.
+/// The key for sharing a check's result: the interface name, and the leader's host IP if known.
 type Question = (Box<str>, Option<IpAddr>);
 
-/// The last answer, and when it was found. A group that asks meanwhile waits for the lock.
+/// The last result of a check, with its time. The mutex makes other groups wait for a check in
+/// flight.
 type Answer = tokio::sync::Mutex<Option<(Timestamp, Option<Neighbours>)>>;
 
 /// The reply of one machine.
@@ -60,8 +64,9 @@ struct Reply {
 }
 
 impl Reply {
-    /// Returns whether this comes from the machine that `other` comes from. A gateway with proxy ARP answers
-    /// ordinary requests for a dead host, but no probes.
+    /// Returns whether this reply is from a proxy, because it has the same MAC address as `other`.
+    /// A gateway with proxy ARP replies to ordinary requests for a dead host, but not to probes
+    /// from 0.0.0.0.
     fn is_by_proxy(&self, other: &Self) -> bool {
         let answered = Answered {
             for_own: false,
@@ -73,7 +78,7 @@ impl Reply {
 }
 
 impl Reach {
-    /// Creates it on top of these connections.
+    /// Creates a checker that uses the given netlink connection and packet socket.
     pub(crate) fn new(netlink: Arc<Netlink>, announcements: Arc<AnnouncementQueue>) -> Self {
         Self {
             netlink,
@@ -82,11 +87,11 @@ impl Reach {
         }
     }
 
-    /// Asks which machines answer on an interface's network, and whether the host at `leader` does.
-    /// The `vips` are not asked.
+    /// Probes whether any machine responds on an interface's network, and whether the host at
+    /// `leader` does. The IPs in `vips` are not probed.
     ///
-    /// Returns `None` if nobody can be asked there. Waits `within` for answers, and less than that again to
-    /// tell a proxy.
+    /// Returns `None` if the interface cannot be probed. Waits up to `within` for replies, and a
+    /// shorter time on top to detect a proxy.
     pub(crate) async fn ask(
         &self,
         interface: &str,
@@ -126,12 +131,14 @@ impl Reach {
         }
         let is_third = |one: &IpAddr| !vips.contains(one) && Some(*one) != leader;
         others.retain(is_third);
-        // If only the leader's host was asked, its silence says nothing about this host.
+        // With no third machine to probe, a lack of replies does not show that this host is cut
+        // off.
         let nobody = match others.is_empty() {
             true => Neighbours::Alone,
             false => Neighbours::Nobody,
         };
-        // An idle standby has spoken to nobody. A port in a wrong VLAN hears machines, too, but those of another network.
+        // An idle standby has an empty neighbour table, so add machines seen in ARP traffic. Keep
+        // only those in our subnets, since a port in the wrong VLAN sees machines too.
         let mut overheard = self.asker.overheard(&link);
         overheard.retain(|one| one.is_ipv4() && is_third(one) && !others.contains(one));
         let keep_near =
@@ -141,13 +148,16 @@ impl Reach {
         others.truncate(ASKED);
         let others = self.any_answers(&link, others, vips, within);
         let leader = async { self.answer_of_leader(&link, leader?, vips, within).await };
-        // The leader's host gets the whole time, because only then is it known not to answer.
+        // Wait for both probes, since only a full timeout shows that the leader's host does not
+        // reply.
         let (others, leader) = tokio::join!(others, leader);
-        // Any other neighbour with the leader's MAC may be a second address of its host.
+        // Only treat a gateway as a proxy. Any other neighbour with the same MAC may be a second IP
+        // of the leader's host.
         let gateway = others.filter(|other| gateways.contains(&other.address));
         let mut leader = leader.filter(|leader| !gateway.is_some_and(|it| leader.is_by_proxy(&it)));
-        // Where probes get through, a host that answers none is dead, whoever answers in its name. This comes last,
-        // because the reply to an ordinary request would be taken for that to the probe.
+        // If a third machine replies to a probe without a source IP but the leader's host did not,
+        // that host is dead and a proxy replied for it. Do this last, so that a reply to an
+        // ordinary request is not mistaken for one to this probe.
         if let Some((reply, other)) = leader.zip(others)
             && !reply.to_probe
             && reply.address.is_ipv4() == other.address.is_ipv4()
@@ -162,12 +172,12 @@ impl Reach {
         match (leader, others) {
             (Some(_), _) => Some(Neighbours::LeaderHost),
             (None, Some(other)) => Some(Neighbours::Others(other.at)),
-            // No question can be sent through a tunnel.
+            // An interface without ARP or a MAC address, such as a tunnel, cannot be probed.
             (None, None) => (link.arp && link.mac.is_some()).then_some(nobody),
         }
     }
 
-    /// Returns the reply for the own address of the leader's host.
+    /// Probes the own IP of the leader's host, and returns its reply, if any.
     async fn answer_of_leader(
         &self,
         link: &Link,
@@ -178,7 +188,8 @@ impl Reach {
         let source = self.source(link, leader, vips).await;
         let own = source.map(|own| own.address);
         if !source.is_some_and(|own| own.is_near) {
-            // Its address belongs to another network, and it may ignore a request in our name.
+            // The leader's host is in another subnet, and may ignore requests from our IP, so first
+            // try without a source IP.
             return self
                 .answer(link, leader, &[None, None, own, own], within)
                 .await;
@@ -204,10 +215,11 @@ impl Reach {
         within: Duration,
     ) -> Option<Reply> {
         let answers = (0..).zip(asked).map(|(number, address)| async move {
-            // Mostly the first one answers, and the switch is spared the other frames.
+            // Stagger the probes: usually the first machine replies, which saves sending the rest.
             let delay = within / 4 * number / ASKED as u32;
             sleep(delay).await;
-            // Twice, because a frame may be lost. A machine may ignore an address of another network.
+            // Try twice, since a frame may be lost. For a machine in another subnet, which may
+            // ignore our IP, the second try has no source IP.
             let sources = match self.source(link, address, vips).await {
                 Some(own) => [Some(own.address), own.is_near.then_some(own.address)],
                 None => [None, None],
@@ -223,7 +235,8 @@ impl Reach {
         None
     }
 
-    /// Asks for an address in the name of each source in turn, and with a probe for `None`, until it answers.
+    /// Probes `address` from each of `sources` in turn, and returns the first reply. `None` stands
+    /// for a probe without a source IP.
     async fn answer(
         &self,
         link: &Link,
@@ -233,7 +246,8 @@ impl Reach {
     ) -> Option<Reply> {
         let (mut end, each) = (clock::now(), within / sources.len() as u32);
         for source in sources {
-            // Late timers must not add up: a failover waits for this.
+            // Use absolute deadlines, so that timer delays do not accumulate and slow down a
+            // failover.
             end = end + each;
             let within = end.since(clock::now()).max(each / 2);
             let replies = self

@@ -1,11 +1,11 @@
-//! Pure: whether a host needs a route of ours in order to reach the network of a virtual IP.
+//! Pure: decides whether the daemon must add a route to a VIP's subnet.
 
 use vip_netlink::{Address, Link, Tables, Vip, covers, is_covered};
 
 use crate::config;
 
-/// Returns whether this host reaches the network of an address only by a route of ours while it
-/// holds the address.
+/// Returns whether the daemon must add a route to the VIP's subnet while this host has the VIP,
+/// because the host has no other way to reach it.
 pub(crate) fn needs_route(
     tables: &Tables,
     link: &Link,
@@ -18,9 +18,9 @@ pub(crate) fn needs_route(
         && !goes_by_gateway(tables, link, vip, is_ours)
 }
 
-/// Returns whether this host reaches the network of an address through a gateway, and would not
-/// reach it by a direct route. That is so if it has an address there as a single host, as is common
-/// in clouds.
+/// Returns whether this host must reach the VIP's subnet through a gateway, so a direct route would
+/// not work. That is assumed if its own address in that subnet is a /32 or /128, as is common in
+/// clouds.
 pub(crate) fn goes_by_gateway(
     tables: &Tables,
     link: &Link,

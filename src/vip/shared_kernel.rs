@@ -15,28 +15,29 @@ use crate::vip::announcement_queue::AnnouncementQueue;
 use crate::vip::conflict_monitor::ConflictMonitor;
 use crate::vip::fence::AddressFence;
 
-/// One connection to the kernel and a few packet sockets, however many addresses there are.
+/// The netlink connection, packet sockets and fence that all VIPs of a process share.
 pub(crate) struct SharedKernel {
-    /// Runs the tasks of all addresses. They share one thread with the announcements, so that no address is
-    /// removed between the look that finds it and the frame that announces it.
+    /// The runtime for all VIP tasks. They share one thread with the announcements, so a VIP cannot
+    /// be removed between checking for it and announcing it.
     pub runtime: Handle,
-    /// Wakes these tasks, on their thread.
+    /// The clock whose timers wake the VIP tasks on their own thread.
     pub clock: BootClock,
     /// Reads and changes interfaces and addresses.
     pub netlink: Arc<Netlink>,
-    /// Lets a few groups add their addresses at a time.
+    /// Limits how many groups add their VIPs at a time.
     pub add_turns: AddPermits,
-    /// Announces addresses.
+    /// Sends gratuitous ARP and Neighbor Advertisements for VIPs.
     pub announcements: Arc<AnnouncementQueue>,
-    /// Watches for other machines that claim our addresses.
+    /// Watches for other machines that claim this host's VIPs.
     pub conflicts: ConflictMonitor,
-    /// Makes the clients of an address follow it to its new host, if that is enabled.
+    /// Resets clients' stale TCP connections after a VIP has moved; `None` if that is disabled.
     pub clients: Option<Clients>,
-    /// Mutes addresses when their leases end, if the kernel can.
+    /// The nftables rules that drop a VIP's packets once its lease expires; `None` if disabled or
+    /// unavailable.
     pub fence: Option<Arc<AddressFence>>,
-    /// Why the kernel cannot do that at present, although it is asked to.
+    /// The reason why the fence is currently unavailable although it is enabled, if it is.
     pub no_fence: watch::Receiver<Option<String>>,
-    /// The options that apply to all addresses.
+    /// The options that apply to all VIPs.
     pub options: AddressOptions,
 }
 
@@ -78,7 +79,8 @@ impl SharedKernel {
     }
 }
 
-/// Opens the fence, and returns why there is none.
+/// Opens the fence if it is enabled. Also returns a channel with the reason whenever it is
+/// unavailable.
 fn open_fence(
     kernel_lease: KernelLease,
 ) -> (Option<Arc<AddressFence>>, watch::Receiver<Option<String>>) {

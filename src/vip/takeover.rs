@@ -1,7 +1,8 @@
-//! Applier: makes an address that vip-manager has added a follower's own, without taking it off.
+//! Applier: in Patroni mode, adopts a VIP that vip-manager has added, without removing it.
 //!
-//! The address gets a lifetime and our mark in place. From then on the VIP task prolongs or removes it like any other. An
-//! elector never does this. A follower must, because vip-manager leaves its address behind when it is stopped.
+//! The VIP is given a lifetime and our protocol ID in place. From then on, the VIP task refreshes
+//! or removes it like any other. This is needed because vip-manager leaves its VIP behind when it
+//! stops. A daemon in election mode never adopts a VIP in this way.
 
 use std::iter;
 use std::net::IpAddr;
@@ -13,17 +14,18 @@ use vip_store::text::shell_word;
 
 use crate::config::Vip;
 
-/// Returns the interface on which somebody else's copy of the address can be taken over, if there is such a copy. `named`
-/// are the addresses by which Patroni names its members.
+/// Returns the interface on which another program's copy of the VIP can be adopted, if there is
+/// one. `named` are the IPs of Patroni's members.
 ///
 /// # Errors
 ///
-/// Why the copy may be the host's own address, and what to do by hand.
+/// Fails if the copy may be the host's own address. The message gives the reason and the manual
+/// fix.
 pub(crate) fn find(tables: &Tables, vip: &Vip, named: &[IpAddr]) -> Result<Option<Link>, String> {
     let Some(link) = tables.link(&vip.interface) else {
         return Ok(None);
     };
-    // One with a lifetime of seconds is for `claim_leftover`.
+    // Skip copies with a short lifetime, which `claim_leftover` handles.
     let is_foreign =
         |copy: &&Address| !copy.is_ours() && tables.leased_at(link.index, copy).is_none();
     let mut found = None;
@@ -70,7 +72,7 @@ fn guard(
             .is_some_and(|(other, copy)| other < copy)
     };
     let others = || tables.addresses(link.index).filter(is_of_host);
-    // The kernel removes the other IPv4 addresses of a network together with its first one.
+    // Removing the primary IPv4 address of a subnet also removes the others in it, so find those.
     let is_beside = |other: &&Address| {
         other.prefix == copy.prefix && is_covered(other.address, iter::once(copy))
     };
@@ -90,8 +92,9 @@ fn guard(
     }
 }
 
-/// Goes on with an address that the last follower on this host has taken over. Before Linux 6.4, that keeps no mark, and is known
-/// by its lifetime of seconds. The lifetime stays as it is, so that the address does not outlast that follower's lease.
+/// Claims a VIP that the previous daemon on this host had adopted. Before Linux 6.4, such a VIP has
+/// no protocol ID, so it is recognised by its short lifetime. The lifetime is left unchanged, so
+/// that the VIP does not outlast the previous daemon's lease.
 pub(crate) async fn claim_leftover(netlink: &Netlink, vip: &Vip) {
     let found = netlink.look(|tables| {
         let link = tables.link(&vip.interface)?;
@@ -111,17 +114,18 @@ pub(crate) async fn claim_leftover(netlink: &Netlink, vip: &Vip) {
     }
 }
 
-/// Returns whether there is a copy that is somebody else's.
+/// Returns whether another program's copy of the VIP is on the interface.
 pub(crate) async fn is_needed(netlink: &Netlink, vip: &Vip) -> bool {
     let found = netlink.look(|tables| find(tables, vip, &[])).await;
     found.is_ok_and(|found| found != Ok(None))
 }
 
-/// Takes the address over if there is one, for `lifetime`. Returns whether it did.
+/// Adopts another program's copy of the VIP, and gives it `lifetime`. Returns whether there was one
+/// to adopt.
 ///
 /// # Errors
 ///
-/// As for [`find`], or what the kernel has said.
+/// Those of [`find`], or the kernel's error.
 pub(crate) async fn take_over(
     netlink: &Netlink,
     vip: &Vip,

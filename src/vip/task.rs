@@ -1,9 +1,9 @@
-//! Applier: makes the kernel's addresses match the newest order.
+//! Applier: makes a group's VIPs in the kernel match the election's desired state (`VipOrder`).
 //!
-//! There is one task per group, for all of its addresses. `daemon` spawns it. It ends when the
-//! driver drops the order channel, and then removes the addresses first. It also ends by itself
-//! when the kernel can no longer be read, after which the group starts over. Aborting it at any
-//! point is safe: the kernel itself removes the addresses, and they stay in the fence until the next task.
+//! `daemon` spawns one task per group, for all of its VIPs. When the driver drops the order
+//! channel, the task removes the VIPs and ends. It also ends if the kernel can no longer be read,
+//! after which the group restarts. Aborting it at any point is safe: the VIPs expire in the kernel,
+//! and stay in the fence until the next task.
 
 use std::future::Future;
 use std::net::IpAddr;
@@ -27,29 +27,30 @@ use crate::vip::add_permits::{AddPermit, AddPermits};
 use crate::vip::duplicates::DuplicateWatch;
 use crate::vip::journal::Journal;
 
-/// How many looks and steps may follow each other without a wait. This limits the work if the
-/// reconciler and the kernel disagree.
+/// The maximum number of consecutive reads and changes for one VIP. This bounds the work if the
+/// kernel never reaches the desired state.
 const STEPS_PER_PASS: usize = 32;
 
-/// The pause after a failed look at the kernel.
+/// The retry delay after a failed read of the kernel's state.
 const BLIND_PAUSE: Duration = Duration::from_millis(100);
 
-/// How many looks in a row may fail before the group starts over.
+/// How many consecutive reads of the kernel's state may fail before the group restarts.
 const MAX_FAILED_LOOKS: u32 = 50;
 
-/// How often removing the addresses is tried at the end. The process exits before this is used up.
+/// The maximum number of attempts to remove the VIPs at shutdown. The process exits before they are
+/// used up.
 const LAST_PASSES: u32 = 100;
 
 /// Access to the kernel for one virtual IP on one interface.
 pub trait Kernel: Send {
-    /// Reads the state of the interface and of the address.
+    /// Reads the state of the interface and of the VIP.
     fn observe(&mut self) -> impl Future<Output = Result<Observed, String>> + Send;
 
     /// Returns whether the interface had an address of the host itself at the last
     /// [`observe`](Self::observe), and the configured carrier delay.
     fn own_address(&self) -> OwnAddress;
 
-    /// Takes one step, and returns when the kernel has answered.
+    /// Performs one step, such as adding or removing the VIP, and returns its result.
     fn apply(&mut self, step: Step) -> impl Future<Output = Result<(), String>> + Send;
 
     /// Waits until something may have changed. Cancel safe.
@@ -59,15 +60,16 @@ pub trait Kernel: Send {
 /// The channels between a group's driver and its VIP task, as the task sees them.
 #[derive(Debug)]
 pub struct Link {
-    /// What the election machine wants.
+    /// The desired state of the VIPs, from the election's state machine.
     pub orders: watch::Receiver<VipOrder>,
-    /// What the kernel shows.
+    /// The actual state of the VIPs, as read from the kernel.
     pub reports: watch::Sender<Option<VipReport>>,
-    /// The counters of the group's addresses.
+    /// The counters for the group's VIPs.
     pub counters: Arc<AddressCounters>,
 }
 
-/// What keeps a leader from adding some of its addresses.
+/// Tracks the VIPs that a leader must not add, because another machine has them or they have a
+/// tombstone.
 #[derive(Default)]
 pub struct LeftOut {
     pub(crate) others: Arc<Mutex<OtherMachines>>,
@@ -75,9 +77,9 @@ pub struct LeftOut {
     pub(crate) duplicates: Option<Box<DuplicateWatch>>,
 }
 
-/// Runs the VIP task of a group until its driver is gone. There is one kernel for each address.
+/// Runs a group's VIP task until its driver exits. `kernels` has one entry per VIP.
 ///
-/// Does not add the addresses that [`LeftOut`] reports as in use by other machines.
+/// VIPs that [`LeftOut`] reports as in use by other machines are not added.
 pub async fn run<K: Kernel, C: Clock>(
     group: &str,
     kernels: Vec<(IpAddr, Announcing, K)>,
@@ -113,7 +115,8 @@ pub async fn run<K: Kernel, C: Clock>(
         .all(|hand| hand.failed_looks < MAX_FAILED_LOOKS)
     {
         link.orders.mark_unchanged();
-        // A step may wait for the kernel for longer than a lease lasts.
+        // Read the desired state afresh for each step, since a step may block for longer than a
+        // lease.
         let order = || *link.orders.borrow();
         // Boxed to keep the task's future small, because most of the time it only waits.
         let wake_at = Box::pin(task.pass(&clock, &link, &order)).await;
@@ -149,12 +152,12 @@ pub async fn run<K: Kernel, C: Clock>(
     }
 }
 
-/// Returns the newest order.
+/// A callback that returns the latest desired state of the VIPs.
 type Newest<'a> = &'a (dyn Fn() -> VipOrder + Sync);
 
 struct Task<K> {
     addresses: Vec<ManagedAddress<K>>,
-    /// The last report of each address.
+    /// The last report for each VIP.
     reports: Vec<Option<VipReport>>,
     turn: AddPermit,
     others: Arc<Mutex<OtherMachines>>,
@@ -162,7 +165,8 @@ struct Task<K> {
 }
 
 impl<K: Kernel> Task<K> {
-    /// Takes steps until nothing is left to do, reports, and returns when to look again.
+    /// Reconciles all VIPs with the desired state, and publishes a report. Returns when to run
+    /// again.
     async fn pass<C: Clock>(
         &mut self,
         clock: &C,
@@ -177,7 +181,8 @@ impl<K: Kernel> Task<K> {
         }
         let before = self.is_blocked();
         let mut wake_at = self.round(clock, link, order).await;
-        // The result for one address may change the orders of those before it.
+        // Run a second round, since a blocked VIP can change the desired state of those processed
+        // before it.
         if before || self.is_blocked() {
             wake_at = self.round(clock, link, order).await;
         }
@@ -199,7 +204,7 @@ impl<K: Kernel> Task<K> {
         known.any(|report| report.blocker.is_some())
     }
 
-    /// Lets each address take its steps, one address after the other. Returns when to look again.
+    /// Reconciles each VIP in turn. Returns the earliest time at which one needs attention again.
     async fn round<C: Clock>(
         &mut self,
         clock: &C,
@@ -224,7 +229,7 @@ impl<K: Kernel> Task<K> {
     }
 }
 
-/// Waits until something may have changed for any of the addresses. Cancel safe.
+/// Waits until any of the VIPs or their interfaces may have changed. Cancel safe.
 async fn changed<K: Kernel>(addresses: &mut [ManagedAddress<K>]) {
     if addresses.is_empty() {
         return std::future::pending().await;
@@ -233,27 +238,26 @@ async fn changed<K: Kernel>(addresses: &mut [ManagedAddress<K>]) {
         .iter_mut()
         .map(|hand| Box::pin(hand.kernel.changed()));
     select_all(changes).await;
-    // One change notifies all of them, and the next pass looks at all, so the other
-    // notifications are dropped.
+    // Discard the other VIPs' pending notifications, since the next pass reads all of them anyway.
     for hand in addresses {
         let _ = hand.kernel.changed().now_or_never();
     }
 }
 
-/// One address of the group.
+/// One VIP of the group, with its reconciliation state.
 struct ManagedAddress<K> {
     kernel: K,
     reconciler: Reconciler,
     journal: Journal,
-    /// How many looks at the kernel have failed in a row.
+    /// The number of consecutive failed reads of the kernel's state.
     failed_looks: u32,
-    /// That of the last order.
+    /// The version of the last desired state that was processed.
     version: u64,
 }
 
 impl<K: Kernel> ManagedAddress<K> {
-    /// Takes steps until nothing is left to do. Returns the report, or `None` if the kernel cannot
-    /// be read or does not settle, and when to look again.
+    /// Reconciles this VIP with the desired state. Returns a report and when to run again. The
+    /// report is `None` if the kernel cannot be read or does not converge.
     async fn pass<C: Clock>(
         &mut self,
         clock: &C,
@@ -263,7 +267,8 @@ impl<K: Kernel> ManagedAddress<K> {
     ) -> (Option<VipReport>, Option<Timestamp>) {
         for _ in 0..STEPS_PER_PASS {
             let order = &order();
-            // No look answers an order that is newer than it.
+            // Read the kernel again for a new desired state, so that the report is not based on an
+            // older read.
             if std::mem::replace(&mut self.version, order.version) != order.version {
                 self.reconciler.begin();
             }
@@ -281,7 +286,8 @@ impl<K: Kernel> ManagedAddress<K> {
                         break;
                     }
                 },
-                // The step is planned anew when it is this group's turn, with the lease that is left then.
+                // Wait for a permit to add the VIP. The step is then planned again, with the
+                // remaining lease time.
                 Next::Do(Step::Add { .. }) if !turn.take() => {
                     return (
                         self.reconciler.report_while_waiting(clock.now(), order),

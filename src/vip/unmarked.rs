@@ -1,11 +1,13 @@
-//! Applier: tells our address from somebody else's where the kernel marks none (before Linux 5.18).
+//! Applier: recognises our own VIP on kernels that store no protocol ID with an address (before
+//! Linux 5.18).
 //!
-//! The kernel stamps each address with its time of creation, and a record keeps that stamp for the next process. But
-//! the stamp is only known after the add, and a process that took its own leftover for somebody else's would hand the
-//! lock over while the address is up. So there is a record without a stamp before.
+//! The kernel records each address's creation time, and we save that timestamp in a file for the
+//! next process. However, it is only known after the add. A process that mistook its own leftover
+//! VIP for another program's would hand the lock over while the VIP is still up. So a record
+//! without a timestamp is written in advance.
 //!
-//! By such a record, an address counts as ours only if its whole lifetime is at most 16 s, and began after the record
-//! was written.
+//! With such a record, an address is treated as ours only if its total lifetime is at most 16 s,
+//! and began after the record was written.
 
 use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
@@ -19,12 +21,12 @@ use vip_netlink::{Address, Tables, is_covered};
 use crate::config::Vip;
 use crate::runtime::address::{AddressFile, AddressRecord};
 
-/// What another process of this boot has recorded of an address.
+/// What an earlier process has recorded about a VIP since the last boot.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Evidence {
-    /// It has added the address with this stamp.
+    /// The earlier process added the VIP, which got this creation timestamp.
     Created(u32),
-    /// It may have added the address after this time.
+    /// The earlier process may have added the VIP after this time.
     MayAddSince(SystemTime),
 }
 
@@ -41,7 +43,7 @@ impl Evidence {
         }
     }
 
-    /// Returns the address that the process has added, if it is there.
+    /// Returns the copy of the VIP that the earlier process added, if it is still on the interface.
     pub(crate) fn find<'a>(self, tables: &'a Tables, vip: &Vip) -> Option<&'a Address> {
         let index = tables.link(&vip.interface)?.index;
         // A killed daemon of an early release may have left the VIP with the prefix length of its
@@ -57,25 +59,26 @@ impl Evidence {
     }
 }
 
-/// Knows which copy of one virtual IP is ours, and keeps the record of it.
+/// Tracks which copy of a VIP is ours, and maintains the record of that on disk.
 pub(super) struct UnmarkedAddress {
     file: AddressFile,
-    /// What the previous process has left. It counts for the first look only.
+    /// The previous process's record. It is only used for the first read of the interface.
     evidence: Option<Evidence>,
-    /// Whether an add may have been carried out since the last look.
+    /// Whether the VIP may have been added since the last read of the interface.
     is_added: bool,
     own: Option<Address>,
-    /// What the record has to say; `None` before the first look.
+    /// The desired content of the record on disk; `None` before the first read and after the group
+    /// ends.
     state: watch::Sender<Option<State>>,
-    /// Who writes holds this, so that the newest state is written last.
+    /// Locked while writing the record, so that the newest state is written last.
     writer: Arc<Mutex<watch::Receiver<Option<State>>>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// We have not added the address, and will not: there is no record.
+    /// Another program has the VIP, so we will not add it, and the record is deleted.
     NotOurs,
-    /// We may add it at any time, or have done so with this stamp.
+    /// We have added the VIP with this creation timestamp, or (`None`) may add it at any time.
     Ours(Option<u32>),
 }
 
@@ -92,19 +95,20 @@ impl UnmarkedAddress {
         }
     }
 
-    /// Returns whether the last look has shown this address to be ours.
+    /// Returns whether the last read identified this address as ours.
     pub(super) fn is_ours(&self, address: &Address) -> bool {
         let identity = |one: &Address| (one.address, one.prefix, one.created);
         self.own.as_ref().map(identity) == Some(identity(address))
     }
 
-    /// Records an add that the kernel has not refused. The tables do not know of it if its answer or its
-    /// notification was lost.
+    /// Records that an add may have succeeded. The cached tables may not show it as ours if the
+    /// response or notification was lost.
     pub(super) fn added(&mut self) {
         self.is_added = true;
     }
 
-    /// Finds our address, on the interface where it was `placed` or else on the named one, and updates the record.
+    /// Finds our copy of the VIP, on the interface `placed` or else on the configured one, and
+    /// updates the record.
     pub(super) fn look(&mut self, tables: &Tables, vip: &Vip, placed: Option<u32>) {
         let named = tables.link(&vip.interface).map(|link| link.index);
         let copies = |index: Option<u32>| {
@@ -128,7 +132,7 @@ impl UnmarkedAddress {
         }
     }
 
-    /// Writes on another thread, because a disk may be slow and a lease does not wait.
+    /// Writes the record on a blocking thread, because a slow disk must not delay lease renewals.
     fn write(&self, vip: &Vip) {
         let (file, writer) = (self.file.clone(), Arc::clone(&self.writer));
         let (interface, address) = (vip.interface.clone(), vip.address);
@@ -138,7 +142,7 @@ impl UnmarkedAddress {
             let created = match state {
                 Some(State::Ours(created)) => created,
                 Some(State::NotOurs) => return file.remove(),
-                // The group has ended, and the record may be that of its next start.
+                // The group has ended, and the file may now belong to its next start.
                 None => return,
             };
             let written = AddressRecord::now(&interface, address).and_then(|mut record| {
@@ -158,11 +162,12 @@ impl UnmarkedAddress {
     }
 }
 
-/// A group that leaves no address leaves no record. On another thread, this could hit the record of its next start.
+/// Deletes the record if the group ends without a VIP. This is done synchronously, because a
+/// delayed deletion could hit the record of the group's next start.
 impl Drop for UnmarkedAddress {
     fn drop(&mut self) {
         if self.own.is_none() && !self.is_added && self.state.send_replace(None).is_some() {
-            // A write that has begun would bring the record back.
+            // Wait for any write in progress, which would otherwise recreate the record.
             let _writer = lock(&self.writer);
             self.file.remove();
         }
@@ -182,7 +187,7 @@ mod tests {
     use super::*;
     use crate::runtime::RuntimeDirectory;
 
-    /// Returns an address that has a record and is not up, and that record.
+    /// Returns a tracker for a VIP that is not on the interface, the VIP, and a matching record.
     fn absent(directory: &tempfile::TempDir) -> (UnmarkedAddress, Vip, AddressRecord) {
         let address = "192.0.2.1".parse().unwrap();
         let vip = Vip {

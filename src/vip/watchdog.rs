@@ -1,5 +1,6 @@
-//! Driver: stands between a group's election and its VIP task, and does what cannot wait for the kernel.
-//! [`vip_core::vip::watchdog`] has the argument.
+//! Driver: relays the desired state from a group's election to its VIP task, and renews the fence
+//! directly, since the VIP task may be blocked in the kernel. See [`vip_core::vip::watchdog`] for
+//! the rationale.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -17,10 +18,11 @@ use vip_core::vip::watchdog::{Watchdog, mute_at};
 use crate::status::counters::AddressCounters;
 use crate::vip::fence::AddressFence;
 
-/// The longest pause between two renewals. The fence's steps are coarse for a long lease, and none is as long as the longest.
+/// The maximum interval between fence renewals. A long lease needs repeated ones, because the
+/// fence's timeouts are coarse, and shorter than the longest lease.
 const RENEWAL_PAUSE: Duration = Duration::from_secs(1);
 
-/// The addresses of one group, and the way to their task.
+/// A group's VIPs, with the fence and the channels to and from its VIP task.
 pub(crate) struct Watched {
     pub(crate) addresses: Vec<IpAddr>,
     pub(crate) fence: Option<Arc<AddressFence>>,
@@ -30,20 +32,23 @@ pub(crate) struct Watched {
 }
 
 impl Watched {
-    /// Gives each order to the fence and then to the VIP task, until the driver is gone.
+    /// Applies each new desired state to the fence, and forwards it to the VIP task, until the
+    /// driver exits.
     pub(crate) async fn run(self, mut orders: watch::Receiver<VipOrder>) {
         let mut watchdog = Watchdog::default();
         loop {
             let order = *orders.borrow_and_update();
             let is_done = mute_at(&order).is_some_and(|end| self.mute_at(end));
-            // To wake the other thread costs more than the renewal. It wakes by itself before the last lease that it knows ends.
+            // Do not wake the VIP task for a mere renewal, since that costs more than the renewal
+            // itself. The task wakes on its own before the last lease that it saw expires.
             self.orders.send_if_modified(|last| {
                 let last = std::mem::replace(last, order);
                 last.version != order.version || last != order && !is_done
             });
             self.reports.send_if_modified(|last| {
                 let step = *lock(&self.counters.step);
-                // The neighbours get the time that was configured for them.
+                // Reset the watchdog during a conflict probe, which may take as long as its
+                // configured timeout.
                 if step == Some(Step::Ask) {
                     watchdog = Watchdog::default();
                 }
@@ -64,7 +69,8 @@ impl Watched {
         }
     }
 
-    /// Returns whether the addresses need nothing else for that.
+    /// Sets the lease of all VIPs in the fence to expire at `end`. Returns true if the VIP task has
+    /// nothing more to do for this renewal.
     fn mute_at(&self, end: Timestamp) -> bool {
         let Some(fence) = &self.fence else {
             return false;

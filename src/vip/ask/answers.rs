@@ -1,11 +1,11 @@
-//! Applier: receives the answers to questions who has an address, through one socket for each address family.
+//! Applier: receives the replies to probes, through one shared socket per address family.
 //!
-//! A socket for each question would be simpler. But the kernel needs a millisecond of processor time to end its
-//! filter, and a host that asks for the addresses of hundreds of leaders would do little else. A socket is
-//! opened with the first question, and stays open. The tasks that read them end with [`Answers`].
+//! A socket per probe would be simpler, but the kernel needs a millisecond of CPU time to tear down
+//! its filter, which is too slow for hundreds of VIPs. So each socket is opened by the first probe
+//! and stays open. The reader tasks end with [`Answers`].
 //!
-//! A busy thread may learn that a question's time is over before it learns of the answer. Silence would then let a second host take an
-//! address. So a question reads the socket itself before it ends.
+//! On a busy thread, a probe's timeout may fire before its reply has been read. Missing the reply
+//! could let a second host take the VIP, so each probe drains the socket before it finishes.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
@@ -24,37 +24,38 @@ use vip_netlink::{Error, Interest, Listener, Mac};
 /// The pause after a failed read.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// How often a question reads before it ends. That empties a full socket of the usual size, and a flood cannot keep the thread.
+/// The maximum number of batches that a probe reads before it finishes. This drains a full socket
+/// of the default size, without letting a flood occupy the thread.
 const LAST_READS: usize = 16;
 
-/// The kernel's number of an interface, and an address that is asked for there.
+/// An interface index, and the IP address that is probed on it.
 type Place = (u32, IpAddr);
 
-/// The addresses that were last claimed on each interface although nobody here had asked, the newest first.
+/// For each interface, the IPs recently seen in frames that no probe was waiting for, newest first.
 type Overheard = Mutex<BTreeMap<u32, VecDeque<IpAddr>>>;
 
-/// How many of them are kept for an interface, and for how many interfaces.
+/// The maximum number of overheard IPs per interface, and the maximum number of interfaces.
 const OVERHEARD: usize = 16;
 const INTERFACES: usize = 1024;
 
-/// The answers of other machines, for all who ask.
+/// Receives probe replies, and dispatches them to the probes that are waiting.
 pub(super) struct Answers {
-    /// What counts as an answer, for IPv4 and for IPv6.
+    /// The kind of frame to receive, for IPv4 and for IPv6.
     interests: [Interest; 2],
     overheard: Arc<Overheard>,
-    /// The open sockets, in the same order.
+    /// The sockets for IPv4 and for IPv6, each opened on first use.
     sockets: Mutex<[Option<Arc<Socket>>; 2]>,
     readers: Mutex<JoinSet<()>>,
 }
 
 struct Socket {
     listener: Listener,
-    /// Who waits for an answer.
+    /// The channels of the probes that are waiting for a reply, by interface and IP.
     waiting: Mutex<BTreeMap<Place, Vec<UnboundedSender<HeardClaim>>>>,
     overheard: Arc<Overheard>,
 }
 
-/// The answers to one question.
+/// The receiver for the replies to one probe.
 pub(super) struct ExpectedAnswers {
     place: Place,
     answers: UnboundedReceiver<HeardClaim>,
@@ -78,7 +79,7 @@ impl Answers {
             .unwrap_or_default()
     }
 
-    /// Receives the answers from now on, so it must be called before the question is sent.
+    /// Starts collecting replies about `address`. Call this before sending the probe.
     ///
     /// # Errors
     ///
@@ -121,7 +122,8 @@ impl ExpectedAnswers {
         std::iter::from_fn(|| Some(self.answers.try_recv().ok()?.claim.mac)).collect()
     }
 
-    /// Waits for the next answer. Returns `None` when the time is over, and all answers have been returned.
+    /// Waits for the next reply. Returns `None` once `until` has passed and all replies have been
+    /// returned.
     pub(super) async fn next(&mut self, until: Instant) -> Option<HeardClaim> {
         let heard = timeout_at(until, self.answers.recv()).await;
         heard.unwrap_or_else(|_| {
@@ -130,7 +132,7 @@ impl ExpectedAnswers {
         })
     }
 
-    /// Takes the answers that are still in the socket, and no later ones.
+    /// Drains the replies that are queued in the socket, and stops accepting later ones.
     fn end(&mut self) {
         for _ in 0..LAST_READS {
             if self.socket.read().unwrap_or(true) {
@@ -172,9 +174,10 @@ impl Socket {
         }
     }
 
-    /// Passes on some of the claims that have arrived. Returns whether the socket is empty.
+    /// Dispatches one batch of received frames. Returns whether the socket is now empty.
     fn read(&self) -> Result<bool, Error> {
-        // Locked before the read, so that no claim is on its way in another thread when a question ends.
+        // Lock before reading, so that a finishing probe cannot miss a reply that another thread
+        // has read but not yet dispatched.
         let waiting = lock(&self.waiting);
         self.listener.take_claims(|heard| {
             let place = (heard.interface, heard.claim.address);
@@ -189,7 +192,7 @@ impl Socket {
 
     fn overhear(&self, (interface, address): Place) {
         let mut overheard = lock(&self.overheard);
-        // Interfaces of containers come and go, with ever higher numbers.
+        // Bound the map, since container interfaces keep appearing with new indexes.
         if overheard.len() > INTERFACES {
             overheard.clear();
         }

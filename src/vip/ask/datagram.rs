@@ -1,4 +1,5 @@
-//! Applier: asks for an address by an ordinary datagram, where ARP or NDP is not possible or not allowed.
+//! Applier: probes an IP address with a UDP datagram, where ARP or NDP is impossible or not
+//! permitted.
 
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -13,7 +14,7 @@ use super::occupant::{COMMAND_PATIENCE, COMMAND_TRIES};
 /// The port of the discard service (RFC 863), which is closed on nearly every host.
 const DISCARD: u16 = 9;
 
-/// Returns whether a machine has this address: it answers a datagram, or refuses it.
+/// Returns whether a machine has this IP, as shown by a UDP reply or an ICMP port unreachable.
 pub(crate) async fn is_reached(address: IpAddr) -> io::Result<bool> {
     let socket = socket_for(address).await?;
     socket.connect((address, DISCARD)).await?;
@@ -27,8 +28,9 @@ pub(crate) async fn is_reached(address: IpAddr) -> io::Result<bool> {
     }
 }
 
-/// Does the same on a network of this host, where the kernel's own question also shows a machine that drops the datagram.
-/// Returns `None` if that cannot be told, or if the answer may be a proxy's.
+/// Returns whether a machine on a local network has this IP. It also checks the kernel's neighbour
+/// table, which reveals machines that drop the UDP probe. Returns `None` if the result is
+/// inconclusive, or may come from proxy ARP.
 pub(crate) async fn is_neighbour(
     netlink: &Netlink,
     address: IpAddr,
@@ -42,7 +44,7 @@ pub(crate) async fn is_neighbour(
     let Some(age) = netlink.last_answer(address).await.ok()? else {
         return is_reached.ok();
     };
-    // The machine that gave an earlier answer may have lost the address since.
+    // Ignore a neighbour entry that predates the probe; that machine may have lost the IP since.
     (age <= asked_at.elapsed()).then_some(())?;
     let is_answered = async |other| {
         let is_reached = matches!(self::is_reached(other).await, Ok(true));
@@ -53,7 +55,8 @@ pub(crate) async fn is_neighbour(
     (others != (true, true)).then_some(true)
 }
 
-/// Asks until an answer comes, because a datagram may be lost. Returns whether one has.
+/// Retries `ask` after each timeout, since a datagram may be lost. Returns whether any attempt got
+/// a reply.
 pub(crate) async fn repeat(ask: impl AsyncFn() -> io::Result<()>) -> io::Result<bool> {
     for _ in 0..COMMAND_TRIES {
         if let Ok(answer) = timeout(COMMAND_PATIENCE / COMMAND_TRIES, ask()).await {

@@ -1,4 +1,5 @@
-//! Driver: sends the pings of a [`Survey`], which finds out whether another machine has an address of a group.
+//! Driver: sends the pings of a [`Survey`], which finds out whether another machine has a group's
+//! VIPs.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -20,8 +21,9 @@ use super::source;
 use crate::config::Vip;
 
 impl Asker {
-    /// Asks for the first addresses. Returns when, and the reply for each one that could be asked. `hosts` are the own
-    /// addresses of the known hosts, and `last` has answered before.
+    /// Probes the first `MOST_ADDRESSES` VIPs for another holder. Returns the start time, and the
+    /// result for each VIP that could be probed. `hosts` are the IPs of the group's known hosts,
+    /// and `last` is the machine that replied last time.
     pub(crate) async fn survey(
         &self,
         vips: &[Vip],
@@ -40,7 +42,7 @@ impl Asker {
         (asked_at, survey.replies())
     }
 
-    /// Asks for all of these addresses, after at least this pause.
+    /// Probes all of `vips` in rate-limited batches, waiting at least `pause` before each batch.
     pub(crate) async fn survey_slowly(
         &self,
         vips: &[Vip],
@@ -56,10 +58,10 @@ impl Asker {
         replies
     }
 
-    /// Returns whether a host replies to the same kind of ping for an address of its own.
+    /// Returns whether `host` replies to the broadcast-frame ping that is used to probe for VIPs.
     pub(crate) async fn reaches(&self, vip: &Vip, host: IpAddr) -> bool {
         let sockets = self.ping_sockets();
-        // One frame may be lost.
+        // Try twice, since a frame may be lost.
         for _ in 0..2 {
             if let Ok(Some((link, source))) = self.place(&vip.interface, host).await
                 && let Ok(replies) = self.ping(&sockets, &link, source, host)
@@ -73,7 +75,8 @@ impl Asker {
         false
     }
 
-    /// Sends all questions of a round at one instant, because the addresses may be moving.
+    /// Runs one round of probes. They are all sent at once, because the VIPs may be moving between
+    /// hosts.
     async fn round(
         &self,
         survey: &mut Survey,
@@ -117,7 +120,8 @@ impl Asker {
         self.netlink.look(hear_others).await
     }
 
-    /// Returns where and in whose name to ping an address; `None` if nobody can be asked, or no reply would mean anything.
+    /// Returns the interface and source IP for pinging `address`; `None` if no ping can be sent, or
+    /// a reply would be meaningless.
     async fn place(
         &self,
         interface: &str,
@@ -126,7 +130,8 @@ impl Asker {
         let place = |tables: &Tables| {
             let link = tables.link(interface);
             let link = link.filter(|link| link.arp && link.mac.is_some())?;
-            // If this host always has the address on another interface, so do the other hosts.
+            // If this host also has the IP on another interface, such as `lo`, assume that every
+            // host does and would reply.
             let is_everywhere = tables.count(address) > tables.at(link.index, address).count();
             let source = source::own(tables, link, address).filter(|_| !is_everywhere)?;
             Some((link.clone(), source))

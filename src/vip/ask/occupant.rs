@@ -1,5 +1,5 @@
-//! Applier: finds the machine that has an address by ARP or NDP, for a first leader, `doctor` and `failover`.
-//! [`Answered`] tells it from a proxy.
+//! Applier: finds the machine that has a VIP by ARP or NDP, for a group's first leader, `doctor`
+//! and `failover`. [`Answered`] distinguishes a real holder from an ARP or NDP proxy.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -10,31 +10,34 @@ use vip_netlink::{Claim, Error, Link, Mac, Tables};
 use super::question::{Asker, answers_probe};
 use super::source;
 
-/// How long a machine may take to answer a daemon for an address that it has.
+/// How long the daemon waits for a VIP's holder to reply to a probe.
 const ANSWER_TIME: Duration = Duration::from_millis(100);
 
-/// The same for a proxy: Linux waits for up to 0.8 s (`proxy_delay`).
+/// How long to wait for a reply from an ARP or NDP proxy. Linux delays these by up to 0.8 s
+/// (`proxy_delay`).
 const PROXY_ANSWER_TIME: Duration = Duration::from_secs(1);
 
-/// How long a command listens, and how often it asks meanwhile. Unlike a daemon, it will not come back to a lost question.
+/// The total time that a CLI command waits for replies, and how many probes it sends in that time.
+/// Unlike the daemon, it cannot retry later.
 pub(super) const COMMAND_PATIENCE: Duration = Duration::from_millis(1500);
 pub(super) const COMMAND_TRIES: u32 = 3;
 
-/// Who asks.
+/// The purpose of a probe, which determines its rate limit, retries and strictness.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Manner {
-    /// A first leader, at its start.
+    /// The initial probe by a host that is about to become a group's first leader.
     Urgent,
-    /// A first leader that has been waiting.
+    /// A repeated probe by a host that is waiting to become a group's first leader.
     Routine,
-    /// A command that says what a first leader would find.
+    /// A probe by a CLI command that only reports whether the VIP is in use.
     Report,
-    /// A command that lets a host add the address at once. It also sends probes, which show a holder that is a proxy, too.
+    /// A probe by a CLI command that lets a host add the VIP immediately. It also sends ARP probes
+    /// from 0.0.0.0, which reveal a holder that is an ARP proxy as well.
     Strict,
 }
 
 impl Asker {
-    /// Returns a machine that answers for an address, and is no proxy.
+    /// Returns the MAC address of a machine that has `address`, ignoring ARP and NDP proxies.
     pub(crate) async fn occupant(
         &self,
         link: &Link,
@@ -68,7 +71,7 @@ impl Asker {
             Ok::<_, Error>(claims)
         };
         let probes = manner == Manner::Strict && address.is_ipv4();
-        // In this host's name, because some switches drop what comes from 0.0.0.0.
+        // Send from this host's own IP, because some switches drop ARP probes from 0.0.0.0.
         let (named, probed) = tokio::try_join!(
             ask(true, own, address, within),
             ask(probes, None, address, within)
@@ -77,7 +80,8 @@ impl Asker {
             return Ok(None);
         }
         let [first, second] = far_from(address, &is_vip);
-        // Without a probe, a holder that is also a proxy could not be told from any other.
+        // In strict mode, only test for a proxy if an ARP probe was sent. Without one, a proxy that
+        // really holds the VIP would be dismissed.
         let asks = |other| !is_vip(other) && (probes || manner != Manner::Strict);
         let (for_own, for_first, for_second) = tokio::join!(
             ask(

@@ -1,6 +1,7 @@
-//! Applier: how fast the groups of a process may ask. A switch with ARP inspection shuts a port at 15 frames a second.
+//! Applier: the rate limits for probes, shared by all groups. A switch with ARP inspection disables
+//! a port at 15 frames a second.
 //!
-//! A standby's questions for its leader's address have a [timetable](vip_core::vip::timetable) instead.
+//! A standby's probes of the leader's VIP follow a [timetable](vip_core::vip::timetable) instead.
 
 use std::net::IpAddr;
 use std::sync::Mutex;
@@ -11,21 +12,25 @@ use vip_base::clock;
 use vip_base::lock::lock;
 use vip_core::vip::pace::RateLimit;
 
-/// The time between two routine announcements by ARP, and between two routine probes: no second has two.
+/// The interval between periodic ARP announcements, and between periodic ARP probes. It keeps each
+/// below one per second.
 pub(in crate::vip) const ARP_GAP: Duration = Duration::from_millis(1100);
 
-/// The same for NDP, which ARP inspection does not count. Every machine of the network receives these frames.
+/// The interval between periodic NDP probes. ARP inspection ignores them, but every machine on the
+/// network receives them.
 const NDP_GAP: Duration = Duration::from_millis(20);
 
 pub(super) struct Paces {
-    /// For a start and for a command, as for announcements.
+    /// The rate limit for probes at startup and from CLI commands. It equals that for
+    /// announcements.
     pub(super) urgent: Pace,
-    /// For the ping before a takeover. All groups that can have a short lock-delay ask at once, and the others no slower
-    /// than their addresses are announced.
+    /// The rate limit for the ping before a takeover. The burst covers as many groups as can have a
+    /// short lock-delay; further groups are pinged as fast as VIPs are announced.
     pub(super) takeover: Pace,
-    /// For questions that may go on for days: those of a first leader, and those for withheld addresses.
+    /// The rate limit for probes that may repeat for days: those of a waiting first leader, and
+    /// those for VIPs that another machine still has.
     pub(super) routine: Pace,
-    /// For making sure of an old holder once more, which may also go on for days.
+    /// The rate limit for rechecking a VIP's previous holder, which may also repeat for days.
     pub(super) recheck: Pace,
 }
 
@@ -51,7 +56,7 @@ impl Pace {
         Self(Mutex::new(rate))
     }
 
-    /// Takes the next turn, and returns how long it is until then.
+    /// Reserves the next send slot, and returns the delay until it.
     pub(super) fn reserve(&self) -> Duration {
         let (mut rate, now) = (lock(&self.0), clock::now());
         let at = rate.next(now);
@@ -59,7 +64,8 @@ impl Pace {
         at.since(now)
     }
 
-    /// Waits for the next turn. Even a sleep of no time would cost a takeover a millisecond.
+    /// Waits for the next send slot. It avoids a zero-length sleep, which would delay a takeover by
+    /// a millisecond.
     pub(super) async fn wait(&self) {
         let pause = self.reserve();
         if !pause.is_zero() {
@@ -67,7 +73,7 @@ impl Pace {
         }
     }
 
-    /// Takes a turn only if that needs no wait.
+    /// Reserves a send slot only if one is free now, and returns whether it did.
     pub(super) fn allows_now(&self) -> bool {
         let now = clock::now();
         let is_due = lock(&self.0).next(now) <= now;
@@ -75,7 +81,7 @@ impl Pace {
     }
 }
 
-/// Returns the shortest time between two routine questions for addresses that this host has.
+/// Returns the minimum interval between periodic conflict probes for this address family.
 pub(in crate::vip) const fn least_gap(address: IpAddr) -> Duration {
     if address.is_ipv4() { ARP_GAP } else { NDP_GAP }
 }

@@ -1,4 +1,4 @@
-//! Applier: sends one question, and collects the machines that answer it.
+//! Applier: sends a single ARP, NDP or ping probe, and collects the replies.
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
@@ -14,20 +14,23 @@ use vip_netlink::{Announcer, Claim, Error, Interest, Link, Netlink};
 use super::answers::{Answers, ExpectedAnswers};
 use super::pace::Paces;
 
-/// Asks for all groups of a process, or for a command.
+/// Sends probes for all groups of a daemon, or for a CLI command.
 pub(crate) struct Asker {
     pub(super) netlink: Arc<Netlink>,
     pub(super) paces: Paces,
     announcer: Arc<Announcer>,
     claims: Answers,
-    /// Whether to pass over the MACs of this host. Some switches send our own frames back, and other interfaces answer, too.
+    /// Whether to ignore replies from this host's own MAC addresses. Some switches reflect our
+    /// frames, and other local interfaces may reply too.
     ignores_own: bool,
-    /// Their sockets look at every packet of the host, so they are open only during a question.
+    /// The sockets for ping replies. Their filters run on every IP packet, so they are open only
+    /// during a probe.
     echo_replies: Mutex<Weak<Answers>>,
 }
 
-/// Returns whether a claim answers a probe, and is no late answer to an ordinary request. By ARP, it is the reply to no
-/// address; by NDP, it is the one that goes to all nodes, unsolicited (RFC 4861 section 7.2.4).
+/// Returns whether a claim is the reply to a probe without a source IP, rather than a late reply to
+/// an ordinary request. In ARP, that reply has the target 0.0.0.0. In NDP, it is an unsolicited
+/// advertisement to all nodes (RFC 4861 section 7.2.4).
 pub(crate) const fn answers_probe(claim: &Claim) -> bool {
     claim.is_answer == claim.address.is_ipv4()
 }
@@ -44,15 +47,17 @@ impl Asker {
         }
     }
 
-    /// Opens a packet socket of its own, which needs `CAP_NET_RAW`. A command asks only for addresses that this host lacks, so
-    /// it counts every answer: a clone may have one of this host's MACs.
+    /// Creates a prober for a CLI command, with its own packet socket, which needs `CAP_NET_RAW`.
+    /// Replies from this host's MAC addresses are accepted: a command only probes VIPs that this
+    /// host lacks, and a cloned VM may share a MAC.
     pub(crate) fn open(netlink: Arc<Netlink>) -> Result<Self, Error> {
         let mut asker = Self::new(netlink, Arc::new(Announcer::open()?));
         asker.ignores_own = false;
         Ok(asker)
     }
 
-    /// Asks by ARP or NDP who has an address: in the name of `source`, or else by a probe. Does not wait for an answer.
+    /// Sends an ARP or NDP request for `address`, from `source` or else without a source IP. Does
+    /// not wait for a reply.
     pub(crate) fn send(
         &self,
         link: &Link,
@@ -65,7 +70,8 @@ impl Asker {
         }
     }
 
-    /// Asks in the same way, and returns what other machines claim in time. It stops at a claim that `is_enough`.
+    /// Sends an ARP or NDP request, and returns the claims to `address` received within the
+    /// timeout. Stops early at a claim for which `is_enough` returns true.
     pub(crate) async fn who_answers(
         &self,
         link: &Link,
@@ -78,8 +84,8 @@ impl Asker {
         self.collect(answers, within, |_| true, is_enough).await
     }
 
-    /// Does the same, but passes over the requests and announcements of those machines. Only a reply shows that frames pass
-    /// both ways: a port that sends nothing may still receive.
+    /// Like `who_answers`, but ignores other machines' ARP requests and announcements. Only a reply
+    /// proves that frames pass in both directions, since a broken port may still receive.
     pub(crate) async fn who_replies(
         &self,
         link: &Link,
@@ -89,7 +95,8 @@ impl Asker {
         is_enough: impl Fn(&Claim) -> bool,
     ) -> Result<Vec<Claim>, Error> {
         let answers = self.ask(link, source, address)?;
-        // The reply to a probe may look like an announcement.
+        // The reply to a probe without a source IP may look like an announcement, so accept those
+        // then.
         let is_reply =
             |heard: &HeardClaim| !(heard.is_request || heard.is_announcement && source.is_some());
         self.collect(answers, within, is_reply, is_enough).await
@@ -115,7 +122,8 @@ impl Asker {
         Ok(claims)
     }
 
-    /// Returns the machines that have last spoken on an interface, as a client does that looks for an address by ARP.
+    /// Returns the IPs of machines recently seen on an interface, for example in a client's ARP
+    /// request.
     pub(crate) fn overheard(&self, link: &Link) -> VecDeque<IpAddr> {
         self.claims.overheard(link.index)
     }

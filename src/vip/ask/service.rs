@@ -1,4 +1,4 @@
-//! Applier: asks once whether the service behind an address answers.
+//! Applier: checks whether the service behind a VIP accepts a TCP connection.
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr, SocketAddrV6};
@@ -38,7 +38,7 @@ pub(crate) async fn connect(
     );
     match is_about_the_leader {
         true => Outcome::Missed,
-        // This host cannot connect to anything, for example because it has too many open files.
+        // A local error, such as too many open files, is no evidence about the leader.
         false => Outcome::Unknown,
     }
 }

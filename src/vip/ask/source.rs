@@ -1,23 +1,26 @@
-//! Pure: in whose name this host asks. To ask in the name of a virtual IP would claim it.
+//! Pure: chooses the source IP for ARP, NDP and ping probes. It must never be a VIP, because
+//! neighbours would treat the probe as a claim to that VIP.
 
 use std::net::{IpAddr, Ipv4Addr};
 
 use vip_netlink::{Address, Link, Tables, is_covered};
 
-/// An address of this host itself.
+/// One of this host's own IPs, chosen as the source of a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Source {
     pub(crate) address: IpAddr,
-    /// Whether its network has the address that is asked for. A machine may ignore a request from another network.
+    /// Whether the probed IP is in this address's subnet. A machine may ignore requests from other
+    /// subnets.
     pub(crate) is_near: bool,
 }
 
-/// Returns the best address of the interface to which `asked` can answer.
+/// Returns the interface's best source IP for probing `asked`, preferring one in the same subnet.
 pub(crate) fn own(tables: &Tables, link: &Link, asked: IpAddr) -> Option<IpAddr> {
     Some(best(tables.addresses(link.index), asked, |_| false)?.address)
 }
 
-/// Does the same, but an interface without an address borrows one, as the kernel does for ARP.
+/// Returns the best source IP for probing `asked`. For IPv4, it also considers the addresses of
+/// other interfaces, as the kernel does for ARP.
 pub(crate) fn own_or_borrowed(
     tables: &Tables,
     link: &Link,
@@ -30,8 +33,8 @@ pub(crate) fn own_or_borrowed(
     best(all, asked, is_vip)
 }
 
-/// Returns an address that only this host has, so that whoever else answers for it is a proxy. An address without a network
-/// does not count, because several hosts may have it.
+/// Returns an IP that only this host has, so that any other machine replying for it must be a
+/// proxy. A /32 or /128 is not used, because several hosts may share it.
 pub(crate) fn unique(
     tables: &Tables,
     interface: u32,
@@ -41,10 +44,10 @@ pub(crate) fn unique(
     Some(best(tables.networks(interface), vip, is_vip)?.address)
 }
 
-/// Returns in whose name to ask for an address that this host has.
+/// Returns the source IP for probing an address that this host itself has.
 ///
-/// For IPv4, that is nobody: an ARP probe. The same question for IPv6 would be answered to all nodes, which
-/// would then look for the address there. So it comes from another address of the interface.
+/// For IPv4 this is 0.0.0.0, as in an ARP probe. In IPv6, the reply to such a probe goes to all
+/// nodes and would redirect their traffic, so another address of the interface is used.
 pub(crate) fn neutral(tables: &Tables, interface: u32, asked: IpAddr) -> Option<IpAddr> {
     match asked {
         IpAddr::V4(_) => Some(Ipv4Addr::UNSPECIFIED.into()),
@@ -72,7 +75,8 @@ fn best<'a>(
 mod tests {
     use super::*;
 
-    /// Reads an address with its prefix. `?` marks one that the kernel still checks, and `!` a duplicate.
+    /// Parses `IP/prefix`. The suffix `?` makes the address tentative, and `!` marks it as a
+    /// duplicate.
     fn address(text: &str) -> Address {
         let (address, prefix) = text.trim_end_matches(['?', '!']).split_once('/').unwrap();
         Address {

@@ -1,4 +1,5 @@
-//! Applier: the thread that changes the fence, and puts it back.
+//! Applier: the thread that changes the nftables fence, and restores it after another program
+//! removes it.
 
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
@@ -14,17 +15,17 @@ use vip_netlink::{Error, Link};
 use super::leases::{Leases, Stage};
 use super::{KernelFence, why_not};
 
-/// The pause before the fence is put back again, if that has not worked.
+/// The retry delay after a failed attempt to restore the fence.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 const REMOVED: &str = "somebody has removed the nftables table vip-elector";
 
-/// What the thread is to do, in this order.
+/// A request to the fence thread. Requests are processed in order.
 pub(super) enum Change {
     Hold(Link, IpAddr, Option<oneshot::Sender<Result<(), Error>>>),
     Release(IpAddr),
     Restore,
-    /// Say that all earlier changes are made.
+    /// Signals the sender once all earlier requests have been processed.
     Tell(oneshot::Sender<()>),
 }
 
@@ -32,11 +33,11 @@ pub(super) struct Keeper<K> {
     pub(super) kernel: Arc<K>,
     pub(super) leases: Arc<Mutex<Leases>>,
     pub(super) trouble: watch::Sender<Option<String>>,
-    /// When to put the fence back again, if that has not worked.
+    /// When to retry restoring the fence; `None` unless the last attempt failed.
     pub(super) restore_at: Option<Instant>,
 }
 
-/// Says that nothing may rely on the fence until it is back. Returns whether that is news.
+/// Reports on `trouble` that the fence is missing. Returns true unless that was already reported.
 pub(super) fn report_missing(trouble: &watch::Sender<Option<String>>) -> bool {
     trouble.send_if_modified(|trouble| {
         let is_news = trouble.is_none();
@@ -90,8 +91,8 @@ impl<K: KernelFence> Keeper<K> {
         }
     }
 
-    /// Puts the fence back after another program has removed it. Until that is done, only this process
-    /// takes the addresses off in time.
+    /// Restores the fence after another program has removed it. Until that succeeds, the kernel
+    /// does not mute expired VIPs, so only this process can remove them in time.
     fn restore(&mut self) {
         report_missing(&self.trouble);
         let restored = self.kernel.restore(&[]).and_then(|()| self.hold_all());
@@ -103,7 +104,8 @@ impl<K: KernelFence> Keeper<K> {
             return info!("somebody had removed the nftables table vip-elector, and it is back");
         };
         let why = match error.is_permission() {
-            // This thread has the capability.
+            // This thread has `CAP_NET_ADMIN`, so a permission error means that another program
+            // owns the table.
             true => "another program owns a table of that name".to_owned(),
             false => why_not(&error),
         };
@@ -117,8 +119,8 @@ impl<K: KernelFence> Keeper<K> {
             .send_replace(Some(format!("{REMOVED}, and it cannot be put back: {why}")));
     }
 
-    /// A saved ruleset has the addresses that were in the fence when it was saved. One that is fenced again meanwhile is
-    /// put in by this thread, so after this.
+    /// Removes exempt VIPs from the fence again, since a reloaded ruleset may contain them. If one
+    /// is being fenced meanwhile, its request runs on this thread afterwards.
     fn keep_exempt_out(&self) {
         let exempt = lock(&self.leases).exempt.clone();
         for address in exempt {
@@ -126,8 +128,8 @@ impl<K: KernelFence> Keeper<K> {
         }
     }
 
-    /// Gives each address what is left of its lease at that moment, also if that fails for another one. One whose lease is
-    /// over may still be on its interface.
+    /// Adds every tracked VIP to the fence with its remaining lease, continuing after errors.
+    /// Expired VIPs are included, since they may still be on their interface.
     fn hold_all(&self) -> Result<(), Error> {
         let all = Vec::from_iter(
             lock(&self.leases)

@@ -1,4 +1,4 @@
-//! Applier: what this process wants of the fence, for all of its threads.
+//! Applier: the desired state of this process's VIPs in the fence, shared by all threads.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -8,47 +8,50 @@ use vip_base::clock;
 use vip_core::election::time::Timestamp;
 use vip_netlink::Link;
 
-/// The addresses of this process. Nobody waits for the kernel while holding their lock.
+/// The lease state of this process's VIPs. Its mutex is never held during a blocking kernel call.
 #[derive(Default)]
 pub(super) struct Leases {
-    /// Those that are in the fence, or are being put there.
+    /// The VIPs that are in the fence, or are being added to it.
     pub(super) fenced: BTreeMap<IpAddr, FencedLease>,
-    /// Those that must not be in the fence, whoever has put them there.
+    /// The VIPs that must not be in the fence, whichever process added them.
     pub(super) exempt: BTreeSet<IpAddr>,
-    /// The ends of the newest orders. They overrule what a VIP task says, which may have waited for the kernel since.
+    /// The latest lease expiry from the election, by VIP. It overrides the value from a VIP task,
+    /// which may be outdated after blocking in the kernel.
     pub(super) ordered: BTreeMap<IpAddr, Timestamp>,
-    /// Whether the kernel has refused the last try to put the fence back.
+    /// Whether the last attempt to restore the fence failed.
     pub(super) has_failed: bool,
 }
 
 pub(super) struct FencedLease {
     pub(super) link: Link,
-    /// Zero if an earlier process gave the lease.
+    /// The lease expiry set by the VIP task. Zero if the VIP was inherited from an earlier process.
     pub(super) end: Timestamp,
     pub(super) stage: Stage,
-    /// Whether it has been put there for good, also if nobody has waited for that.
+    /// Whether the fence thread has added the VIP's permanent entry, even if the requester stopped
+    /// waiting.
     pub(super) is_pinned: bool,
-    /// The end of the last renewal, or zero if that has failed; `None` until one has succeeded.
+    /// The deadline last written to the nftables set `live`. `None` until a renewal has succeeded;
+    /// after that, zero if the latest renewal failed.
     pub(super) given: Option<Timestamp>,
-    /// A lease that ends before this needs no new lifetime.
+    /// A lease that ends before this time needs no refresh of the VIP's kernel lifetime.
     pub(super) covered_until: Timestamp,
-    /// How often the address was mute, and has got a lease again.
+    /// How often the VIP was muted and then got a new lease.
     pub(super) revivals: u32,
 }
 
-/// How far an address has got into the fence.
+/// The progress of adding a VIP to the fence.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Stage {
     Outside,
-    /// An earlier process has put it there.
+    /// An earlier process added the VIP to the fence.
     Inherited,
     Requested,
-    /// The kernel has said that it mutes the address until that is released.
+    /// The kernel has confirmed the VIP's permanent entry, which mutes it whenever it has no lease.
     Confirmed,
 }
 
 impl Leases {
-    /// Returns the lease of an address that is on this interface, or is about to be.
+    /// Returns a VIP's lease state, creating it if needed, and ends any exemption from the fence.
     pub(super) fn entry(&mut self, link: &Link, address: IpAddr) -> &mut FencedLease {
         self.exempt.remove(&address);
         self.fenced.entry(address).or_insert_with(|| FencedLease {
@@ -67,7 +70,7 @@ impl Leases {
         Some(*self.ordered.get(&address).unwrap_or(&lease.end))
     }
 
-    /// Returns what is left of a lease by now.
+    /// Returns the time left on a VIP's lease; zero if it has none.
     pub(super) fn left(&self, address: IpAddr) -> Duration {
         self.end(address)
             .map_or(Duration::ZERO, |end| end.since(clock::now()))
@@ -75,7 +78,7 @@ impl Leases {
 }
 
 impl FencedLease {
-    /// Returns whether the address had not got that far.
+    /// Advances to `stage`, unless the lease is already that far. Returns whether it advanced.
     pub(super) fn reach(&mut self, stage: Stage) -> bool {
         let is_new = self.stage < stage;
         self.stage = self.stage.max(stage);

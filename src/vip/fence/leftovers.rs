@@ -1,4 +1,5 @@
-//! Applier: what a process that was killed has left in the fence. That mutes the address on this host, whoever adds it.
+//! Applier: finds and removes the fence entries left by a killed daemon. Such an entry keeps
+//! dropping the VIP's packets on this host, whichever program adds the VIP.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -6,14 +7,14 @@ use std::net::IpAddr;
 use vip_netlink::fence::{Ruleset, delete_empty_fence, fenced_addresses};
 use vip_netlink::{Error, Netlink, Tables};
 
-/// An address that is mute, although no daemon's copy of it is here.
+/// A VIP that the fence still mutes, although no daemon has it on an interface.
 pub(crate) struct Leftover {
     pub(crate) address: IpAddr,
-    /// Whether somebody else has added it.
+    /// Whether another program has added the VIP to an interface.
     pub(crate) is_up: bool,
 }
 
-/// Returns all leftovers of this host.
+/// Returns all VIPs that are muted on this host although no daemon has them on an interface.
 pub(crate) async fn find() -> Result<Vec<Leftover>, Error> {
     let muted = Ruleset::open()?.muted()?;
     let read = |tables: &Tables| {
@@ -28,26 +29,27 @@ pub(crate) async fn find() -> Result<Vec<Leftover>, Error> {
     Netlink::open()?.look(read).await
 }
 
-/// Returns the addresses that are known to be in the fence, also those whose lease still lasts.
+/// Returns all VIPs in the fence, muted or not. Returns an empty set on an error.
 pub(crate) fn fenced() -> BTreeSet<IpAddr> {
     Ruleset::open()
         .and_then(|ruleset| fenced_addresses(&ruleset))
         .unwrap_or_default()
 }
 
-/// Returns whether an address is known to be mute, without opening the fence.
+/// Returns whether the fence is dropping a VIP's packets, without creating the fence. Returns false
+/// on an error.
 pub(crate) fn is_mute(address: IpAddr) -> bool {
     Ruleset::open()
         .and_then(|ruleset| ruleset.muted())
         .is_ok_and(|muted| muted.contains(&address))
 }
 
-/// Takes an address out of the fence, without opening that.
+/// Removes a VIP from the fence, without creating the fence if it is missing.
 pub(crate) fn remove(address: IpAddr) -> Result<(), Error> {
     Ruleset::open()?.release(address)
 }
 
-/// Returns the command by which an operator does the same.
+/// Returns the `nft` command with which an operator can remove a VIP from the fence.
 pub(crate) fn command(address: IpAddr) -> String {
     let delete = |family| format!("delete element {family} vip-elector held {{ {address} }}");
     match address.is_ipv4() {
@@ -56,13 +58,15 @@ pub(crate) fn command(address: IpAddr) -> String {
     }
 }
 
-/// Deletes the fence's tables, unless an address is in them. Returns whether they are gone. No daemon may run.
+/// Deletes the fence's tables, unless they contain a VIP. Returns whether they are gone. Call this
+/// only while no daemon runs.
 pub(crate) fn delete_tables() -> Result<bool, Error> {
-    // A kernel that cannot be asked has no fence.
+    // If no nf_tables socket can be opened, the kernel has no fence to delete.
     Ruleset::open().map_or(Ok(true), |ruleset| delete_empty_fence(&ruleset))
 }
 
-/// Returns whether no copy of an address is here that a daemon may have added. Old kernels mark none, so the lifetime counts, too.
+/// Returns whether no interface has a copy of the VIP that a daemon may have added. Old kernels
+/// store no protocol ID, so any copy with a short lifetime is assumed to be a daemon's.
 pub(crate) fn is_gone(tables: &Tables, address: IpAddr) -> bool {
     let mut copies = tables
         .links()

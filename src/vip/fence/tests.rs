@@ -6,10 +6,10 @@ use tokio::time::sleep;
 
 use super::*;
 
-/// How long a test waits for something that happens at once.
+/// A generous timeout for events that should happen immediately.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A kernel in which another program can change nftables, and remove the fence.
+/// A mock kernel that can simulate another program blocking nftables or removing the fence.
 #[derive(Clone, Default)]
 struct Kernel(Arc<State>);
 
@@ -29,7 +29,7 @@ impl Kernel {
         self.0.changed.notify_all();
     }
 
-    /// Makes a change as soon as the other program has finished.
+    /// Records a change, after blocking for as long as the mock is busy.
     fn make(&self, change: String) {
         let busy = self.0.is_busy.lock().unwrap();
         drop(self.0.changed.wait_while(busy, |busy| *busy).unwrap());
@@ -112,13 +112,13 @@ fn address() -> IpAddr {
     "192.0.2.9".parse().unwrap()
 }
 
-/// Takes a VIP that is off out of the fence, as a group does when it ends.
+/// Removes a VIP from the fence, as a group does when it stops.
 async fn release(fence: &AddressFence<Kernel>, address: IpAddr) {
     fence.exempt(address);
     fence.hand_back(&[address]).await;
 }
 
-/// All tasks of these tests, like those of all groups, share one thread.
+/// The test runs all its tasks on one thread, as the daemon does for all groups.
 #[tokio::test]
 async fn other_groups_go_on_while_a_change_waits_and_its_address_does_not() {
     let (kernel, fence) = open();
@@ -126,7 +126,7 @@ async fn other_groups_go_on_while_a_change_waits_and_its_address_does_not() {
     let end = clock::now() + WAIT_TIMEOUT;
     let muting = Arc::clone(&fence);
     let muting = tokio::spawn(async move { muting.mute_at(&eth0(), address(), end).await });
-    // Another group.
+    // This sleep stands in for another group, which must keep running.
     sleep(Duration::from_millis(20)).await;
     assert!(
         !muting.is_finished(),
@@ -144,7 +144,8 @@ async fn other_groups_go_on_while_a_change_waits_and_its_address_does_not() {
     let releasing = tokio::spawn(async move { release(&releasing, address()).await });
     sleep(Duration::from_millis(20)).await;
     assert!(!releasing.is_finished());
-    // The address comes back before it is released. Then a renewal is not enough.
+    // If the VIP is fenced again while its release is pending, it needs a new `hold`, not just a
+    // renewal.
     let muting = async { fence.mute_at(&eth0(), address(), end).await };
     let thaw = async { kernel.set_busy(false) };
     let (muted, ()) = tokio::join!(muting, thaw);
@@ -198,7 +199,7 @@ async fn a_fence_that_cannot_be_put_back_is_told_until_it_is() {
         told.ends_with("cannot be put back: another program owns a table of that name"),
         "{told}"
     );
-    // Another address, which the kernel was not told of before.
+    // Try a second VIP, which is not in the fence yet.
     let next = "192.0.2.10".parse().unwrap();
     assert!(fence.mute_at(&eth0(), next, end).await.is_err());
     let prolonged = fence.prolong(&eth0(), next, end);
@@ -217,7 +218,7 @@ async fn a_fence_that_cannot_be_put_back_is_told_until_it_is() {
     );
 }
 
-/// A process that was started again may find its address, and does not know the lease.
+/// A restarted daemon may find its VIP on the interface, but does not know when its lease expires.
 #[tokio::test]
 async fn an_address_of_an_earlier_process_is_mute_once_its_fence_was_removed() {
     let (kernel, fence) = open();

@@ -1,4 +1,4 @@
-//! Pure: the lifetime that the kernel gets for an address, and when it needs another one.
+//! Pure: chooses a VIP's kernel lifetime (`valid_lft`), and decides when it needs a refresh.
 
 use std::time::Duration;
 
@@ -6,26 +6,27 @@ use vip_core::election::lease::{KernelLifetime, muted_lifetime};
 use vip_core::election::time::Timestamp;
 use vip_netlink::Lifetime;
 
-/// An address that the kernel keeps for this much longer than it has to is not prolonged: the kernel may
-/// remove it 20 ms early.
+/// The safety margin subtracted from a lifetime, because the kernel may remove an address 20 ms
+/// early.
 const SPARE: Duration = Duration::from_millis(40);
 
-/// What the reconciler asks for.
+/// The reconciler's request for a VIP's lifetime, with the inputs needed to choose one.
 #[derive(Clone, Copy)]
 pub(super) struct Request {
     pub(super) lifetime: KernelLifetime,
     pub(super) now: Timestamp,
     /// The value of `address-lifetime`.
     pub(super) chosen: Option<Duration>,
-    /// Whether the address is behind a fence that works.
+    /// Whether a working fence will mute the VIP when its lease expires.
     pub(super) has_fence: bool,
 }
 
-/// A lifetime that the kernel got no earlier than `at`.
+/// A lifetime that was set in the kernel at or after `at`.
 #[derive(Clone, Copy)]
 pub(super) struct Given {
     pub(super) lifetime: Lifetime,
-    /// Whether it is the chosen one, which has to be shortened if the fence is lost.
+    /// Whether `address-lifetime` was applied, so the lifetime must be shortened if the fence is
+    /// lost.
     pub(super) needs_fence: bool,
     at: Timestamp,
 }
@@ -40,7 +41,7 @@ impl Request {
             KernelLifetime::MutedAt(end) if self.has_fence => {
                 Lifetime::seconds(muted_lifetime(end.since(self.now)).max(least))
             }
-            // Nothing mutes the address, so it gets the shortest lifetime that there is.
+            // Without a fence, only expiry can stop the VIP, so use the shortest possible lifetime.
             KernelLifetime::MutedAt(_) => Lifetime::seconds(1),
         };
         Ok(Given {
@@ -50,7 +51,8 @@ impl Request {
         })
     }
 
-    /// Returns whether the kernel need not be told.
+    /// Returns whether the existing lifetime `given` satisfies this request, so no refresh is
+    /// needed.
     pub(super) fn is_met_by(self, given: Given) -> bool {
         let end = match self.lifetime {
             KernelLifetime::MutedAt(end) => end,
@@ -64,7 +66,8 @@ impl Request {
             && given.needs_fence == self.chosen().is_some()
     }
 
-    /// Returns up to which end the next requests will be met, if their leases are as long as this one.
+    /// Returns the time before which a future lease must end for `given` to need no refresh,
+    /// assuming leases as long as this one.
     pub(super) fn covered_until(self, given: Given) -> Timestamp {
         let KernelLifetime::MutedAt(end) = self.lifetime else {
             return Timestamp::ZERO;
@@ -73,8 +76,9 @@ impl Request {
         at_renewal.map_or(given.end(), |end| end.min(given.end()))
     }
 
-    /// Returns when a chosen lifetime is renewed. Its halves are counted from boot, so all addresses are renewed together, and
-    /// who watches them has long pauses.
+    /// Returns when a lifetime set by `address-lifetime` is next refreshed. Refreshes fall on
+    /// multiples of half that lifetime since boot, so all VIPs are refreshed together, and programs
+    /// that watch addresses are woken rarely.
     fn due(self, given: Given) -> Option<Timestamp> {
         let half = self.chosen()? / 2;
         let passed = given
@@ -91,7 +95,7 @@ impl Request {
 }
 
 impl Given {
-    /// Returns until when the address is certainly there.
+    /// Returns the time until which the kernel is certain to keep the VIP.
     fn end(self) -> Timestamp {
         let seconds = self.lifetime.as_secs().unwrap_or_default();
         (self.at + Duration::from_secs(seconds.into())).before(SPARE)
