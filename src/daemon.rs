@@ -56,25 +56,25 @@ use crate::process::orphans;
 use crate::runtime::lock;
 use crate::wording;
 
-/// Why the daemon could not start, or ended by itself.
+/// Why the daemon could not start, or exited with an error.
 #[derive(Debug, Error)]
 pub(crate) enum Error {
-    /// The connection to the store could not be prepared from the configuration.
+    /// The store client could not be built from the configuration.
     #[error("preparing the connection to {}", wording::store().name)]
     Client(#[from] AccessError),
-    /// No netlink socket or no packet socket could be opened.
+    /// Opening a netlink or packet socket failed.
     #[error("opening the connection to the kernel's addresses")]
     Netlink(#[source] vip_netlink::Error),
-    /// A timer, a signal handler or the record of the session could not be set up.
+    /// Setting up a timer, a signal handler or the session record failed.
     #[error("preparing {what}")]
     Setup {
-        /// What could not be prepared.
+        /// The resource that could not be set up, such as "a timer".
         what: &'static str,
-        /// The kernel's error.
+        /// The underlying I/O error.
         #[source]
         source: io::Error,
     },
-    /// The limit of open files is too low for the configuration.
+    /// The open file limit is too low for the configuration.
     #[error(transparent)]
     Files(#[from] TooFewFiles),
     /// The kernel refused to start a thread.
@@ -82,52 +82,56 @@ pub(crate) enum Error {
         "starting the threads that it will need; let this process have more tasks (TasksMax=, ulimit -u)"
     )]
     Threads(#[source] io::Error),
-    /// Another process already runs for a group.
+    /// Another process on this host already runs one of the configured groups.
     #[error(transparent)]
     AlreadyRunning(lock::Error),
-    /// Another process already manages an address.
+    /// Another process on this host already manages one of the configured VIPs.
     #[error(transparent)]
     AddressTaken(#[from] host::Taken),
     /// Another process already runs the groups of `--config-dir`.
     #[error(transparent)]
     DirectoryTaken(#[from] host::DirectoryTaken),
-    /// The kernel cannot mark addresses. Without a mark, no process could recognize an address
-    /// without a lifetime as ours.
+    /// `--kernel-lease=off` is set, but the kernel cannot tag addresses with a protocol ID. Without
+    /// that tag, a later process could not recognise a VIP that has no lifetime as ours.
     #[error(
         "--kernel-lease=off needs Linux 5.18 or later, which marks addresses as vip-elector's own; leave \
          it out, or write auto"
     )]
     Unmarked,
-    /// A group's trigger key is not a lock: something else uses it. Everything else was released in
-    /// order.
+    /// Another program uses a group's trigger key, so the key is not a lock. The group has stopped
+    /// cleanly.
     #[error("{0}")]
     NotALock(String),
-    /// A follower has found its address on the interface, and must not take it over, for this reason.
+    /// A follower (a daemon in Patroni mode) found its VIP already on the interface, and must not
+    /// take it over. The string gives the reason.
     #[error("{0}")]
     NotTakenOver(String),
-    /// The same, because it has not learnt who leads, or by which addresses Patroni names its members.
+    /// A follower (a daemon in Patroni mode) cannot start safely, because it could not determine
+    /// Patroni's leader or the addresses of Patroni's members.
     #[error("{0}")]
     LeaderUnknown(String),
-    /// A task ended that must run on, or the kernel's state cannot be read.
+    /// A task that must keep running has ended unexpectedly. The string names the affected group.
     #[error("the election of {0} ended by itself; this is a bug in vip-elector, please report it")]
     Crashed(String),
-    /// The stop took too long, or a second signal came.
+    /// An elector exited without releasing its locks, because the shutdown timed out or a second
+    /// signal arrived.
     #[error(
         "left without giving the lock up; it is free when the session's ttl and lock-delay are over, if this host held it"
     )]
     LeftAtOnce,
-    /// The same for a follower.
+    /// A follower (a daemon in Patroni mode) exited without handing over its VIP, because the
+    /// shutdown timed out or a second signal arrived.
     #[error(
         "left without handing the address over; if this host still has it, the kernel removes it within the lock-delay"
     )]
     FollowerLeftAtOnce,
 }
 
-/// Runs until SIGTERM or SIGINT stops the daemon. SIGHUP reloads the configuration.
+/// Runs the daemon until SIGTERM or SIGINT stops it. SIGHUP reloads the configuration.
 ///
 /// # Errors
 ///
-/// When the daemon cannot start, or ends without being asked to.
+/// Fails if the daemon cannot start, or cannot continue or shut down cleanly.
 pub(crate) fn run(mut config: Config, reread: Reread, logging: Logging) -> Result<(), Error> {
     wording::choose(config.wording());
     wording::aim_at(&config.access.endpoints);
@@ -145,22 +149,22 @@ pub(crate) fn run(mut config: Config, reread: Reread, logging: Logging) -> Resul
         }
     });
     repeats.tell_all();
-    // Does not wait for name lookups that are still running.
+    // Shut down without waiting for DNS lookups that are still running.
     runtime.shutdown_background();
     ended
 }
 
-/// Blocks SIGHUP until [`unblock_hangup`] is called. It would end a process that has no handler for it
-/// yet.
+/// Blocks SIGHUP until [`unblock_hangup`] is called, because the signal would kill the process
+/// before its handler is installed.
 ///
 /// # Errors
 ///
-/// Those of `pthread_sigmask(3)`, which has none for this call.
+/// Passes on errors of `pthread_sigmask(3)`, which documents none for these arguments.
 pub fn block_hangup() -> nix::Result<()> {
     SigSet::from(Number::SIGHUP).thread_block()
 }
 
-/// Unblocks SIGHUP. One that came in the meantime is delivered now.
+/// Unblocks SIGHUP. A SIGHUP that arrived while it was blocked is delivered now.
 ///
 /// # Errors
 ///

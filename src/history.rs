@@ -1,6 +1,7 @@
-//! The moves of addresses, between the groups that see them and the task that writes them into the store.
+//! Queues leader changes between the groups that observe them and the task that writes them to the
+//! store's history.
 //!
-//! A group only leaves a note here, so it never waits for the history.
+//! A group only appends to an in-memory queue, so it never waits for the store.
 
 mod observer;
 
@@ -13,18 +14,18 @@ use vip_store::history::{Event, MOVES, Move};
 
 pub(crate) use self::observer::MoveObserver;
 
-/// Events by trigger key and trigger value, oldest first.
+/// History events, oldest first, keyed by group (trigger key) and host (trigger value).
 pub(crate) type Events = BTreeMap<(String, String), Vec<Event>>;
 
-/// What the groups of an elector share.
+/// The state that the groups share with the task that writes and reads their histories.
 #[derive(Debug, Default)]
 pub(crate) struct Histories {
     pub(crate) unwritten: Mutex<Events>,
     pub(crate) has_news: Notify,
-    /// The groups that somebody has open on the page.
+    /// The groups whose history the status page has requested.
     pub(crate) wanted: Mutex<BTreeSet<String>>,
     pub(crate) is_wanted: Notify,
-    /// What was last read for the page.
+    /// The history of each group as last read for the status page.
     pub(crate) read: Mutex<BTreeMap<String, Vec<Move>>>,
 }
 
@@ -41,7 +42,7 @@ impl Histories {
         self.has_news.notify_one();
     }
 
-    /// Returns the moves that were last read, and has them read again.
+    /// Returns the group's cached history, if any, and requests a fresh read in the background.
     fn ask(&self, group: &str) -> Option<Vec<Move>> {
         lock(&self.wanted).insert(group.to_owned());
         self.is_wanted.notify_one();

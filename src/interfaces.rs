@@ -1,4 +1,5 @@
-//! Applier: reads this host's interfaces without waiting for rtnl, as `getifaddrs` does.
+//! Applier: reads this host's interfaces and addresses from a cache where possible, because
+//! `getifaddrs` blocks on the kernel's rtnl lock.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -9,10 +10,12 @@ use nix::net::if_::InterfaceFlags;
 use tokio::net::TcpSocket;
 use vip_netlink::{Link, Netlink, Tables};
 
-/// The daemon's copy of the kernel's tables. Commands have none, and may wait.
+/// The netlink connection that caches the kernel's tables. Only the daemon sets it; commands can
+/// afford to block in `getifaddrs`.
 static NETLINK: OnceLock<Arc<Netlink>> = OnceLock::new();
 
-/// Reads through this connection from now on, or else through a new one.
+/// Makes this module use the cache of `netlink` from now on, or that of a new connection if it is
+/// `None`.
 pub(crate) async fn follow(netlink: Option<Arc<Netlink>>) {
     if let Some(netlink) = netlink.or_else(|| Netlink::open().ok().map(Arc::new)) {
         let _ = netlink.look(|_| ()).await;
@@ -20,13 +23,15 @@ pub(crate) async fn follow(netlink: Option<Arc<Netlink>>) {
     }
 }
 
-/// Returns `None` if only a listing can tell.
+/// Applies `read` to the cached kernel tables. Returns `None` if there is no cache, or if it would
+/// first need a netlink dump.
 pub(crate) fn glance<T>(read: impl FnOnce(&Tables) -> T) -> Option<T> {
     NETLINK.get()?.glance(read)
 }
 
-/// Opens a socket for a service behind an interface. It is bound to that interface only in a VRF, whose routes would not
-/// apply otherwise.
+/// Creates a TCP socket for connecting to `service` through the interface that `interface` selects.
+/// The socket is bound to that interface only if it is in a VRF, whose routes would otherwise not
+/// apply.
 pub(crate) fn tcp_socket(
     service: SocketAddr,
     interface: impl FnOnce(&Tables) -> Option<&Link>,
@@ -42,9 +47,11 @@ pub(crate) fn tcp_socket(
     Ok(socket)
 }
 
-/// Returns the flags of an interface, or of the one that has this label.
+/// Returns the flags of the interface with this name or address label, or `None` if there is no
+/// such interface.
 pub(crate) fn flags(name: &str) -> nix::Result<Option<InterfaceFlags>> {
-    // The ioctl would look for a module with the name of an interface that is missing.
+    // Check the cache first, because the ioctl would try to load a kernel module if the interface
+    // does not exist.
     Ok(
         match glance(|tables| Some(tables.link(name)?.name.clone())) {
             Some(Some(name)) => {
@@ -58,19 +65,20 @@ pub(crate) fn flags(name: &str) -> nix::Result<Option<InterfaceFlags>> {
     )
 }
 
-/// Returns whether the kernel says that this host does not have an address.
+/// Returns whether `address` is definitely not on this host. Returns `false` if the addresses
+/// cannot be read.
 pub(crate) fn lacks_address(address: IpAddr) -> bool {
     finds(address) == Some(false)
 }
 
-/// Returns whether this host has an address, if the kernel tells.
+/// Returns whether this host has `address`, or `None` if the addresses cannot be read.
 pub(crate) fn finds(address: IpAddr) -> Option<bool> {
     glance(|tables| tables.count(address) > 0)
         .or_else(|| Some(getifaddrs().ok()?.any(|one| ip(&one) == Some(address))))
 }
 
-/// Returns whether this host has `address` on an interface other than `lo` or a dummy interface.
-/// Load balancers need a copy there on every host. Returns `false` if the kernel does not tell.
+/// Returns whether this host has `address` on an interface other than `lo` or a dummy interface,
+/// where load balancers keep a copy on every host. Returns `false` if the addresses cannot be read.
 pub(crate) fn exposes_address(address: IpAddr) -> bool {
     let in_tables = glance(|tables| {
         let mut links = tables.links().filter(|link| link.has_neighbours());

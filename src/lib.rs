@@ -1,7 +1,9 @@
-//! Decides through Consul or etcd which Linux host holds a virtual IP, and moves the address there.
+//! Decides through Consul or etcd which Linux host holds a virtual IP (VIP), and moves the VIP
+//! there.
 //!
-//! This crate is the daemon and its commands. [`vip_core`] decides, [`vip_store`] talks to the store, and
-//! [`vip_netlink`] to the kernel. `ARCHITECTURE.md` is the map.
+//! This crate contains the daemon and its commands. [`vip_core`] has the decision logic,
+//! [`vip_store`] talks to Consul or etcd, and [`vip_netlink`] talks to the kernel. See
+//! `ARCHITECTURE.md` for an overview.
 #![forbid(unsafe_code)]
 
 pub mod cli;

@@ -10,11 +10,12 @@ use vip_elector::process::crash;
 use vip_elector::{cli, commands, daemon, logging, operate, setup};
 
 fn main() -> ExitCode {
-    // SIGHUP, which asks for a reload, may arrive as soon as the process exists, and would end it.
+    // Block SIGHUP first: a reload may be requested at any time, and would kill the process before
+    // the handler is installed.
     let _ = daemon::block_hangup();
     crash::abort_on_panic();
     let arguments: Vec<_> = std::env::args_os().collect();
-    // The completions of the shells ask like this.
+    // The shell completion scripts call `vip-elector --complete WHAT` to get a list of names.
     if let [_, flag, what] = arguments.as_slice()
         && flag == "--complete"
     {

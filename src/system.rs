@@ -1,4 +1,5 @@
-//! Applier: reads this machine for commands. Each fact has one reader here, and each command keeps its own judgement.
+//! Applier: reads facts about this machine, such as its systemd units and disks. The commands share
+//! these readers, and each evaluates the results itself.
 
 pub(crate) mod disk;
 pub(crate) mod etcd;
@@ -9,10 +10,11 @@ pub(crate) mod vip_manager;
 use std::io;
 use std::process::{Command, Stdio};
 
-/// Where systemd looks for a service's programs.
+/// The search path that systemd uses for a service's programs.
 pub(crate) const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// Returns what a program prints within two seconds. A systemd that hangs must not keep anybody waiting.
+/// Runs a command and returns its stdout. The command is killed after two seconds, so that a hung
+/// systemd cannot block the caller.
 pub(crate) fn output_of(line: &[&str]) -> io::Result<String> {
     let mut command = Command::new("timeout");
     let output = command.arg("2").args(line).stdin(Stdio::null()).output()?;

@@ -1,8 +1,10 @@
-//! Applier: how messages speak of the store.
+//! Applier: the store-specific parts of messages, such as the store's name and the commands to
+//! suggest.
 //!
-//! A process works with one store at a time, and a reload cannot change it. So the words are chosen once, where the
-//! configuration is read, and are not handed to each function that writes a sentence. Nothing in the election depends on them,
-//! and the verdict and the doctor get them with their facts.
+//! A process uses one store at a time, and a reload cannot change it. So the wording is a global
+//! that is set when the configuration is read, rather than a parameter of every function that
+//! builds a message. The election never depends on it. The verdict and `doctor` receive it as an
+//! explicit input.
 
 use std::cell::Cell;
 use std::sync::Mutex;
@@ -21,47 +23,52 @@ use crate::private_etcd::{CA, CERTIFICATE, KEY};
 pub(crate) struct Wording {
     /// The store's name in the log.
     pub(crate) name: &'static str,
-    /// Its name in the sentences of the page.
+    /// The store's name as written on the status page.
     pub(crate) title: &'static str,
-    /// Whether `join` has installed it. Its owner has no other client for it than our commands.
+    /// Whether the store is the private etcd that `join` installs. Its operator has no client for
+    /// it other than vip-elector's commands.
     pub(crate) is_private: bool,
-    /// What a daemon's rights belong to.
+    /// What the store grants permissions to: a "token" or a "user".
     pub(crate) account: &'static str,
-    /// What to do if a command lacks the credentials that the daemon has.
+    /// The advice for a command that lacks the daemon's credentials.
     pub(crate) give_credentials: &'static str,
-    /// The command that writes an empty key, and what follows the key there.
+    /// The shell command that writes an empty key, as the parts before and after the key.
     pub(crate) put: (&'static str, &'static str),
     /// The command that deletes a key.
     delete: &'static str,
-    /// How to get the right to write below the trigger key.
+    /// The advice for granting write access below the trigger key.
     pub(crate) grant_keys: &'static str,
-    /// How to get the right to register the liveness check.
+    /// The advice for granting permission to register the liveness check.
     pub(crate) grant_liveness: &'static str,
-    /// How to get the right to end the session of another host.
+    /// The advice for granting permission to end another host's session.
     pub(crate) grant_sessions: &'static str,
-    /// The right to see the sessions of other hosts; `None` if the store shows them to nobody.
+    /// The permission needed to see other hosts' sessions, or `None` if the store never shows them.
     pub(crate) read_sessions: Option<&'static str>,
-    /// What can tell whether a host is fit to lead.
+    /// The health check options that are available with this store.
     pub(crate) health_checks: &'static str,
-    /// What to do for a leader without a session: the words before and after its name.
+    /// The advice for a leader that has lost its session, as the parts before and after the
+    /// leader's name.
     pub(crate) bring_back: (&'static str, &'static str),
-    /// What to do for a server that does not answer although its machine runs.
+    /// The advice for a store server that does not respond although its machine is running.
     pub(crate) revive_server: &'static str,
-    /// The port on which its servers talk to one another.
+    /// The port on which the store's servers talk to one another.
     pub(crate) server_port: &'static str,
-    /// What to do when it is full.
+    /// The advice for a store that has run out of space.
     pub(crate) make_room: &'static str,
-    /// What makes it show its servers to us.
+    /// The advice for a store that does not show us the state of its servers.
     pub(crate) show_servers: &'static str,
-    /// How long a verdict says that it takes to replace its raft leader: two rounds with its default timers.
+    /// The time that the failover estimate allows for the store to elect a new raft leader: two
+    /// rounds with its default timers.
     pub(crate) election: Duration,
-    /// Whether its timers are those that `join` has written, and not just assumed.
+    /// Whether the store's raft timers are known to be those that `join` wrote, rather than assumed
+    /// defaults.
     pub(crate) has_known_timers: bool,
-    /// The longest commit through one server for which the time of a verdict holds.
+    /// The maximum commit latency of a store server. Beyond it, the server is reported as slow,
+    /// because the failover estimate would not hold.
     pub(crate) commit_limit: Duration,
-    /// Whether the log of the Go tool says lease for session.
+    /// Whether the Go-compatible log format calls a session a "lease".
     pub(crate) go_says_lease: bool,
-    /// The words in the messages of [`vip_core`].
+    /// The store-specific terms for the messages of [`vip_core`].
     pub(crate) core: StoreWords,
 }
 
@@ -103,7 +110,7 @@ pub(crate) const ETCD: Wording = Wording {
     account: "user",
     give_credentials: "run doctor as root, or give it the daemon's user or certificate: --etcd-user and --etcd-password-file, or \
                        --etcd-cert-file and --etcd-key-file",
-    // Without a value, etcdctl waits for one on its input.
+    // Pass an explicit empty value, or etcdctl would wait for one on stdin.
     put: ("etcdctl put", " ''"),
     delete: "etcdctl del",
     grant_keys: GRANT_ROLE,
@@ -130,7 +137,8 @@ pub(crate) const ETCD: Wording = Wording {
     },
 };
 
-/// For the etcd of `init` and `join`, after somebody has changed its timers. etcdctl would ask another etcd there.
+/// The wording for the private etcd of `init` and `join`, if an operator has changed its raft
+/// timers. It avoids suggesting etcdctl, which would connect to a different etcd by default.
 pub(crate) const RETIMED_PRIVATE_ETCD: Wording = Wording {
     is_private: true,
     revive_server: "run there: sudo vip-elector doctor",
@@ -139,7 +147,8 @@ pub(crate) const RETIMED_PRIVATE_ETCD: Wording = Wording {
     ..ETCD
 };
 
-/// For that etcd as it was installed. A round of its election takes at most twice the timeout of 400 ms.
+/// The wording for the private etcd with the timers that `join` installed. One election round takes
+/// at most twice the election timeout of 400 ms.
 pub(crate) const PRIVATE_ETCD: Wording = Wording {
     election: Duration::from_millis(1600),
     has_known_timers: true,
@@ -147,14 +156,15 @@ pub(crate) const PRIVATE_ETCD: Wording = Wording {
     ..RETIMED_PRIVATE_ETCD
 };
 
-/// For a follower that asks Patroni itself.
+/// The wording for a daemon that queries Patroni's REST API instead of a store.
 pub(crate) const PATRONI: Wording = Wording {
     name: "patroni",
     title: "Patroni",
     ..ETCD
 };
 
-/// For a command that only shows what a daemon reports, because it cannot read the configuration.
+/// The wording for a command that cannot read the configuration, and so does not know which store
+/// the daemon uses.
 pub(crate) const NEUTRAL: Wording = Wording {
     name: "the store",
     title: "the store",
@@ -167,17 +177,19 @@ static CHOSEN: Mutex<&Wording> = Mutex::new(&CONSUL);
 static ENDPOINTS: Mutex<String> = Mutex::new(String::new());
 
 thread_local! {
-    /// Overrides [`CHOSEN`]. A command may ask several daemons at once, each with its own store.
+    /// Overrides [`CHOSEN`] on this thread. A command may query several daemons concurrently, each
+    /// with a different store.
     static OF_THREAD: Cell<Option<&'static Wording>> = const { Cell::new(None) };
 }
 
-/// Sets the words of later messages, except in other threads that have chosen their own.
+/// Sets the wording for later messages on this thread, and on all threads that have not chosen
+/// their own.
 pub(crate) fn choose(wording: &'static Wording) {
     *lock(&CHOSEN) = wording;
     OF_THREAD.set(Some(wording));
 }
 
-/// Sets the endpoints that the commands in later messages ask.
+/// Sets the store endpoints to include in the commands that later messages suggest.
 pub(crate) fn aim_at(endpoints: &[Endpoint]) {
     let urls = endpoints.iter().filter_map(|endpoint| match endpoint {
         Endpoint::Http(url) => Some(url.origin().ascii_serialization()),
@@ -186,7 +198,8 @@ pub(crate) fn aim_at(endpoints: &[Endpoint]) {
     *lock(&ENDPOINTS) = Vec::from_iter(urls).join(",");
 }
 
-/// Returns advice of [`vip_store`] with a command that deletes a key in the store of this process, and not in another one.
+/// Rewrites the key deletion command in `advice`, a message from [`vip_store`], so that it targets
+/// this process's store.
 pub(crate) fn aimed(advice: &str) -> String {
     store().aim(advice, &endpoints())
 }
@@ -196,30 +209,33 @@ pub(crate) fn endpoints() -> String {
     lock(&ENDPOINTS).clone()
 }
 
-/// Returns the words for the store of this process.
+/// Returns the wording for the store that this process uses.
 pub(crate) fn store() -> &'static Wording {
     OF_THREAD.get().unwrap_or_else(|| *lock(&CHOSEN))
 }
 
-/// Returns a message of [`vip_core`] in these words.
+/// Formats a message from [`vip_core`] with the current store's terms.
 pub(crate) fn of_core(message: &impl Sentence) -> String {
     store().say(message)
 }
 
 impl Wording {
-    /// Returns `intro` and the command that writes an empty key, or nothing if the operator has none. `key` is a word of the shell.
+    /// Returns `intro` followed by the shell command that writes an empty `key`, which must already
+    /// be shell-quoted. Returns an empty string for the private etcd, whose operator has no client.
     pub(crate) fn put(&self, intro: &str, key: &str) -> String {
         let (command, value) = self.put;
         self.with_own_client(format!("{intro}: {command} {key}{value}"))
     }
 
-    /// Does the same for the command that deletes a key.
+    /// Returns `intro` followed by the shell command that deletes `key`, which must already be
+    /// shell-quoted. Returns an empty string for the private etcd, whose operator has no client.
     pub(crate) fn delete(&self, intro: &str, key: &str) -> String {
         self.with_own_client(format!("{intro}: {} {key}", self.delete))
     }
 
-    /// Gives the command in `advice` the flags that reach this store. Without them, etcdctl asks port 2379, where the package of
-    /// etcd has started another one.
+    /// For the private etcd, adds the endpoint and TLS flags to the `etcdctl del` command in
+    /// `advice`. Without them, etcdctl would connect to port 2379, where the distribution's package
+    /// runs a different etcd.
     pub(crate) fn aim(&self, advice: &str, endpoints: &str) -> String {
         if !self.is_private {
             return advice.to_owned();

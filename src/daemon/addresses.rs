@@ -1,4 +1,5 @@
-//! Runs the VIP task of one group for as long as something gives it orders.
+//! Runs the task that adds and removes one group's VIPs (the VIP task) for as long as the group's
+//! driver runs.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -24,22 +25,24 @@ use crate::vip::shared_kernel::SharedKernel;
 use crate::vip::task::{self, LeftOut};
 use crate::vip::watchdog::Watched;
 
-/// The addresses of one group, before their task runs.
+/// Everything that is needed to start the task that adds and removes one group's VIPs.
 pub(super) struct GroupAddresses {
     pub(super) group: Arc<Group>,
-    /// What the lists of its clients call the group.
+    /// Identifies the group in the lists of client connections that hosts exchange.
     pub(super) id: GroupId,
-    /// `None` if this daemon does not manage the addresses. Then no task runs.
+    /// Access to the kernel. `None` if this daemon does not manage the VIPs, in which case no task
+    /// is started.
     pub(super) kernel: Option<Arc<SharedKernel>>,
-    /// Whether the group has a watchdog, and with that a fence at every lock-delay.
+    /// Whether to run the watchdog task, which renews the nftables fence that mutes the VIPs when
+    /// the lease ends, whatever the lock-delay is.
     pub(super) is_watched: bool,
-    /// The value of `address-lifetime`.
+    /// The value of the option `address-lifetime`, if it is set.
     pub(super) lifetime: Option<Duration>,
     pub(super) directory: RuntimeDirectory,
     pub(super) reservation: AddressReservation,
 }
 
-/// The addresses of one group, while their task runs.
+/// The running tasks that manage one group's VIPs, and the group's reservation of those VIPs.
 pub(super) struct RunningAddresses {
     name: String,
     tasks: JoinSet<()>,
@@ -47,8 +50,10 @@ pub(super) struct RunningAddresses {
 }
 
 impl GroupAddresses {
-    /// Starts the VIP task with its first order. Returns the link to it, if there is one. `listeners` are the
-    /// hosts that are told which clients this one has.
+    /// Starts the task that adds and removes the VIPs, with `first` as its initial desired state.
+    ///
+    /// Also returns the channels to that task, or `None` if this daemon manages no VIPs.
+    /// `listeners` are the hosts that receive the list of this host's client connections.
     pub(super) fn start(
         self,
         first: VipOrder,
@@ -128,12 +133,14 @@ impl GroupAddresses {
 }
 
 impl RunningAddresses {
-    /// Runs `driver`, which must own the link, until it ends. Then waits until the addresses are off, frees
-    /// them for other groups, and returns the driver's result.
+    /// Runs `driver` to completion, waits until the VIPs are removed, releases their reservation,
+    /// and returns the driver's result.
+    ///
+    /// `driver` must own the channels to the VIP task, because that task ends when they close.
     ///
     /// # Errors
     ///
-    /// If the VIP task ends before the driver, or is aborted.
+    /// Fails if the VIP task ends before the driver, or is aborted.
     pub(super) fn serve<F: Future<Output: Send> + Send + 'static>(
         self,
         driver: F,
@@ -143,23 +150,25 @@ impl RunningAddresses {
             mut tasks,
             reservation,
         } = self;
-        // In a task of its own, an event of the driver polls nothing of what its callers wait for.
+        // Spawn the driver as its own task, so that its wakeups do not also poll the other futures
+        // that our callers are waiting on.
         let mut driving = JoinSet::new();
         driving.spawn(driver);
         async move {
             let ended = tokio::select! {
                 biased;
                 ended = driving.join_next() => ended,
-                // The VIP task also ends because the driver has, but only after it.
+                // In a normal shutdown the driver ends first, so the branch above wins.
                 Some(_) = tasks.join_next() => None,
             };
-            // Without the VIP task nothing is known about the address: it is better to start over.
+            // Without the VIP task, the state of the VIPs is unknown, so fail and let the group be
+            // restarted.
             let Some(Ok(outcome)) = ended else {
                 driving.shutdown().await;
                 return Err(Error::Crashed(name));
             };
-            // The driver's end has closed the order channel. The VIP task then removes the address,
-            // if it is still there, and ends.
+            // The driver has dropped its channel to the VIP task, which now removes any remaining
+            // VIPs and ends.
             while let Some(done) = tasks.join_next().await {
                 if done.is_err() {
                     return Err(Error::Crashed(name));

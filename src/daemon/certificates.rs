@@ -1,4 +1,4 @@
-//! Driver: looks at the certificates that the next connection to the store would use.
+//! Driver: checks the TLS certificates that the next connection to the store would use.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
@@ -15,10 +15,12 @@ use crate::status::checks::{Certificate, Checks};
 use crate::status::verdict::{Kind, State};
 use crate::wording;
 
-/// For how long a server is not asked again, unless its certificate is near its end.
+/// How long a server's certificate is cached. A certificate that is close to expiry is fetched
+/// again at every check.
 const REMEMBERED: Duration = Duration::from_secs(600);
 
-/// How a configuration reaches its store.
+/// The endpoints and TLS settings for connecting to the store, with a cache of the servers'
+/// certificates.
 #[derive(Clone)]
 pub(crate) struct Reach {
     server: Server,
@@ -28,7 +30,7 @@ pub(crate) struct Reach {
     shown: BTreeMap<String, Shown>,
 }
 
-/// What a handshake with a server has shown.
+/// The cached result of a TLS handshake with a server.
 #[derive(Clone)]
 struct Shown {
     at: Instant,
@@ -56,13 +58,15 @@ impl Reach {
         }
     }
 
-    /// Returns the certificates, with the reasons that follow from them.
+    /// Checks the client, CA and server certificates. Returns them together with any problems, such
+    /// as an approaching expiry.
     pub(crate) async fn check(&mut self, timeout: Duration) -> Checks {
         let (mut checks, now) = (Checks::default(), SystemTime::now());
         if !self.endpoints.iter().any(Endpoint::speaks_tls) {
             return checks;
         }
-        // The files are read again when a connection fails, so one that has been renewed is as good as in use.
+        // Check the files as they are on disk now. The store client rereads them when a connection
+        // fails, so it would pick up a renewed certificate.
         if let Some(reread) = self.reread.clone()
             && let Ok(Ok(read)) = spawn_blocking(move || reread.0()).await
         {

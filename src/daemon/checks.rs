@@ -1,4 +1,5 @@
-//! Applier: finds out what a verdict needs beside the election, and keeps this host's part of it in the store.
+//! Applier: periodically checks the store, Patroni and this host for the verdict (whether a
+//! failover would work), and publishes this host's report in the store.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -39,13 +40,14 @@ use crate::vip::probe::Manager;
 use crate::vip::shared_kernel::SharedKernel;
 use crate::wording;
 
-/// The time between two looks at other machines, and between two at this host. While there is a fault, the first is as short as the second.
+/// The interval between checks of other machines. While one of them has a fault, they are checked
+/// as often as this host, every `OWN_PACE`.
 pub(super) const REMOTE_PACE: Duration = Duration::from_secs(15);
 pub(super) const OWN_PACE: Duration = Duration::from_secs(2);
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Looks at the store's servers and at the certificates, for as long as it is polled.
+/// Periodically checks the store's servers and the TLS certificates, until the future is dropped.
 pub(super) async fn of_store(
     board: Board,
     store: impl Fn() -> Option<AdminClient>,
@@ -57,7 +59,8 @@ pub(super) async fn of_store(
         follows,
         ..ServerMemory::default()
     };
-    // The first requests of a new process decide whether it keeps the address.
+    // Delay the first check, so that it does not compete with the startup requests that decide
+    // whether this process keeps the VIP.
     sleep(OWN_PACE).await;
     loop {
         let (began, at, signs, store) =
@@ -109,36 +112,45 @@ pub(super) async fn of_store(
     }
 }
 
-/// Returns a reason if this machine's member of the private etcd is about to run out of room.
+/// Returns a problem for the verdict if this machine's member of the private etcd is about to run
+/// out of disk space.
 async fn full_disk() -> Option<Reason> {
     let is_full = wording::store().is_private && spawn_blocking(lacks_room).await.ok()?;
     let what = "its disk is full or nearly so, and etcd stops without room";
     is_full.then(|| State::AtRisk.because(Kind::DiskFull, what, MAKE_ROOM))
 }
 
-/// What earlier looks at the store's servers have shown.
+/// Results of earlier checks of the store's servers, used to ignore one-off faults.
 #[derive(Default)]
 struct ServerMemory {
-    /// The servers that this host has asked itself, and not through an agent.
+    /// The names of the servers that this host has contacted directly, rather than through a Consul
+    /// agent.
     asked: Vec<String>,
-    /// The faults of the last look that had an answer.
+    /// The faults found by the last check to which the store responded.
     last: ServerFaults,
     last_links: Links,
-    /// Whether the store has worked at the last look, but none of its servers has committed in time.
+    /// Whether, at the last check, the store was working but none of its servers committed a write
+    /// in time.
     was_slow: bool,
     spares: bool,
     follows: bool,
 }
 
 impl ServerMemory {
-    /// Returns how soon another look may follow this one. Each has every server write to its disk, so a slow store gets fewer
-    /// of them than a sound one. A store that only lacks a majority lists its servers at once, and the look then `took` half its time.
+    /// Returns the minimum pause before the next check of the store's servers. The last check
+    /// lasted for `took`.
+    ///
+    /// Each check makes every server write to disk, so a slow store is checked less often. A store
+    /// that only lacks a quorum is not treated as slow: it lists its servers at once, so the check
+    /// takes only half of its timeout.
     fn least_pause(&mut self, health: Option<&StoreHealth>, took: Duration) -> Duration {
         if let Some(StoreHealth { servers, slow, .. }) = health {
             let is_quick = |it: &Server| it.is_up != Some(false) && !slow.contains(&it.name);
             let works = !slow.is_empty() || took > TIMEOUT * 2 / 3;
             let is_slow = works && !servers.voters.iter().any(is_quick);
-            // One late look may have met a pause of this machine. And an elector's `ready` depends on the disks, so it makes sure.
+            // Require two slow checks in a row, since one may be due to a pause of this machine.
+            // Only in Patroni mode is one slow disk result enough, because an elector's `ready`
+            // verdict depends on the disks.
             let is_sure = self.was_slow || self.follows && !slow.is_empty();
             (self.was_slow, self.spares) = (is_slow, is_slow && is_sure);
         }
@@ -149,7 +161,8 @@ impl ServerMemory {
         }
     }
 
-    /// Returns the links of a look, without those that have failed for the first time: this machine itself may have paused.
+    /// Returns `links` without those that have failed for the first time, since a single failure
+    /// may be due to a pause of this machine. `confirmed` is the previous result.
     fn confirm(&mut self, mut links: Links, confirmed: &Links) -> Links {
         let last = std::mem::replace(&mut self.last_links, links.clone());
         links.retain(|name, link| {
@@ -159,7 +172,10 @@ impl ServerMemory {
         links
     }
 
-    /// Returns the faults of a look. A server stays slow in it only if the last one had a doubt, too: any disk has bad moments.
+    /// Returns the server faults in `health`, or `None` if the store refused the request.
+    ///
+    /// A server is reported as slow only if it was also slow or down at the previous check, because
+    /// any disk is slow occasionally.
     fn compare(&mut self, health: &mut Result<StoreHealth, Failure>) -> Option<ServerFaults> {
         match health {
             Ok(health) => {
@@ -176,7 +192,8 @@ impl ServerMemory {
     }
 }
 
-/// Returns what changes in an election when a machine is lost or returns. The servers are looked at soon then.
+/// Returns the parts of the election's state that change when a machine fails or comes back. A
+/// change triggers an early check of the store's servers.
 fn signs_of_loss(board: &Board) -> Option<(Option<usize>, Option<String>, bool)> {
     let group = first_group(board)?;
     let group = group.borrow();
@@ -184,12 +201,14 @@ fn signs_of_loss(board: &Board) -> Option<(Option<usize>, Option<String>, bool)>
     Some((group.candidates, leader, group.status.trouble.is_some()))
 }
 
-/// Returns the group that stands for all, because the loss of a machine or network concerns each.
+/// Returns the first group's snapshot. It is representative, because a machine or network failure
+/// affects all groups.
 pub(super) fn first_group(board: &Board) -> Option<watch::Receiver<Snapshot>> {
     board.groups().borrow().present.first().cloned()
 }
 
-/// Asks the store for its servers. A follower may have none.
+/// Queries the health of the store's servers. `store` is `None`, and the call fails, if the daemon
+/// talks only to Patroni.
 pub(crate) async fn servers(store: Option<&AdminClient>) -> Result<StoreHealth, Failure> {
     let none = || Failure::new(FailureKind::Refused, "only Patroni is asked");
     store
@@ -198,13 +217,14 @@ pub(crate) async fn servers(store: Option<&AdminClient>) -> Result<StoreHealth, 
         .await
 }
 
-/// Returns the time as reports have it.
+/// Returns the current Unix time in seconds, as used in host reports.
 pub(crate) fn time_of_day() -> u64 {
     UNIX_EPOCH.elapsed().unwrap_or_default().as_secs()
 }
 
 fn is_here(server: &Server) -> bool {
-    // Debian gives a host's own name the address 127.0.1.1. Every host has 127.0.0.1, which a single server may name.
+    // Debian maps the local host name to 127.0.1.1, so that address identifies this host. 127.0.0.1
+    // does not, since a remote single-server store may advertise it too.
     let is_own = |address: &IpAddr| {
         if address.is_loopback() {
             *address == Ipv4Addr::new(127, 0, 1, 1)
@@ -215,9 +235,10 @@ fn is_here(server: &Server) -> bool {
     server.addresses.iter().any(is_own)
 }
 
-/// Returns the members of the private etcd that have got an address of which this machine has not been told.
+/// Returns the names of the private etcd's members whose addresses are missing from this host's
+/// configured endpoints.
 fn unlisted(reach: &Reach, health: &StoreHealth) -> Vec<String> {
-    // An owner who has written names here keeps them up to date himself.
+    // Skip the check if any endpoint is a DNS name: the operator keeps such names up to date.
     let listed: Option<Vec<_>> = reach.endpoints.iter().map(Endpoint::ip).collect();
     let Some(listed) = listed.filter(|_| wording::store().is_private) else {
         return Vec::new();
@@ -227,7 +248,8 @@ fn unlisted(reach: &Reach, health: &StoreHealth) -> Vec<String> {
     unlisted.map(|server| server.name.clone()).collect()
 }
 
-/// Returns a reason if this host loses the store with one other machine, although the store goes on.
+/// Returns a problem for the verdict if this host reaches a store of three or more servers through
+/// only one other machine, and would lose access if that machine failed.
 fn only_endpoint(reach: &Reach, health: &StoreHealth) -> Option<Reason> {
     let (servers, endpoints) = (&health.servers, reach.endpoints.iter().enumerate());
     let working =
@@ -248,7 +270,7 @@ fn only_endpoint(reach: &Reach, health: &StoreHealth) -> Option<Reason> {
     Some(reason.if_lost(name.as_str()))
 }
 
-/// Asks Patroni's members, for as long as it is polled.
+/// Periodically queries the REST API of each Patroni member, until the future is dropped.
 pub(super) async fn of_patroni(
     board: Board,
     sources: watch::Receiver<Arc<Source>>,
@@ -273,7 +295,8 @@ pub(super) async fn of_patroni(
     }
 }
 
-/// Looks at this host, for as long as it is polled. With a store, it keeps the host's reports there up to date.
+/// Periodically checks this host, until the future is dropped. If `store` is given, also keeps this
+/// host's reports in the store up to date.
 pub(super) async fn of_host(
     board: Board,
     groups: watch::Receiver<Vec<Arc<Group>>>,
@@ -286,7 +309,8 @@ pub(super) async fn of_host(
     let mut pace = WritePace::default();
     let (mut stray_vips, mut manager) = (StrayVips::default(), VipManagerWatch::default());
     loop {
-        // A large process would spend too long on that, and a follower has other reasons.
+        // Track how long each problem has lasted only if this host writes reports. That would take
+        // too long with more than 100 groups, and Patroni mode has different problems.
         let lasting = store
             .is_some()
             .then(|| symptoms.lasting(&verdicts(&board), clock::now()));
@@ -328,7 +352,8 @@ pub(super) async fn of_host(
                 sleep(REMOTE_PACE).await;
             }
         }
-        // The other hosts wait for what a look has found.
+        // Wake up early when another check has a new result, because the other hosts are waiting
+        // for it.
         tokio::select! {
             () = tick(OWN_PACE) => {}
             Ok(()) = findings.changed(), if store.is_some() => {
@@ -343,21 +368,25 @@ fn verdicts(board: &Board) -> Vec<Verdict> {
     Vec::from_iter(groups.filter_map(|group| group.report(clock::now()).verdict))
 }
 
-/// Spaces the writes of reports. Each wakes the watches of all hosts, and a slow store gives them much to report.
+/// Rate-limits the writes of host reports. Each write wakes the watches of all hosts, and a slow
+/// store would otherwise cause many writes.
 #[derive(Default)]
 struct WritePace {
     last: Duration,
 }
 
 impl WritePace {
-    /// Returns the least time from the beginning of a write that `took` so long to the next. One late answer may have met
-    /// an outage of the network. The others then have this host's report from that outage, and need the next one soon.
+    /// Returns the minimum time from the start of this write, which lasted for `took`, to the start
+    /// of the next.
+    ///
+    /// Only two slow writes in a row lengthen the interval. A single one may be due to a network
+    /// outage, after which the other hosts need a fresh report quickly.
     fn after(&mut self, took: Duration) -> Duration {
         std::mem::replace(&mut self.last, took).min(took) * 4
     }
 }
 
-/// Returns whether the store has refused one.
+/// Writes this host's reports to the store. Returns whether the store refused any of the writes.
 async fn write_reports(board: &Board, store: &AdminClient, reports: Reports) -> bool {
     let mut refusal = None;
     for (host, reports) in reports {
@@ -372,10 +401,11 @@ async fn write_reports(board: &Board, store: &AdminClient, reports: Reports) -> 
     refusal.is_some()
 }
 
-/// Returns the reasons of a host that leaves the VIP to vip-manager. A missing VIP is reported
-/// only if `checks_vip` is set, and applies only while the host leads.
+/// Returns the problems of a host on which vip-manager manages the VIP. A missing VIP is reported
+/// only if `checks_vip` is set; the verdict uses that problem only while the host leads.
 fn of_vip_manager(group: &Group, is_stopped: bool, checks_vip: bool) -> Vec<Reason> {
-    // The host may have the VIP all the same, if this process has a network of its own.
+    // A VIP that we cannot see may still be on the host, if this process has its own network
+    // namespace.
     let state = match is_stopped && !group.is_routed {
         true => State::Down,
         false => State::Unknown,
@@ -393,7 +423,8 @@ fn of_vip_manager(group: &Group, is_stopped: bool, checks_vip: bool) -> Vec<Reas
     missing.chain(stopped).collect()
 }
 
-/// Returns the reason of a host whose Consul agent does not show the check `id` to the daemon.
+/// Returns the problem to report if the Consul agent does not show the health check `id` to the
+/// daemon.
 fn hidden_check(id: &str) -> Reason {
     let what =
         format!("Consul does not show check '{id}', so a script's exit status 1 goes unnoticed");
@@ -403,7 +434,7 @@ fn hidden_check(id: &str) -> Reason {
     State::Unknown.because(Kind::NotChecked, what, remedy)
 }
 
-/// Returns a reason for each route of the group that this host could not add.
+/// Returns a problem for each of the group's routes that this host would be unable to add.
 fn of_routes(group: &Group, kernel: &SharedKernel) -> Vec<Reason> {
     let reasons = group.routes.iter().filter_map(|(_, route)| {
         let why = kernel
@@ -416,7 +447,8 @@ fn of_routes(group: &Group, kernel: &SharedKernel) -> Vec<Reason> {
     reasons.collect()
 }
 
-/// The groups and their reports, by this host's name in them.
+/// The reports to write, as pairs of group name and serialized report, keyed by this host's trigger
+/// value in those groups.
 type Reports = BTreeMap<String, Vec<(String, Vec<u8>)>>;
 
 fn reports_to_write(board: &Board) -> Reports {

@@ -1,4 +1,5 @@
-//! Wires what all groups of the process share into the runtime of each group.
+//! Holds the resources that all groups of the process share, and builds each group's runtime from
+//! them.
 
 use std::sync::{Arc, Mutex, Once};
 
@@ -36,24 +37,26 @@ use crate::status::socket::StatusSocket;
 use crate::vip::probe::Prober;
 use crate::vip::shared_kernel::SharedKernel;
 
-/// How many groups of a process give up their locks at a time. The others keep leading meanwhile, so that each
-/// address is on no host only as long as its own handover takes.
+/// The maximum number of groups in a process that hand over their locks concurrently. The other
+/// groups keep leading meanwhile, so each VIP is down only during its own handover.
 ///
-/// It is as many as the store is given at a time. Each handover takes four operations: check the successor's
-/// entry, release the lock, lock the key for the successor, and delete our own entry.
+/// This is as many handovers as fit into the transactions that may be in flight. Each handover
+/// takes four operations: check the successor's entry, release the lock, lock the key for the
+/// successor, and delete our own entry.
 pub(super) const HANDOVERS: usize = CHANGES * (OPERATIONS / 4);
 
-/// What all groups of the process share: parts that no reload replaces, and channels that reach
-/// every group.
+/// The resources that all groups of the process share: those that a reload never replaces, and
+/// channels that deliver updates to every group.
 pub(super) struct ProcessContext {
-    /// The configuration at the start. Only settings that no reload can change may be read from it.
+    /// The configuration at startup. Read only those settings from it that a reload cannot change.
     pub(super) config: Config,
     pub(super) directory: RuntimeDirectory,
     pub(super) disk: Disk,
     pub(super) store: StoreConnection,
-    /// A random number of this process, which is part of its session names.
+    /// A random ID of this process, which is part of its session names.
     pub(super) process: u64,
-    /// The machine that this host runs on, if its groups vouch for leaders and rely on that.
+    /// This machine's ID, or `None` if vouching (keeping a leader alive through store outages) is
+    /// disabled or the machine has no ID.
     pub(super) machine: Option<MachineId>,
     pub(super) kernel: Option<Arc<SharedKernel>>,
     pub(super) prober: Arc<Prober>,
@@ -65,35 +68,41 @@ pub(super) struct ProcessContext {
     pub(super) has_machine_file: watch::Receiver<bool>,
     pub(super) histories: Arc<Histories>,
     pub(super) reservations: AddressReservations,
-    /// `None` if this process cannot lock anything against other processes of this host.
+    /// The locks that exclude other vip-elector processes on this host. `None` if they are
+    /// unavailable.
     pub(super) presence: Option<Arc<HostLocks>>,
     pub(super) socket: StatusSocket,
-    /// What follows from the number of groups in the newest configuration.
+    /// The timing parameters that depend on the number of groups in the latest configuration.
     pub(super) scale: Mutex<Scale>,
-    /// Permits to give up locks: [`HANDOVERS`].
+    /// Limits the number of concurrent handovers to [`HANDOVERS`].
     pub(super) turns: Arc<Semaphore>,
     /// Limits the warning about a raised lock-delay to one per process.
     pub(super) lock_delay_warning: Once,
 }
 
 impl ProcessContext {
-    /// Records how many groups there are, before any of them starts.
+    /// Updates the timing parameters for this number of groups. Call this before starting any of
+    /// them.
     pub(super) fn expect_groups(&self, groups: &[Arc<Group>]) {
         *lock(&self.scale) = Scale::of(&self.config, groups);
     }
 
-    /// Returns the pacing of a group that starts now.
+    /// Returns the intervals and limits for a group that starts now, which depend on the number of
+    /// groups.
     pub(super) fn pacing(&self) -> Arc<Pacing> {
         Arc::clone(&lock(&self.scale).pacing)
     }
 
-    /// Returns the plan of a group that starts now.
+    /// Computes the lease parameters and election options for a group that starts now.
     pub(super) fn plan(&self, group: &Arc<Group>) -> GroupPlan {
         GroupPlan::new(self.host(), &lock(&self.scale), group)
     }
 
-    /// Creates the runtime of a group, without starting it. It publishes its state through `snapshot_tx`. There is
-    /// a `last` record only if no other process can run for the group: nothing is remembered otherwise.
+    /// Creates a group's runtime without starting it. The runtime publishes its state through
+    /// `snapshot_tx`.
+    ///
+    /// `last` is the previous process's session record. It is `None` unless this process holds the
+    /// group's lock file, and the runtime then saves no state to disk.
     pub(super) async fn create_group_runtime(
         &self,
         plan: GroupPlan,
@@ -102,7 +111,8 @@ impl ProcessContext {
         snapshot_tx: &watch::Sender<Snapshot>,
     ) -> Result<GroupRuntime, Error> {
         let secret = match last {
-            // Only a host that vouches has to be known again.
+            // Only a host that vouches for leaders needs to keep its secret, so that its peers
+            // recognise it after a restart.
             Some(_) if plan.options.machine.is_some() => {
                 let file = SecretFile::of(&self.directory, plan.group.name());
                 self.disk.run(move || file.get()).await.flatten()
@@ -205,9 +215,12 @@ impl ProcessContext {
         );
     }
 
-    /// Returns the plan that the group runs with, and what the previous process has left of its session.
-    /// That process may have had another number of groups, or been another version. If only its default times
-    /// differ, the group keeps them: with others, it could not adopt the session, and its address would move.
+    /// Returns the plan to run the group with, and whether the previous process's session can be
+    /// adopted.
+    ///
+    /// The previous process may have used other default timings, because it had a different number
+    /// of groups or a different version. If nothing else differs, the plan keeps those timings.
+    /// Otherwise the session could not be adopted, and the VIP would move.
     fn resume(
         &self,
         plan: GroupPlan,

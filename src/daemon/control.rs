@@ -1,4 +1,5 @@
-//! Applier: answers on the control socket: how a reload has ended, and which files are in force.
+//! Applier: serves the control socket, through which commands request a reload or fetch the active
+//! configuration files.
 
 use std::io;
 use std::os::unix::ffi::OsStrExt;
@@ -20,16 +21,17 @@ use crate::runtime::control::{
 };
 use crate::runtime::disk::Disk;
 
-/// How many connections are served at once. Others wait in the kernel.
+/// The maximum number of concurrent connections. Further clients wait in the listen backlog.
 const CONNECTIONS: usize = 8;
 
-/// The pause after each connection, which leaves the thread to the elections.
+/// The pause after each accepted connection, so that clients cannot starve the elections on this
+/// thread.
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// How long a client may take to send its request, and to read the answer.
+/// The timeout for reading a client's request, and for writing the response.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// How many bytes of a request are read.
+/// The maximum length of a request in bytes.
 const MAX_REQUEST: u64 = 256;
 
 /// The control socket of this process.
@@ -39,7 +41,8 @@ pub(super) struct ControlSocket {
 }
 
 impl ControlSocket {
-    /// Creates the socket. If that fails, the daemon goes on without.
+    /// Creates the control socket. On failure, logs a warning and returns `None`; the daemon runs
+    /// without it.
     pub(super) async fn open(directory: &RuntimeDirectory, disk: &Disk) -> Option<Self> {
         let place = directory.clone();
         let bound = disk.run(move || control::listen(&place)).await?;
@@ -58,7 +61,7 @@ impl ControlSocket {
         opened.ok()
     }
 
-    /// Answers for as long as it is polled.
+    /// Serves requests until the future is dropped.
     pub(super) async fn serve(
         self,
         reloads: mpsc::Sender<ReloadRequest>,
@@ -78,13 +81,14 @@ impl ControlSocket {
     }
 }
 
-/// An error only means that the client is slow or gone.
+/// Handles one connection. An error only means that the client is slow or has disconnected.
 async fn answer(
     mut stream: UnixStream,
     reloads: mpsc::Sender<ReloadRequest>,
     texts: Arc<Texts>,
 ) -> io::Result<()> {
-    // The socket gets its permissions only after it has been created.
+    // Check the client's uid, because the socket's permissions are set only after it has been
+    // created.
     if ![0, nix::unistd::geteuid().as_raw()].contains(&stream.peer_cred()?.uid()) {
         return Ok(());
     }

@@ -1,7 +1,7 @@
-//! Applier: the limit of files that this process may have open.
+//! Applier: checks and raises this process's open file limit.
 //!
-//! A process that cannot open another file cannot open another connection to Consul either, and a
-//! leader then loses its address. So a configuration that might need more than the limit is refused.
+//! A process that runs out of file descriptors cannot connect to the store, and a leader then loses
+//! its VIP. So a configuration that might exceed the limit is refused.
 
 use nix::sys::resource::{RLIM_INFINITY, Resource, getrlimit, setrlimit};
 use thiserror::Error;
@@ -9,32 +9,33 @@ use tracing::debug;
 
 use crate::config::Config;
 
-/// Files that are open regardless of the groups: up to 64 connections to Consul while a reload
-/// replaces them, up to 64 of clients that ask for the status, and 30 for the kernel, the log and
-/// the peers. The rest is for what is open for a moment, such as files that are read.
+/// The file descriptors needed regardless of the number of groups: up to 64 for store connections
+/// while a reload replaces them, up to 64 for status clients, and 30 for the kernel, the log and
+/// the peers. The rest is headroom for files that are open only briefly.
 const OF_THE_PROCESS: usize = 192;
 
-/// The file that is open for each group: its lock.
+/// The file descriptors needed per group: one for its lock file.
 const OF_A_GROUP: usize = 1;
 
-/// Files that are open while a hook of a group runs: its output and its process. All groups may
-/// move at once.
+/// The file descriptors needed per running hook: one for its output and one for its process. All
+/// groups may run a hook at once.
 const OF_A_HOOK: usize = 2;
 
-/// With `--keep-privileges`, a hook has a guard: its input and its process.
+/// The extra file descriptors per hook with `--keep-privileges`, which gives each hook a guard
+/// process: one for the guard's input and one for the process.
 const OF_A_GUARD: usize = 2;
 
-/// The open files that a configuration needs, and their limit.
+/// The number of file descriptors that a configuration needs, and the process's limit.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OpenFiles {
     groups: usize,
-    /// How many may be open at the same time.
+    /// The maximum number of files that may be open at the same time.
     pub needed: usize,
-    /// The hard limit.
+    /// The hard limit of `RLIMIT_NOFILE`.
     pub limit: u64,
 }
 
-/// The limit of open files is too low for a configuration.
+/// The open file limit is too low for a configuration.
 #[derive(Debug, Error)]
 #[error(
     "{groups} groups need up to {needed} open files, and this process may have {limit}; write LimitNOFILE={needed} into the unit, \
@@ -45,8 +46,8 @@ pub(crate) struct OpenFiles {
 )]
 pub(crate) struct TooFewFiles(OpenFiles);
 
-/// Raises the soft limit to the hard limit, which is meant for programs that can handle so many
-/// files (systemd.exec(5)).
+/// Raises the soft open file limit to the hard limit, as systemd.exec(5) recommends for programs
+/// that can handle many descriptors.
 pub(super) fn raise() {
     let raised = getrlimit(Resource::RLIMIT_NOFILE).and_then(|(soft, hard)| {
         if soft < hard {
@@ -61,7 +62,7 @@ pub(super) fn raise() {
 }
 
 impl OpenFiles {
-    /// Returns what a process with the limit of this one needs for a configuration.
+    /// Computes how many file descriptors `config` needs, and reads this process's hard limit.
     pub(crate) fn of(config: &Config) -> Self {
         let limit = getrlimit(Resource::RLIMIT_NOFILE).map_or(RLIM_INFINITY, |(_, hard)| hard);
         let mut files = Self::new(config.groups.len(), config.hooks.are_there(), limit);
@@ -80,11 +81,11 @@ impl OpenFiles {
         }
     }
 
-    /// Checks whether the process may open as many files as it needs.
+    /// Checks that the open file limit covers the needed descriptors.
     ///
     /// # Errors
     ///
-    /// When the hard limit is too low.
+    /// Fails if the hard limit is too low.
     pub(crate) fn check(self) -> Result<(), TooFewFiles> {
         match self.needed as u64 <= self.limit {
             true => Ok(()),

@@ -1,4 +1,5 @@
-//! Wires an elector on top of the shared [`Services`], and runs its groups until they have stopped.
+//! Sets up the daemon for election mode on top of the shared [`Services`], and runs its groups
+//! until they have stopped.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, Once};
@@ -71,7 +72,8 @@ pub(super) async fn supervise(
         reach,
         false,
     ));
-    // A large process writes no reports: it would double the keys that every host reads.
+    // A process with more than 100 groups writes no host reports, because they would double the
+    // number of keys that every host reads.
     let reporting = network.is_none().then(|| store.admin());
     services.start_checks(&config, reporting, common.checks.clone());
     services.open_control().await;
@@ -116,7 +118,8 @@ pub(super) async fn supervise(
     };
     writing.abort();
     let last_write = async {
-        // After an error, the key may be another program's.
+        // Do not write the history after an error, because the trigger key may belong to another
+        // program.
         if ended.is_ok() {
             history.finish().await;
         }
@@ -125,7 +128,7 @@ pub(super) async fn supervise(
     ended
 }
 
-/// Creates what all groups share. Call this after the kernel has been opened.
+/// Creates the resources that all groups share. Call this after `Services::open_kernel`.
 fn context(
     config: &Config,
     services: &Services,
@@ -158,7 +161,7 @@ fn context(
     })
 }
 
-/// Starts the tasks that exchange datagrams with the other hosts, and check the network to them.
+/// Starts the tasks that exchange datagrams with the other hosts and run the network checks.
 fn start_peer_network(
     services: &mut Services,
     peers: &PeerNetwork,
@@ -180,7 +183,7 @@ fn start_peer_network(
     }
 }
 
-/// Starts the tasks that use the store outside the elections.
+/// Starts the background tasks, other than the elections, that use the store.
 fn start_store_tasks(services: &mut Services, common: &ProcessContext, is_large: bool) {
     let Services {
         tasks,
@@ -192,7 +195,8 @@ fn start_store_tasks(services: &mut Services, common: &ProcessContext, is_large:
     if is_large {
         tasks.spawn(threads::trim_heap());
     } else {
-        // A large process would double the keys that every host reads.
+        // A process with more than 100 groups does not register hosts, because that would double
+        // the number of keys that every host reads.
         tasks.spawn(enrol::run(board.clone(), store.admin()));
     }
     if common.config.manage_vip {
@@ -251,7 +255,8 @@ async fn run_groups(
     }
 }
 
-/// Returns the machine that this host runs on, if it vouches for the leaders of other hosts.
+/// Returns this machine's ID, which hosts need in order to vouch for each other's leaders. Returns
+/// `None` if vouching is disabled or `/etc/machine-id` is empty.
 fn machine(config: &Config) -> Option<MachineId> {
     if !config.vouches() {
         return None;

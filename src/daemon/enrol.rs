@@ -1,4 +1,5 @@
-//! Applier: as a leader, writes into the store which hosts belong to a group, so that one that is off is missed.
+//! Applier: makes a group's leader register the group's hosts in the store, so that a host that is
+//! switched off can be reported as missing.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,10 +15,11 @@ use crate::status::board::Board;
 pub(super) const PACE: Duration = Duration::from_secs(1);
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The pause after a failure. The election says what is wrong with the store.
+/// The pause after a failed write. The failure is logged only at debug level, because the election
+/// already reports store problems.
 const PAUSE: Duration = Duration::from_secs(10);
 
-/// Runs for as long as it is polled.
+/// Registers new hosts until the future is dropped.
 pub(super) async fn run(board: Board, store: impl Admin) {
     loop {
         tick(PACE).await;
@@ -36,7 +38,8 @@ pub(super) async fn run(board: Board, store: impl Admin) {
     }
 }
 
-/// Returns each new host with its groups that this host leads. Who leads a group knows that the key is not another program's.
+/// Returns the unregistered hosts, each with those of its groups that this host leads. Only a
+/// leader can be sure that the trigger key does not belong to another program.
 fn new_hosts(board: &Board) -> BTreeMap<String, Vec<String>> {
     let mut hosts: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for group in &board.groups().borrow().present {

@@ -1,4 +1,4 @@
-//! Wires the parts of a follower together, and shuts them down in order.
+//! Sets up the daemon for Patroni mode (a follower), and shuts it down in order.
 
 mod takeover;
 
@@ -144,7 +144,7 @@ pub(super) async fn supervise(
 
 /// The channels of the task that watches Patroni's cluster.
 struct ClusterWatch {
-    /// A reload replaces the source through this.
+    /// A reload sends its new connection to Patroni or its store through this channel.
     source_tx: watch::Sender<Arc<Source>>,
     cluster: watch::Receiver<Arc<Cluster>>,
     hint: Arc<Notify>,
@@ -152,8 +152,8 @@ struct ClusterWatch {
 }
 
 impl ClusterWatch {
-    /// Starts the task with the members that the previous process knew. Also returns whether that
-    /// process held the VIP.
+    /// Starts watching Patroni's cluster, beginning with the members that the previous process
+    /// saved. Also returns whether that process held the VIP.
     fn start(services: &mut Services, source: &Arc<Source>, memory: &Memory) -> (Self, bool) {
         let mut cluster = source.first_cluster();
         let was_holder = memory.recall(&mut cluster);
@@ -175,8 +175,9 @@ impl ClusterWatch {
         )
     }
 
-    /// Takes over a VIP that another program has added, now and later. Without access to the
-    /// kernel, starts the task that routes a Hetzner address instead.
+    /// Takes over any VIP that another program has added, and starts a task that keeps doing so. If
+    /// this daemon manages no local VIPs, starts the task that routes a Hetzner failover IP
+    /// instead.
     async fn take_over(
         &self,
         services: &mut Services,
@@ -202,7 +203,8 @@ impl ClusterWatch {
         Ok(())
     }
 
-    /// Starts the checks for the verdict. A reload updates them through the returned sender.
+    /// Starts the periodic checks of Patroni, its store and this host. A reload sends them new
+    /// endpoints and TLS settings through the returned sender.
     fn start_checks(&self, services: &mut Services, config: &Config) -> watch::Sender<Reach> {
         let (reach_tx, reach) = watch::channel(Reach::of(config));
         let (board, sources) = (&services.board, self.source_tx.subscribe());
@@ -217,7 +219,8 @@ impl ClusterWatch {
     }
 }
 
-/// Opens the socket to the other followers, unless the configuration turns it off.
+/// Opens the UDP socket to the daemons on the other Patroni members, unless the configuration
+/// disables it.
 fn open_peers(
     config: &Config,
     id: GroupId,
@@ -239,7 +242,8 @@ fn open_peers(
     Ok(Some(peers))
 }
 
-/// `knows_peers` says that this follower has a socket to the others, and can list them.
+/// Determines which optional features this daemon can use. `knows_peers` is true if it has a socket
+/// to the daemons on the other Patroni members and can list those members.
 fn abilities(
     kernel: Option<&SharedKernel>,
     group: &Group,
@@ -263,7 +267,7 @@ fn start_probe(services: &mut Services, name: String) -> watch::Receiver<Health>
     health
 }
 
-/// Tells systemd that the follower is ready once it knows its role, at the latest after `limit`.
+/// Notifies systemd of readiness once the daemon knows its role, or after `limit` at the latest.
 async fn report_ready(systemd: Systemd, mut snapshot: watch::Receiver<Snapshot>, limit: Duration) {
     let _ = timeout(
         limit,

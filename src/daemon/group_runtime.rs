@@ -1,4 +1,5 @@
-//! Runs the election of one group, which gives the orders for its addresses.
+//! Runs one group's election, together with the task that adds and removes the group's VIPs
+//! accordingly.
 
 use std::collections::hash_map::RandomState;
 use std::hash::{BuildHasher, Hasher};
@@ -32,7 +33,7 @@ use crate::vip::probe::Prober;
 use crate::vip::task::LeftOut;
 use crate::wording;
 
-/// Returns a random number. No other process, and no other group of this process, has the same one.
+/// Returns a random number that is, in practice, unique across processes and groups.
 pub(super) fn random() -> u64 {
     RandomState::new().build_hasher().finish()
 }
@@ -41,28 +42,31 @@ pub(super) fn random() -> u64 {
 pub(super) struct GroupRuntime {
     pub(super) plan: GroupPlan,
     pub(super) addresses: GroupAddresses,
-    /// How other hosts reach this one when the group begins, if they can.
+    /// The address and secret with which other hosts can reach this one when the group starts.
+    /// `None` if they cannot.
     pub(super) first_contact: Option<Contact>,
     pub(super) peers: Option<GroupPeers>,
     pub(super) health: watch::Receiver<Health>,
     pub(super) store: GroupStore,
     pub(super) memory: Option<SessionWriter>,
-    /// What the previous process on this host left of the group's session.
+    /// The state of the group's session as left by the previous process on this host.
     pub(super) previous_session: PreviousSession,
-    /// A random number of this process, which is part of its session names.
+    /// A random ID of this process, which is part of its session names.
     pub(super) process: u64,
     pub(super) prober: Arc<Prober>,
     pub(super) new_address_check: NewAddressCheck,
     pub(super) clock: BootClock,
     pub(super) snapshot_tx: watch::Sender<Snapshot>,
-    /// Permits to give up locks, shared by all groups of the process.
+    /// Limits the number of concurrent handovers across all groups of the process.
     pub(super) turns: Arc<Semaphore>,
-    /// The group's lock. It may be looked at while the group waits for its turn to run.
+    /// Holds the result of an early read of the group's lock, which may be made before the group
+    /// starts to run.
     pub(super) lock: ProvenLock,
 }
 
 impl GroupRuntime {
-    /// Runs until the group has been asked to stop and has released everything, or until an error.
+    /// Runs the group until `stopping` fires and its VIPs, lock and session are released, or until
+    /// an error occurs.
     pub(super) fn run(
         mut self,
         stopping: oneshot::Receiver<()>,

@@ -1,4 +1,5 @@
-//! Applier: runs a supervisor for each group of the newest configuration, and stops the others.
+//! Applier: runs a supervisor for each group in the latest configuration, and stops the groups that
+//! were removed from it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,43 +24,46 @@ use crate::status::board::GroupSnapshots;
 use crate::status::snapshot::Snapshot;
 use crate::status::totals::Totals;
 
-/// How long the other groups of a large process wait for the session of the first one.
+/// In a process with more than 100 groups, how long the other groups wait for the first one to get
+/// a session.
 const FIRST_SESSION: Duration = Duration::from_millis(500);
 
-/// How many looks at locks are under way at once. Each takes a connection, and groups are prepared faster than Consul
-/// answers.
+/// The maximum number of concurrent lock reads at startup. Each needs its own connection, and
+/// groups are prepared faster than Consul responds.
 const LOOKS: usize = 6;
 
 /// The groups of this process.
 pub(super) struct Groups {
     common: Arc<ProcessContext>,
     failing: FailurePolicy,
-    /// The groups of the configuration in its order, then those that are stopping.
+    /// The configured groups in configuration order, followed by removed groups that are still
+    /// stopping.
     groups: Vec<GroupHandle>,
     supervisors: JoinSet<(String, Result<(), Error>)>,
     hooks: JoinSet<()>,
     snapshots: watch::Sender<GroupSnapshots>,
-    /// What was counted in groups that are gone.
+    /// The summed metric counters of groups that have been removed.
     gone: Arc<Totals>,
-    /// Permits to look at locks: [`LOOKS`].
+    /// Limits the number of concurrent lock reads to [`LOOKS`].
     looks: Arc<Semaphore>,
-    /// Whether the groups of the first configuration are still to be prepared.
+    /// Whether the groups of the initial configuration have yet to be prepared.
     is_starting: bool,
     /// Whether all groups were asked to stop.
     is_stopping: bool,
 }
 
-/// A group, and the channel that tells its supervisor what is wanted.
+/// A running group, with the channel that sends its supervisor a new configuration, or `None` to
+/// stop it.
 struct GroupHandle {
     name: String,
     wanted: watch::Sender<Option<Arc<Group>>>,
     snapshot: watch::Receiver<Snapshot>,
-    /// Whether a task runs the hooks of this group.
+    /// Whether the task that runs this group's hooks has been started.
     has_hooks: bool,
 }
 
 impl Groups {
-    /// Starts without groups. The snapshots of all groups are published through `seats`.
+    /// Creates an empty set of groups, whose status will be published through `snapshots`.
     pub(super) fn new(
         common: Arc<ProcessContext>,
         failing: FailurePolicy,
@@ -79,12 +83,12 @@ impl Groups {
         }
     }
 
-    /// Applies a new list of groups: starts those that are new, restarts those that differ, and
-    /// stops those that are missing. Unchanged groups are not touched.
+    /// Applies a new list of groups: starts new groups, restarts changed ones, and stops removed
+    /// ones. Unchanged groups are not touched.
     ///
     /// # Errors
     ///
-    /// If a group fails whose failure ends the process.
+    /// Fails if a group fails and the failure policy is to exit the process.
     pub(super) async fn take(&mut self, groups: &[Arc<Group>]) -> Result<(), Error> {
         self.common.peer_network.set_vips(groups);
         self.common.prober.set_groups(groups);
@@ -107,14 +111,15 @@ impl Groups {
             gone.wants_none();
             self.groups.push(gone);
         }
-        // For groups that ran before the configuration had any hooks.
+        // Start the hook tasks of existing groups, in case this reload has added the first hooks.
         for handle in &mut self.groups {
             handle.tell(&self.common.hooks, &mut self.hooks, FirstReport::NowOn);
         }
         self.publish();
         prepared?;
-        // Started only after all are prepared, because groups that start together share work.
-        // A group that may still have its address must not wait for another one.
+        // Start the groups only after all are prepared, so that they can batch their requests. Do
+        // not stagger the start if any group is adopting a session, because it may still hold its
+        // VIP and must not be delayed.
         let is_adopting = new.iter().any(GroupSupervisor::is_adopting);
         let mut new = new.into_iter();
         if self.common.pacing().staggers_start
@@ -130,8 +135,8 @@ impl Groups {
         Ok(())
     }
 
-    /// Prepares new groups, in their order. A process that starts, and finds that others run all its groups, is a
-    /// second one, and ends.
+    /// Prepares the new groups in order. At startup, fails if other processes already run all of
+    /// the groups, because this process is then a duplicate.
     async fn prepare(&mut self, new: &mut [GroupSupervisor]) -> Result<(), Error> {
         let is_starting = std::mem::take(&mut self.is_starting);
         let mut taken = Vec::new();
@@ -151,8 +156,8 @@ impl Groups {
             .map_or(Ok(()), Err)
     }
 
-    /// Starts the first group of a large process, and gives it some time to get a session. The others then find it,
-    /// instead of asking for it all at once.
+    /// Starts the first of many groups, and waits briefly for it to get a session. The other groups
+    /// can then share that session instead of all requesting one at once.
     async fn spawn_first(&mut self, supervisor: GroupSupervisor) {
         let mut groups = self.groups.iter();
         let first = groups.find(|handle| handle.name == supervisor.name());
@@ -164,7 +169,8 @@ impl Groups {
         }
     }
 
-    /// Looks at the locks of some groups while the others are prepared. A few groups run soon enough.
+    /// Reads `locks` in the background while the remaining groups are being prepared. Does nothing
+    /// in a process with few groups, where they start soon enough to read their own locks.
     fn look_at(&self, locks: Vec<ProvenLock>) {
         if !self.common.pacing().staggers_start {
             return;
@@ -172,7 +178,8 @@ impl Groups {
         let (store, looks) = (self.common.store.clone(), Arc::clone(&self.looks));
         self.common.store.spawn(async move {
             let _turn = looks.acquire().await;
-            // Groups that run by now have dropped theirs, and look themselves.
+            // Skip the read if all of these groups have started by now: they have dropped their
+            // references, and read their locks themselves.
             if locks.iter().any(|lock| Arc::strong_count(&lock.proof) > 1) {
                 store.prove_abandoned(&locks).await;
             }
@@ -202,26 +209,26 @@ impl Groups {
         !self.supervisors.is_empty()
     }
 
-    /// Waits until a group has ended, and returns its name. Returns `None` if no group runs. Cancel
-    /// safe.
+    /// Waits until a group has ended, and returns its name. Returns `None` if no group is running.
+    /// Cancel safe.
     ///
     /// # Errors
     ///
-    /// If the failure of the group ends the process.
+    /// Fails if the group failed and the failure policy is to exit the process.
     pub(super) async fn ended(&mut self) -> Option<Result<String, Error>> {
         Some(match self.supervisors.join_next().await? {
             Ok((name, result)) => result.map(|()| name),
-            // Not a panic: that aborts the process.
+            // The task was cancelled. It cannot have panicked, because a panic aborts the process.
             Err(_) => Err(Error::Crashed("a group".to_owned())),
         })
     }
 
-    /// Removes a group that has ended. Starts it again if a reload brought it back while it was
+    /// Removes a group that has ended. Starts it again if a reload added it back while it was
     /// stopping.
     ///
     /// # Errors
     ///
-    /// If a group fails whose failure ends the process.
+    /// Fails if the group cannot be restarted and the failure policy is to exit the process.
     pub(super) async fn remove_or_restart(&mut self, name: &str) -> Result<(), Error> {
         while self.hooks.try_join_next().is_some() {}
         if self.is_stopping {

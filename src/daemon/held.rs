@@ -1,4 +1,5 @@
-//! Applier: records in the store which VIPs a group serves. Hosts add those without a probe.
+//! Applier: records in the store which VIPs each group serves. Hosts may add a recorded VIP without
+//! first probing whether another machine uses it.
 
 use std::mem::replace;
 use std::net::IpAddr;
@@ -14,10 +15,11 @@ use super::enrol::{CALL_TIMEOUT, PACE};
 use super::store::AdminClient;
 use crate::status::board::Board;
 
-/// Runs for as long as it is polled.
+/// Keeps the store's records of served VIPs up to date, until the future is dropped.
 ///
-/// Records for all groups of a large process would add much to what every host reads. So without
-/// `machine-file`, such a process records only the groups whose VIPs have changed.
+/// With more than 100 groups (`is_large`), recording every group would greatly increase what each
+/// host reads. So unless `machine-file` is set, only groups whose VIPs have changed are recorded
+/// then.
 pub(super) async fn run(
     board: Board,
     store: AdminClient,
@@ -29,7 +31,7 @@ pub(super) async fn run(
         let records_all = !is_large || *has_machine_file.borrow();
         for (group, address, is_held) in changes(&board, records_all) {
             if let Err(error) = store.set_held(&group, address, is_held, CALL_TIMEOUT).await {
-                // The election says when the store does not answer.
+                // Do not log an unreachable store here, because the election already reports that.
                 if error.kind != FailureKind::Unavailable && !replace(&mut has_warned, true) {
                     warn!(
                         group,
@@ -45,7 +47,8 @@ pub(super) async fn run(
     }
 }
 
-/// Returns each address whose record is wrong, and whether its group serves it.
+/// Returns the VIP records that need to be written, as the group, the VIP and whether the group
+/// serves that VIP.
 fn changes(board: &Board, records_all: bool) -> Vec<(String, IpAddr, bool)> {
     let mut all = Vec::new();
     for group in &board.groups().borrow().present {

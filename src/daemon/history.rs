@@ -1,4 +1,5 @@
-//! Applier: writes the moves of this host into the store when they are over, logs them, and reads histories for the page.
+//! Applier: writes this host's leader changes to the history in the store once they have settled,
+//! logs them, and reads the history for the status page.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -15,17 +16,19 @@ use super::store::AdminClient;
 use crate::history::Histories;
 use crate::logging::TRANSITION;
 
-/// For how long nothing must have moved before a write, and how much longer for each group: many move in batches.
+/// How long there must be no leader change before the history is written. The wait grows with the
+/// number of groups, because many groups move in batches.
 const QUIET: Duration = Duration::from_millis(500);
 const QUIET_FOR_EACH_GROUP: Duration = Duration::from_millis(2);
 
-/// After how many such times the write is made anyway, because some group keeps moving.
+/// After this many quiet periods, the history is written even if leader changes keep occurring.
 const MOST_WAITS: u32 = 10;
 
-/// The pause while the store is silent, and between two reads for the page.
+/// The retry interval while the store is unreachable, and the minimum interval between reads for
+/// the status page.
 const PAUSE: Duration = Duration::from_secs(5);
 
-/// How long the end of the process waits for the last write.
+/// How long shutdown waits for the final write of the history.
 const LAST_WRITE: Duration = Duration::from_secs(1);
 
 pub(super) struct HistoryWriter {
@@ -36,12 +39,13 @@ pub(super) struct HistoryWriter {
 }
 
 impl HistoryWriter {
-    /// Runs for as long as it is polled.
+    /// Writes and reads the history until the future is dropped.
     pub(super) async fn run(self: Arc<Self>) {
         tokio::join!(self.keep_writing(), self.serve_page());
     }
 
-    /// Writes why this host has stopped leading, after its groups have ended.
+    /// Writes the remaining events at shutdown, such as why this host stopped leading. Call this
+    /// after all groups have ended.
     pub(super) async fn finish(&self) {
         let write = async { while self.write(&mut Vec::new()).await == Some(Duration::ZERO) {} };
         let _ = timeout(LAST_WRITE, write).await;
@@ -58,7 +62,8 @@ impl HistoryWriter {
             let mut moves = Vec::new();
             let again = self.write(&mut moves).await;
             if moves.iter().any(|(_, it)| it.cause.is_none()) {
-                // The last leader writes its reason at about the same time.
+                // The previous leader writes why it stepped down at about the same time, so wait
+                // and read the history again.
                 sleep(quiet * 2).await;
                 self.read_again(&mut moves).await;
             }
@@ -80,7 +85,8 @@ impl HistoryWriter {
         }
     }
 
-    /// Writes what is unwritten, and adds the moves to this host to `moves`. Returns when to try again. Cancel safe.
+    /// Writes all pending events to the store, and appends this host's takeovers to `moves`.
+    /// Returns the delay before a retry, or `None` if no retry is due. Cancel safe.
     async fn write(&self, moves: &mut Vec<(String, Move)>) -> Option<Duration> {
         let unwritten = lock(&self.histories.unwritten).clone();
         let all = Vec::from_iter(
@@ -105,7 +111,8 @@ impl HistoryWriter {
                         again = Some(Duration::ZERO)
                     }
                     Err(failure) if failure.kind == FailureKind::Unavailable => {
-                        // The election says what is wrong with the store.
+                        // Log only at debug level, because the election already reports an
+                        // unreachable store.
                         debug!(error = failure.message, "the history is written later");
                         return Some(PAUSE);
                     }

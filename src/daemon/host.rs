@@ -1,18 +1,17 @@
-//! Applier: makes sure that only one process of this host manages an address, and only one takes
-//! part in an election as this host, whatever its runtime directory, user, unit or trigger key.
+//! Applier: ensures that only one process on this host manages a given VIP or takes part in a given
+//! election, even if the processes differ in runtime directory, user, unit or trigger key.
 //!
-//! Two such processes would remove each other's address, or end each other's session, for ever.
-//! They find each other through locks on the file of the network namespace. All processes that
-//! share the address share this file, and locking a part of it needs no privilege (fcntl(2)). Each
-//! address and each candidate has its own part of the file. The kernel releases a lock when its
-//! process ends, however that happens, but also when the process closes the file anywhere: so no
-//! other code of the daemon may open it.
+//! Two such processes would endlessly remove each other's VIP or end each other's session. They
+//! detect each other through fcntl(2) byte-range locks on the network namespace file,
+//! `/proc/self/ns/net`. All processes in the namespace share that file, and locking it needs no
+//! privilege. Each VIP and each candidate has its own range. The kernel releases the locks when the
+//! process exits, but also when it closes any descriptor of the file, so no other code in the
+//! daemon may open it.
 //!
-//! A process first locks the part, and then looks for locks of others. So no process is overlooked;
-//! two that do this at the same instant may both be refused, and try again. The length of the
-//! locked part is the number of a Unix socket of the process that holds the lock, and the kernel
-//! tells which user and process own that socket. [`holders`] uses that to ignore the locks of
-//! untrusted processes.
+//! A process first takes its lock, and then checks for other locks on the range. So no conflict is
+//! missed, although two processes that start simultaneously may both be refused and retry. The
+//! length of a lock encodes the number of its holder's Unix socket, through which the kernel
+//! reveals the holder's user and pid. [`holders`] uses that to ignore locks of untrusted processes.
 
 mod holders;
 mod names;
@@ -39,32 +38,33 @@ use self::names::{RANGE_SIZE, range_start};
 use crate::config::{Config, Group, MANY_GROUPS, Vip};
 use crate::runtime::{RuntimeDirectory, lock};
 
-/// Pause after each connection of a process that asks who owns our socket.
+/// The pause after each connection to the socket through which other processes identify this one.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// How many parts a process locks at most: those of the most groups that a process should have, and one for
-/// their directory. The kernel keeps the locks in a list, which it reads for each of them.
+/// The maximum number of locks per process: two for each group up to the recommended number of
+/// groups, and one for the configuration directory. Further locks are skipped, because the kernel
+/// scans a linear list for each one.
 const MOST_LOCKS: usize = 2 * MANY_GROUPS + 1;
 
-/// This process, as the other processes of its host see it.
+/// This process's locks against other vip-elector processes on the host, and the Unix socket
+/// through which they identify it.
 #[derive(Debug)]
 pub(super) struct HostLocks {
     namespace: File,
     socket: UnixListener,
     number: i64,
-    /// How many parts are locked.
+    /// The number of live lock guards.
     held: AtomicUsize,
 }
 
-/// The lock on one address or candidate. No other process of this host uses it until this is
-/// dropped.
+/// A host-wide lock on one VIP or one candidacy in an election. It is released on drop.
 #[derive(Debug)]
 pub(super) struct HostLockGuard {
     presence: Arc<HostLocks>,
     start: i64,
 }
 
-/// Another process manages the address.
+/// Another process on this host already manages the VIP.
 #[derive(Debug, Error)]
 #[error(
     "{address} is another vip-elector's on this host{}, which goes on with it; stop that one, or take the address out of one of \
@@ -73,11 +73,11 @@ pub(super) struct HostLockGuard {
 )]
 pub(crate) struct Taken {
     address: IpAddr,
-    /// `None` for a process in another container.
+    /// The other process's pid, or `None` if it runs in another container.
     process: Option<i32>,
 }
 
-/// Another process runs the groups of a directory.
+/// Another process on this host already runs the groups of a configuration directory.
 #[derive(Debug, Error)]
 #[error(
     "another vip-elector{} already runs for the groups in {directory} on this host; reload that one, or stop it first",
@@ -85,12 +85,13 @@ pub(crate) struct Taken {
 )]
 pub(crate) struct DirectoryTaken {
     directory: PathBuf,
-    /// `None` for a process in another container.
+    /// The other process's pid, or `None` if it runs in another container.
     process: Option<i32>,
 }
 
 impl HostLocks {
-    /// Finds a number that no other process has, and binds the socket of that number.
+    /// Opens the network namespace file, and binds the first free socket `vip-elector/N` to
+    /// identify this process.
     pub(super) fn open() -> io::Result<Self> {
         let namespace = File::open("/proc/self/ns/net")?;
         for number in 1..RANGE_SIZE {
@@ -110,8 +111,9 @@ impl HostLocks {
         Err(ErrorKind::AddrInUse.into())
     }
 
-    /// Accepts and closes the connections of processes that ask who owns our socket. They need no
-    /// answer from us, because the kernel gives it. Runs for as long as it is polled.
+    /// Accepts and closes connections from processes that want to identify this one, until the
+    /// future is dropped. They need no response, because they read our peer credentials from the
+    /// kernel.
     pub(super) async fn answer(self: Arc<Self>) {
         loop {
             drop(self.socket.accept().await);
@@ -119,7 +121,7 @@ impl HostLocks {
         }
     }
 
-    /// Locks an address, unless another process has it.
+    /// Takes the host-wide lock on a VIP. Fails if another process holds it.
     pub(super) async fn take(self: &Arc<Self>, vip: &Vip) -> Result<HostLockGuard, Taken> {
         let address = vip.address;
         let held = self
@@ -131,7 +133,8 @@ impl HostLocks {
         held.map_err(|Holder(process)| Taken { address, process })
     }
 
-    /// Returns whether no other process of any user has locked an address. For a link-local one, that depends on the interface.
+    /// Returns whether no other process, of any user, has locked `address`. Always false for a
+    /// link-local address, whose lock depends on the interface.
     pub(super) fn is_free(&self, address: IpAddr) -> bool {
         let mut other = part(libc::F_WRLCK, range_start(&address.to_string()), RANGE_SIZE);
         !matches!(address, IpAddr::V6(v6) if v6.is_unicast_link_local())
@@ -139,14 +142,15 @@ impl HostLocks {
             && other.l_type == kind(libc::F_UNLCK)
     }
 
-    /// Locks an address if it [is free](Self::is_free).
+    /// Takes the host-wide lock on `address` if it [is free](Self::is_free).
     pub(super) async fn take_free(self: &Arc<Self>, address: IpAddr) -> Option<HostLockGuard> {
         let name = address.to_string();
         let held = self.hold(&name, &name).await;
         held.ok().filter(|_| self.is_free(address))
     }
 
-    /// Locks this host's place as a candidate, unless another process has it.
+    /// Takes the host-wide lock on taking part in the group's election under this host's name.
+    /// Fails if another process holds it.
     pub(super) async fn lock_candidate(
         self: &Arc<Self>,
         group: &Group,
@@ -161,8 +165,11 @@ impl HostLocks {
         })
     }
 
-    /// Locks the directory of the groups, if there is one, unless another process has it. The locks of the groups
-    /// are not enough: a second process would take those whose files the first one has not read yet.
+    /// Takes the host-wide lock on `--config-dir`, if that is set. Fails if another process holds
+    /// it.
+    ///
+    /// The per-group locks are not enough: a second process could take the groups whose files the
+    /// first has not read yet.
     pub(super) async fn lock_directory(
         self: &Arc<Self>,
         config: &Config,
@@ -174,7 +181,8 @@ impl HostLocks {
         let (Ok(path), Ok(about)) = (directory.canonicalize(), directory.metadata()) else {
             return Ok(None);
         };
-        // Processes that take part as different hosts may share their files.
+        // Include the host's name in the lock, because processes that act as different hosts may
+        // share a directory.
         let host = match config.groups.first() {
             Some(group) => names::participant(&group.trigger_value, &config.access.endpoints),
             None => runtime.path().display().to_string(),
@@ -184,7 +192,8 @@ impl HostLocks {
         held.map_err(|Holder(process)| DirectoryTaken { directory, process })
     }
 
-    /// Locks the part of the file that belongs to `name`. `what` is for log messages.
+    /// Locks the byte range that `name` hashes to, or returns the daemon that holds it. `what`
+    /// names the locked object in the log.
     async fn hold(self: &Arc<Self>, name: &str, what: &str) -> Result<HostLockGuard, Holder> {
         let hold = HostLockGuard {
             presence: Arc::clone(self),
@@ -217,14 +226,15 @@ impl Drop for HostLockGuard {
     fn drop(&mut self) {
         self.presence.held.fetch_sub(1, Ordering::Relaxed);
         let part = part(libc::F_UNLCK, self.start, RANGE_SIZE);
-        // Cannot fail: what could be locked can be unlocked.
+        // Unlocking a range that we were able to lock cannot fail.
         let _ = fcntl(&self.presence.namespace, FcntlArg::F_SETLK(&part));
     }
 }
 
-/// Returns which daemon of this host manages a VIP, if any does. This takes no lock.
+/// Describes the daemon on this host that manages `vip`, if there is one. Takes no lock.
 ///
-/// Never call it in a process that holds such locks: it closes the file, which releases them all.
+/// Never call this in a process that holds `HostLocks`: it closes the namespace file, which
+/// releases all of the process's locks on it.
 pub(crate) async fn claimed_by(vip: &Vip) -> Option<String> {
     let name = names::vip(vip.address, &vip.interface);
     let start = range_start(&name);
@@ -252,12 +262,13 @@ fn part(lock: c_int, start: i64, length: i64) -> libc::flock {
     }
 }
 
-/// Converts a constant of the kernel, which is wider than the field that it is for.
+/// Narrows a libc constant to the `c_short` that the fields of `flock` use.
 fn kind(constant: c_int) -> c_short {
     constant.try_into().unwrap_or_default()
 }
 
-/// Returns an abstract socket name (unix(7)), which is also local to this network namespace.
+/// Returns the name of the abstract Unix socket (unix(7)) with this number. Such names are local to
+/// the network namespace.
 fn socket_of(number: i64) -> String {
     format!("\0vip-elector/{number}")
 }

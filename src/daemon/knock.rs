@@ -1,4 +1,4 @@
-//! Applier: checks whether a TCP port can be reached, without its server noticing.
+//! Applier: checks whether a TCP port is reachable, without completing a connection to the server.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -9,14 +9,17 @@ use socket2::SockRef;
 use tokio::net::TcpSocket;
 use tokio::time::{sleep, timeout};
 
-/// How long another machine gets to answer.
+/// How long to wait for the other machine's reply.
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_millis(1200);
 
-/// How many connections are attempted in that time, until one is answered. TCP itself repeats a lost SYN only after a second.
+/// The number of connection attempts, spread over `ANSWER_TIMEOUT`. TCP itself would retransmit a
+/// lost SYN only after a second.
 const TRIES: u32 = 4;
 
-/// Begins a connection, and resets it in place of the handshake's last ACK. The server never sees it: MySQL would block a host
-/// after 100 connections without a login, and etcd would log each one.
+/// Probes a TCP port by starting a handshake and sending RST instead of the final ACK.
+///
+/// The server normally accepts no connection. That matters because MySQL blocks a host after 100
+/// connections without a login, and etcd logs each one.
 pub(super) async fn knock(
     server: SocketAddr,
     open: impl Fn() -> io::Result<TcpSocket>,
@@ -49,7 +52,8 @@ mod tests {
                 .await
                 .unwrap();
         }
-        // The kernel does send the ACK if this thread stands still for 200 ms.
+        // Tolerate a few accepted connections: if this thread stalls for 200 ms, the kernel sends
+        // the ACK after all.
         assert!(service.incoming().map_while(Result::ok).count() < 3);
     }
 }

@@ -1,7 +1,9 @@
-//! Applier: unmutes the addresses that a killed process has left in the fence, and that no configuration names any more.
+//! Applier: removes VIPs from the nftables fence that a killed process left muted there, and that
+//! are no longer configured.
 //!
-//! An address may leave the fence only when it is gone and no process can still add it. A process that can has locked it, or in
-//! this process reserved it. So this holds both while it looks at the kernel and takes the address out.
+//! A VIP may be unmuted only if it is on no interface and no process can still add it. Any process
+//! that could add it holds its host-wide lock or, within this process, its reservation. So this
+//! task takes both before it checks the kernel and unmutes the VIP.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -16,7 +18,7 @@ use super::reservations::AddressReservations;
 use crate::vip::fence::leftovers;
 use crate::vip::shared_kernel::SharedKernel;
 
-/// Starts the task on the thread of the addresses, which may read nftables.
+/// Starts the cleanup task on the VIP thread, which has the capability to read nftables.
 pub(super) fn start(
     tasks: &mut JoinSet<()>,
     kernel: Option<&Arc<SharedKernel>>,
@@ -31,7 +33,7 @@ pub(super) fn start(
     }
 }
 
-/// Ends when all are unmuted or in use again.
+/// Unmutes the leftover VIPs in the fence. Returns once each of them is unmuted or in use again.
 async fn unmute(
     kernel: Arc<SharedKernel>,
     locks: Arc<HostLocks>,
@@ -48,7 +50,8 @@ async fn unmute(
         }
         tick(OWN_PACE).await;
         for &address in &left {
-            // Without this first look, the lock could keep a daemon from starting that would go on with the address.
+            // Check that the VIP is gone before locking it, too. Otherwise our lock could block the
+            // start of a daemon that is about to adopt the VIP.
             if is_gone(&kernel, address).await
                 && let Some(_reserved) = reservations.take(&[address])
                 && let Some(_locked) = locks.take_free(address).await

@@ -1,7 +1,8 @@
-//! Applier: tries the links from this machine's member of etcd to the other members.
+//! Applier: tests the network links from this machine's etcd member to the other members.
 //!
-//! Raft sends nothing between two followers until their leader is lost, so no commit shows that their link is broken. etcd's own
-//! counters differ between release series, so this module asks only the network and the kernel.
+//! Raft followers exchange nothing until they lose their leader, so successful commits do not show
+//! that the link between two followers works. etcd's own counters differ between minor versions, so
+//! this module relies only on port probes and the kernel's TCP state.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -14,14 +15,16 @@ use super::knock::knock;
 use crate::interfaces::tcp_socket;
 use crate::status::verdict::links::{Link, Links};
 
-/// After so many retransmissions, TCP waits for longer than an election takes.
+/// A TCP connection is considered stuck after this many retransmissions, because its backoff then
+/// exceeds the duration of a raft election.
 const STUCK_AFTER: u8 = 3;
 
 pub(super) async fn try_all(health: &StoreHealth, own: &Server) -> Links {
     let Some(own_port) = health.peer_ports.get(&own.name).copied() else {
         return Links::new();
     };
-    // After a link is repaired, new connections work. But etcd keeps its old connections, which TCP retries up to 2 minutes apart.
+    // Also check etcd's existing connections. After a link is repaired, new connections work at
+    // once, but TCP retries the old ones up to 2 minutes apart.
     let listed = spawn_blocking(move || retransmissions(own_port)).await;
     let mut stuck = listed.ok().and_then(Result::ok).unwrap_or_default();
     stuck.retain(|(_, count)| *count >= STUCK_AFTER);

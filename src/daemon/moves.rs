@@ -1,4 +1,5 @@
-//! Driver: with `--reclaim-after` or `--spread`, asks for the switchovers that the core wants, as an operator would.
+//! Driver: requests automatic switchovers for `--reclaim-after` and `--spread`, in the same way as
+//! an operator's command does.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +17,7 @@ use crate::status::snapshot::Snapshot;
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Runs for as long as it is polled.
+/// Requests switchovers as they become due, until the future is dropped.
 pub(super) async fn run(
     board: Board,
     store: impl Admin,

@@ -1,4 +1,5 @@
-//! Applier: finds out for the verdict what this host sees on the clients' network.
+//! Applier: periodically checks this host's connectivity on the VIPs' network, for the verdict
+//! (whether a failover would work).
 
 mod firewall;
 
@@ -27,7 +28,7 @@ use crate::vip::answer_monitor::AnswerMonitor;
 use crate::vip::ask::source;
 use crate::vip::reach::Reach;
 
-/// How many Ethernet addresses a host reports.
+/// The maximum number of MAC addresses in a host's report.
 const MOST_MACS: usize = 12;
 
 pub(super) struct NetworkChecks {
@@ -36,12 +37,12 @@ pub(super) struct NetworkChecks {
     pub(super) answers: Option<Arc<AnswerMonitor>>,
 }
 
-/// What is known of a group without sending anything.
+/// The network state of one group, as far as it is known without sending probes.
 struct Known {
     group: Arc<Group>,
     own: NetworkReport,
     leads: bool,
-    /// The standbys of this leader, or the leader of this standby.
+    /// The reports of the standbys if this host leads, otherwise the leader's report, by host name.
     others: BTreeMap<String, NetworkReport>,
 }
 
@@ -50,7 +51,8 @@ impl Known {
         self.group.vips.first().map_or("", |vip| &vip.interface)
     }
 
-    /// Returns whether this host leads, and no standby proves its port.
+    /// Returns whether this host must probe a neighbour to verify its own connectivity: it leads,
+    /// and no standby reports replies from its VIP.
     fn needs_neighbour(&self) -> bool {
         self.leads
             && self
@@ -61,14 +63,15 @@ impl Known {
 }
 
 impl NetworkChecks {
-    /// Looks again and again, for as long as it is polled.
+    /// Runs the network checks periodically, until the future is dropped.
     pub(super) async fn run(
         self,
         board: Board,
         groups: watch::Receiver<Vec<Arc<Group>>>,
         health: watch::Receiver<Sources>,
     ) {
-        // The kernel forgets neighbours that do not answer, so that a dead port soon looks like an empty network.
+        // Remember the interfaces on which another machine has ever replied. The kernel forgets
+        // unresponsive neighbours, so a dead switch port would soon look like an empty network.
         let mut inhabited = BTreeSet::new();
         let mut suspicions = BTreeMap::<String, Suspicion>::new();
         board.update_checks(|checks| checks.network = Some(Arc::default()));
@@ -79,11 +82,13 @@ impl NetworkChecks {
                 self.answers.as_ref()?.first_answer().await;
                 Some(())
             };
-            // After a move, every host's verdict waits for the next look, and then for a standby's first answer.
+            // Check early after a role change and after the first reply from the leader's VIP,
+            // because every host's verdict waits for these results.
             tokio::select! {
                 () = tick(OWN_PACE) => {}
-                // The look and its report would compete with the handover for the store. After a longer pause, a `status` that
-                // follows a `switchover` would judge the reports from before the move.
+                // Pause briefly, so that our report does not compete with the handover for the
+                // store. With a longer pause, a `status` right after a `switchover` would see
+                // outdated reports.
                 Some(()) = change_of_roles(&board, roles.as_ref()) => sleep(WATCH_DELAY_AFTER_NEWS).await,
                 Some(()) = first_answer, if awaits_answer => {}
             }
@@ -140,7 +145,8 @@ impl NetworkChecks {
 
     fn known(&self, board: &Board, groups: &[Arc<Group>], health_port: Option<u16>) -> Vec<Known> {
         let groups = BTreeMap::from_iter(groups.iter().map(|group| (group.name(), group)));
-        // Thousands of groups may share an interface that has as many addresses.
+        // Cache this host's addresses per interface, because thousands of groups may share an
+        // interface that has thousands of addresses.
         let mut places = BTreeMap::new();
         let mut of_group = |snapshot: &Snapshot| {
             let group = Arc::clone(groups.get(snapshot.about.group.as_str())?);
@@ -196,7 +202,7 @@ impl NetworkChecks {
                 .map(Known::interface),
         );
         for interface in interfaces {
-            // The kernel may keep the list of neighbours waiting.
+            // Add an outer timeout, because reading the kernel's neighbour table may block.
             let asked = timeout(
                 ANSWER_TIMEOUT,
                 self.reach.ask(interface, None, &vips, ANSWER_TIMEOUT / 2),
@@ -213,7 +219,8 @@ impl NetworkChecks {
     }
 }
 
-/// What says whom this host has to ask: its role, the leader, the number of standbys, and whether the store is in trouble.
+/// The election state that determines which hosts to probe: this host's role, the leader, the
+/// number of candidates, and whether the store has a problem.
 type Roles = (Role, Option<String>, usize, bool);
 
 fn roles_in(group: &Snapshot) -> Roles {
@@ -231,14 +238,15 @@ async fn change_of_roles(board: &Board, last: Option<&Roles>) -> Option<()> {
     changed.ok().map(drop)
 }
 
-/// Returns by which addresses this host is known on the network of a group.
+/// Returns a report with this host's own MAC and IP addresses on the network of the group's VIPs.
 fn place(tables: &Tables, group: &Group) -> NetworkReport {
     let links = group
         .vips
         .iter()
         .filter_map(|vip| tables.link(&vip.interface));
     let mut macs = Vec::from_iter(links.filter(|link| link.arp).filter_map(|link| link.mac));
-    // A bond has the Ethernet address of one of its ports, and may answer from any other.
+    // A bond uses the MAC address of one of its ports but may reply from any of them, so list them
+    // all.
     let ports = Vec::from_iter(
         tables
             .links()

@@ -1,4 +1,5 @@
-//! Applier: tells the verdict what the configuration in force says, and whether the files still say that.
+//! Applier: publishes the active settings for the verdict, and reports configuration files that
+//! were edited or broken since they were loaded.
 
 use std::error::Error;
 use std::fs;
@@ -16,17 +17,19 @@ use crate::status::board::Board;
 use crate::status::verdict::drift::{self, Settings};
 use crate::status::verdict::patience::PATIENCE;
 
-/// Reads the configuration again, from where it was read at the start. May block.
+/// Rereads the configuration from the same sources as at startup. May block.
 pub(crate) type Reread =
     Arc<dyn Fn() -> Result<Config, Box<dyn Error + Send + Sync>> + Send + Sync>;
 
 pub(super) struct OwnFiles {
     board: Board,
-    /// The time until the next look; `None` in a large process, which would spend too long on it.
+    /// The time until the files are next checked. `None` disables the check in a process with more
+    /// than 100 groups, where it would take too long.
     pause: Option<Duration>,
-    /// Whether this process can read its files at all. It may have given up the rights that it had at its start.
+    /// Whether rereading the files has ever succeeded. It may be impossible, because the process
+    /// drops privileges after startup.
     has_read: bool,
-    /// The files as they were when a reload was last refused.
+    /// The contents of the configuration files at the last refused reload.
     refused: Option<Arc<Texts>>,
 }
 
@@ -43,7 +46,8 @@ impl OwnFiles {
     }
 
     pub(super) fn publish(&self, in_force: &Config) {
-        // A large process writes no reports.
+        // A process with more than 100 groups writes no host reports, so it need not collect the
+        // settings.
         let groups = in_force.groups.iter().filter(|_| self.pause.is_some());
         let settings = groups.map(|it| (it.name().to_owned(), Settings::of(in_force, it)));
         self.board.update_checks(|checks| {
@@ -52,7 +56,7 @@ impl OwnFiles {
         });
     }
 
-    /// Waits until the next look is due.
+    /// Waits until the next check of the configuration files is due.
     pub(super) async fn due(&self) {
         match self.pause {
             Some(Duration::ZERO) => {}
@@ -61,8 +65,9 @@ impl OwnFiles {
         }
     }
 
-    /// Reads the files as the next start would, and puts nothing into force. `texts` are those in force.
-    /// `was_refused` says that a reload has just been refused.
+    /// Reads the configuration files as a restart would, and reports edits and errors without
+    /// applying anything. `texts` are the active file contents. `was_refused` is true right after a
+    /// refused reload.
     pub(super) async fn look(
         &mut self,
         reread: &Reread,
@@ -93,7 +98,9 @@ impl OwnFiles {
                 (risk, drift::unread_files(&config), is_edited)
             }
             Err(error) => {
-                // A service for a copy may be enabled right after the start. No missing right looks like that.
+                // Report the error only if it cannot be due to dropped privileges: either an
+                // earlier read succeeded, or the error is a duplicated file. A service for such a
+                // copy may be enabled right after startup.
                 let is_sure = |it: &&Problems| self.has_read || it.repeated_file().is_some();
                 let problems = error.downcast_ref::<Problems>().filter(is_sure);
                 (problems.and_then(drift::broken_file), Vec::new(), false)
@@ -108,20 +115,21 @@ impl OwnFiles {
     }
 }
 
-/// A file with other settings than are in force.
+/// A configuration file whose settings differ from the active ones.
 struct Edit {
     file: PathBuf,
-    /// Whether a reload that was meant to follow would have come by now.
+    /// Whether the edit is so old that an intended reload would have happened by now.
     has_lasted: bool,
-    /// The service that runs this process.
+    /// The systemd unit that runs this process, if any.
     unit: Option<String>,
 }
 
 impl Edit {
-    /// May block.
+    /// Returns the edited file if the contents `now` differ from the active ones. May block.
     fn between(in_force: &Texts, now: &Texts) -> Option<Self> {
         let file = in_force.edited(now)?;
-        // A copy may keep the time of its content, but not this one. A file that is gone has changed its folder.
+        // Use ctime, because a copied file may keep its old mtime. For a deleted file, use the
+        // ctime of its directory.
         let about = file.ancestors().find_map(|it| fs::metadata(it).ok());
         let changed = about.and_then(|it| u64::try_from(it.ctime()).ok());
         let age = changed.and_then(|at| (UNIX_EPOCH + Duration::from_secs(at)).elapsed().ok());

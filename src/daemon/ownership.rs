@@ -1,6 +1,7 @@
-//! Applier: what makes this process the only one for a group on this host, and the path at which it answers.
+//! Applier: takes a group's lock file, which excludes other processes on this host, and creates the
+//! group's status socket.
 //!
-//! The disk thread does the work, because the runtime directory may be on a disk that hangs.
+//! The work runs on the disk thread, because the runtime directory may be on a disk that hangs.
 
 use std::sync::Arc;
 
@@ -17,21 +18,21 @@ use crate::runtime::lock::{self, GroupLock};
 use crate::runtime::session::LastRecord;
 use crate::status::socket::{SocketPath, StatusSocket};
 
-/// A group's lock and socket in the runtime directory. They are given up when this is dropped.
+/// A group's lock file and status socket in the runtime directory. Both are released on drop.
 pub(super) struct Ownership {
-    /// `None` if the lock file cannot be used. The group then runs without.
+    /// `None` if the lock file cannot be used. The group then runs without this protection.
     lock: Option<GroupLock>,
     _socket: Option<Arc<SocketPath>>,
-    /// The record of the previous process, until it is asked for.
+    /// The previous process's session record, cached until `last_record` is first called.
     first_record: Option<Box<LastRecord>>,
 }
 
-/// An ownership that is being taken. It fails if another process has the group.
+/// A pending attempt to take a group's lock file. It fails if another process runs the group.
 pub(super) type Claim = BoxFuture<'static, Result<Ownership, Error>>;
 
 impl Ownership {
-    /// Begins to take a group. That goes on while nobody waits for it, so thousands of groups need not wait for the
-    /// thread one after the other.
+    /// Starts taking the group's lock file on the disk thread. The work proceeds even if the future
+    /// is not polled, so thousands of groups can queue their claims without waiting for each other.
     pub(super) fn claim(common: &Arc<ProcessContext>, group: &str) -> Claim {
         let (shared, name, runtime) = (Arc::clone(common), group.to_owned(), Handle::current());
         let taking = common.disk.run(move || {
@@ -44,7 +45,7 @@ impl Ownership {
             .boxed()
     }
 
-    /// Takes a group on this thread, which may have to wait for the disk.
+    /// Takes the group's lock file on the calling thread. May block on the disk.
     pub(super) fn take(
         directory: &RuntimeDirectory,
         status: &StatusSocket,
@@ -59,12 +60,14 @@ impl Ownership {
         })
     }
 
-    /// Returns whether no other process of this host can run for the group.
+    /// Returns whether this process holds the lock file, so that no other process on this host can
+    /// run the group.
     pub(super) const fn is_exclusive(&self) -> bool {
         self.lock.is_some()
     }
 
-    /// Returns the last record of the group's session, if no other process can write one.
+    /// Returns the group's last session record, or `None` if this process does not hold the lock
+    /// file and another process could be writing the record.
     pub(super) async fn last_record(
         &mut self,
         common: &ProcessContext,

@@ -1,6 +1,6 @@
-//! Wires up the socket for messages between hosts, and follows the address at which the others
-//! reach this one. While the port cannot be had, the daemon goes on without it: only the time until a lost
-//! host is noticed depends on it.
+//! Sets up the UDP socket for messages between hosts, and tracks the address at which the other
+//! hosts can reach this one. If the port cannot be bound, the daemon runs without it, and a failed
+//! host takes longer to be detected.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -36,42 +36,42 @@ use crate::vip::reach::Reach;
 use crate::vip::shared_kernel::SharedKernel;
 use crate::wording;
 
-/// How often to check whether this host's addresses have changed. A group that misses its leader
-/// checks at once.
+/// How often to check whether this host's addresses have changed. A group also checks at once when
+/// its leader's heartbeats stop.
 const ADDRESS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often to look whether the store's own leader runs on this host.
+/// How often to check whether the store's raft leader runs on this host.
 const STORE_LEADER_INTERVAL: Duration = Duration::from_secs(2);
 
-/// What the groups of a process share to talk to other hosts.
+/// The socket and state that all groups of a process share to communicate with other hosts.
 pub(super) struct PeerNetwork {
     socket: Option<PeerSocket>,
-    /// Set if several groups share heartbeats: the interval between them, and the secret by which
-    /// those sent to this host are signed.
+    /// The heartbeat interval, and the secret that signs heartbeats sent to this host. `None`
+    /// unless several groups share their heartbeats.
     shared: Option<(Duration, OnceLock<Secret>)>,
     own: Arc<OwnContact>,
-    /// Asks whether the addresses of other leaders answer. `None` where this host manages none, or could not
-    /// tell the leaders.
+    /// Probes whether the VIPs of leaders on other hosts respond. `None` if this host manages no
+    /// VIPs, or has no peer socket for reporting the result.
     answers: Option<Arc<AnswerMonitor>>,
 }
 
-/// The address at which other hosts reach this one.
+/// Determines the address at which other hosts can reach this one.
 struct OwnContact {
     socket: Option<PeerSocket>,
-    /// `None` beside vip-manager, which then manages the address. The route to Consul then
-    /// determines this host's own address.
+    /// Access to the kernel's interfaces and neighbours. `None` if vip-manager manages the VIP; the
+    /// route to the store then determines this host's address.
     managed: Option<(Arc<Netlink>, Arc<Reach>)>,
-    /// The virtual IPs, which are never published.
+    /// All configured VIPs, which must never be published as this host's own address.
     vips: Mutex<Arc<BTreeSet<IpAddr>>>,
     store_addresses: Vec<IpAddr>,
     store: StoreConnection,
-    /// Whether this host only vouches for leaders. It need not be on the network of the address.
+    /// Whether this host is a witness, which never leads and so need not be on the VIP's network.
     is_witness: bool,
-    /// What each running group publishes.
+    /// The contact details that each running group publishes.
     published: Mutex<Vec<Weak<Published>>>,
 }
 
-/// What a group publishes.
+/// The contact details (address and secret) that one group publishes to the other hosts.
 struct Published {
     group: String,
     vip: Option<Vip>,
@@ -128,7 +128,7 @@ impl PeerNetwork {
         }
     }
 
-    /// Returns what looks at the clients' network for the verdict, if this host may hold an address there.
+    /// Returns the periodic checks of the VIPs' network, or `None` if this host never adds a VIP.
     pub(super) fn checks(&self) -> Option<NetworkChecks> {
         let (netlink, reach) = self.own.managed.clone().filter(|_| !self.own.is_witness)?;
         Some(NetworkChecks {
@@ -138,9 +138,10 @@ impl PeerNetwork {
         })
     }
 
-    /// Updates the list of virtual IPs that this host may hold, and at which ports they answer.
+    /// Updates the list of VIPs that this host may hold, and the service ports at which they are
+    /// probed.
     pub(super) fn set_vips(&self, groups: &[Arc<Group>]) {
-        // No firewall has to let a witness through to the service.
+        // A witness does not probe the service port, because firewalls need not allow it access.
         if let Some(answers) = self.answers.as_ref().filter(|_| !self.own.is_witness) {
             answers.set_ports(groups);
         }
@@ -149,14 +150,14 @@ impl PeerNetwork {
         *lock(&self.own.vips) = Arc::new(vips);
     }
 
-    /// Returns whether the store's own leader runs on this host, which is kept up to date.
+    /// Returns a shared flag that tracks whether the store's raft leader runs on this host.
     pub(super) fn beside_store_leader(&self) -> Arc<AtomicBool> {
         let socket = self.socket.as_ref();
         socket.map_or_else(Arc::default, PeerSocket::beside_store_leader)
     }
 
-    /// Returns a group's connection to its peers, if there is a socket. `kept` is the secret by which
-    /// they already know this host.
+    /// Connects a group to its peers. Returns `None` if peer messages are disabled or no secret can
+    /// be generated. `kept` is the previous process's secret, which the peers already know.
     pub(super) async fn of(
         &self,
         group: &Group,
@@ -221,13 +222,14 @@ impl PeerNetwork {
         })
     }
 
-    /// Returns a future that fills the inboxes and repeats heartbeats, for as long as it is polled.
+    /// Returns a future that delivers incoming datagrams to the groups and repeats heartbeats,
+    /// until it is dropped.
     pub(super) fn deliver(&self) -> Option<impl Future<Output = ()> + Send + use<>> {
         self.socket.clone().map(PeerSocket::deliver)
     }
 
-    /// Returns a future that follows this host's address, and whether the store's own leader runs here, for
-    /// as long as it is polled.
+    /// Returns a future that tracks this host's address, and whether the store's raft leader runs
+    /// on this host, until it is dropped.
     pub(super) fn follow(&self) -> Option<impl Future<Output = ()> + Send + use<>> {
         let (looks, own) = (self.socket.clone()?, Arc::clone(&self.own));
         let follows = Arc::clone(&own);
@@ -250,7 +252,8 @@ impl PeerNetwork {
 }
 
 impl OwnContact {
-    /// Returns whether this host has an address of its own in the network of each virtual IP.
+    /// Returns whether this host has an address of its own in the subnet of each of the group's
+    /// VIPs.
     async fn is_on_network_of(&self, group: &Group) -> bool {
         let Some((netlink, _)) = &self.managed else {
             return false;
@@ -264,8 +267,11 @@ impl OwnContact {
         true
     }
 
-    /// Returns the addresses that this host's own one is looked up by. A witness may have its Consul
-    /// on the same machine and no default route, but it reaches the hosts that have the virtual IP.
+    /// Returns the destinations whose routes determine this host's own address: the store's
+    /// addresses and, on a witness, the VIPs.
+    ///
+    /// A witness may have only a local Consul and no default route, but it can always reach the
+    /// hosts that hold the VIP.
     fn towards(&self) -> Vec<IpAddr> {
         let mut towards = self.store_addresses.clone();
         if self.is_witness {
@@ -274,7 +280,7 @@ impl OwnContact {
         towards
     }
 
-    /// Updates the address that each group publishes.
+    /// Recomputes the contact address that each running group publishes.
     async fn look_for_all(&self) {
         let groups: Vec<_> = {
             let mut published = lock(&self.published);
@@ -284,7 +290,7 @@ impl OwnContact {
         self.look_for(&groups).await;
     }
 
-    /// Updates the address that these groups publish.
+    /// Recomputes the contact address that each of `groups` publishes.
     async fn look_for(&self, groups: &[Arc<Published>]) {
         let Some(listen) = self.socket.as_ref().and_then(PeerSocket::bound_to) else {
             return;
@@ -304,8 +310,9 @@ impl OwnContact {
                     let on_interface = contact::on_interface(listen, vip.address, &vips, own);
                     let vrf = netlink.look(|tables| tables.link(&vip.interface)?.table);
                     let is_in_vrf = matches!(vrf.await, Ok(Some(_)));
-                    // If the interface has no address of its own, or is in a VRF, where the socket hears nothing, the hosts
-                    // reach each other where they reach the store.
+                    // Fall back to the source address of the route to the store if the interface
+                    // has no address of its own, or is in a VRF, from which the socket receives
+                    // nothing.
                     on_interface.filter(|_| !is_in_vrf).or_else(|| {
                         let sources = sources.get_or_insert_with(|| own::sources(&self.towards()));
                         sources.retain(|source| !vips.contains(source));
@@ -336,7 +343,8 @@ impl OwnContact {
     }
 }
 
-/// Lets a socket check the carriers of its interfaces, and pass on the lists of clients.
+/// Connects the peer socket to the kernel, so that it can check interfaces for carrier and pass on
+/// received lists of client connections.
 fn with_kernel(socket: PeerSocket, kernel: &SharedKernel) -> PeerSocket {
     let netlink = Arc::clone(&kernel.netlink);
     let socket = socket.with_carriers(move |address| {
@@ -380,12 +388,13 @@ impl GroupPeers {
         self.inbox.listeners()
     }
 
-    /// Returns what this host finds out about the addresses of its leader, if it asks for them.
+    /// Returns the results of this host's probes of the leader's VIPs, or `None` if it sends no
+    /// such probes.
     pub(super) fn leader_watch(&self) -> Option<Arc<Mutex<LeaderWatch>>> {
         self.answers.as_ref().map(WatchedGroup::leader_watch)
     }
 
-    /// Returns the contact that the group publishes. The receiver sees later changes.
+    /// Returns a receiver for the address and secret that the group publishes to its peers.
     pub(super) fn contact(&self) -> watch::Receiver<Option<Contact>> {
         self.contact.clone()
     }
@@ -418,8 +427,8 @@ impl Peers for GroupPeers {
 
     async fn news(&mut self, leader: Option<SessionId>) -> News {
         tokio::select! {
-            // In this order: after an address change, the leader still sends to our old address,
-            // and must not be taken for silent.
+            // Report a change of our address first. The leader still sends to the old address then,
+            // so missing heartbeats must not be blamed on the leader.
             biased;
             Ok(()) = self.contact.changed() => News::Moved(*self.contact.borrow()),
             news = self.inbox.news(leader) => news,
@@ -445,7 +454,8 @@ impl Peers for GroupPeers {
 
     fn follow_address(&mut self, leader: Option<&SessionId>) {
         if let Some(answers) = &self.answers {
-            // A witness has no turn among the standbys, and no say about a leader.
+            // A witness does not probe a known leader's VIP: it has no slot among the probing
+            // standbys, and its result would be ignored.
             let is_asked =
                 |leader: &&SessionId| !self.own.is_witness || leader.as_str() == UNKNOWN_LEADER;
             answers.follow(leader.filter(is_asked));
@@ -471,20 +481,20 @@ impl Peers for GroupPeers {
     ) -> impl Future<Output = Option<peer::Neighbours>> + Send + 'static {
         let (own, published) = (Arc::clone(&self.own), Arc::clone(&self.published));
         async move {
-            // First, because this host's own address may have changed.
+            // Refresh this host's own address first, because it may have changed.
             own.look_for(&[Arc::clone(&published)]).await;
             let interface = &published.vip.as_ref()?.interface;
             let vips = Arc::clone(&lock(&own.vips));
             let found = match &own.managed {
                 Some((_, reach)) => reach.ask(interface, leader, &vips, within).await,
-                // Asking needs a capability that is dropped when vip-manager manages the address.
+                // Probing needs a capability that the daemon drops if vip-manager manages the VIP.
                 None => None,
             };
             match found {
                 Some(peer::Neighbours::Others(_) | peer::Neighbours::LeaderHost) => found,
-                // If Consul runs on another machine of that network, it counts as a neighbour that
-                // answers. A leader is deposed only after Consul has shown it as the leader during
-                // its silence, so Consul has answered in that time.
+                // Treat a store on another machine in that network as a neighbour that has replied.
+                // A leader is deposed only after the store has named it as leader since its
+                // heartbeats stopped, so the store has responded during that time.
                 Some(peer::Neighbours::Nobody | peer::Neighbours::Alone) | None => {
                     let store = own.store.answered_from();
                     store

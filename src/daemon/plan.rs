@@ -1,4 +1,5 @@
-//! Pure: decides how a group runs on this host, from the configuration and the number of groups.
+//! Pure: derives a group's lease parameters and election options from the configuration and the
+//! number of groups.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,26 +19,30 @@ use crate::config::{
 use crate::health::GroupCheck;
 use crate::runtime::checksum;
 
-/// What is the same for all groups of a process, for as long as it runs.
+/// The properties of this host that are the same for all groups and never change while the process
+/// runs.
 #[derive(Clone, Copy)]
 pub(super) struct Host<'a> {
-    /// The configuration at the start. Only settings that no reload can change may be read from it.
+    /// The configuration at startup. Read only those settings from it that a reload cannot change.
     pub(super) config: &'a Config,
-    /// The machine that this host runs on, if it vouches for leaders and relies on that.
+    /// This machine's ID, or `None` if vouching (keeping a leader alive through store outages) is
+    /// disabled or the machine has no ID.
     pub(super) machine: Option<MachineId>,
-    /// Whether the kernel can mute an address when its lease ends.
+    /// Whether the kernel supports the nftables fence, which drops a VIP's packets when its lease
+    /// ends.
     pub(super) has_fence: bool,
 }
 
-/// What follows from the number of groups in a process.
+/// The timing parameters that depend on the number of groups in a process.
 pub(super) struct Scale {
     pub(super) pacing: Arc<Pacing>,
-    /// The longer times that so many groups need, if they do.
+    /// Longer default values for the TTL and lock-delay, if the number of groups requires them.
     long_times: Option<LongTimes>,
 }
 
 impl Scale {
-    /// Returns the scale of a process that has started with `config`, and has these groups now.
+    /// Computes the timing parameters for a process that started with `config` and now runs
+    /// `groups`.
     pub(super) fn of(config: &Config, groups: &[Arc<Group>]) -> Self {
         Self {
             pacing: Arc::new(config.pacing_of(groups.len())),
@@ -46,29 +51,34 @@ impl Scale {
     }
 }
 
-/// How a group runs, from its start to its end.
+/// The parameters with which a group runs. They are fixed until the group is restarted.
 pub(super) struct GroupPlan {
-    /// The group as the configuration has it.
+    /// The group's settings as configured.
     pub(super) configured: Arc<Group>,
-    /// The same with the times that it runs with.
+    /// The group's settings with the effective TTL and lock-delay, which may be longer than the
+    /// defaults.
     pub(super) group: Arc<Group>,
     pub(super) pacing: Arc<Pacing>,
     pub(super) terms: LeaseTerms,
-    /// Whether its addresses are behind the fence, where there is one.
+    /// Whether the group's VIPs should be protected by the nftables fence, if the host has one.
     pub(super) wants_fence: bool,
-    /// The setting that rules a short lease out, if one does.
+    /// The setting that rules out the short lease of a fast takeover, if any.
     pub(super) obstacle: Option<ShortLeaseObstacle>,
-    /// The machine's options, without this host's contact and health: those are known when it starts.
+    /// The options of the election's state machine. This host's contact address and health are
+    /// filled in when the group starts.
     pub(super) options: Options,
-    /// The check that is polled for this group, although it is bound to the session: a session knows nothing of warnings, and a
-    /// leader that others vouch for outlasts it. A watched check is the same for all groups, and part of the host's health.
+    /// The Consul check to poll for this group, in addition to binding it to the session.
+    ///
+    /// Polling is needed because a session ignores warnings, and a leader supported by its peers
+    /// outlives its session. `None` if the check is watched instead, as part of the whole host's
+    /// health.
     pub(super) polled_check: Option<GroupCheck>,
-    /// The check that is bound to the session.
+    /// The ID of the Consul check that is bound to the session, if any.
     bound_check: Option<String>,
 }
 
 impl GroupPlan {
-    /// Returns the plan of a group that starts at this scale.
+    /// Computes the plan for a group that starts now, with the timing parameters in `scale`.
     pub(super) fn new(host: Host<'_>, scale: &Scale, configured: &Arc<Group>) -> Self {
         let group = match scale.long_times {
             Some(times) => times.apply(configured),
@@ -78,19 +88,22 @@ impl GroupPlan {
         Self::decide(host, pacing, Arc::clone(configured), group)
     }
 
-    /// Returns the group with each set of default times that a process may have given it.
+    /// Returns one copy of the group for each set of default timings that a previous process may
+    /// have used.
     pub(super) fn possible_times(&self) -> Vec<Arc<Group>> {
         let longer = LongTimes::all().map(|times| times.apply(&self.configured));
         let usual = Arc::clone(&self.configured);
         [usual].into_iter().chain(longer).collect()
     }
 
-    /// Returns the plan for one of the [`possible_times`](Self::possible_times).
+    /// Recomputes the plan with `group`, which must be one of the
+    /// [`possible_times`](Self::possible_times).
     pub(super) fn with_times(self, host: Host<'_>, group: Arc<Group>) -> Self {
         Self::decide(host, self.pacing, self.configured, group)
     }
 
-    /// Returns what the store has to know about the group. `contact` is where other hosts reach this one.
+    /// Returns the group's settings for the store client. `contact` is the address at which other
+    /// hosts reach this one.
     pub(super) fn binding_settings(
         &self,
         contact: watch::Receiver<Option<Contact>>,
@@ -124,7 +137,8 @@ impl GroupPlan {
             true => terms(config, &group),
             false => unfenced_terms(config, &group),
         };
-        // Hundreds of addresses that move together would each wait for a change of nftables.
+        // With hundreds of groups, skip the fence if the VIP's lifetime is protection enough.
+        // Otherwise each VIP of a mass failover would wait for its own nftables update.
         let wants_fence = pacing.allows_short_lease || !usual.kernel_suffices();
         let terms = match (
             host.has_fence && wants_fence,
@@ -181,11 +195,11 @@ fn addresses_id(group: &Group) -> Option<AddressesId> {
     (!sorted.is_empty()).then(|| AddressesId(checksum(&format!("{{{list}}}"))))
 }
 
-/// Returns what a session was created for, as text. The next process adopts the session only if its
-/// own text is the same. If not, the address that belonged to the session is removed, or expires,
-/// while the old lock-delay runs.
+/// Describes the settings that a session is created with. The next process adopts the session only
+/// if it computes the same text. Otherwise the session's VIP is removed, or expires, during the old
+/// lock-delay.
 ///
-/// The previous release must write the same text, byte for byte, or an upgrade costs a failover.
+/// The text must match that of the previous release byte for byte, or an upgrade causes a failover.
 pub(super) fn session_terms(config: &Config, group: &Group) -> String {
     let Session {
         ttl,
@@ -212,7 +226,8 @@ pub(super) fn session_terms(config: &Config, group: &Group) -> String {
     )
 }
 
-/// Returns the terms of a group's lease, as far as the configuration has them.
+/// Returns a group's lease parameters as configured, regardless of whether this host has the
+/// nftables fence.
 pub(crate) fn terms(config: &Config, group: &Group) -> LeaseTerms {
     let Session {
         lock_delay, ttl, ..
@@ -224,10 +239,11 @@ pub(crate) fn terms(config: &Config, group: &Group) -> LeaseTerms {
     }
 }
 
-/// Returns the lease parameters of a group on a host without the fence.
+/// Returns the lease parameters of a group on a host without the nftables fence.
 ///
-/// Only the VIP's lifetime ends a dead daemon's VIP there, so the lock-delay must outlast that
-/// lifetime. [`session_terms`] keeps the configured value, so that the session stays adoptable.
+/// On such a host, only the VIP's lifetime removes a dead daemon's VIP, so the lock-delay must
+/// exceed that lifetime. [`session_terms`] keeps the configured value, so that the session stays
+/// adoptable.
 pub(crate) fn unfenced_terms(config: &Config, group: &Group) -> LeaseTerms {
     match config.relies_on_kernel_lease() {
         true => LeaseTerms::managed(group.session.long_lock_delay(), group.session.ttl),
@@ -235,7 +251,8 @@ pub(crate) fn unfenced_terms(config: &Config, group: &Group) -> LeaseTerms {
     }
 }
 
-/// Returns the terms of a group on a host that can write direct lists.
+/// Returns the lease parameters of a group on a host that supports fast takeover, in which a
+/// standby takes the lock without waiting for the leader's session to end.
 pub(crate) fn direct_terms(group: &Group) -> LeaseTerms {
     let session = &group.session;
     LeaseTerms::managed(session.long_lock_delay(), session.ttl)
@@ -268,7 +285,8 @@ mod tests {
         config.unwrap()
     }
 
-    /// Returns the plan of the configuration's group on a host that has a fence and so many groups.
+    /// Returns the plan for the configured group on a host that has the nftables fence and runs
+    /// `groups` groups.
     fn plan(config: &Config, groups: usize) -> GroupPlan {
         let host = Host {
             config,

@@ -1,4 +1,4 @@
-//! Wires the election of one group to the questions who else has its addresses.
+//! Connects one group's election to the network probes that detect other machines using its VIPs.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -34,17 +34,18 @@ pub(super) struct GroupProbes {
     pub(super) prober: Arc<Prober>,
     pub(super) group: Arc<Group>,
     pub(super) others: Arc<Mutex<OtherMachines>>,
-    /// Wakes the VIP task.
+    /// Wakes the VIP task when the set of removed or newly configured VIPs changes.
     pub(super) marks_changed: Arc<Notify>,
     pub(super) new_address_check: NewAddressCheck,
     /// The MAC addresses that the group's other hosts had reported when a leader was last known.
     pub(super) host_macs: Arc<Mutex<BTreeMap<[u8; 6], ReplySource>>>,
-    /// `None` where this host does not ask for the addresses of its leader.
+    /// The results of probing the leader's VIPs. `None` if this host sends no such probes.
     pub(super) answers: Option<Arc<Mutex<LeaderWatch>>>,
 }
 
 impl GroupProbes {
-    /// Returns what asks for the VIP task, if the group has an address that it could leave out.
+    /// Returns the prober with which the VIP task detects VIPs that other machines use. `None` if
+    /// the group never leads without one of its VIPs.
     pub(super) fn duplicate_watch(&self, lock_delay: Duration) -> Option<Box<DuplicateWatch>> {
         Some(Box::new(DuplicateWatch {
             asker: self.asker().filter(|_| lock(&self.others).may_withhold())?,
@@ -145,7 +146,8 @@ impl Probes for GroupProbes {
     }
 
     fn note_marks(&self, removed: Option<&[IpAddr]>, new: &NewAddresses) {
-        // An address may pass from one list to the other. Under one lock, no other thread finds it on neither, and adds it.
+        // A VIP may move between the lists of removed and new VIPs. Update both under one lock, so
+        // that no other thread finds it on neither list and adds it.
         let (has_removed_changed, has_new_changed) = {
             let mut others = lock(&self.others);
             (others.note_removed(removed), others.note_new(new))
@@ -185,7 +187,7 @@ impl Probes for GroupProbes {
         let Some(answers) = &self.answers else { return };
         let mut report = LeaderReport::default();
         if snapshot.status.holder.is_none() {
-            // A standby that only reads the lock again keeps what it knows of its leader.
+            // A standby that is merely rereading the lock keeps its information about the leader.
             if lock(answers).leader().map(SessionId::as_str) != Some(UNKNOWN_LEADER) {
                 return;
             }

@@ -1,8 +1,8 @@
 //! Applier: applies a new configuration while the elections run, either completely or not at all.
 //!
-//! A reload can change the groups, the access to the store, the source of this host's health, the
-//! hooks, whether groups are spread, the address that serves the status, what the metrics say, and the
-//! format and level of the log. A group that has not changed keeps its session, lock and address.
+//! A reload can change the groups, the store's endpoints and credentials, the health checks, the
+//! hooks, `spread`, the status listen address, the level of detail of the metrics, and the log
+//! format and level. An unchanged group keeps its session, lock and VIPs.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -26,17 +26,17 @@ use crate::status::board::Board;
 use crate::systemd::{Notification, Systemd};
 use crate::vip::probe::Prober;
 
-/// The warnings of a reload that is done, or the reasons why it was refused.
+/// The result of a reload: its warnings on success, or the reasons why it was refused.
 type Outcome = Result<Vec<String>, Vec<String>>;
 
-/// Asks for a reload.
+/// A reload request from the control socket.
 pub(super) struct ReloadRequest {
-    /// Whether a new health check may fail.
+    /// Whether to reload even if a new health check fails (`--force`).
     pub(super) is_forced: bool,
     pub(super) tell: oneshot::Sender<Outcome>,
 }
 
-/// The settings in force, for the tasks that follow them.
+/// The active settings, as channels through which tasks see each reload.
 pub(super) struct Settings {
     pub(super) groups: watch::Sender<Vec<Arc<Group>>>,
     pub(super) has_machine_file: watch::Sender<bool>,
@@ -62,13 +62,14 @@ impl Settings {
             reclaim_after: watch::Sender::new(config.reclaim_after),
             listen: watch::Sender::new(config.listen),
             metrics: watch::Sender::new(config.metrics),
-            // Taken out, so that the copies of the first configuration do not keep them beyond a reload.
+            // Move the file contents out of `config`, so that its clones do not keep them in memory
+            // after a reload.
             texts: watch::Sender::new(std::mem::take(&mut config.texts)),
         }
     }
 
     fn replace(&self, config: &Config) {
-        // A group reads this when it starts.
+        // Update this before `groups`, because a new group reads it when it starts.
         self.has_machine_file.send_replace(config.has_machine_file);
         self.groups.send_replace(config.groups.clone());
         self.health_tls.send_replace(config.health_tls.clone());
@@ -76,7 +77,8 @@ impl Settings {
         self.hooks.send_replace(config.hooks.clone());
         self.spread.send_replace(config.spread);
         self.reclaim_after.send_replace(config.reclaim_after);
-        // An unchanged address keeps its connections.
+        // Notify only if the listen address has changed, because rebinding closes the open
+        // connections.
         self.listen
             .send_if_modified(|last| std::mem::replace(last, config.listen) != config.listen);
         self.metrics.send_replace(config.metrics);
@@ -84,13 +86,15 @@ impl Settings {
     }
 }
 
-/// What a reload reads and changes. `A` is the access to the store, ready for use.
+/// The state of the task that performs reloads. `A` is the store's endpoints and credentials, ready
+/// for use.
 pub(super) struct Reloading<A> {
     pub(super) reread: Reread,
     pub(super) in_force: Config,
-    /// `None` in a follower, whose VIPs no reload can change.
+    /// Probes new VIPs before a reload. `None` in Patroni mode, where a reload cannot change the
+    /// VIPs.
     pub(super) prober: Option<Arc<Prober>>,
-    /// May block.
+    /// Builds the store's endpoints and credentials from a new configuration. May block.
     pub(super) prepare: fn(&Config) -> Result<A, AccessError>,
     pub(super) replace: Box<dyn Fn(A) + Send + Sync>,
     pub(super) settings: Settings,
@@ -102,8 +106,8 @@ pub(super) struct Reloading<A> {
 }
 
 impl<A: Send + 'static> Reloading<A> {
-    /// Reloads at every signal and request, one after the other, for ever. If it is aborted at any point, one
-    /// configuration is in force as a whole.
+    /// Performs one reload at a time, for each SIGHUP and each request. Never returns. Aborting it
+    /// at any point cannot leave a configuration half applied.
     pub(super) async fn run(
         mut self,
         mut hangup: Signal,
@@ -123,7 +127,7 @@ impl<A: Send + 'static> Reloading<A> {
             info!("reading the configuration again");
             self.systemd.reloading();
             let (reread, prepare) = (Arc::clone(&self.reread), self.prepare);
-            // On another thread, because a disk may be slow and a lease cannot wait.
+            // Read on another thread, because a slow disk must not delay lease renewals.
             let reading = tokio::task::spawn_blocking(move || read(&reread, prepare));
             let is_forced = request.as_ref().is_some_and(|request| request.is_forced);
             let outcome = match reading.await {
@@ -177,12 +181,13 @@ impl<A: Send + 'static> Reloading<A> {
         self.in_force = config;
         self.refused.send_replace(None);
         info!("the configuration was reloaded");
-        // The standby may be reloaded next, and must know by then that it is the last one.
+        // If the new health check fails, wait for the handover before reporting success. The
+        // standby may be reloaded next, and must know by then that it is the last fit host.
         tokio::time::sleep(handover).await;
         Ok(failing)
     }
 
-    /// Says in the log and in the status why nothing was reloaded.
+    /// Reports in the log and in the status why a reload was refused.
     fn refuse(&self, why: &[String]) {
         for line in why {
             error!(target: TRANSITION, "{line}");

@@ -1,7 +1,7 @@
-//! Applier: refuses a reload that would replace all of a group's VIPs while another machine uses a
-//! new one.
+//! Applier: refuses a reload that would replace all of a group's VIPs while another machine uses
+//! one of the new VIPs.
 //!
-//! The election would keep that new VIP off, so the group would give up its VIPs for nothing.
+//! The election would not add that new VIP, so the group would give up its old VIPs for nothing.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -17,11 +17,12 @@ use crate::status::mistakes::list;
 use crate::status::snapshot::Snapshot;
 use crate::vip::probe::Prober;
 
-/// Probes the new VIPs of each group that would keep none of the VIPs that it serves.
+/// Probes the new VIPs of each group whose new configuration keeps none of the VIPs that it now
+/// serves.
 ///
 /// # Errors
 ///
-/// Returns one line for each such group in which another machine answers.
+/// Returns one message for each such group in which another machine replies for a new VIP.
 pub(super) async fn check(
     old: &Config,
     new: &Config,
@@ -48,12 +49,14 @@ pub(super) async fn check(
         if owner(group.vips.first()?).is_some_and(is_unchanged) {
             return None;
         }
-        // Our own hosts answer for a VIP that moves between two groups of this process.
+        // Skip VIPs that move between two groups of this process, because our own hosts would reply
+        // for them.
         let mut vips = group.vips.clone();
         vips.retain(|vip| owner(vip).is_none_or(|before| before.name() == group.name()));
         dropped_vips(&snapshot.borrow(), group, new.has_machine_file)?;
         let occupant = *prober.occupants(&vips, true).await.first()?;
-        // The reply may come from a host that has begun to lead with the new VIP meanwhile.
+        // Check again, because the reply may have come from one of our hosts that has meanwhile
+        // begun to lead with the new VIP.
         let dropped = dropped_vips(&snapshot.borrow(), group, new.has_machine_file)?;
         Some(format!(
             "{} would give up {} for a VIP that is in use: {occupant}; correct the file, or take \
@@ -66,11 +69,11 @@ pub(super) async fn check(
     refusals.is_empty().then_some(()).ok_or(refusals)
 }
 
-/// Returns the VIPs that the group serves, if `next` keeps none of them and may be refused for
-/// that.
+/// Returns the VIPs that the group now serves if its new configuration `next` keeps none of them,
+/// and otherwise `None`.
 ///
-/// A standby with `machine-file` is never refused, because the manual has it wait for the IP of a
-/// server that is still running.
+/// Also returns `None` on a standby with `machine-file`, because the manual's migration procedure
+/// lets such a standby wait for the IP of a server that is still running.
 fn dropped_vips(snapshot: &Snapshot, next: &Group, has_machine_file: bool) -> Option<Vec<IpAddr>> {
     let served = snapshot.served_addresses();
     let keeps_one = next.vips.iter().any(|vip| served.contains(&vip.address));

@@ -1,7 +1,8 @@
-//! Applier: keeps a reload from taking an address down with a health check that fails.
+//! Applier: prevents a reload from taking a VIP down by activating a health check that fails.
 //!
-//! Such a check comes into force only where another host leads, or could. A standby may be given the same file in the same
-//! moment, so a leader counts on it only once it would have become unfit by that.
+//! A failing check is accepted only if another host leads or could take over. A standby may be
+//! reloaded with the same file at the same moment, so a leader first waits long enough for that
+//! standby to become unfit, too.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,14 +19,16 @@ use crate::status::Role;
 use crate::status::board::Board;
 use crate::status::snapshot::Snapshot;
 
-/// How long a host that has become unfit may take to say so.
+/// How long a host that has become unfit may take to withdraw as a candidate.
 const TO_LEAVE: Duration = Duration::from_secs(2);
 
-/// The command waits little longer for its answer.
+/// The time limit for a reload. The `reload` command waits only slightly longer for its response.
 const LONGEST_RELOAD: Duration = Duration::from_secs(25);
 
-/// Tries the checks that have changed. Returns a warning for each that fails and how soon this host will have handed over,
-/// or the reasons to refuse the reload.
+/// Runs the health checks that a reload would change.
+///
+/// On success, returns a warning for each failing check, and how long this host will take to hand
+/// over. Otherwise returns the reasons for refusing the reload.
 pub(super) async fn try_checks(
     old: &Config,
     new: &Config,
@@ -55,7 +58,7 @@ pub(super) async fn try_checks(
     if waits {
         sleep(to_fall).await;
     }
-    // Only now, because this host may have begun to lead during the try.
+    // Evaluate the roles only now, because this host may have become leader while the checks ran.
     let needed = board.collect(|seen| {
         (is_needed(seen) && !(waits && has_standby(seen))).then(|| seen.about.group.clone())
     });
@@ -85,7 +88,7 @@ fn has_standby(seen: &Snapshot) -> bool {
     seen.role == Role::Leader && seen.status.trouble.is_none() && seen.has_standby()
 }
 
-/// Returns whether this host leads, or could do so while no other does.
+/// Returns whether this host leads, or is fit to lead while no other host does.
 fn needs_this_host(seen: &Snapshot) -> bool {
     let is_unfit = matches!(seen.status.health, Health::Bad(_) | Health::Drained)
         || seen.public_reason().is_some();
@@ -93,13 +96,15 @@ fn needs_this_host(seen: &Snapshot) -> bool {
     seen.role == Role::Leader || !(another_leads || is_unfit || seen.failed().is_some())
 }
 
-/// Returns why each new check of Consul fails, and the groups that would get it.
+/// Returns, for each newly configured Consul check that fails, the error and the groups that would
+/// use the check.
 async fn failing_check_ids<'a>(old: &Config, new: &'a Config) -> Vec<(String, BTreeSet<&'a str>)> {
     let (ids, groups): (Vec<_>, Vec<_>) = trial::new_check_ids(old, new).into_iter().unzip();
     if ids.is_empty() {
         return Vec::new();
     }
-    // With the new token, and on another thread, because it may read the system's trust store.
+    // Build a client with the new token. Do so on another thread, because it may read the system's
+    // trust store.
     let config = new.clone();
     let client =
         spawn_blocking(move || store::client(&config).map_err(|it| Chain(&it).to_string()));

@@ -1,6 +1,6 @@
-//! Reservations of addresses. Each address belongs to one group of this process at a time, and to
-//! no other process of this host. If a reload moves an address to another group, the first group
-//! removes it before the second one looks at it.
+//! Reserves each VIP for one group at a time, both within this process and against other processes
+//! on the host. If a reload moves a VIP to another group, the old group therefore removes it before
+//! the new group starts.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -13,16 +13,16 @@ use super::Error;
 use super::host::{HostLockGuard, HostLocks};
 use crate::config::Group;
 
-/// All reserved addresses. Clones share them.
+/// The set of VIPs that the groups of this process have reserved. Clones share the same set.
 #[derive(Clone, Debug)]
 pub(super) struct AddressReservations(Arc<watch::Sender<BTreeSet<IpAddr>>>);
 
-/// The addresses that one group has reserved, until this is dropped.
+/// One group's reservation of its VIPs, which is released on drop.
 #[derive(Debug)]
 pub(super) struct AddressReservation {
     reservations: AddressReservations,
     addresses: Vec<IpAddr>,
-    /// Locks against other processes of this host, if they can be used.
+    /// The host-wide locks that exclude other processes. Empty if such locks are unavailable.
     holds: Vec<HostLockGuard>,
 }
 
@@ -35,7 +35,7 @@ impl AddressReservations {
         self.0.borrow().contains(&address)
     }
 
-    /// Reserves all of these addresses, unless another group has one of them.
+    /// Reserves all of `addresses`, or returns `None` if another group has reserved any of them.
     pub(super) fn take(&self, addresses: &[IpAddr]) -> Option<AddressReservation> {
         let free = self.0.send_if_modified(|taken| {
             let free = addresses.iter().all(|address| !taken.contains(address));
@@ -51,7 +51,8 @@ impl AddressReservations {
         })
     }
 
-    /// Waits until no other group has any of these addresses, then reserves them all. Cancel safe.
+    /// Waits until none of `addresses` is reserved by another group, then reserves them all. Cancel
+    /// safe.
     pub(super) async fn wait(&self, addresses: &[IpAddr]) -> AddressReservation {
         let mut taken = self.0.subscribe();
         loop {
@@ -67,8 +68,8 @@ impl AddressReservations {
 }
 
 impl AddressReservation {
-    /// Keeps other processes of this host away from the group and its addresses until this is
-    /// dropped. Fails if another process already has one of them.
+    /// Takes the host-wide locks on the group and its VIPs, and holds them until the reservation is
+    /// dropped. Fails if another process holds any of them.
     pub(super) async fn hold(
         &mut self,
         presence: &Arc<HostLocks>,

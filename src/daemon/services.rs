@@ -1,5 +1,5 @@
-//! The start-up that an elector and a follower share: signals, host locks, the kernel, background
-//! checks, status, the control socket, reloads and systemd.
+//! The startup code shared by election mode and Patroni mode: signals, host locks, kernel access,
+//! background checks, status, the control socket, reloads and systemd.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -33,7 +33,7 @@ use crate::vip::probe::Prober;
 use crate::vip::shared_kernel::SharedKernel;
 use crate::{hooks, interfaces};
 
-/// A process that is starting.
+/// The process-wide services of a daemon, while it is starting up.
 pub(super) struct Services {
     pub(super) systemd: Systemd,
     pub(super) directory: RuntimeDirectory,
@@ -42,7 +42,8 @@ pub(super) struct Services {
     pub(super) settings: Settings,
     /// The background tasks. They are aborted when this set is dropped.
     pub(super) tasks: JoinSet<()>,
-    /// `None` if this process cannot lock anything against other processes of this host.
+    /// The locks that exclude other vip-elector processes on this host. `None` if they are
+    /// unavailable.
     pub(super) presence: Option<Arc<HostLocks>>,
     pub(super) reservations: AddressReservations,
     pub(super) disk: Disk,
@@ -57,7 +58,8 @@ pub(super) struct Services {
 }
 
 impl Services {
-    /// Handles signals from now on. Listens nowhere yet: a second process must fail at a lock, before it touches a socket.
+    /// Installs the signal handlers and creates the shared state. Opens no status or control socket
+    /// yet, because a duplicate process must fail at a lock before it touches those.
     pub(super) fn open(
         config: &mut Config,
         reread: Reread,
@@ -66,7 +68,7 @@ impl Services {
         let systemd = Systemd::find(|name| std::env::var_os(name));
         let shutdown = Shutdown::open(systemd.clone()).map_err(setup("signal handlers"))?;
         let hangup = signal(SignalKind::hangup()).map_err(setup("signal handlers"))?;
-        // From here on SIGHUP is handled, also one that came earlier.
+        // From here on SIGHUP is handled, including one that arrived during startup.
         unblock_hangup().map_err(|errno| setup("signal handlers")(errno.into()))?;
         let settings = Settings::take_from(config);
         let (snapshots, refused) = (watch::Sender::default(), watch::Sender::default());
@@ -100,7 +102,8 @@ impl Services {
         })
     }
 
-    /// Opens the access to the kernel, if there is a thread for the VIPs. Its tasks run there.
+    /// Opens the netlink and packet sockets, whose tasks run on `thread`. `thread` is `None` if
+    /// this process manages no VIPs.
     pub(super) async fn open_kernel(
         &mut self,
         config: &Config,
@@ -121,13 +124,15 @@ impl Services {
         Ok(())
     }
 
-    /// Starts to take VIPs that no group has reserved out of the fence.
+    /// Starts the task that removes unconfigured VIPs, left by an earlier process, from the
+    /// nftables fence.
     pub(super) fn clear_leftovers(&mut self) {
         let (locks, reservations) = (self.presence.clone(), self.reservations.clone());
         leftovers::start(&mut self.tasks, self.kernel.as_ref(), locks, reservations);
     }
 
-    /// Starts the checks of the hooks and of this host. Host reports go to `reporting`, if given.
+    /// Starts the periodic checks of the hooks and of this host. If `reporting` is given, this
+    /// host's reports are written to that store.
     pub(super) fn start_checks(
         &mut self,
         config: &Config,
@@ -137,7 +142,7 @@ impl Services {
         let (board, settings) = (&self.board, &self.settings);
         self.tasks
             .spawn(hooks::check(board.clone(), settings.hooks.subscribe()));
-        // A witness adds no routes.
+        // A witness never adds routes, so do not check them there.
         let routing = self
             .kernel
             .clone()
@@ -152,7 +157,7 @@ impl Services {
         ));
     }
 
-    /// Opens the control socket. A reload that is asked for there waits for [`Self::serve`].
+    /// Opens the control socket. Reload requests are queued until [`Self::serve`] is called.
     pub(super) async fn open_control(&mut self) {
         if let Some(control) = ControlSocket::open(&self.directory, &self.disk).await {
             self.tasks
@@ -160,8 +165,10 @@ impl Services {
         }
     }
 
-    /// Starts the rest. A reload makes its access to the store with `prepare`, and passes that to `replace`.
-    /// The caller must keep the returned tasks until it exits.
+    /// Starts the remaining tasks: the HTTP listener, systemd notifications and reloads. The caller
+    /// must keep the returned tasks until it exits.
+    ///
+    /// A reload builds the new store access with `prepare`, and activates it with `replace`.
     pub(super) fn serve<A: Send + 'static>(
         mut self,
         in_force: Config,
@@ -195,8 +202,8 @@ impl Services {
     }
 }
 
-/// Opens the locks against other processes of this host. If that fails, the daemon goes on without
-/// them.
+/// Sets up the locks that exclude other vip-elector processes on this host. On failure, logs a
+/// warning and returns `None`; the daemon runs without them.
 fn presence() -> Option<Arc<HostLocks>> {
     let opened = HostLocks::open().inspect_err(|error| {
         warn!(

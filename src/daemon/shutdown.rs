@@ -1,4 +1,4 @@
-//! Driver: takes an elector or a follower from the signal that stops it to its last hook.
+//! Driver: coordinates the daemon's shutdown, from the stop signal until the last hook has ended.
 
 use std::io;
 use std::sync::Arc;
@@ -14,14 +14,14 @@ use crate::systemd::{Notification, Systemd};
 use crate::vip::shared_kernel::SharedKernel;
 use crate::wording;
 
-/// How long the process waits, before it exits, to close connections to addresses that another host
-/// has taken over.
+/// How long the process waits before exiting, in order to close client connections to VIPs that
+/// another host has taken over.
 const CLIENTS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What the process has to do.
+/// The next shutdown action that the caller must take.
 pub(super) enum Order {
     Stop,
-    /// The stop takes too long, or a signal has come during it.
+    /// Exit immediately, because the shutdown has timed out or a second signal has arrived.
     LeaveAtOnce,
 }
 
@@ -29,7 +29,7 @@ pub(super) struct Shutdown {
     signals: Signals,
     systemd: Systemd,
     stop: Option<Stop>,
-    /// Set once the process has opened the kernel.
+    /// Access to the kernel's addresses. `None` during startup, and if the process manages no VIPs.
     pub(super) kernel: Option<Arc<SharedKernel>>,
 }
 
@@ -47,7 +47,8 @@ impl Shutdown {
         })
     }
 
-    /// Waits for the next order. Answer [`Order::Stop`] with [`Self::begin`]. Cancel safe.
+    /// Waits for a stop signal or a shutdown timeout. After [`Order::Stop`], the caller must call
+    /// [`Self::begin`]. Cancel safe.
     pub(super) async fn next_order(&mut self) -> Order {
         tokio::select! {
             signal = self.signals.next() => {
@@ -76,16 +77,17 @@ impl Shutdown {
         self.stop.is_some()
     }
 
-    /// Records that a group has ended.
+    /// Records that a group has ended, which restarts the shutdown timeout.
     pub(super) fn progress(&mut self) {
         if let Some(stop) = &mut self.stop {
             stop.progress(&self.systemd);
         }
     }
 
-    /// Waits for the kernel's pending work before an immediate exit. A process cannot exit while
-    /// one of its threads waits for a kernel lock, and a VIP that is removed meanwhile would stay
-    /// in the fence.
+    /// Waits for pending kernel operations before an immediate exit.
+    ///
+    /// A process cannot exit anyway while one of its threads waits for a kernel lock, and a VIP
+    /// that is removed meanwhile would otherwise stay in the nftables fence.
     pub(super) async fn settle(&self) {
         if let Some(SharedKernel {
             runtime,
@@ -98,7 +100,8 @@ impl Shutdown {
         }
     }
 
-    /// Waits for what is left when locks and addresses are released. Each hook has its own timeout.
+    /// Waits for client connections to be closed and for `hooks` to end, after the locks and VIPs
+    /// have been released. Each hook has its own timeout.
     pub(super) async fn finish(mut self, hooks: impl Future) {
         if let Some(stop) = &self.stop {
             stop.make_time_for_hooks(&self.systemd);

@@ -1,5 +1,6 @@
-//! Driver: the order of a stop, and its time limit. The limit counts anew whenever a group has ended, so that a host
-//! which is still handing over is not cut short, however many groups it has.
+//! Driver: the order in which groups stop at shutdown, and the shutdown timeout. The timeout
+//! restarts whenever a group ends, so a host that is still handing over many groups is not
+//! interrupted.
 
 use std::time::Duration;
 
@@ -9,26 +10,32 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::common::HANDOVERS;
 use crate::systemd::{Notification, Systemd};
 
-/// How long the leaders wait for the other groups. One that takes longer waits for the store.
+/// How long the groups that this host leads wait for the other groups to stop first. A group that
+/// takes longer is blocked on the store.
 const HEAD_START: Duration = Duration::from_secs(1);
 
-/// How long a stop may go on without any group ending. After that the process exits anyway: the session then
-/// ends in Consul by itself, and the address expires in the kernel, except with `--kernel-lease=off`.
+/// How long a shutdown may go on without any group ending. After that the process exits anyway: the
+/// session then expires in the store, and the VIP expires in the kernel, except with
+/// `--kernel-lease=off`.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// How much longer for each group, and the longest time. Many groups wait longer for Consul.
+/// The extra shutdown timeout per group, up to a total of `LONGEST_PATIENCE`. With many groups, the
+/// store responds more slowly.
 const PATIENCE_OF_GROUP: Duration = Duration::from_millis(5);
 const LONGEST_PATIENCE: Duration = Duration::from_secs(20);
 
-/// How much time systemd is asked for at least, and how often. It is the `TimeoutStopSec=` of the units: the hooks need
-/// what is left after the longest patience.
+/// The minimum timeout extension that is requested from systemd, at most once per `EXTENSION_PACE`.
+/// It equals the units' `TimeoutStopSec=`, which leaves time for the hooks after
+/// `LONGEST_PATIENCE`.
 const EXTENSION: Duration = Duration::from_secs(30);
 const EXTENSION_PACE: Duration = Duration::from_secs(1);
 
-/// Tells groups that they are not wanted any more: the `others`, and the `leaders` once those have ended.
+/// Stops the groups in which this host does not lead (`others`) first, and then those in which it
+/// does (`leaders`).
 ///
-/// The store refuses a handover to a host that is no candidate. So of two hosts that stop together, the first one to hand
-/// a lock over cannot get one. The leaders keep their addresses meanwhile.
+/// The store refuses a handover to a host that is not a candidate. So if two hosts stop together,
+/// the one that hands over first cannot receive a lock from the other. The leading groups keep
+/// their VIPs meanwhile.
 pub(super) async fn in_order<G>(
     leaders: &[watch::Sender<Option<G>>],
     others: &[watch::Sender<Option<G>>],
@@ -43,7 +50,8 @@ pub(super) async fn in_order<G>(
     dismiss(leaders).await;
 }
 
-/// Tells some groups at a time, so that the first ones go on meanwhile.
+/// Signals `groups` to stop, in batches. Yields after each batch, so that its groups can make
+/// progress.
 async fn dismiss<G>(groups: &[watch::Sender<Option<G>>]) {
     for some in groups.chunks(HANDOVERS) {
         for wanted in some {
@@ -53,7 +61,7 @@ async fn dismiss<G>(groups: &[watch::Sender<Option<G>>]) {
     }
 }
 
-/// A stop that has begun.
+/// The timeouts of a shutdown that is in progress.
 pub(super) struct Stop {
     patience: Duration,
     extension: Duration,
@@ -62,8 +70,9 @@ pub(super) struct Stop {
 }
 
 impl Stop {
-    /// Begins the stop of so many groups, each of which may wait for vip-manager for `removal_time`. Two hooks may still
-    /// have to run after the last one has ended.
+    /// Starts the timeout for stopping `groups` groups. Each may wait up to `removal_time` for
+    /// vip-manager to remove its VIP. Up to two hooks may still have to run after the last group
+    /// has ended.
     pub(super) fn of(groups: usize, hook_timeout: Duration, removal_time: Duration) -> Self {
         let more = PATIENCE_OF_GROUP.saturating_mul(u32::try_from(groups).unwrap_or(u32::MAX));
         let now = Instant::now();
@@ -75,14 +84,14 @@ impl Stop {
         }
     }
 
-    /// Asks systemd to wait for hooks that may take longer than the units allow.
+    /// Asks systemd to extend its stop timeout if the hooks may take longer than the units allow.
     pub(super) fn make_time_for_hooks(&self, systemd: &Systemd) {
         if self.extension > EXTENSION {
             systemd.tell(&Notification::ExtendTimeout(self.extension));
         }
     }
 
-    /// Records that a group has ended.
+    /// Records that a group has ended, which restarts the shutdown timeout and extends systemd's.
     pub(super) fn progress(&mut self, systemd: &Systemd) {
         self.progress_at = Instant::now();
         if self.progress_at >= self.extended_at + EXTENSION_PACE {
@@ -92,7 +101,8 @@ impl Stop {
     }
 }
 
-/// Returns when the stop has made no progress for too long; never without a stop. Cancel safe.
+/// Completes when the shutdown has made no progress for too long. Never completes if `stop` is
+/// `None`. Cancel safe.
 pub(super) async fn stalled(stop: Option<&Stop>) {
     match stop {
         Some(stop) => sleep_until(stop.progress_at + stop.patience).await,
@@ -106,7 +116,8 @@ mod tests {
 
     use super::*;
 
-    /// Returns how long a leader goes on after the stop has begun, beside a standby that needs so long to end.
+    /// Returns after how many milliseconds a leading group is told to stop, if a standby group
+    /// takes `millis` to end.
     async fn leader_beside_standby_of(millis: u64) -> u128 {
         let (leader, mut leads) = watch::channel(Some(()));
         let (standby, mut stands_by) = watch::channel(Some(()));

@@ -1,4 +1,5 @@
-//! Chooses the store. The rest of the daemon uses it only through [`Connection`].
+//! Selects the store backend, Consul or etcd. The rest of the daemon uses it only through
+//! [`Connection`].
 
 use vip_base::runtime_thread::RuntimeThread;
 use vip_store::access::StoreKind;
@@ -10,22 +11,24 @@ use vip_store::etcd::{self, EtcdConnection};
 use crate::config::Config;
 use crate::follow::Source;
 
-/// The connection to the store that the configuration names.
+/// The daemon's connection to the configured store.
 pub(super) type StoreConnection = AnyConnection;
 
-/// One group's access to that store.
+/// One group's handle on the store connection.
 pub(super) type GroupStore = <StoreConnection as Connection>::Group;
 
-/// The endpoints and credentials of a configuration, ready for use.
+/// The store's endpoints and credentials, ready for use.
 pub(super) type StoreAccess = <StoreConnection as Connection>::Access;
 
-/// The same store for a command, which uses it through [`Admin`](vip_store::admin::Admin).
+/// The store client for commands and background tasks, which use it through
+/// [`Admin`](vip_store::admin::Admin).
 pub(crate) type AdminClient = AnyAdmin;
 
 /// Why the endpoints or credentials of a configuration cannot be used.
 pub(crate) type AccessError = BuildError;
 
-/// Returns the daemon's connection, which has sent nothing yet. `thread` sends its requests, if there is one.
+/// Creates the daemon's store connection, without sending anything yet. If `thread` is given, the
+/// requests run on that thread.
 pub(super) fn connect(
     config: &Config,
     thread: Option<RuntimeThread>,
@@ -41,7 +44,7 @@ pub(crate) fn client(config: &Config) -> Result<AdminClient, AccessError> {
     client_on(config, None)
 }
 
-/// Returns where a follower learns who leads.
+/// Returns the client through which a daemon in Patroni mode learns who Patroni's leader is.
 pub(crate) fn source(config: &Config) -> Result<Source, AccessError> {
     Source::of(config, client(config)?).ok_or(BuildError::NoEndpoint)
 }
@@ -53,7 +56,7 @@ fn client_on(config: &Config, thread: Option<RuntimeThread>) -> Result<AdminClie
     })
 }
 
-/// Prepares what requests to the store need, without connecting. May block.
+/// Prepares the store's endpoints, TLS settings and credentials, without connecting. May block.
 pub(super) fn access(config: &Config) -> Result<StoreAccess, AccessError> {
     Ok(match config.store {
         StoreKind::Consul => {

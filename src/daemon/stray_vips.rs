@@ -10,13 +10,14 @@ use crate::config::Group;
 use crate::status::board::Board;
 use crate::vip::probe::Manager;
 
-/// Since when this host has had the VIP of a group that another host leads, by group.
+/// For each group that another host leads, the time since which its VIP has nevertheless been on
+/// this host.
 #[derive(Default)]
 pub(super) struct StrayVips(BTreeMap<String, Timestamp>);
 
 impl StrayVips {
-    /// Reads this host's addresses. Returns the VIPs that vip-manager has had enough time to
-    /// remove, by group.
+    /// Checks this host's addresses, and returns by group the VIPs that vip-manager should have
+    /// removed by now.
     pub(super) fn update(
         &mut self,
         now: Timestamp,

@@ -1,11 +1,10 @@
-//! Applier: runs one group as the newest configuration describes it.
+//! Applier: runs one group according to the latest configuration.
 //!
-//! Each group has one such task, spawned by `groups`. The configuration may change at any time. The
-//! running `GroupRuntime` is then asked to stop and releases everything in order. After that a new
-//! one starts; if the group was removed, the task ends. A runtime that fails is started again after
-//! a growing pause, without disturbing other groups. If the task is aborted, the effect is that of
-//! a killed process: the address expires in the kernel, except with `--kernel-lease=off`, and the
-//! session ends in Consul.
+//! `groups` spawns one such task per group. When the configuration changes, the running
+//! `GroupRuntime` is stopped cleanly and a new one is started; if the group was removed, the task
+//! ends. A runtime that fails is restarted with exponential backoff, without affecting other
+//! groups. Aborting the task has the same effect as killing the process: the VIP expires in the
+//! kernel, except with `--kernel-lease=off`, and the session expires in the store.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -30,14 +29,15 @@ use crate::status::counters::{AddressCounters, HookRuns};
 use crate::status::snapshot::{About, Snapshot};
 use crate::status::takeover::{self, Obstacles};
 
-/// The pause after the first failure. Each further failure doubles it.
+/// The delay before restarting a group after its first failure. Each further failure doubles it.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 
-/// The longest pause. A group that has run for longer than this starts again with the first pause.
+/// The maximum restart delay. The backoff is reset if a group has run for longer than this.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 
-/// How long a leader whose configuration has changed goes on, so that the standbys start over first; and how much
-/// longer if none of them is ready by then. Thousands of groups take that long.
+/// How long a leader delays its restart after a configuration change, so that the standbys restart
+/// first. If no standby is back by then, it waits for up to `STANDBYS_LATE` more, which thousands
+/// of groups can need.
 const STANDBYS_FIRST: Duration = Duration::from_secs(2);
 const STANDBYS_LATE: Duration = Duration::from_secs(20);
 
@@ -46,28 +46,29 @@ const STANDBYS_LATE: Duration = Duration::from_secs(20);
 pub(super) enum FailurePolicy {
     /// The group is started again.
     IsTriedAgain,
-    /// The process ends, because it has no other group and never will.
+    /// The process exits. This applies if it has a single group and no configuration directory that
+    /// could add more.
     EndsTheProcess,
 }
 
-/// Runs one group for as long as the configuration has it.
+/// Runs and restarts one group until it is removed from the configuration.
 pub(super) struct GroupSupervisor {
     name: String,
     common: Arc<ProcessContext>,
     failing: FailurePolicy,
     wanted: watch::Receiver<Option<Arc<Group>>>,
     snapshot_tx: watch::Sender<Snapshot>,
-    /// The first attempt to take the group, until it is waited for.
+    /// The pending first attempt to take the group's lock file. `None` once it has been awaited.
     claim: Option<Claim>,
     ownership: Option<Ownership>,
-    /// The plan of the first runtime, until that is prepared.
+    /// The plan for the first runtime, until `prepare` consumes it.
     first_plan: Option<Box<GroupPlan>>,
-    /// The first runtime, created before any group starts.
+    /// The first runtime, which `prepare` creates before any group starts and `run` consumes.
     first: Option<Box<GroupRuntime>>,
 }
 
 impl GroupSupervisor {
-    /// Begins to take the group on this host.
+    /// Creates the supervisor, and starts taking the group's lock file in the background.
     pub(super) fn new(
         common: Arc<ProcessContext>,
         plan: GroupPlan,
@@ -89,13 +90,15 @@ impl GroupSupervisor {
         }
     }
 
-    /// Prepares the first runtime, so that groups which start together are all prepared before any
-    /// of them runs. What cannot be prepared now is tried again later. Returns the error if that is
-    /// because another process runs for the group.
+    /// Creates the group's first runtime, so that groups which start together are all prepared
+    /// before any of them runs.
+    ///
+    /// A failure is normally left for `run` to retry. Returns `Ok(Some(error))` if the cause is
+    /// that another process already runs the group.
     ///
     /// # Errors
     ///
-    /// If a failure of the group ends the process.
+    /// Fails if the group fails and the failure policy is to exit the process.
     pub(super) async fn prepare(&mut self) -> Result<Option<Error>, Error> {
         if let Some(plan) = self.first_plan.take()
             && let Some(reservation) = self.common.reservations.take(&plan.group.addresses())
@@ -104,36 +107,35 @@ impl GroupSupervisor {
                 Ok(member) => self.first = Some(Box::new(member)),
                 Err(error) if self.failing == FailurePolicy::EndsTheProcess => return Err(error),
                 Err(taken @ Error::AlreadyRunning(_)) => return Ok(Some(taken)),
-                // It will fail again in `run`, which logs it.
+                // Ignore the error here: it will recur in `run`, which logs it.
                 Err(_) => {}
             }
         }
         Ok(None)
     }
 
-    /// Returns the group's lock in Consul, if the group is ready to run, and no other process of this host can
-    /// run for it.
+    /// Returns a handle for reading the group's lock in the store ahead of time. `None` unless the
+    /// group is prepared and no other process on this host can run it.
     pub(super) fn lock(&self) -> Option<ProvenLock> {
         self.ownership.as_ref().filter(|it| it.is_exclusive())?;
         Some(self.first.as_ref()?.lock.clone())
     }
 
-    /// Returns whether the group goes on with the session of the previous process.
+    /// Returns whether the group will adopt the previous process's session.
     pub(super) fn is_adopting(&self) -> bool {
         let before = self.first.as_ref().map(|first| &first.previous_session);
         matches!(before, Some(PreviousSession::Adoptable { .. }))
     }
 
-    /// Returns the name of the group.
     pub(super) fn name(&self) -> &str {
         &self.name
     }
 
-    /// Runs until the group is removed from the configuration.
+    /// Runs the group until it is removed from the configuration.
     ///
     /// # Errors
     ///
-    /// If a failure of the group ends the process.
+    /// Fails if the group fails and the failure policy is to exit the process.
     pub(super) async fn run(&mut self) -> Result<(), Error> {
         let mut pause = FIRST_PAUSE;
         loop {
@@ -153,7 +155,7 @@ impl GroupSupervisor {
             self.log_failure(&failure, pause);
             tokio::select! {
                 () = Box::pin(sleep(pause)) => pause = (pause * 2).min(LONGEST_PAUSE),
-                // A changed group starts as if it had never failed.
+                // A configuration change restarts the group at once and resets the backoff.
                 _ = self.wanted.changed() => pause = FIRST_PAUSE,
             }
         }
@@ -161,7 +163,7 @@ impl GroupSupervisor {
 
     /// Runs the group until its configuration changes.
     async fn run_until_changed(&mut self, group: &Arc<Group>) -> Result<(), Error> {
-        // Everything is boxed, because a task is as large as all that it ever holds.
+        // Box the large futures, because a task permanently occupies the size of its largest state.
         let member = match self.first.take() {
             Some(member) => *member,
             None => {
@@ -177,7 +179,7 @@ impl GroupSupervisor {
         tokio::select! {
             ended = &mut running => {
                 ended?;
-                // It ended without being asked to.
+                // The runtime ended without being asked to stop.
                 Err(Error::Crashed(self.name.clone()))
             }
             whose = foreign => {
@@ -248,7 +250,8 @@ impl GroupSupervisor {
             .await
     }
 
-    /// Reserves the group's addresses. Returns `None` if the configuration changes meanwhile.
+    /// Reserves the group's VIPs, waiting for other groups to release them. Returns `None` if the
+    /// configuration changes meanwhile.
     async fn reservation(&mut self, group: &Group) -> Option<AddressReservation> {
         let addresses = group.addresses();
         if let Some(reservation) = self.common.reservations.take(&addresses) {
@@ -263,7 +266,7 @@ impl GroupSupervisor {
         }
     }
 
-    /// Plans the group anew, and creates another runtime for it.
+    /// Computes a new plan for the group, resets its status, and creates a new runtime.
     async fn begin_again(
         &mut self,
         group: &Arc<Group>,
@@ -298,7 +301,7 @@ impl GroupSupervisor {
     }
 }
 
-/// Returns what is known of a group before it runs.
+/// Returns the static description of a group for its status snapshot.
 pub(super) fn about(common: &ProcessContext, plan: &GroupPlan) -> About {
     let group = &plan.configured;
     About {

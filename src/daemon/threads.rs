@@ -1,9 +1,9 @@
-//! Applier: the tokio runtimes, with all threads that they will ever have, and the heap that these use.
+//! Applier: creates the tokio runtimes, starts all of their threads up front, and tunes the heap.
 //!
-//! These threads do work that may block: they access disks, look up names and start programs. Later
-//! the kernel may refuse new threads (`TasksMax=`, a container's limit, a full process table), and
-//! tokio panics if it has no thread and cannot start one. So all threads start before anything else
-//! does, and none of them ends.
+//! The threads do blocking work: disk access, DNS lookups and spawning programs. Later on, the
+//! kernel may refuse new threads (`TasksMax=`, a container's limit, a full process table), and
+//! tokio panics if it has no thread and cannot start one. So all threads are started first, and
+//! none ever exits.
 
 use std::io;
 use std::sync::mpsc::channel;
@@ -20,41 +20,48 @@ use vip_netlink::heap;
 use crate::config::Config;
 use crate::process::privileges;
 
-/// The number of threads. Each kind of work that may hang has its share, so that nothing else waits
-/// for it: four for name lookups (`store/src/names.rs`), one to start commands (`command.rs`), one for
-/// the token file, one for the configuration and one for the programs of hooks. The last one is left for short work.
+/// The number of blocking threads. Each kind of work that may hang has its own share, so that it
+/// cannot block other work: four for DNS lookups (`store/src/names.rs`), and one each for spawning
+/// commands (`command.rs`), the token file, the configuration and checking hook programs. The last
+/// thread is left for short jobs.
 const COUNT: usize = 9;
 
-/// How long to wait for the threads to run. A thread that the kernel allows runs at once, except on
-/// a very busy host.
+/// How long to wait for each thread to start. Threads normally start at once, except on a very busy
+/// host.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Every second task to run is one that another thread has woken, if there is any. An answer from the store
-/// comes that way in a process with hundreds of groups, and would otherwise wait for all that is due.
+/// Makes tokio check for tasks woken by other threads on every second poll. With hundreds of
+/// groups, store responses arrive from another thread, and would otherwise queue behind all local
+/// tasks.
 const OTHER_THREADS_EVERY: u32 = 2;
 
-/// Longer than any host runs.
+/// A thread keep-alive that is effectively infinite.
 const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
-/// The shortest pause between two trims of the heap, and how many times longer it is at least than the last trim.
+/// The minimum interval between heap trims. The interval is also at least `TRIM_REST` times the
+/// duration of the last trim.
 const TRIM_INTERVAL: Duration = Duration::from_secs(1);
 const TRIM_REST: u32 = 1000;
 
-/// The threads beside that of the elections. A reload does not change them.
+/// The threads that run alongside the main thread, which runs the elections. A reload does not
+/// change them.
 pub(super) struct WorkerThreads {
-    /// Talks to the store and to the other hosts, if there are too many groups to do that in between.
+    /// Handles communication with the store and the other hosts. `None` unless there are too many
+    /// groups to do that on the main thread.
     pub(super) network: Option<RuntimeThread>,
-    /// Adds, prolongs, announces and removes the addresses. It stands still while something holds rtnl.
+    /// Adds, refreshes, announces and removes the VIPs. It stalls while the kernel's rtnl lock is
+    /// held. `None` if this process manages no VIPs.
     pub(super) addresses: Option<RuntimeThread>,
 }
 
 impl WorkerThreads {
-    /// Starts those that this configuration needs.
+    /// Starts the worker threads that `config` needs.
     pub(super) fn start(config: &Config) -> io::Result<Self> {
         let are_needed = config.pacing().has_worker_threads;
         let network =
             || RuntimeThread::start("network", runtime()?, privileges::drop_thread_capabilities);
-        // It keeps the capabilities. Its second thread closes packet sockets, and records addresses on old kernels.
+        // The VIP thread keeps its capabilities. Its one blocking thread closes packet sockets and,
+        // on old kernels, records the added VIPs on disk.
         let addresses = || RuntimeThread::start("addresses", runtime_with(1)?, || ());
         Ok(Self {
             network: are_needed.then(network).transpose()?,
@@ -63,17 +70,18 @@ impl WorkerThreads {
     }
 }
 
-/// Keeps the heap from growing by its holes. Call it before the first thread starts.
+/// Configures the allocator to limit heap fragmentation. Call this before the first thread starts.
 pub(crate) fn set_up_heap(config: &Config) {
     heap::return_large_blocks();
-    // Fewer groups need little memory, and their leases may be too short to wait for another thread.
+    // Share one heap only with many groups. Fewer groups need little memory, and their leases may
+    // be too short to wait for another thread's heap lock.
     if config.pacing().has_worker_threads {
         heap::share_among_threads();
     }
 }
 
-/// Keeps a large process's memory at what it needs now, instead of the most that it has ever needed. Runs for as long as it
-/// is polled.
+/// Periodically returns free heap memory to the kernel, so that a process with many groups does not
+/// stay at its peak size. Runs until the future is dropped.
 pub(super) async fn trim_heap() {
     loop {
         let begun = clock::worked();
@@ -83,11 +91,11 @@ pub(super) async fn trim_heap() {
     }
 }
 
-/// Creates a runtime, and starts its threads.
+/// Creates a tokio runtime, and starts all of its blocking threads.
 ///
 /// # Errors
 ///
-/// When the kernel refuses one of them.
+/// Fails if the kernel refuses to start a thread.
 pub(super) fn runtime() -> io::Result<Runtime> {
     runtime_with(COUNT)
 }
@@ -100,7 +108,8 @@ fn runtime_with(count: usize) -> io::Result<Runtime> {
         .max_blocking_threads(count)
         .thread_keep_alive(FOR_EVER)
         .build()?;
-    // Tokio panics if its first thread is refused, and does not report that a later one was.
+    // Check the limit ourselves: tokio panics if its first thread is refused, and stays silent if a
+    // later one is.
     check_thread_limit(count)?;
     let all = Arc::new(Barrier::new(count));
     let (started, starts) = channel();
@@ -108,8 +117,8 @@ fn runtime_with(count: usize) -> io::Result<Runtime> {
         let (all, started) = (Arc::clone(&all), started.clone());
         runtime.spawn_blocking(move || {
             let _ = started.send(());
-            // Blocks the thread: if it were free, it would take the next job, and tokio would start
-            // no other thread.
+            // Keep this thread busy. An idle thread would take the next job, and tokio would then
+            // not start a new one.
             all.wait();
         });
     }

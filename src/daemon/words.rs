@@ -1,4 +1,5 @@
-//! Driver: reads from the store what the hosts say about themselves, while somebody looks at the page.
+//! Driver: reads from the store why other hosts cannot lead, but only while a client has the status
+//! page open.
 
 use std::time::Duration;
 
@@ -8,14 +9,14 @@ use vip_store::admin::{Admin, Instance};
 
 use crate::status::words::HostReasons;
 
-/// How long it waits after each read, and how much longer for each record that it has read: to read
-/// thousands keeps the elections waiting for milliseconds.
+/// The pause after each read. It grows by `PACE_PER_RECORD` per record, because parsing thousands
+/// of records delays the elections by milliseconds.
 const PACE: Duration = Duration::from_secs(5);
 const PACE_PER_RECORD: Duration = Duration::from_millis(10);
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Reads for as long as it is polled.
+/// Reads the hosts' reasons whenever the status page requests them, until the future is dropped.
 pub(super) async fn run(words: HostReasons, store: impl Admin) {
     loop {
         words.wanted().await;

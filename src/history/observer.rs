@@ -1,4 +1,5 @@
-//! Finds the moves and their causes in what one group sees anyway.
+//! Derives leader changes and their causes from a group's status updates, without extra requests to
+//! the store.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -14,24 +15,26 @@ use vip_store::history::{Event, MOVES, Move, Sign};
 use super::Histories;
 use crate::wording;
 
-/// Consul does not say which check has ended a session. One that is found failing so soon afterwards is named.
+/// A health check that is found failing within this time after a lost session is recorded as the
+/// likely cause. Consul does not report which check ended a session.
 const SOON: Duration = Duration::from_secs(5);
 
-/// What one group remembers from one move to the next.
+/// The state that one group keeps in order to explain its next leader change.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MoveObserver {
-    /// Where an elector's events go. A follower has none.
+    /// The queue for history events. `None` in Patroni mode, which writes no history to the store.
     histories: Option<Arc<Histories>>,
-    /// The last leader, and when it was first seen.
+    /// The name of the most recent leader, and when it was first seen leading.
     leader: Option<(String, SystemTime)>,
     sign: Sign,
-    /// Whether this host leads, and the address is not up yet.
+    /// Whether this host has become leader, but its VIP is not up yet.
     is_beginning: bool,
-    /// When the store has taken the lock from this host, until a failing check is found.
+    /// When this host lost the lock in the store. Cleared once a failing check has been recorded as
+    /// the cause.
     lost_at: Option<SystemTime>,
     /// The index of the switchover request in the last read of the group.
     pub(crate) request: Option<u64>,
-    /// What a follower has seen, newest last.
+    /// The leader changes seen in Patroni mode, newest last.
     pub(crate) followed: Vec<Move>,
 }
 
@@ -40,7 +43,8 @@ impl MoveObserver {
         self.histories = Some(Arc::clone(histories));
     }
 
-    /// Returns the moves for the page, newest last; `None` until they have been read.
+    /// Returns the group's leader changes for the status page, newest last. `None` until they have
+    /// been read from the store.
     pub(crate) fn all(&self, group: &str) -> Option<Vec<Move>> {
         match &self.histories {
             Some(histories) => histories.ask(group),
@@ -48,7 +52,8 @@ impl MoveObserver {
         }
     }
 
-    /// Notes the state of the lock, before the election knows it.
+    /// Records the state of the lock from a store response, before the election processes that
+    /// response.
     pub(crate) fn see_lock(&mut self, state: &LockState) {
         self.sign = self.sign.max(match state {
             LockState::Held { .. } | LockState::NotALock { .. } => Sign::None,
@@ -56,7 +61,8 @@ impl MoveObserver {
             LockState::Missing => Sign::Lost,
             LockState::Abandoned { value, .. } if value == FORCED => Sign::Forced,
             LockState::Abandoned { value, .. } => {
-                // The key may have said so for long, so any move on record counts more.
+                // The key may have named this leader for a long time. Use the epoch, so that any
+                // recorded leader change takes precedence.
                 self.see_leader(value, SystemTime::UNIX_EPOCH);
                 Sign::Lost
             }
@@ -72,7 +78,8 @@ impl MoveObserver {
         }
     }
 
-    /// Notes a step of the election. `is_up` says that the address is up, or is vip-manager's business.
+    /// Records any history events in the status change from `before` to `after`. `is_up` is true if
+    /// the VIP is up on this host, or is managed by vip-manager.
     pub(crate) fn see_step(
         &mut self,
         (group, host): (&str, &str),
@@ -99,7 +106,8 @@ impl MoveObserver {
         }
         if let Some((leader, silence)) = &after.deposed {
             self.sign = self.sign.max(Sign::Silent);
-            // Another host may take the free lock, and sees no difference from a release.
+            // Record that we deposed the leader. Another host may take the freed lock, and could
+            // not tell this from a normal release.
             if !leads {
                 note(Event::Deposed {
                     leader: leader.value.clone(),
@@ -108,7 +116,8 @@ impl MoveObserver {
             }
         }
         self.is_beginning |= leads && !led;
-        // A leader that could not add the address is on record, too: its successor names it.
+        // Also record a leader that stepped down before its VIP was up, because its successor's
+        // entry refers to it.
         if self.is_beginning && (is_up || !leads) {
             (self.is_beginning, self.lost_at) = (false, None);
             let (after, sign) = (self.leader.replace((host.to_owned(), at)), self.sign);
@@ -135,7 +144,8 @@ impl MoveObserver {
         }
     }
 
-    /// Notes whom a follower takes for the leader. The first one that it sees may have led for long.
+    /// Records the current leader in Patroni mode. The first leader seen is not recorded as a
+    /// change, because it may have led for a long time.
     pub(crate) fn follow(&mut self, at: SystemTime, leader: Option<&str>) {
         let Some(to) = leader else { return };
         if let Some((from, _)) = self.leader.take_if(|(last, _)| last != to) {
@@ -153,7 +163,8 @@ impl MoveObserver {
     }
 }
 
-/// Returns what only the host knows that has stopped leading.
+/// Returns the history event that explains why `host` stopped leading. `None` for causes that other
+/// hosts can see for themselves.
 fn ended(host: &str, ending: &Ending, request: Option<u64>) -> Option<Event> {
     let store = wording::store().name;
     Some(Event::Ended(match ending {
@@ -166,7 +177,8 @@ fn ended(host: &str, ending: &Ending, request: Option<u64>) -> Option<Event> {
             wording::of_core(why)
         ),
         Ending::Unhealthy(why) => {
-            // Consul may refuse a session before the check is seen to fail.
+            // The text may be Consul's refusal of a session, which can arrive before the check is
+            // seen failing, so summarize it.
             let why = Explanation::summary_of(&why.text, &why.causes);
             format!("{host} was not healthy: {why}")
         }

@@ -1,4 +1,4 @@
-//! Applier: reads how much room a file system has, and whether it takes writes.
+//! Applier: reads a file system's free space, and whether it is writable.
 
 use std::path::Path;
 
@@ -6,17 +6,18 @@ use nix::sys::statvfs::{FsFlags, statvfs};
 
 #[derive(Clone, Copy)]
 pub(crate) struct Disk {
-    /// Zero, too, if no further file can be created.
+    /// The available space. Also zero if the file system has run out of inodes.
     pub(crate) free_bytes: u128,
     pub(crate) is_read_only: bool,
 }
 
 impl Disk {
-    /// Reads the file system that has a folder, or on which it would be created. May block.
+    /// Reads the file system that contains `folder`, or on which `folder` would be created. May
+    /// block.
     pub(crate) fn of(folder: impl AsRef<Path>) -> Option<Self> {
         let mut folders = folder.as_ref().ancestors();
         let disk = folders.find_map(|folder| statvfs(folder).ok())?;
-        // A file system without a limit reports zero in total.
+        // A file system without a size limit reports a total of zero blocks.
         let free_bytes = match disk.blocks() {
             _ if disk.files() > 0 && disk.files_available() == 0 => 0,
             0 => u128::MAX,

@@ -1,4 +1,4 @@
-//! Applier: finds this machine's program etcd, and reads a version of etcd wherever it was printed.
+//! Applier: finds the etcd binary on this machine, and parses etcd version numbers.
 
 use std::fmt;
 use std::os::unix::fs::MetadataExt;
@@ -7,15 +7,18 @@ use std::process::{Command, Stdio};
 
 use nix::unistd::User;
 
-/// The name of etcd's unit, of its user, and of the group that may read the key.
+/// The name of the private etcd's systemd unit, of its user, and of the Unix group that may read
+/// its TLS key.
 pub(crate) const ETCD: &str = "vip-elector-etcd";
 
-/// Returns the program that the unit would start. Its shell passes over those that its user may not run.
+/// Returns the etcd binary that the systemd unit would start: the first one on the path that the
+/// unit's user may execute.
 pub(crate) fn program() -> Option<PathBuf> {
     installed().find(|path| may_run(path))
 }
 
-/// Returns the program that root's shell finds, if the unit passes it over, as after a `cp` under a strict umask.
+/// Returns the first etcd binary on the path if the unit's user may not execute it, as happens
+/// after a `cp` under a strict umask.
 pub(crate) fn closed_program() -> Option<PathBuf> {
     installed().next().filter(|path| !may_run(path))
 }
@@ -25,7 +28,9 @@ fn installed() -> impl Iterator<Item = PathBuf> {
     paths.filter(|path| path.is_file())
 }
 
-/// Judges by the modes of the file and its folders. Only root could try it, and the user does not exist before the first `join`.
+/// Returns whether etcd's user may execute `path`, judging by the modes of the file and its
+/// directories. Only root could test this directly, and the user does not exist before the first
+/// `join`.
 fn may_run(path: &Path) -> bool {
     let user = User::from_name(ETCD).ok().flatten();
     let target = path.canonicalize().unwrap_or_default();
@@ -40,7 +45,8 @@ fn may_run(path: &Path) -> bool {
     })
 }
 
-/// Returns the version of the unit's program, or why it is not known.
+/// Returns the version of the etcd binary that the systemd unit would start, or why it cannot be
+/// determined.
 pub(crate) fn installed_version() -> Result<Version, String> {
     let mut command = Command::new(program().ok_or("it is not installed")?);
     let output = command.arg("--version").stdin(Stdio::null()).output();
@@ -59,12 +65,13 @@ pub(crate) struct Version {
     pub(crate) patch: u32,
 }
 
-/// The first two numbers of a version. etcd only works beside, and upgrades to, a neighbouring series.
+/// The major and minor number of an etcd version. etcd can only run alongside, and upgrade to, an
+/// adjacent minor version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Series(pub(crate) u32, pub(crate) u32);
 
 impl Version {
-    /// Reads `3.5.16` or `3.6.0-rc.1`.
+    /// Parses a version such as `3.5.16` or `3.6.0-rc.1`.
     pub(crate) fn read(text: &str) -> Option<Self> {
         let mut numbers = text.split(['.', '-']).map_while(|part| part.parse().ok());
         Some(Self {
@@ -83,7 +90,8 @@ impl Series {
         Self(self.0, self.1.saturating_sub(1))
     }
 
-    /// Says how to get this series on any system. systemd prefers that folder to the distribution's.
+    /// Returns distribution-independent instructions for installing this minor version. They use
+    /// `/usr/local/bin`, which systemd searches before the distribution's directories.
     pub(crate) fn how_to_install(self) -> String {
         format!(
             "copy the program etcd from the etcd project's newest release {self}.x to /usr/local/bin with `sudo install`"

@@ -5,12 +5,14 @@ use std::path::Path;
 
 pub(crate) const CONF: &str = "/etc/keepalived/keepalived.conf";
 
-/// Returns whether its service runs. The daemon's sandbox hides the process, but not this link, and reading it waits for nothing.
+/// Returns whether `keepalived.service` is running. This checks systemd's invocation link, which
+/// never blocks and, unlike the process, is visible in the daemon's sandbox.
 pub(crate) fn runs() -> bool {
     Path::new("/run/systemd/units/invocation:keepalived.service").is_symlink()
 }
 
-/// Returns every address in its file, unless it only balances load.
+/// Returns every IP address in `keepalived.conf`, or none if the file has no `vrrp_instance` and so
+/// only configures load balancing.
 pub(crate) fn named_addresses() -> Vec<IpAddr> {
     let bytes = vip_base::file::read(CONF).unwrap_or_default();
     match String::from_utf8_lossy(&bytes) {

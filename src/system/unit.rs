@@ -1,4 +1,4 @@
-//! Applier: asks systemd about units.
+//! Applier: queries systemd units through `systemctl show`.
 
 use std::path::Path;
 
@@ -20,7 +20,8 @@ pub(crate) fn has_systemd() -> bool {
     Path::new("/run/systemd/system").exists()
 }
 
-/// Returns the units with these names. A pattern finds no unit that is neither started nor enabled.
+/// Returns the units that match `names`. A glob pattern matches only units that are started or
+/// enabled.
 pub(crate) fn show(names: &[&str]) -> Result<Vec<Unit>, String> {
     let shown = super::output_of(&[&["systemctl", "show", PROPERTIES, "--"], names].concat())
         .map_err(|error| format!("systemctl cannot be started: {error}"))?;
@@ -30,18 +31,19 @@ pub(crate) fn show(names: &[&str]) -> Result<Vec<Unit>, String> {
     }
 }
 
-/// Returns whether systemd says that it has no such unit.
+/// Returns whether systemd reports that the unit does not exist.
 pub(crate) fn is_missing(name: &str) -> bool {
     Unit::named(name).is_some_and(|unit| unit.get("LoadState") == "not-found")
 }
 
 impl Unit {
-    /// Returns `None` if systemd does not answer.
+    /// Queries one unit. Returns `None` if systemd does not respond.
     pub(crate) fn named(name: &str) -> Option<Self> {
         show(&[name]).ok()?.pop()
     }
 
-    /// Returns a property, by its name in systemd.exec(5) or systemctl(1). It is empty if systemd does not show it.
+    /// Returns the value of a property, named as in systemd.exec(5) or systemctl(1). The value is
+    /// empty if systemd does not show the property.
     pub(crate) fn get(&self, name: &str) -> &str {
         let mut lines = self.0.lines();
         let value = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
@@ -61,7 +63,7 @@ impl Unit {
         Some(words.split_once(" ; ")?.0.split(' '))
     }
 
-    /// Returns whether it starts at boot.
+    /// Returns whether the unit starts at boot.
     pub(crate) fn is_enabled(&self) -> bool {
         match self.get("UnitFileState") {
             "enabled" => true,

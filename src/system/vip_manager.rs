@@ -1,7 +1,8 @@
-//! Applier: notices that this host's vip-manager has stopped.
+//! Applier: detects that this host's vip-manager has stopped.
 //!
-//! The daemon may be unable to see a vip-manager that runs, as from a container. So vip-manager
-//! counts as stopped only if it was seen running before, or if its systemd unit is enabled.
+//! The daemon may be unable to see a running vip-manager, for example from inside a container. So
+//! vip-manager is considered stopped only if it was seen running before, or if its systemd unit is
+//! enabled.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -14,13 +15,15 @@ const ENABLED_UNIT: &str = "etc/systemd/system/multi-user.target.wants/vip-manag
 
 #[derive(Clone, Default)]
 pub(crate) struct VipManagerWatch {
-    /// The unit's link, or the directory in `/proc`, that last showed vip-manager running.
+    /// The systemd invocation link, or the directory in `/proc`, at which vip-manager was last seen
+    /// running.
     last_seen: Option<PathBuf>,
     pub(crate) is_stopped: bool,
 }
 
 impl VipManagerWatch {
-    /// Checks again, in the file system below `root`. May block.
+    /// Checks whether vip-manager is running, using the file system below `root`, and returns the
+    /// new state. May block.
     pub(crate) fn updated(self, root: &Path) -> Self {
         let (units, processes) = (root.join(RUNNING_UNITS), root.join("proc"));
         let is_enabled = units.is_dir() && root.join(ENABLED_UNIT).is_symlink();
@@ -41,7 +44,8 @@ impl VipManagerWatch {
 /// Returns whether `process` is a vip-manager that is neither suspended nor dead, and that shares
 /// the network namespace of `own`. Both are directories in `/proc`.
 fn is_running_manager(process: &Path, own: &Path) -> bool {
-    // The link `ns/net` needs the right to trace the process. This file has one inode per namespace.
+    // Compare network namespaces by the inode of `net/dev`, which is unique per namespace. Reading
+    // the link `ns/net` would need ptrace permission.
     let namespace = |process: &Path| Some(fs::metadata(process.join("net/dev")).ok()?.ino());
     // The format is `PID (NAME) STATE ...`, see proc_pid_stat(5).
     let stat = fs::read_to_string(process.join("stat")).unwrap_or_default();

@@ -1,6 +1,7 @@
-//! Driver: decides when a follower takes over an address that vip-manager has added.
+//! Driver: decides when a daemon in Patroni mode takes over a VIP that vip-manager has added.
 //!
-//! It does so only while it can tell who leads. A follower that cannot would take a working address off the primary.
+//! It takes over only while it can determine Patroni's leader. Otherwise it would remove a working
+//! VIP from the primary.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -18,10 +19,11 @@ use crate::peers::own::has_address;
 use crate::vip::shared_kernel::SharedKernel;
 use crate::vip::takeover;
 
-/// The pause after each look for an address. Another program may add it again and again.
+/// The pause after each check for a foreign VIP. It limits the load if another program keeps
+/// re-adding the VIP.
 const LOOK_PAUSE: Duration = Duration::from_millis(10);
 
-/// The pause while it is not known who leads.
+/// The retry interval while Patroni's leader is unknown.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 pub(super) struct Takeover {
@@ -29,12 +31,13 @@ pub(super) struct Takeover {
     pub(super) group: Arc<Group>,
     pub(super) source: watch::Receiver<Arc<Source>>,
     pub(super) cluster: watch::Receiver<Arc<Cluster>>,
-    /// The lifetime that an address gets.
+    /// The lifetime (`valid_lft`) given to a VIP when it is taken over.
     pub(super) lifetime: Duration,
 }
 
 impl Takeover {
-    /// Takes over what is on the interfaces at the start: all addresses, or none.
+    /// Takes over the VIPs that are already on the interfaces at startup: either all of them or
+    /// none.
     pub(super) async fn first(&self) -> Result<(), Error> {
         let netlink = &self.kernel.netlink;
         for vip in &self.group.vips {
@@ -66,8 +69,8 @@ impl Takeover {
         Ok(())
     }
 
-    /// Does the same whenever a vip-manager that still runs adds an address. One that is not taken over blocks this host, and
-    /// the VIP task says so.
+    /// Takes over a VIP whenever a vip-manager that is still running adds it. A VIP that cannot be
+    /// taken over blocks this host, which the VIP task reports.
     pub(super) async fn go_on(self) {
         let changes = self
             .group
@@ -90,9 +93,11 @@ impl Takeover {
         }
     }
 
-    /// Fails if Patroni keeps its keys elsewhere. So a migration ends on the first replica, before vip-manager is stopped.
+    /// Fails if Patroni's keys are not in the configured store. A misconfigured migration thus
+    /// fails on the first replica, before vip-manager is stopped.
     async fn check_store(&self) -> Result<(), Error> {
-        // The address of the last process has to be prolonged at once.
+        // Skip the check if the previous process left a VIP here, because its lifetime must be
+        // refreshed immediately.
         if self.group.vips.iter().any(|vip| has_address(vip.address)) {
             return Ok(());
         }
@@ -111,7 +116,7 @@ impl Takeover {
         })
     }
 
-    /// Returns an address of which somebody else has a copy here.
+    /// Returns the first VIP that another program has added on this host, if any.
     async fn needed(&self) -> Option<&Vip> {
         for vip in &self.group.vips {
             if takeover::is_needed(&self.kernel.netlink, vip).await {
@@ -121,7 +126,7 @@ impl Takeover {
         None
     }
 
-    /// Fails unless the leader and the members are known.
+    /// Fails unless Patroni's leader and members are known.
     async fn check(&self) -> Result<(), String> {
         let (source, cluster) = (
             Arc::clone(&self.source.borrow()),
@@ -145,7 +150,7 @@ impl Takeover {
     async fn take_over(&self, vip: &Vip) -> Result<(), String> {
         let (netlink, taken) = (Arc::clone(&self.kernel.netlink), vip.clone());
         let (named, lifetime) = (self.named(), self.lifetime);
-        // This waits for rtnl.
+        // Run this on the VIP thread, because it may block on the kernel's rtnl lock.
         let taking = async move { takeover::take_over(&netlink, &taken, &named, lifetime).await };
         if self
             .kernel

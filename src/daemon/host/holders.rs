@@ -1,7 +1,9 @@
-//! Applier: decides whether another process's host lock belongs to a vip-elector daemon.
+//! Applier: decides whether another process's lock on the network namespace file belongs to a
+//! vip-elector daemon.
 //!
-//! Any local user can lock any range of the namespace file, so a lock alone proves nothing. A lock
-//! applies only if its holder also owns the socket that the lock names, and runs as a trusted user.
+//! Any local user can lock any range of that file, so a lock alone proves nothing. A lock is
+//! honoured only if its holder runs as a trusted user, and owns the Unix socket whose number is
+//! encoded in the lock's length.
 
 use std::fs::{self, File};
 use std::io;
@@ -55,7 +57,7 @@ impl From<libc::flock> for Lock {
     }
 }
 
-/// The process that listens on the socket that a lock names.
+/// The process that listens on the Unix socket whose number is encoded in a lock's length.
 #[derive(Clone, Copy)]
 struct SocketOwner {
     pid: i32,
@@ -180,7 +182,8 @@ mod tests {
 
     #[test]
     fn system_uid_needs_net_admin_unless_in_another_container() {
-        // The columns: no capability, CAP_NET_ADMIN, another container.
+        // Each row gives the expected trust for a process without capabilities, one with
+        // CAP_NET_ADMIN, and one in another container.
         for (uid, expected) in [
             (0, [true, true, true]),
             (OWN_UID, [true, true, true]),

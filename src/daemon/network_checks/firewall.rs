@@ -1,7 +1,8 @@
-//! Applier: finds a host whose firewall closes the port of the service.
+//! Applier: detects a host whose firewall blocks the service's TCP port.
 //!
-//! A standby can be asked only at its own address, and sound rules may name the virtual IP or the clients. So the leader and
-//! each standby ask each other, and only a difference counts.
+//! A standby can be probed only at its own address, which a correct firewall may block by admitting
+//! only the VIP or the clients. So the leader and each standby probe each other, and a port is
+//! reported as closed only if the probe in the opposite direction succeeds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
@@ -18,23 +19,26 @@ use crate::daemon::knock::{ANSWER_TIMEOUT, knock};
 use crate::interfaces::tcp_socket;
 use crate::status::verdict::network::NetworkReport;
 
-/// How many ports are asked at once.
+/// The maximum number of concurrent port probes.
 const AT_ONCE: usize = 8;
 
-/// For how long a port is still suspected while there is no difference. By then, a dead host has left the group.
+/// How long a port stays reported as closed once probes no longer confirm it. By then, a dead host
+/// has dropped out of the group.
 const SUSPECTED_FOR: Duration = Duration::from_secs(16);
 
 type Knocks = BTreeMap<SocketAddr, Result<(), ErrorKind>>;
 type Others = BTreeMap<String, NetworkReport>;
 
-/// That this host's port is closed. It outlasts the host that has shown it, because nobody else could.
+/// Tracks whether this host's service port appears to be blocked by its firewall. The finding
+/// persists while no other host is left to probe the port.
 #[derive(Default)]
 pub(super) struct Suspicion {
     left: Duration,
 }
 
 impl Suspicion {
-    /// Returns whether the port of this `host` counts as closed after one more look.
+    /// Updates the state with the latest probe results, and returns whether this host's service
+    /// port is considered closed. `host` is this host's name.
     pub(super) fn update(
         &mut self,
         host: &str,
@@ -60,7 +64,7 @@ impl Suspicion {
     }
 }
 
-/// Returns the first port of this host that a health check connects to.
+/// Returns the first local TCP port that the health check connects to, if any.
 pub(super) fn port_of(check: &ProbeTarget) -> Option<u16> {
     match check {
         ProbeTarget::LocalPort(port) => Some(*port),
@@ -73,7 +77,8 @@ pub(super) fn port_of(check: &ProbeTarget) -> Option<u16> {
     }
 }
 
-/// Returns where to ask. Whoever writes to the store must not choose the port.
+/// Returns the socket addresses to probe. Only hosts with the same service port as ours are
+/// included, so that write access to the store does not allow choosing the probed port.
 pub(super) fn services(own: &NetworkReport, others: &Others) -> impl Iterator<Item = SocketAddr> {
     let alike = others
         .values()
@@ -84,7 +89,8 @@ pub(super) fn services(own: &NetworkReport, others: &Others) -> impl Iterator<It
 pub(super) async fn knock_at_all(services: BTreeSet<SocketAddr>) -> Knocks {
     let one = |service| async move { (service, knock(service, || socket_for(service)).await) };
     let knocks = stream::iter(services).map(one).buffer_unordered(AT_ONCE);
-    // What is not known in time is not checked, so that no other finding grows old.
+    // Drop the probes that do not finish in time, so that they do not delay the other network
+    // checks.
     knocks.take_until(sleep(2 * ANSWER_TIMEOUT)).collect().await
 }
 
@@ -95,7 +101,8 @@ pub(super) fn record(own: &mut NetworkReport, others: &Others, knocks: &Knocks) 
         let passes = match result(other) {
             Some(Ok(())) => Some(true),
             Some(Err(ErrorKind::TimedOut | ErrorKind::HostUnreachable)) => Some(false),
-            // Where nothing listens, the kernel refuses just as a firewall that rejects.
+            // A refused connection implies a firewall only if the service is listening, because the
+            // kernel also refuses connections to an unused port.
             Some(Err(ErrorKind::ConnectionRefused)) if other.listens => Some(false),
             Some(Err(_)) | None => None,
         };
@@ -108,7 +115,7 @@ fn socket_for(service: SocketAddr) -> io::Result<TcpSocket> {
         let near = tables
             .links()
             .filter(|link| is_covered(service.ip(), tables.networks(link.index)));
-        // A network that exists both outside a VRF and in one is asked outside.
+        // If the network exists both inside and outside a VRF, prefer the interface outside.
         near.min_by_key(|link| link.table)
     })
 }
