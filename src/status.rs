@@ -1,7 +1,7 @@
-//! Pure: the report that a daemon gives about itself, as JSON at `/status`.
+//! Pure: the status report that a daemon serves as JSON at `/status`.
 //!
-//! Names are in kebab-case. Readers must ignore fields that they do not know: later versions add
-//! fields under new names, and existing fields keep their meaning.
+//! Field names are in kebab-case. Readers must ignore unknown fields: later versions add fields
+//! under new names, and existing fields keep their meaning.
 
 pub mod board;
 pub mod change;
@@ -41,7 +41,7 @@ use std::net::{IpAddr, SocketAddr};
 use serde::{Deserialize, Serialize};
 use vip_store::history::Move;
 
-/// How many transitions of a group are reported; older ones are forgotten.
+/// How many role changes are kept per group; older ones are dropped.
 pub const TRANSITIONS: usize = 16;
 
 /// The state of one daemon.
@@ -55,28 +55,28 @@ pub struct Report {
     /// When the daemon was started. Like every time in this report, it is in RFC 3339, in UTC with
     /// milliseconds.
     pub started_at: String,
-    /// The last reload, if it was refused: an earlier configuration is still in force.
+    /// The last reload, if it was refused, in which case an earlier configuration is still active.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refused_reload: Option<RefusedReload>,
     /// The groups in the order of the configuration.
     pub groups: Vec<GroupReport>,
 }
 
-/// A reload that has changed nothing.
+/// A configuration reload that was refused, and so changed nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct RefusedReload {
-    /// When it was refused.
+    /// When the reload was refused.
     pub at: String,
     /// What is wrong with the new configuration.
     pub why: String,
 }
 
-/// One group, as this daemon takes part in it.
+/// The status of one group, as this daemon sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct GroupReport {
-    /// The trigger key.
+    /// The group's name, which is its trigger key in the store.
     pub group: String,
     /// The trigger value: the name of this host in the group.
     pub value: String,
@@ -84,108 +84,119 @@ pub struct GroupReport {
     pub role: Role,
     /// Since when this host has had this role.
     pub since: String,
-    /// Why this host does not lead, as a sentence; `None` exactly while it leads.
+    /// Why this host does not lead, as a sentence. `None` if and only if it leads.
     pub why: Option<String>,
-    /// Codes for the states in `why`, `no_voters` and `health` that other processes act on.
+    /// Machine-readable codes for the states that `why`, `no_voters` and `health` describe, such as
+    /// `drained`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub why_codes: Vec<String>,
-    /// Since when the current obstacle has kept this host from leading, even if its description has
-    /// changed since. `None` where nothing is wrong and another host simply leads.
+    /// Since when the current problem has kept this host from leading, even if its description has
+    /// changed. `None` if nothing is wrong and another host simply leads.
     pub why_since: Option<String>,
-    /// How long this host will still wait for the lock-delay of a lost leader before it asks for
-    /// the lock, in milliseconds.
+    /// The remaining time, in milliseconds, for which this host waits out a failed leader's
+    /// lock-delay before it tries to take the lock.
     pub lock_delay_left_ms: Option<u64>,
-    /// What is left of the long wait of a host that is no voter of a lost leader, in milliseconds.
+    /// The remaining time, in milliseconds, of the wait of up to 10 minutes after a leader fails.
+    /// It applies only to hosts that were not among that leader's voters.
     /// `vip-elector failover --force` ends it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unlisted_wait_left_ms: Option<u64>,
-    /// The address of another host that uses this host's trigger value.
+    /// The address of another host that uses the same name (trigger value) as this one, such as a
+    /// clone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub twin: Option<SocketAddr>,
-    /// Which machine has answered for an address of a key that has never had a leader, as a sentence. This host waits.
+    /// Describes the machine that already uses a VIP of a group that has never had a leader. While
+    /// this is set, this host does not lead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub occupied: Option<String>,
-    /// Which machine has answered for an address that the store would let this host take, as a sentence. This host waits.
+    /// Describes the machine that still replies for a VIP although the store would let this host
+    /// take over. While this is set, this host does not lead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub old_holder: Option<String>,
-    /// Whether nobody answers this host on the network of the address.
+    /// Whether no machine on the VIP's network replies to this host.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub cut_off: bool,
-    /// The virtual IPs of this host and of others that have none in common with it, as a sentence.
+    /// Lists this host's VIPs and those of another host, as a sentence, if the two have no VIP in
+    /// common.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mismatch: Option<String>,
-    /// The hosts that vouch for this leader, so that it keeps leading while Consul is silent. `None`
-    /// if this host does not lead, or if none does.
+    /// The hosts that extend this leader's lease, so that it keeps leading while the store is
+    /// unreachable. `None` if this host does not lead or has no such voters.
     pub voters: Option<Vec<String>>,
-    /// Why no host vouches for this leader.
+    /// Why this leader has no voters, the hosts that would extend its lease during a store outage.
     pub no_voters: Option<String>,
-    /// The candidates that do not answer this leader's heartbeats, or the leader that this standby does not hear.
+    /// On a leader, the candidates that do not reply to its heartbeats. On a standby, the leader if
+    /// its heartbeats are missing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub silent_hosts: Vec<String>,
-    /// Since when this leader stands on the word of its voters, because Consul is silent.
+    /// Since when this leader has relied on its voters alone to extend its lease, because the store
+    /// is unreachable.
     pub on_voters_since: Option<String>,
-    /// How long the other hosts wait before one of them takes over from this leader, in milliseconds. `None` on a
-    /// standby, and without `--manage-vip`.
+    /// How long the other hosts would wait before taking over from this leader, in milliseconds.
+    /// `None` on a standby, and without `--manage-vip`.
     pub lock_delay_ms: Option<u64>,
-    /// Why that wait begins only when they have noticed its death. On a standby: why the kernel would make it so, if
-    /// it led.
+    /// Why fast takeover is unavailable, so that the lock-delay starts only once the leader's death
+    /// has been detected. On a standby: why its kernel would rule out fast takeover if it led.
     pub not_quick: Option<String>,
-    /// Whether this host leads and Consul's raft leader runs on it, too. If the host is lost, a takeover
-    /// waits until Consul has another one.
+    /// Whether this host leads and also runs the store's raft leader. If such a host fails, the
+    /// takeover must wait for a raft election.
     #[serde(default)]
     pub beside_raft_leader: bool,
-    /// The trigger value of the leader, as far as this host knows.
+    /// The leader's name (trigger value), as far as this host knows.
     pub leader: Option<String>,
-    /// The trigger values of the hosts that this host has seen in the group, and its own.
+    /// The names (trigger values) of the hosts that this host has seen in the group, including its
+    /// own.
     #[serde(default)]
     pub hosts: Vec<String>,
-    /// The Consul session that this host uses.
+    /// The ID of this host's session in the store.
     pub session: Option<String>,
-    /// How long this host may still lead without another answer from Consul, in milliseconds;
-    /// `None` on a standby.
+    /// How long this host may keep leading without another confirmation from the store, in
+    /// milliseconds. `None` on a standby.
     pub lease_left_ms: Option<u64>,
-    /// The `ModifyIndex` of the trigger key that proves to this host that it took the lock; it is
-    /// higher than that of any earlier leader. `None` on a standby, and for the short time until
-    /// the key has been read.
+    /// The trigger key's `ModifyIndex` when this host was first seen holding the lock. It is higher
+    /// than that of any earlier leader. `None` on a standby, and briefly until the key has been
+    /// read.
     pub term: Option<u64>,
-    /// Whether this host is a candidate.
+    /// Whether this host is a candidate, that is, registered in the store as fit to lead.
     pub candidate: bool,
     /// This host's priority among the candidates; higher is better.
     pub priority: i32,
-    /// Whether this host considers itself fit to lead; `None` as long as it does not know.
+    /// Whether this host considers itself fit to lead. `None` while its health is unknown.
     pub healthy: Option<bool>,
     /// This host's health as a sentence.
     pub health: String,
     /// Whether an operator has drained this host.
     #[serde(default)]
     pub drained: bool,
-    /// The virtual IPs that this host holds as the leader; empty without `--manage-vip`.
+    /// The group's VIPs, each with whether this host holds it. Empty without `--manage-vip`.
     pub addresses: Vec<Address>,
-    /// Another machine that has lately said that it has one of these addresses.
+    /// Another machine that has recently claimed one of the VIPs that this host holds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub conflict: Option<AddressConflict>,
-    /// Who gets no answer from the leader's address: some standbys of this leader, or this standby.
+    /// Set if probes of the leader's VIP go unanswered: on a leader, those of some of its standbys;
+    /// on a standby, its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unanswered: Option<UnansweredAddress>,
-    /// Why Hetzner is not known to route the address to this leader, as a sentence.
+    /// Why Hetzner has not confirmed that it routes the VIP to this leader, as a sentence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unrouted: Option<String>,
     /// The latest changes of the role, newest last; at most [`TRANSITIONS`].
     pub transitions: Vec<Transition>,
-    /// The moves that a follower has seen, newest last. Those of an election are in the store.
+    /// The leader changes seen in Patroni mode, newest last. In election mode, the history is kept
+    /// in the store instead.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<Move>,
-    /// What currently goes wrong between this host and Consul.
+    /// The current problem, if any, with this host's requests to the store.
     pub trouble: Option<String>,
     /// Optional features that do not work at present, by name, each with the reason.
     pub lost: BTreeMap<String, String>,
     /// Whether a failover would work. A daemon always fills this in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verdict: Option<verdict::Verdict>,
-    /// What a command needs beside the other fields to make its own verdict.
+    /// Further details of this host, which a command needs in order to compute its own verdict.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host_report: Option<verdict::HostReport>,
-    /// What [`Report::refused_reload`] says. Readers of the report add it here.
+    /// A copy of [`Report::refused_reload`], which a command adds when it reads the report.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refused_reload: Option<RefusedReload>,
     /// A copy of [`Report::version`], which a command adds when it reads the report. `None` inside
@@ -195,19 +206,20 @@ pub struct GroupReport {
 }
 
 impl GroupReport {
-    /// Returns why this host does not lead or, if it leads, why it has no voters.
+    /// Returns why this host does not lead or, if it leads, why no other host extends its lease.
     pub(crate) fn statement(&self) -> reported::Statement {
         let text = self.why.as_deref().or(self.no_voters.as_deref());
         reported::Statement::read(text.unwrap_or_default(), &self.why_codes)
     }
 
-    /// Returns whether a leader with this host's trigger value would be another host.
+    /// Returns whether this host is not the leader and shares its name with another host. A leader
+    /// with this host's name must then be that other host.
     pub(crate) fn is_idle_twin(&self) -> bool {
         self.twin.is_some() && self.role != Role::Leader
     }
 }
 
-/// Returns as a sentence that the host at `twin` uses this host's trigger value, and what to do about it.
+/// Returns a message saying that the host at `twin` has the same name as this one, and the remedy.
 pub(crate) fn twin_words(value: &str, twin: SocketAddr) -> (String, &'static str) {
     (
         format!("two hosts use the name {value}: this one, and the one at {twin}"),
@@ -215,7 +227,7 @@ pub(crate) fn twin_words(value: &str, twin: SocketAddr) -> (String, &'static str
     )
 }
 
-/// Another machine that uses an address of this host.
+/// Another machine that uses a VIP that this host holds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct AddressConflict {
@@ -223,12 +235,12 @@ pub struct AddressConflict {
     pub address: IpAddr,
     /// The MAC address of the other machine.
     pub mac: String,
-    /// When that machine was last heard.
+    /// When the other machine last claimed the VIP.
     pub at: String,
 }
 
 impl AddressConflict {
-    /// Returns the conflict as a sentence, and what to do about it.
+    /// Returns a description of the conflict, and the remedy.
     pub(crate) fn words(&self, group: &str) -> (String, String) {
         let Self {
             address,
@@ -245,24 +257,26 @@ impl AddressConflict {
     }
 }
 
-/// An address that its leader holds, and that does not answer other hosts.
+/// A VIP that the leader holds, but that does not reply to other hosts' probes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct UnansweredAddress {
-    /// The virtual IP, or the first one of the group.
+    /// The group's first VIP.
     pub address: IpAddr,
-    /// Whether the group has others. One of those may be the one that does not answer.
+    /// Whether the group has further VIPs, in which case one of those may be the one that does not
+    /// reply.
     pub is_one_of_several: bool,
-    /// How many standbys get no answer. `None` on a standby: this host gets none.
+    /// How many standbys get no reply from the VIP. `None` in a standby's report, which is about
+    /// its own probes only.
     pub silent: Option<usize>,
-    /// How many standbys ask.
+    /// How many standbys probe the VIP. `None` in a standby's report.
     pub asking: Option<usize>,
-    /// Since when this has been so.
+    /// Since when the probes have gone unanswered.
     pub since: String,
 }
 
 impl UnansweredAddress {
-    /// Returns what is wrong as a sentence, and what to do about it.
+    /// Returns a description of the problem, and the remedy.
     pub(crate) fn words(&self) -> (String, &'static str) {
         let who = match (self.silent, self.asking) {
             (Some(1), Some(1)) => "the standby gets".to_owned(),
@@ -281,21 +295,21 @@ impl UnansweredAddress {
     }
 }
 
-/// A virtual IP on this host.
+/// A configured VIP, and whether this host holds it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Address {
     /// The virtual IP.
     pub address: IpAddr,
-    /// The prefix length of the address's network.
+    /// The prefix length of the VIP's subnet.
     pub prefix: u8,
-    /// The interface that the address is added to.
+    /// The interface that the VIP is added to.
     pub interface: String,
-    /// Whether the kernel has confirmed that the address is up.
+    /// Whether the kernel has confirmed that the VIP is up on this host.
     pub held: bool,
 }
 
-/// One change of the role.
+/// One change of this host's role in a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Transition {
@@ -321,7 +335,7 @@ pub enum Role {
     Leader,
     /// The host is giving up the lock or the session.
     Resigning,
-    /// The host no longer takes part.
+    /// The host no longer takes part in the election.
     Stopped,
 }
 

@@ -1,4 +1,4 @@
-//! Collects the status of all groups from their drivers. It never waits.
+//! A registry through which the status of all groups can be read without waiting for their tasks.
 
 use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
@@ -19,26 +19,26 @@ use crate::status::totals::Totals;
 use crate::status::words::HostReasons;
 use crate::status::{RefusedReload, Report};
 
-/// Read access to the status of one daemon, for everything that reports it.
+/// A read handle on the status of all of a daemon's groups, shared by everything that reports it.
 #[derive(Clone, Debug)]
 pub struct Board {
     started_at: SystemTime,
     metrics: watch::Receiver<MetricsDetail>,
     groups: watch::Receiver<GroupSnapshots>,
-    /// `None` where the daemon cannot reload.
+    /// The last reload, if it was refused. `None` if this daemon does not support reloads.
     refused_reload: Option<watch::Receiver<Option<RefusedReload>>>,
     words: HostReasons,
     pub(crate) checks: watch::Sender<Arc<Checks>>,
     last_summary: Arc<Mutex<LastSummary>>,
 }
 
-/// What is known of the groups.
+/// The status snapshots of the running groups, and the counters of removed ones.
 #[derive(Clone, Debug, Default)]
 pub struct GroupSnapshots {
     /// The snapshots of all groups, in the order of the configuration; each group's driver updates
     /// its own.
     pub present: Vec<watch::Receiver<Snapshot>>,
-    /// What was counted in groups that are gone.
+    /// The summed metric counters of groups that have been removed.
     pub gone: Arc<Totals>,
 }
 
@@ -49,18 +49,18 @@ pub struct View {
     pub started_at: SystemTime,
     /// The daemon's process id.
     pub pid: u32,
-    /// How much the metrics say.
+    /// Whether metrics are reported per group or summed over all groups.
     pub metrics: MetricsDetail,
     /// The groups in the order of the configuration.
     pub groups: Vec<Snapshot>,
-    /// What was counted in groups that are gone.
+    /// The summed metric counters of groups that have been removed.
     pub gone: Arc<Totals>,
     /// The last reload, if it was refused.
     pub refused_reload: Option<RefusedReload>,
 }
 
 impl Board {
-    /// Creates a board for a set of groups that may change.
+    /// Creates a status registry for the changing set of groups in `groups`.
     pub fn new(
         started_at: SystemTime,
         metrics: watch::Receiver<MetricsDetail>,
@@ -77,7 +77,7 @@ impl Board {
         }
     }
 
-    /// Adds whether the last reload was refused.
+    /// Makes the status include the last refused reload, as published on `refused`.
     pub(crate) fn with_reloads(self, refused: watch::Receiver<Option<RefusedReload>>) -> Self {
         Self {
             refused_reload: Some(refused),
@@ -85,7 +85,7 @@ impl Board {
         }
     }
 
-    /// Records the store's servers, or why they are not known.
+    /// Records the list of the store's servers, or the error from reading it.
     pub fn hear_of_servers(&self, servers: Result<Servers, String>) {
         self.update_checks(|checks| checks.servers = Some(servers.map(Into::into)));
     }
@@ -102,13 +102,13 @@ impl Board {
         });
     }
 
-    /// Returns the place for what other hosts say about themselves.
+    /// Returns the shared cache of the reasons why other hosts cannot lead.
     pub fn words(&self) -> HostReasons {
         self.words.clone()
     }
 
-    /// Returns what the page shows: all groups in short, unless the client has that `list` already, and
-    /// the `open` group in full.
+    /// Returns the data for the status page: a summary of all groups, and the details of the group
+    /// `open`. The summary is omitted if its ID equals `list`, the one that the client already has.
     pub(crate) fn overview(
         &self,
         at: SystemTime,
@@ -137,7 +137,8 @@ impl Board {
         }
     }
 
-    /// Waits until another reload has ended; for ever if there can be none. Cancel safe.
+    /// Waits until the next reload has finished. Never completes if this daemon does not support
+    /// reloads. Cancel safe.
     pub(crate) async fn reloaded(&mut self) {
         if let Some(refused) = &mut self.refused_reload
             && refused.changed().await.is_ok()
@@ -156,13 +157,14 @@ impl Board {
         self.groups.clone()
     }
 
-    /// Collects what `read` returns for each group. A group's driver waits while it is read.
+    /// Calls `read` on each group's snapshot and concatenates the results. `read` must be quick,
+    /// because it blocks the group's driver.
     pub(crate) fn collect<I: IntoIterator>(&self, read: impl Fn(&Snapshot) -> I) -> Vec<I::Item> {
         let groups = &self.groups.borrow().present;
         Vec::from_iter(groups.iter().flat_map(|group| read(&group.borrow())))
     }
 
-    /// Copies the current status of all groups, or of `only` one of them.
+    /// Copies the current status of all groups or, if `only` is given, of that group.
     pub(crate) fn look(&self, only: Option<&str>) -> View {
         let groups = self.groups.borrow();
         let present = groups.present.iter().filter_map(|seen| {
@@ -186,7 +188,7 @@ impl Board {
 }
 
 impl View {
-    /// Returns the status as it is reported to others.
+    /// Returns the report that is served at `/status`.
     pub fn report(&self, now: Timestamp) -> Report {
         Report {
             version: env!("CARGO_PKG_VERSION").to_owned(),

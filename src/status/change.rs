@@ -54,7 +54,7 @@ impl Cause {
         }
     }
 
-    /// Returns the cause that corresponds to the election's ending.
+    /// Maps the reason why a leader stepped down to the cause that is reported.
     const fn of(ending: &Ending) -> Self {
         match ending {
             Ending::LeaseExpired => Self::LeaseExpired,
@@ -73,7 +73,7 @@ impl Cause {
     }
 }
 
-/// Returns why the election went from one status to the other.
+/// Returns the cause of the role change from `before` to `after`, and a sentence that describes it.
 pub(super) fn why(before: &Status, after: &Status) -> (Cause, String) {
     let ended = || match &after.ending {
         Some(ending) => (Cause::of(ending), wording::of_core(ending)),
@@ -100,7 +100,7 @@ pub(super) fn why(before: &Status, after: &Status) -> (Cause, String) {
     }
 }
 
-/// Describes how an election ended.
+/// Returns a sentence that describes why this host's election has stopped.
 pub(super) fn stopped(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Stopped => "it was stopped".to_owned(),

@@ -1,4 +1,5 @@
-//! Pure: what a daemon checks for its verdicts beside the election.
+//! Pure: the results of the daemon's periodic checks, which the verdict uses in addition to the
+//! election's status.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -18,87 +19,98 @@ use crate::status::verdict::servers::ServerFaults;
 use crate::status::verdict::{Kind, Patroni, Reason, State};
 use crate::wording::Wording;
 
-/// A certificate is near its end in the last twelfth of its life, or its last 30 days if that is less. Whatever renews
-/// short-lived ones has done so by then.
+/// Warn about a certificate during the last twelfth of its lifetime, but for at most 30 days.
+/// Automatic renewal of a short-lived certificate should have happened by then.
 const LAST_PART: u32 = 12;
 const LONGEST_WARNING: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
-/// After this time, two looks at the store's servers have failed to come.
+/// The age at which a check of the store's servers is outdated. By then, two further checks should
+/// have completed.
 const SERVERS_OUTDATED: Duration = Duration::from_secs(40);
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Checks {
-    /// When the store was last looked at, in seconds since 1970.
+    /// When the store's servers were last checked, in Unix seconds.
     pub(crate) at: u64,
-    /// Why it has refused this host's report.
+    /// The error message if the store refused the last write of this host's report.
     pub(crate) refusal: Option<String>,
     pub(crate) servers: Option<Result<StoreHealth, String>>,
     pub(crate) server_faults: Option<ServerFaults>,
-    /// When the look began that has found these two.
+    /// When the check that produced `servers` and `server_faults` began.
     pub(crate) servers_at: Option<Timestamp>,
-    /// The server that runs on this host.
+    /// The name of the store server that runs on this host, if any.
     pub(crate) own_server: Option<String>,
     pub(crate) links: Links,
-    /// The members of the private etcd that none of this host's endpoints leads to.
+    /// The members of the private etcd that are missing from this host's configured endpoints.
     pub(crate) unlisted: Vec<String>,
-    /// The kinds of reasons that have lasted in some group.
+    /// The codes of the problems that have persisted in some group for long enough to advise a
+    /// repair. `None` if this daemon does not track that.
     pub(crate) lasting: Option<BTreeSet<String>>,
     pub(crate) certificates: Vec<Certificate>,
-    /// What is wrong with this host's way to the store, and what could not be checked.
+    /// Problems with this host's access to the store. `unchecked` lists what could not be checked.
     pub(crate) reasons: Vec<Reason>,
     pub(crate) unchecked: Vec<String>,
-    /// Those of the reasons that lie with a server, and not with this host.
+    /// The subset of `reasons` that is caused by a server rather than by this host.
     pub(crate) of_servers: Vec<Reason>,
-    /// What would keep this host from serving each group.
+    /// The problems that would keep this host from serving a group, by group.
     pub(crate) of_groups: BTreeMap<String, Vec<Reason>>,
     /// The VIPs that vip-manager has left on this host although another host leads, by group.
     pub(crate) stray_vips: BTreeMap<String, IpAddr>,
-    /// What the check of each group in Consul warns of, if that moves nothing.
+    /// The warning of each group's Consul check, by group, if the warning does not cause a
+    /// failover.
     pub(crate) warnings: BTreeMap<String, String>,
     pub(crate) machine: Option<MachineId>,
-    /// What the configuration in force says of each group, and what is wrong with it.
+    /// The active settings that hosts compare with each other, by group. `of_settings` lists
+    /// problems with the active configuration.
     pub(crate) settings: BTreeMap<String, Settings>,
     pub(crate) of_settings: Vec<Reason>,
-    /// That the next start would refuse the files as they are now, or would get other settings from them.
+    /// Set if the configuration files on disk are invalid, or differ from the active settings.
     pub(crate) of_files: Option<Reason>,
     pub(crate) unread_files: Vec<Reason>,
-    /// What this host sees on the network of each group; `None` if it holds no address by an election.
+    /// The results of this host's network checks, by group. `None` on a witness, in Patroni mode,
+    /// and if this host manages no VIPs.
     pub(crate) network: Option<Arc<BTreeMap<String, NetworkReport>>>,
-    /// The hooks of a takeover, by their option.
+    /// The hooks that run when this host takes over, each with the name of its option.
     pub(crate) hooks: Vec<(&'static str, HookProgram)>,
-    /// For a follower: whether each member could get the address.
+    /// The state of Patroni's members, including whether each could get the VIP. `None` except in
+    /// Patroni mode.
     pub(crate) patroni: Option<Patroni>,
 }
 
-/// What is known of a hook without running it.
+/// The result of checking a hook's command without running it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct HookProgram {
     pub(crate) command: String,
-    /// Why its program could not start.
+    /// Why the hook's program could not be started, if there is a reason.
     pub(crate) obstacle: Option<String>,
-    /// When its program's file was last changed, if the command begins with an absolute path.
+    /// When the hook's program file was last changed. `None` unless the command begins with an
+    /// absolute path.
     pub(crate) changed_at: Option<SystemTime>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Certificate {
-    /// `client`, `ca`, or the endpoint that shows it.
+    /// `client`, `ca`, or the URL of the server that presents the certificate.
     pub(crate) name: String,
     pub(crate) validity: Validity,
 }
 
 impl Checks {
-    /// Returns whether the last look at the store's servers still counts.
+    /// Returns whether the last check of the store's servers is recent enough to be used.
     pub(super) fn knows_servers(&self, now: Timestamp) -> bool {
         self.servers_at.is_none_or(|at| now < at + SERVERS_OUTDATED)
     }
 }
 
-/// A life of this many days or more gets [`LONGEST_WARNING`].
+/// A certificate that is valid for this many days or more gets the full warning period,
+/// [`LONGEST_WARNING`].
 const LONG_LIFE_DAYS: u16 = 360;
 
-/// Returns the second of 1970 at which a certificate of `init` begins. It would look old from its first day, so a short-lived
-/// one tells its days by that second.
+/// Returns the start of validity, in Unix seconds, for a certificate that `init` issues for `days`
+/// days.
+///
+/// These certificates are backdated to 1970, which would hide their intended lifetime. So a
+/// short-lived one encodes its number of days as that second.
 pub(crate) fn backdated_start(days: u32) -> u16 {
     u16::try_from(days)
         .ok()
@@ -106,7 +118,8 @@ pub(crate) fn backdated_start(days: u32) -> u16 {
         .unwrap_or(0)
 }
 
-/// Returns for how long a certificate was issued. See [`backdated_start`].
+/// Returns a certificate's intended lifetime, which for certificates of `init` is encoded in
+/// `from`. See [`backdated_start`].
 fn life(from: SystemTime, until: SystemTime) -> Duration {
     let start = from
         .duration_since(SystemTime::UNIX_EPOCH)
@@ -119,7 +132,7 @@ fn life(from: SystemTime, until: SystemTime) -> Duration {
 }
 
 impl Certificate {
-    /// Returns a reason if it is near its end.
+    /// Returns a problem for the verdict if the certificate has expired or will expire soon.
     pub(crate) fn judge(&self, store: &Wording, now: SystemTime) -> Option<Reason> {
         let Validity { from, until } = self.validity;
         let warning = (life(from, until) / LAST_PART).min(LONGEST_WARNING);
@@ -143,7 +156,8 @@ impl Certificate {
         } else {
             "expires"
         };
-        // Reports would turn a time in RFC 3339 into an age.
+        // Avoid the RFC 3339 format, because `status` replaces such timestamps in messages with
+        // their age.
         let date = whole_seconds(&rfc3339(until))
             .replace('T', " ")
             .replace('Z', " UTC");

@@ -16,18 +16,18 @@ use crate::config::{HookKind, Hooks};
 use crate::status::Role;
 use crate::status::change::Cause;
 
-/// The counters that the driver updates.
+/// The metric counters that a group's election driver updates.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Counters {
     /// Changes of the role, by the new role and the cause.
     pub transitions: BTreeMap<(Role, Cause), u64>,
-    /// Requests to Consul that failed.
+    /// Failed requests to the store, by kind of failure.
     pub errors: Errors,
-    /// How often somebody has written over the trigger key of this leader.
+    /// How often another client has overwritten the trigger key while this host led.
     pub overwrites: u64,
-    /// How long it took to prove that we hold the lock, while leading.
+    /// The latency of the reads that confirm that this leader still holds the lock.
     pub confirms: Histogram,
-    /// How long it took to renew the session.
+    /// The latency of session renewals.
     pub renewals: Histogram,
 }
 
@@ -43,52 +43,57 @@ impl Counters {
     }
 }
 
-/// Another machine that has said that it has an address of ours.
+/// A claim by another machine, over ARP or NDP, to a VIP that this host holds.
 #[derive(Clone, Debug)]
 pub struct Conflict {
     /// The virtual IP.
     pub address: IpAddr,
-    /// The MAC address of that machine.
+    /// The MAC address of the other machine.
     pub mac: String,
-    /// When it was heard, by the clock of the host.
+    /// When the claim was received, in wall-clock time.
     pub at: SystemTime,
-    /// The same by the clock of the elections.
+    /// When the claim was received, on the monotonic clock that the elections use.
     pub heard: Timestamp,
 }
 
-/// Counters that the VIP task updates and other tasks read.
+/// Counters and state that are updated by the task that manages a group's VIPs, and read by other
+/// tasks.
 #[derive(Debug, Default)]
 pub struct AddressCounters {
     /// Rounds of gratuitous ARP, or of unsolicited neighbour advertisements.
     pub announcements: AtomicU64,
-    /// Changes that the kernel refused.
+    /// How many operations on the VIPs the kernel has refused.
     pub failures: AtomicU64,
-    /// How often another machine said that it has the address.
+    /// How often another machine has claimed one of the VIPs.
     pub conflicts: AtomicU64,
-    /// The latest of these.
+    /// The latest claim to a VIP by another machine.
     pub last_conflict: Mutex<Option<Conflict>>,
     /// How many client connections were in the latest list that this host sent to the other hosts.
     pub clients_listed: AtomicU64,
-    /// Clients of the previous holder that were told that their connection is gone.
+    /// How many clients of the VIP's previous holder were notified that their connection is gone.
     pub clients_reset: AtomicU64,
-    /// Clients that were not told, because it failed or because there are too many.
+    /// How many clients of the VIP's previous holder were not notified, because that failed or
+    /// there were too many.
     pub clients_left: AtomicU64,
-    /// Connections that were closed on this host because another host has the address.
+    /// How many connections were closed on this host because another host took over the VIP.
     pub connections_ended: AtomicU64,
-    /// For each address that a provider routes: whether that has said that it comes here, or why not.
+    /// For each VIP that a hosting provider routes: `Ok` if the provider has confirmed the route to
+    /// this host, otherwise the error.
     pub(crate) routes: Mutex<BTreeMap<IpAddr, Result<(), String>>>,
-    /// The step that the VIP task is taking.
+    /// The kernel operation on a VIP that is currently in progress.
     pub(crate) step: Mutex<Option<Step>>,
-    /// Tells the hooks that an address has been added.
+    /// Notifies the hook task that a VIP has been added.
     pub(crate) added: Notify,
-    /// For each address, one of its routes that is missing, as a sentence.
+    /// For each VIP with a route that could not be added, a sentence that describes one such route.
     pub(crate) refused_routes: Mutex<BTreeMap<IpAddr, String>>,
-    /// The prefix length of each copy that somebody else has added beside an address of ours.
+    /// For each of our VIPs that another program has also added on this host, the prefix length of
+    /// that copy.
     pub(crate) copies: Mutex<BTreeMap<IpAddr, u8>>,
 }
 
 impl AddressCounters {
-    /// Adds everything that only grows. `clients_listed` is no such number.
+    /// Adds the monotonic counters of `other` to these. `clients_listed` is a gauge, and is not
+    /// added.
     pub(super) fn add(&self, other: &Self) {
         for (sum, count) in self.growing().into_iter().zip(other.growing()) {
             sum.fetch_add(count.load(Ordering::Relaxed), Ordering::Relaxed);
@@ -107,12 +112,12 @@ impl AddressCounters {
     }
 }
 
-/// Counts how the hooks ended; the task that runs the hooks updates it.
+/// The results of a group's hooks, updated by the task that runs them.
 #[derive(Debug, Default)]
 pub struct HookRuns {
     /// The number of runs, by the hook's option and by whether they succeeded.
     counts: Mutex<BTreeMap<(&'static str, bool), u64>>,
-    /// The hooks whose last run has not succeeded, by their option.
+    /// The hooks that are still running or whose last run failed, by option name.
     pub(crate) unfinished: Mutex<BTreeMap<&'static str, Unfinished>>,
 }
 
@@ -128,7 +133,7 @@ impl HookRuns {
         *lock(&self.counts).entry((hook.hook(), done)).or_default() += 1;
     }
 
-    /// Returns how often a hook has ended with this result.
+    /// Returns how many runs of `hook` have succeeded (if `done`) or failed.
     pub fn counted(&self, hook: HookKind, done: bool) -> u64 {
         self.get(hook.hook(), done)
     }
@@ -150,8 +155,8 @@ impl HookRuns {
     }
 }
 
-/// The upper bounds of a histogram's buckets, in seconds. They range from the answer of a server on
-/// the same host to the longest wait.
+/// The upper bounds of the latency histograms' buckets, in seconds. They range from the response
+/// time of a local server to the longest request timeout.
 pub(crate) const BUCKETS: [f64; 11] = [
     0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5,
 ];
@@ -182,7 +187,7 @@ impl Histogram {
         self.sum = self.sum.saturating_add(other.sum);
     }
 
-    /// Returns the number of durations up to each bound, and finally the number of all.
+    /// Returns the cumulative count for each bucket, followed by the total count.
     pub fn cumulative(&self) -> impl Iterator<Item = u64> + '_ {
         self.counts.iter().scan(0, |sum, count| {
             *sum += count;
@@ -199,7 +204,7 @@ impl Histogram {
 /// The requests whose duration is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Timed {
-    /// A read that proves who holds the lock.
+    /// A consistent read that confirms who holds the lock.
     Proof,
     /// A renewal of the session.
     Renewal,
@@ -217,7 +222,7 @@ impl Timed {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Errors([u64; NAMES.len()]);
 
-/// The names of the kinds in metrics, in the order of the counters.
+/// The metric label of each kind of failure, in the order of the counters in `Errors`.
 const NAMES: [&str; 6] = [
     "check_critical",
     "check_missing",
@@ -228,7 +233,7 @@ const NAMES: [&str; 6] = [
 ];
 
 impl Errors {
-    /// Counts a failure, unless it is a normal answer that means that another host was faster.
+    /// Counts a failed request, unless the failure only means that another host won a race.
     pub(crate) const fn count(&mut self, kind: FailureKind) {
         let [critical, missing, denied, refused, gone, unavailable] = &mut self.0;
         let count = match kind {
@@ -249,7 +254,7 @@ impl Errors {
         }
     }
 
-    /// Returns the name of every kind with its count.
+    /// Returns the metric label and the count of each kind of failure.
     pub fn named(&self) -> impl Iterator<Item = (&'static str, u64)> + '_ {
         NAMES.into_iter().zip(self.0)
     }

@@ -1,6 +1,8 @@
-//! Pure: what this daemon has seen of each host of a group since it was started.
+//! Pure: tracks the role of each host in a group, and its recent changes, as this daemon has
+//! observed them since it started.
 //!
-//! It costs no request: the election reads the lock and the entries below the trigger key anyway.
+//! This needs no extra requests, because the election already reads the lock and the entries below
+//! the trigger key.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -9,89 +11,94 @@ use std::time::{Duration, SystemTime};
 use serde::Serialize;
 use vip_core::election::candidate::GroupRead;
 
-/// How many changes of a group are kept; older ones are forgotten.
+/// How many role changes are kept per group; older ones are dropped.
 pub(crate) const CHANGES: usize = 20;
 
-/// How long a host that has left is still listed.
+/// How long a host that has left the group is still listed.
 const GONE: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// How many hosts are listed at most. A group cannot have more candidates and witnesses.
+/// The maximum number of listed hosts, which equals the limit on a group's candidates plus
+/// witnesses.
 const HOSTS: usize = 2 * GroupRead::MAX_CANDIDATES;
 
-/// A change that another one follows within this time is left out, unless the host led. Entries come and go
-/// one after the other, and a leader whose session has ended may go on because others vouch for it.
+/// A role that a host has for less than this time is omitted from the history, unless the host led.
+/// Such roles are transient: a host's entries appear and disappear one at a time, and a leader
+/// whose session has ended may continue with its peers' support.
 const BLINK: Duration = Duration::from_secs(1);
 
-/// The longest name and the longest reason that are kept, in bytes.
+/// The maximum lengths, in bytes, of a stored host name and of a stored reason.
 const MAX_NAME: usize = 256;
 const MAX_REASON: usize = 200;
 
-/// What a host does in a group, as the others see it.
+/// A host's role in a group, as seen by the other hosts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Part {
-    /// It leads.
+    /// The host is the leader.
     Leads,
-    /// It could lead next.
+    /// The host is a standby, and could lead next.
     Ready,
-    /// It vouches for the leader, and never leads.
+    /// The host is a witness: it helps to extend the leader's lease, but never leads.
     Vouches,
-    /// An operator keeps it from leading.
+    /// An operator has barred the host from leading.
     Drained,
-    /// It could not lead next.
+    /// The host is unfit to lead, or is not running.
     Out,
 }
 
-/// A host of the group.
+/// The observed state of one host of the group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Host {
-    /// Its trigger value.
+    /// The host's name in the group (its trigger value).
     pub name: Arc<str>,
-    /// What it does now.
+    /// The host's current role.
     pub part: Part,
-    /// Since when; or when this daemon first saw it, if it did that already.
+    /// When the host took its current role or, if `already` is set, when this daemon first saw it.
     pub since: SystemTime,
-    /// Whether it did that already when this daemon first saw it.
+    /// Whether the host already had its current role when this daemon first saw it.
     pub already: bool,
-    /// What the entries below the trigger key say of it.
+    /// The host's role according to the entries below the trigger key, regardless of who leads.
     entry: Part,
-    /// What it did before, since when, and whether it did that already when it was first seen.
+    /// The previous values of `part`, `since` and `already`, which are restored if a change turns
+    /// out to be transient.
     before: (Part, SystemTime, bool),
 }
 
 impl Host {
-    /// Returns whether the host left so long ago that nobody expects it back.
+    /// Returns whether the host left the group so long ago that it should no longer be listed.
     pub(super) fn is_gone(&self, at: SystemTime) -> bool {
         let since = at.duration_since(self.since).unwrap_or_default();
         self.part == Part::Out && since >= GONE
     }
 }
 
-/// A change that this daemon has seen.
+/// An observed change of a host's role.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct HostChange {
-    /// When it was seen.
+    /// When the change was observed.
     pub at: SystemTime,
-    /// The host.
+    /// The name of the host whose role changed.
     pub name: Arc<str>,
-    /// What the host does since then.
+    /// The host's new role.
     pub part: Part,
-    /// Whether the host did that already when this daemon first saw it.
+    /// Whether this is no real change, but the role that the host had when this daemon first saw
+    /// it.
     pub already: bool,
     /// The reason as a sentence, if it is known.
     pub why: Option<Arc<str>>,
 }
 
-/// The hosts of a group, and their latest changes.
+/// The hosts of a group, and the latest changes of their roles.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Hosts {
-    /// Sorted by name.
+    /// The known hosts, sorted by name.
     hosts: Vec<Host>,
-    /// Newest last.
+    /// The latest role changes, newest last.
     changes: VecDeque<HostChange>,
-    /// Who leads. The inner `None` means that nobody does; the outer one, that it is not known yet.
+    /// The leader's name. `Some(None)` means that there is no leader, and `None` that the leader is
+    /// not known yet.
     leader: Option<Option<Arc<str>>>,
-    /// Whether the entries have been read.
+    /// Whether the entries below the trigger key have been read at least once.
     is_read: bool,
 }
 
@@ -106,26 +113,28 @@ impl Hosts {
         self.changes.iter()
     }
 
-    /// Finds a host.
+    /// Returns the host with this name, if it is known.
     pub(crate) fn host(&self, name: &str) -> Option<&Host> {
         let at = self.position(name).ok()?;
         self.hosts.get(at)
     }
 
-    /// Returns whether these entries say something new.
+    /// Returns whether the hosts' roles in `read` differ from the recorded ones. Always true for
+    /// the first read.
     pub(super) fn is_news(&self, read: &GroupRead) -> bool {
         let known = self.hosts.iter().filter(|host| host.entry != Part::Out);
         let known = known.map(|host| (&*host.name, host.entry));
         !self.is_read || !known.eq(entries(read))
     }
 
-    /// Returns whether this is another leader than before.
+    /// Returns whether `leader` differs from the recorded leader.
     pub(super) fn is_new_leader(&self, leader: Option<&str>) -> bool {
         let leader = leader.map(|name| cut(name, MAX_NAME));
         self.leader.as_ref().map(Option::as_deref) != Some(leader)
     }
 
-    /// Records the entries below the trigger key. `why` returns why a host is out, if that is known.
+    /// Updates the hosts' roles from the entries below the trigger key. `why` returns why a given
+    /// host cannot lead, if that is known.
     pub(super) fn read(
         &mut self,
         at: SystemTime,
@@ -135,7 +144,8 @@ impl Hosts {
         self.record(at, entries(read), why);
     }
 
-    /// Records what each host is, apart from leading. Those that are left out could not lead.
+    /// Updates each host's role, regardless of who leads. Known hosts that are missing from
+    /// `entries` become `Part::Out`.
     pub(super) fn record(
         &mut self,
         at: SystemTime,
@@ -154,7 +164,8 @@ impl Hosts {
         self.settle(at, already, why);
     }
 
-    /// Records who leads. `why` returns why a host does not lead any more, if that is known.
+    /// Records the current leader. `why` returns why a given host has stopped leading, if that is
+    /// known.
     pub(super) fn lead(
         &mut self,
         at: SystemTime,
@@ -168,7 +179,7 @@ impl Hosts {
         self.settle(at, already, why);
     }
 
-    /// Finds a host, or adds it.
+    /// Returns the host with this name, adding it first if it is unknown.
     fn enter(&mut self, at: SystemTime, name: &str) -> &mut Host {
         let position = self.position(name).unwrap_or_else(|position| {
             let host = Host {
@@ -189,7 +200,7 @@ impl Hosts {
         self.hosts.binary_search_by(|host| (*host.name).cmp(name))
     }
 
-    /// Records what has changed, and forgets what is old.
+    /// Recomputes each host's role, records the changes, and drops hosts that left long ago.
     fn settle(&mut self, at: SystemTime, already: bool, why: impl Fn(&str) -> Option<String>) {
         let leader = self.leader.as_ref().and_then(Option::as_deref);
         for host in &mut self.hosts {
@@ -234,7 +245,7 @@ impl Hosts {
     }
 }
 
-/// Takes out the last change of a host if it was so short that it says nothing.
+/// Removes and returns the host's last change if the resulting role lasted for less than `BLINK`.
 fn blink(changes: &mut VecDeque<HostChange>, host: &Host, at: SystemTime) -> Option<HostChange> {
     let last = changes.iter().rposition(|one| one.name == host.name)?;
     let is_short = |one: &HostChange| {
@@ -245,17 +256,17 @@ fn blink(changes: &mut VecDeque<HostChange>, host: &Host, at: SystemTime) -> Opt
     changes.remove(last)
 }
 
-/// Returns what the entries say of each host that has one.
+/// Returns the role of each host that has an entry below the trigger key.
 fn entries(read: &GroupRead) -> BTreeMap<&str, Part> {
     let witnesses = read.witnesses.iter().map(|one| (&one.value, Part::Vouches));
     let candidates = read.candidates.iter().map(|one| (&one.value, Part::Ready));
     let drained = read.drained.iter().map(|one| (one, Part::Drained));
-    // Of several entries of a host, the last one counts.
+    // If a host has several entries, the later one in this chain wins.
     let all = witnesses.chain(candidates).chain(drained);
     all.map(|(name, part)| (name.as_str(), part)).collect()
 }
 
-/// Returns the reason, which a change before may have as well.
+/// Returns `why`, truncated. Reuses the allocation of an earlier change that has the same reason.
 fn shared(changes: &VecDeque<HostChange>, why: &str) -> Arc<str> {
     let why = cut(why, MAX_REASON);
     let mut before = changes.iter().rev().flat_map(|change| &change.why);
@@ -263,7 +274,7 @@ fn shared(changes: &VecDeque<HostChange>, why: &str) -> Arc<str> {
     same.map_or_else(|| why.into(), Arc::clone)
 }
 
-/// Returns the beginning of a text, at most so many bytes long.
+/// Truncates `text` to at most `most` bytes, at a character boundary.
 fn cut(text: &str, most: usize) -> &str {
     let ends = text
         .char_indices()

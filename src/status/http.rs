@@ -1,7 +1,7 @@
-//! Pure: the part of HTTP/1.1 (RFC 9112) that is needed to answer one request on each connection.
+//! Pure: the subset of HTTP/1.1 (RFC 9112) that is needed to serve one request per connection.
 //!
-//! A request is a head without a body. Anything else gets an error response that says what is wrong
-//! with it.
+//! Only requests without a body are supported. Anything else gets an error response that explains
+//! the problem.
 
 use crate::status::metrics::Format;
 
@@ -11,37 +11,38 @@ pub const MAX_HEAD: usize = 8 * 1024;
 /// The largest number of header lines that is accepted.
 const MAX_HEADERS: usize = 64;
 
-/// A request.
+/// A parsed HTTP request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
     /// The path, without the query.
     pub path: String,
     /// The decoded value of `group` in the query.
     pub group: Option<String>,
-    /// The decoded value of `list` in the query: the list of groups that a page has already.
+    /// The decoded value of `list` in the query: the ID of the group summary that the status page
+    /// already has.
     pub list: Option<String>,
     /// The format in which metrics are requested.
     pub format: Format,
     /// Whether the client accepts HTML, as browsers do.
     pub html: bool,
-    /// Whether the client wants the body, and not only its length.
+    /// Whether the response should include its body. False for `HEAD` and `OPTIONS`.
     pub body: bool,
 }
 
-/// A response.
+/// An HTTP response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Response {
     /// The status code.
     pub status: Status,
     /// The content type of the body.
     pub content_type: &'static str,
-    /// Further header lines, each with its end; may be empty.
+    /// Additional header lines, each terminated by CRLF. May be empty.
     pub headers: &'static str,
     /// The body; may be empty.
     pub body: String,
 }
 
-/// The status codes that are used.
+/// The HTTP status codes that this server sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "RFC 9110 has them")]
 pub enum Status {
@@ -76,7 +77,7 @@ pub fn parse(bytes: &[u8]) -> Option<Result<Request, Response>> {
 }
 
 fn understand(head: &httparse::Request<'_, '_>) -> Result<Request, Response> {
-    // HAProxy sends OPTIONS unless it is configured otherwise.
+    // Accept OPTIONS because HAProxy's health checks use it by default.
     let body = match head.method {
         Some("GET") => true,
         Some("HEAD" | "OPTIONS") => false,
@@ -131,7 +132,7 @@ impl Response {
         }
     }
 
-    /// Creates a response in JSON. Its header keeps browsers from taking the data for a page.
+    /// Creates a JSON response, with a header that keeps browsers from interpreting it as HTML.
     pub(crate) fn json(data: &impl serde::Serialize) -> Self {
         match serde_json::to_string(data) {
             Ok(json) => Self {
@@ -143,12 +144,12 @@ impl Response {
         }
     }
 
-    /// Returns the response as it is sent, with its body.
+    /// Serializes the response, including its body.
     pub fn whole(&self) -> String {
         self.head() + &self.body
     }
 
-    /// Returns the response without its body.
+    /// Serializes the status line and the headers, without the body.
     pub fn head(&self) -> String {
         let mut head = format!(
             "HTTP/1.1 {}\r\ncontent-length: {}\r\nconnection: close\r\ncache-control: no-store\r\n",
@@ -168,7 +169,7 @@ impl Response {
 }
 
 impl Status {
-    /// Returns the code without its text.
+    /// Returns the numeric status code, such as `"200"`.
     pub fn code(self) -> &'static str {
         self.line().split(' ').next().unwrap_or_default()
     }

@@ -1,4 +1,5 @@
-//! Pure: who leads a group, for `status`, `doctor` and the daemon's verdict. Nothing in the election depends on it.
+//! Pure: determines a group's leader for `status`, `doctor` and the daemon's verdict. The election
+//! does not use this.
 
 use vip_core::election::candidate::{Candidate, GroupRead};
 use vip_core::election::lock::{LockState, VACANT};
@@ -6,18 +7,20 @@ use vip_core::election::voters::{ListNumber, Voters};
 
 use super::{GroupReport, Role};
 
-/// Who wants to know. That decides which is newer: the lock, or the daemon's report.
+/// The caller of `who_leads`. This determines whether the lock or the daemon's report is the more
+/// recent source.
 #[derive(Clone, Copy)]
 pub(crate) enum Asker<'a> {
-    /// The daemon, whose election has seen its last read of the lock, and more.
+    /// The daemon. Its election state is at least as recent as its last read of the lock.
     Daemon,
-    /// A command, which has just read the lock, these entries and these hosts.
+    /// A command that has just read the lock, the group's entries and the hosts' state from the
+    /// store.
     Command(&'a GroupRead, &'a [HostSigns<'a>]),
-    /// A command that the store does not answer.
+    /// A command that cannot reach the store.
     CommandWithoutStore,
 }
 
-/// What the sessions and services in the store show of a host.
+/// A host's state according to its session and service registration in the store.
 pub(crate) struct HostSigns<'a> {
     pub(crate) value: &'a str,
     pub(crate) has_lock: bool,
@@ -25,7 +28,8 @@ pub(crate) struct HostSigns<'a> {
     pub(crate) says_it_leads: bool,
 }
 
-/// Returns the trigger value of the leader. `daemon` is the one of this host.
+/// Returns the leader's name (trigger value), if there is a leader. `daemon` is the report of this
+/// host's daemon.
 pub(crate) fn who_leads<'a>(
     asker: Asker<'a>,
     lock: Option<&'a LockState>,
@@ -34,21 +38,25 @@ pub(crate) fn who_leads<'a>(
     let elected = daemon.and_then(|daemon| daemon.leader.as_deref());
     let daemon_of = |host: &str| daemon.filter(|daemon| daemon.value == host);
     match (asker, lock) {
-        // A standby names no leader while it makes sure of the holder.
+        // Fall back to the lock's value, because a standby reports no leader while it is verifying
+        // the lock's holder.
         (Asker::Daemon, Some(LockState::Held { value, .. })) if daemon_of(value).is_none() => {
             elected.or(Some(value))
         }
         (Asker::Daemon, _) => elected,
-        // What a daemon says about another host may be old.
+        // Without the store, trust the daemon only about itself; its information about other hosts
+        // may be stale.
         (Asker::CommandWithoutStore, _) => daemon
             .filter(|daemon| daemon.role == Role::Leader)
             .map(|daemon| daemon.value.as_str()),
         (Asker::Command(_, hosts), Some(LockState::Held { by, value, .. })) => {
-            // Anybody may have overwritten the value, so the owner of the session comes first.
+            // Prefer the owner of the lock's session, because any client can overwrite the key's
+            // value.
             let owner = hosts.iter().find(|host| host.has_lock);
             let holder = owner.map_or(value.trim(), |host| host.value);
             let is_silent = match daemon_of(holder) {
-                // A session that has just got or lost the lock may still be in the other role.
+                // Compare the sessions, too: a daemon that has just gained or lost the lock may
+                // still report its previous role.
                 Some(own) => {
                     own.role == Role::Standby && own.session.as_deref() == Some(by.as_str())
                 }
@@ -65,9 +73,11 @@ pub(crate) fn who_leads<'a>(
     }
 }
 
-/// Returns whether a leader whose session has ended goes on, because other hosts vouch for it. Its own
-/// daemon knows that, and so do those that vouch. Only where none of them runs on this host, the
-/// leader's service in the store counts.
+/// Returns whether a leader whose session has ended is still leading, because its voters extend its
+/// lease.
+///
+/// The leader's daemon and its voters know this first-hand. If this host's daemon is neither, the
+/// leader's service registration in the store decides.
 fn goes_on(
     leader: &str,
     list: ListNumber,
@@ -85,7 +95,8 @@ fn goes_on(
         _ if leader == VACANT => false,
         Some(daemon) if daemon.leader.as_deref() == Some(leader) => true,
         Some(daemon) if daemon.value == leader || is_listed(daemon) => false,
-        // The service may be that of the host which has replaced the leader.
+        // Ignore the service registration if another machine has the leader's name, since it may
+        // belong to that replacement.
         _ if entries.candidates.iter().any(is_namesake) => false,
         Some(_) | None => hosts
             .iter()
@@ -93,7 +104,8 @@ fn goes_on(
     }
 }
 
-/// Returns whether this host's daemon is a voter. Its entry says on which machine and at which address it runs.
+/// Returns whether this host's daemon is on the leader's voter list. The daemon's entry in the
+/// store supplies the machine ID and address to match.
 fn lists_daemon(list: &Voters, daemon: &GroupReport, below: &GroupRead) -> bool {
     let mut entries = below.candidates.iter().chain(&below.witnesses);
     match entries.find(|entry| daemon.session.as_deref() == Some(entry.session.as_str())) {

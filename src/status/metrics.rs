@@ -1,8 +1,8 @@
-//! Pure: writes the metrics for Prometheus.
+//! Pure: renders the Prometheus metrics.
 //!
-//! A client that asks for OpenMetrics 1.0
-//! (<https://prometheus.io/docs/specs/om/open_metrics_spec/>) gets that, and any other gets the
-//! older text format. The two differ in how a counter is declared, and in the last line.
+//! A client that accepts OpenMetrics 1.0 (<https://prometheus.io/docs/specs/om/open_metrics_spec/>)
+//! gets that format, and any other client gets the older text format. The two differ in how a
+//! counter is declared, and in the last line.
 
 mod counters;
 mod groups;
@@ -49,7 +49,7 @@ impl Format {
     }
 }
 
-/// Writes the metrics as the configuration wants them: for each group, or summed up.
+/// Renders all metrics, either per group or summed over all groups, as configured.
 pub(super) fn write(seen: &View, now: Timestamp, format: Format) -> String {
     let mut page = Page::new(format);
     process(&mut page, seen.started_at);

@@ -1,34 +1,36 @@
-//! Pure: what the log, `status` and `doctor` say about a wrong key, address, store or port on one host.
+//! Pure: the messages that the log, `status` and `doctor` share for a misconfigured trigger key,
+//! VIP, store or port on one host.
 
 use std::net::IpAddr;
 
 use vip_core::election::status::{Mismatch, Occupant};
 
-/// What to do if the address of a key without a leader is in use.
+/// The remedy if another machine already uses the VIP of a group that has never had a leader.
 pub(crate) const IF_OCCUPIED: &str = "compare trigger-key and ip with the other hosts; if both are right, take the address off \
     that machine: this host leads once it has been silent for longer than a failover takes, or after `vip-elector failover --force`";
 
-/// Why a host does not take over, and what to do about it.
+/// The message for a host that does not take over because another machine still replies for the
+/// VIP. `IF_STILL_HELD` is the remedy.
 pub(crate) const STILL_HELD: &str = "the address is still in use, so this host does not take over";
 pub(crate) const IF_STILL_HELD: &str = "it does once the address has been silent for a lock-delay; if this lasts, see that all hosts \
     use the same store, and stop vip-elector on that machine or take the address off there";
 
-/// The same for a host that is cut off.
+/// The message for a host that gets no replies on the VIP's network. `IF_CUT_OFF` is the remedy.
 pub(crate) const CUT_OFF: &str = "nobody answers this host on the network of the address";
 pub(crate) const IF_CUT_OFF: &str = "see its cable, its switch port and its VLAN";
 
-/// What to do if standbys get no answer from their leader's address.
+/// The remedy if the leader's VIP does not reply to the standbys' probes.
 pub(crate) const IF_UNANSWERED: &str = "see the leader's switch port, VLAN and firewall, and the service at --service-port; \
     `vip-elector switchover` moves the address";
 
-/// What to do if hosts have different addresses.
+/// The remedy if the hosts of a group have different VIPs configured.
 pub(crate) const IF_MISMATCHED: &str = "if you are changing the address, give the other machines the new file and reload, the leader last, and only once no standby says that the address is new; otherwise compare `ip` and `addresses` in the files of the hosts";
 
-/// What to do if two hosts have one name.
+/// The remedy if two hosts have the same name.
 pub(crate) const IF_SAME_NAME: &str = "stop vip-elector on one of them, and give that host a trigger-value, or --hostname, of its own; \
     a copied file may also have the other host's address in peer-listen, and a clone also needs a new /etc/machine-id";
 
-/// What to do if a leader leaves out an address.
+/// The remedy if the leader does not add a VIP because another machine uses it.
 pub(crate) const IF_WITHHELD: &str = "take the address off that machine, and the leader adds it by itself; or take it out of the \
     files of the hosts";
 

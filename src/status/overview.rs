@@ -1,4 +1,4 @@
-//! Pure: what the page shows of all groups in short, and of one group in full.
+//! Pure: the data for the status page: a summary of all groups, and the details of one group.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -17,149 +17,154 @@ use crate::status::problems::{Problem, Shown, take_problems};
 use crate::status::snapshot::Snapshot;
 use crate::status::verdict::{State, Verdict};
 
-/// What the page shows. Times are in RFC 3339.
+/// The JSON data that the status page displays. Times are in RFC 3339.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct Overview {
     /// The daemon's version.
     pub version: &'static str,
-    /// When the daemon was started, and with it everything that it has seen.
+    /// When the daemon was started, which is also when its observations of other hosts begin.
     pub started_at: String,
-    /// The time of the answer.
+    /// When this response was created.
     pub now: String,
     /// The last reload, if it was refused.
     pub refused_reload: Option<RefusedReload>,
-    /// The name of this state of `summary`. A client that sends it gets the summary only when it has changed.
+    /// An ID of the current `summary`, like an ETag. A client that sends it back gets the summary
+    /// only if it has changed.
     pub list: String,
-    /// All groups in short.
+    /// The summary of all groups. `None` if the client already has it.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(serialize_with = "shared")]
     pub summary: Option<Arc<Summary>>,
-    /// The group that the client has open, or the only one.
+    /// The details of the group that the client has open, or of the only group.
     pub group: Option<Details>,
 }
 
-/// All groups in short.
+/// The summary of all groups and hosts on the status page.
 #[derive(Clone, Debug, Default, Hash, Serialize)]
 pub(crate) struct Summary {
     /// The groups in the order of the configuration.
     pub groups: Vec<GroupLine>,
-    /// The hosts by name. Empty if there is only one group.
+    /// The hosts, sorted by name. Empty if there is only one group.
     pub hosts: Vec<HostLine>,
 }
 
-/// A group in short.
+/// One group's row in the summary on the status page.
 #[derive(Clone, Debug, Hash, Serialize)]
 pub(crate) struct GroupLine {
-    /// The trigger key.
+    /// The group's name, which is its trigger key in the store.
     pub group: String,
     /// Who leads, and since when.
     #[serde(flatten)]
     pub lead: Lead,
-    /// Its verdict.
+    /// The group's verdict: whether a failover would work.
     pub state: State,
-    /// The worst that is wrong.
+    /// The group's most severe problem, if any.
     pub problem: Option<Problem>,
 }
 
-/// Who leads a group.
+/// A group's leader and VIPs, as the status page shows them.
 #[derive(Clone, Debug, Hash, Serialize)]
 pub(crate) struct Lead {
     /// The leader, as far as this host knows.
     pub leader: Option<String>,
-    /// Since when it leads.
+    /// Since when the leader has led.
     pub since: Option<String>,
-    /// Whether it may have led for longer: it did already when this daemon was started.
+    /// Whether the leader may have led since before `since`, because it already led when this
+    /// daemon started.
     pub longer: bool,
-    /// The virtual IPs, where this program manages them.
+    /// The group's VIPs. Empty unless vip-elector manages them.
     pub addresses: Vec<String>,
-    /// Whether all of this may be old, because Consul does not answer.
+    /// Whether this information may be stale, because the store is unreachable.
     pub old: bool,
 }
 
-/// What a host does in all groups.
+/// One host's row in the summary on the status page, with its roles across all groups.
 #[derive(Clone, Debug, Default, Hash, Serialize)]
 pub(crate) struct HostLine {
-    /// Its trigger value.
+    /// The host's name (its trigger value).
     pub host: String,
-    /// In how many groups it leads, could lead next, vouches, is drained, and could not lead.
+    /// The number of groups that the host leads. The following fields count those in which it is a
+    /// standby, a witness, drained, or unable to lead.
     pub leads: usize,
     pub ready: usize,
     pub vouches: usize,
     pub drained: usize,
     pub out: usize,
-    /// Why it could not lead in the first of these groups.
+    /// Why the host cannot lead, for the first group in which a reason is known.
     pub why: Option<String>,
 }
 
-/// A group in full.
+/// The details of one group on the status page.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Details {
-    /// The trigger key.
+    /// The group's name, which is its trigger key in the store.
     pub group: String,
     /// Who leads, and since when.
     #[serde(flatten)]
     pub lead: Lead,
-    /// The name of the host that answers.
+    /// The name of the host that serves this page.
     pub here: String,
     /// Whether a failover would work.
     pub verdict: Verdict,
-    /// Its reasons by fault, the worst first. The verdict keeps only the unrelated notes.
+    /// The verdict's reasons, grouped by underlying fault, the worst first. Notes that belong to
+    /// one of these faults are moved here from `verdict`.
     pub problems: Vec<Problem>,
-    /// The hosts by name.
+    /// The group's hosts, sorted by name.
     pub hosts: Vec<HostDetails>,
-    /// What this daemon has seen since it was started, newest last.
+    /// The role changes that this daemon has observed since it started, newest last.
     pub changes: Vec<ChangeLine>,
-    /// The last moves, newest last; `None` until they have been read.
+    /// The latest leader changes, newest last. `None` until they have been read from the store.
     pub moves: Option<Vec<Move>>,
 }
 
-/// A host in a group.
+/// One host's row in the details of a group on the status page.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct HostDetails {
-    /// Its trigger value.
+    /// The host's name (its trigger value).
     pub host: String,
-    /// What it does.
+    /// The host's role in the group.
     pub part: Part,
-    /// Since when.
+    /// Since when the host has had this role, if known.
     pub since: Option<String>,
-    /// Whether that may have been so for longer.
+    /// Whether the host may have had this role since before `since`.
     pub longer: bool,
-    /// Why it could not lead, unless a problem or a note says so.
+    /// Why the host cannot lead. `None` if the page already shows that as a problem or a note.
     pub why: Option<String>,
 }
 
-/// A change that this daemon has seen.
+/// An observed change of a host's role, as the status page shows it.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct ChangeLine {
-    /// When it was seen.
+    /// When the change was observed.
     pub at: String,
-    /// The host.
+    /// The name of the host whose role changed.
     pub host: String,
-    /// What the host does since then.
+    /// The host's new role.
     pub part: Part,
-    /// Whether it did that already when this daemon was started.
+    /// Whether this is no real change, but the role that the host had when this daemon started.
     pub already: bool,
-    /// Why, if that is known.
+    /// The reason for the change, if known.
     pub why: Option<String>,
 }
 
-/// The last summary. To make one of a thousand groups takes milliseconds, for which the elections wait, so it
-/// is only made anew when something has changed.
+/// Caches the summary for the status page. Summarizing a thousand groups blocks the elections for
+/// milliseconds, so it is redone only when something has changed.
 #[derive(Debug, Default)]
 pub(super) struct LastSummary {
     groups: Vec<watch::Receiver<Snapshot>>,
-    /// What the summary was made from; `None` before the first one.
+    /// The inputs from which the cached summary was computed. `None` before the first one.
     context: Option<PageContext>,
     summary: Arc<Summary>,
     name: String,
 }
 
-/// How long a summary lasts at most. Some of what it says depends on the time.
+/// The maximum age of a cached summary, because parts of it depend on the current time.
 const LASTS: Duration = Duration::from_secs(60);
 
 impl LastSummary {
-    /// Returns the current summary and its name.
+    /// Returns the ID of the current summary and the summary itself, recomputing them if they are
+    /// outdated.
     pub(super) fn renew(
         &mut self,
         groups: &[watch::Receiver<Snapshot>],
@@ -219,7 +224,7 @@ fn shared<S: Serializer>(summary: &Option<Arc<Summary>>, to: S) -> Result<S::Ok,
     summary.as_deref().serialize(to)
 }
 
-/// Adds what each host does in a group.
+/// Adds each host's role in `group` to the per-host counts in `hosts`.
 fn count(hosts: &mut BTreeMap<String, HostLine>, group: &Snapshot, context: &PageContext) {
     for (host, seen) in context.hosts(group) {
         let line = hosts.entry(host.to_owned()).or_default();
@@ -285,7 +290,8 @@ impl Details {
             .0
             .extend(hosts.iter().filter_map(|host| host.why.clone()));
         let mut changes = Vec::from_iter(group.sight.hosts().changes().map(ChangeLine::from));
-        // Only the reasons of this host include the output of a check.
+        // Remove repeated text only from this host's reasons, since only they include a health
+        // check's output.
         let newest_first = changes.iter_mut().rev();
         for change in newest_first.filter(|change| change.host == group.about.value) {
             change.why = change.why.take().and_then(|why| shown.add_if_new(&why));

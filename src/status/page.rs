@@ -1,7 +1,7 @@
-//! Pure: the page for people at `/`, and the data that it asks for.
+//! Pure: the HTML status page at `/`.
 //!
-//! The page is one file. Its headers allow only the script and the style that are in it, and requests to
-//! the daemon that it came from.
+//! The page is a single file. Its content security policy allows only its own inline script and
+//! style, and requests to the daemon that served it.
 
 use std::sync::LazyLock;
 
@@ -11,12 +11,13 @@ use ring::digest::{SHA256, digest};
 
 use crate::status::http::{NO_SNIFF, Response, Status};
 
-/// The path of the data.
+/// The URL path from which the page fetches its data.
 pub(super) const DATA: &str = "/overview";
 
 const PAGE: &str = include_str!("page.html");
 
-/// The page is public, but nobody else may show it inside of his own, or run a script in it.
+/// The page's security headers. They forbid framing by other sites and all scripts except the
+/// page's own.
 static HEADERS: LazyLock<String> = LazyLock::new(|| {
     format!(
         "content-security-policy: default-src 'none'; script-src {}; style-src {}; img-src data:; connect-src 'self'; \
@@ -27,7 +28,7 @@ static HEADERS: LazyLock<String> = LazyLock::new(|| {
     )
 });
 
-/// Returns the page.
+/// Returns the HTML status page.
 pub(super) fn page() -> Response {
     Response {
         status: Status::Ok,
@@ -37,7 +38,7 @@ pub(super) fn page() -> Response {
     }
 }
 
-/// Returns how a policy names the content of an element, which is there once
+/// Returns the CSP hash source for the content of the page's only `element`, such as `script`
 /// (<https://www.w3.org/TR/CSP3/#grammardef-hash-source>).
 fn source(element: &str) -> String {
     let (start, end) = (format!("<{element}>"), format!("</{element}>"));

@@ -1,4 +1,5 @@
-//! Pure: the hosts of a group and its verdict, with what the other hosts say about themselves.
+//! Pure: computes a group's host list and verdict for the status page, using the reasons that other
+//! hosts have published for not leading.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,20 +15,21 @@ use crate::status::verdict::Verdict;
 use crate::status::words::ReasonsByHost;
 use crate::wording;
 
-/// What the page needs besides the groups.
+/// The inputs of the status page other than the groups' snapshots.
 #[derive(Clone, Debug)]
 pub(super) struct PageContext {
-    /// What the hosts say about themselves, if that is known.
+    /// The reasons that the hosts have published for not leading. `None` if they have not been read
+    /// recently.
     pub(super) words: Option<Arc<ReasonsByHost>>,
     pub(super) checks: Arc<Checks>,
     pub(super) at: SystemTime,
-    /// The same instant on the clock of leases.
+    /// The same instant as `at`, on the monotonic clock that leases use.
     pub(super) clock: Timestamp,
 }
 
 impl PageContext {
-    /// Returns this host, the hosts that say that they take part, and those that this daemon has
-    /// seen. Only the last have a [`Host`].
+    /// Returns all known hosts of the group: this one, those registered in the store, and those
+    /// that this daemon has observed. Only the observed ones have a [`Host`].
     pub(super) fn hosts<'a>(&'a self, group: &'a Snapshot) -> BTreeMap<&'a str, Option<&'a Host>> {
         let said = self
             .words
@@ -46,7 +48,7 @@ impl PageContext {
         hosts
     }
 
-    /// Returns why a host could not lead, as it says itself.
+    /// Returns why `host` cannot lead, according to that host's own daemon.
     pub(super) fn why_out(&self, group: &Snapshot, host: &str) -> Option<String> {
         if host == group.about.value {
             return group.obstacle();

@@ -1,13 +1,13 @@
-//! Pure: for how long the loop of a group has lately been kept from running.
+//! Pure: tracks the longest recent scheduling delay of a group's event loop.
 
 use std::time::Duration;
 
 use vip_core::election::time::Timestamp;
 
-/// A pause is remembered for one to two of these, so that the last night is known all day.
+/// A pause is remembered for one to two days, so that one from last night stays visible all day.
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// The longest pauses of two days, which count from the boot.
+/// The longest event loop pauses of the current and the previous day, with days counted from boot.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Pauses {
     day: u64,
@@ -16,7 +16,8 @@ pub(crate) struct Pauses {
 }
 
 impl Pauses {
-    /// Records that the loop wanted to run at `due`, and runs `now`. The pause may have begun before `due`.
+    /// Records that the event loop was due to run at `due` and ran at `now`. The actual pause may
+    /// be longer, since it may have begun before `due`.
     pub(crate) fn record(&mut self, due: Timestamp, now: Timestamp) {
         let day = now.since_boot().as_secs() / DAY.as_secs();
         if day != self.day {

@@ -1,16 +1,18 @@
-//! Pure: arranges the reasons of a verdict for the page, so that it shows each fault once.
+//! Pure: groups a verdict's reasons by underlying fault, so that the status page shows each fault
+//! once.
 
 use serde::Serialize;
 
 use crate::status::verdict::{Reason, State, Verdict};
 
-/// One box on the page: a reason, and the reasons and notes that belong to the same fault.
+/// One box on the status page: the worst reason for a fault, and the other reasons and notes about
+/// the same fault.
 #[derive(Clone, Debug, Hash, Serialize)]
 pub(crate) struct Problem {
-    /// The state that the worst of these reasons puts the group in.
+    /// The severity of the problem's worst reason.
     pub level: State,
     pub what: String,
-    /// The sentences of the related reasons, and all remedies, each once.
+    /// The descriptions of the related reasons, followed by all remedies, without duplicates.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub details: Vec<String>,
 }
@@ -25,8 +27,8 @@ impl From<&Reason> for Problem {
     }
 }
 
-/// Returns the problems of a verdict, the worst first. Takes the notes that belong to one of them
-/// out of the verdict.
+/// Groups a verdict's reasons into problems, the worst first. Notes that belong to one of the
+/// problems are moved out of the verdict.
 pub(super) fn take_problems(verdict: &mut Verdict) -> Vec<Problem> {
     let mut faults: Vec<Vec<Reason>> = Vec::new();
     for reason in &verdict.reasons {
@@ -49,8 +51,8 @@ pub(super) fn take_problems(verdict: &mut Verdict) -> Vec<Problem> {
     problems.collect()
 }
 
-/// Adds a reason to the first fault that has one with the same code, or about the loss of
-/// the same machine. Returns whether there is such a fault.
+/// Adds `reason` to the first fault that has a reason with the same code or machine.
+/// Returns whether there was such a fault.
 fn add_to_related(faults: &mut [Vec<Reason>], reason: &Reason) -> bool {
     let is_related = |other: &Reason| {
         other.code == reason.code || other.machine.is_some() && other.machine == reason.machine
@@ -65,12 +67,12 @@ impl Problem {
     }
 }
 
-/// The sentences that the page has shown so far, from top to bottom.
+/// The sentences that the status page has shown so far, used to avoid repetition further down.
 pub(super) struct Shown(pub(super) Vec<String>);
 
 impl Shown {
-    /// Returns what a sentence adds to the page. The detail after its first colon, which may be a
-    /// check's whole output, is left out if the page has it already.
+    /// Records `sentence` and returns the text to show for it. The part after its first colon,
+    /// which may be a check's whole output, is omitted if the page already shows it.
     pub(super) fn add(&mut self, sentence: &str) -> String {
         let is_shown = |(_, detail): &(&str, &str)| self.has(detail);
         let head = sentence.split_once(": ").filter(is_shown);

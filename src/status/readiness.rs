@@ -11,10 +11,11 @@ pub(super) fn is_ready(group: &Snapshot) -> bool {
     ready_as(group).is_some()
 }
 
-/// Returns the line of `/readyz`: the role that makes this host ready, or why it is not ready.
+/// Returns a group's line for `/readyz`: `Ok` with the role that makes this host ready, or `Err`
+/// with why it is not ready.
 ///
-/// The alerts about health and readiness send operators there, so the line also names what does
-/// not decide the status code, such as a failing check under `health-mode: prefer`.
+/// Alerts about health and readiness point operators to this line, so it also mentions problems
+/// that do not affect the status code, such as a failing check under `health-mode: prefer`.
 pub(super) fn readiness(group: &Snapshot) -> Result<String, String> {
     let (status, role) = (&group.status, ready_as(group));
     let mut line = role.map(str::to_owned).or(group.why()).unwrap_or_default();
@@ -36,8 +37,8 @@ pub(super) fn readiness(group: &Snapshot) -> Result<String, String> {
 }
 
 fn ready_as(group: &Snapshot) -> Option<&'static str> {
-    // Where the token may not write candidates, a standby can still lead when there is no
-    // candidate.
+    // If the token lacks the permission to register candidates, a standby is ready anyway, because
+    // it can still lead when no host is registered.
     let without = group.status.lost.contains_key(&Feature::Candidates);
     let may_lead = matches!(group.status.health, Health::Good | Health::Failing { .. });
     match group.role {

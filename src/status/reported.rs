@@ -1,7 +1,7 @@
-//! Pure: the states that a host reports to other processes, as codes and as sentences.
+//! Pure: the states that a host reports to other processes, both as codes and as sentences.
 //!
 //! Version 0.8 sends only the sentence, and searches it for fixed phrases. So this version sends
-//! both, and must keep those phrases in its sentences. Only [`Statement::read`] looks for them.
+//! both, and must keep those phrases in its sentences. Only [`Statement::read`] searches for them.
 
 use vip_core::election::target::Blocker;
 
@@ -9,11 +9,12 @@ use vip_core::election::target::Blocker;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reported {
     Drained,
-    /// The host is in hold-down after losing the VIP several times.
+    /// The host lets others lead first, because it has lost the VIP several times (hold-down).
     Pausing,
     /// Another program has added the VIP on the host.
     ForeignAddress,
-    /// The host leads as soon as that program is stopped.
+    /// Another program holds the VIP on the host, and the host will lead as soon as that program is
+    /// stopped.
     Prepared,
     /// The VIP is in use, and keepalived runs on the host.
     Keepalived,
@@ -31,7 +32,8 @@ impl Reported {
         Self::Unheard,
     ];
 
-    /// Returns the code that other processes read. It never changes.
+    /// Returns the state's machine-readable code. Other processes depend on it, so it must never
+    /// change.
     pub(crate) const fn code(self) -> &'static str {
         match self {
             Self::Drained => "drained",
@@ -61,7 +63,8 @@ impl Reported {
         }
     }
 
-    /// Returns the state that a blocker implies, if any.
+    /// Returns the state to report for a condition that keeps this host from holding the VIP, if
+    /// there is one.
     pub(super) fn of_blocker(blocker: &Blocker) -> Option<Self> {
         (*blocker == Blocker::Foreign).then_some(Self::ForeignAddress)
     }
@@ -136,7 +139,7 @@ mod tests {
             assert_eq!(reason.states(), states);
         }
         assert_eq!(read(&NoVotersReason::NobodyAnswers), [Unheard]);
-        // As 0.8 writes them.
+        // These two sentences are worded as version 0.8 sends them.
         assert_eq!(read(&"drained by root@web1"), [Drained]);
         assert_eq!(
             read(&"it lets others go first for up to 10 minutes"),

@@ -1,4 +1,4 @@
-//! Pure: compares the hosts that belong to a group with those that are there.
+//! Pure: compares the hosts that are registered for a group with those that are running.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,20 +6,23 @@ use std::sync::Arc;
 use vip_core::election::candidate::GroupRead;
 use vip_store::entries::MAX_KNOWN;
 
-/// How the last read of a group differs from its keys below `hosts/`.
+/// The differences between a group's running hosts and those registered below `hosts/` in the
+/// store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Roster {
-    /// The other hosts that belong to the group, and have no entry. One that is drained is expected to be away.
+    /// The other registered hosts that have no entry in the store. Drained hosts are excluded,
+    /// because they are expected to be away.
     pub(crate) missing: Arc<[String]>,
-    /// The hosts that take part, and are not known to belong to the group.
+    /// The running hosts that are not registered yet.
     pub(crate) new: Arc<[String]>,
 }
 
 impl Roster {
-    /// `own` is this host's trigger value.
+    /// Computes the differences from a read of the group's keys. `own` is this host's name.
     pub(crate) fn of(read: &GroupRead, own: &str) -> Self {
         let known: BTreeSet<&String> = read.known.iter().map(|it| &it.value).collect();
-        // A member's entry outlives its host, and would bring one back that has just been retired.
+        // Ignore entries below `members/` here. They outlive their hosts, and would re-register a
+        // host that has just been retired.
         let live: BTreeSet<&String> = read
             .candidates
             .iter()

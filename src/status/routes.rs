@@ -1,4 +1,4 @@
-//! Pure: answers each HTTP request according to its path.
+//! Pure: routes each HTTP request by its path, and builds the response.
 
 use std::time::Duration;
 
@@ -11,8 +11,8 @@ use crate::status::metrics::{self, Format};
 use crate::status::readiness::readiness;
 use crate::status::snapshot::Snapshot;
 
-/// How long a driver's loop may make no progress before it counts as stuck. This is longer than a
-/// busy machine may pause it.
+/// How long past its interval a group's event loop may stall before `/livez` fails. This exceeds
+/// the pauses of a merely busy machine.
 const STUCK: Duration = Duration::from_secs(4);
 
 const ROUTES: &str = "\
@@ -25,14 +25,14 @@ const ROUTES: &str = "\
 With several groups, ?group=TRIGGER-KEY names one.
 ";
 
-/// Returns the group that the answer to a request is about; `None` if it is about all groups.
-/// Metrics always are: Prometheus scrapes them all at once.
+/// Returns the group that a request selects, or `None` for all groups. `/metrics` always covers all
+/// groups, because Prometheus scrapes them at once.
 pub(crate) fn group_of(request: &Request) -> Option<&str> {
     let group = request.group.as_deref();
     group.filter(|_| request.path != "/metrics")
 }
 
-/// Answers a request from a view that was taken just now.
+/// Builds the response to `request` from `seen`, a fresh copy of the daemon's status.
 pub fn answer(mut seen: View, now: Timestamp, request: &Request) -> Response {
     let answer = match request.path.as_str() {
         "/" => return Response::text(Status::Ok, ROUTES),
@@ -82,8 +82,8 @@ fn ready(seen: &View, _: Timestamp) -> Response {
     of_each(seen, readiness)
 }
 
-/// Answers with a status and no body. Clients of this path look only at the status, and vip-manager
-/// never closes a body.
+/// Serves `/leader` with a status code and an empty body. Its clients read only the code, and
+/// vip-manager never closes a response body.
 fn leader(seen: &View, now: Timestamp) -> Response {
     if seen.groups.is_empty() {
         return Response::text(Status::NotFound, "this daemon has no group yet\n");
@@ -102,7 +102,8 @@ fn leader(seen: &View, now: Timestamp) -> Response {
     Response::text(status, "")
 }
 
-/// Writes one line for each group. The status is good only if every group is.
+/// Builds a response with one line per group. The status code is 200 only if `judge` returns `Ok`
+/// for every group.
 fn of_each(seen: &View, judge: impl Fn(&Snapshot) -> Result<String, String>) -> Response {
     let mut status = Status::Ok;
     let mut body = String::new();

@@ -1,10 +1,12 @@
-//! Applier: answers HTTP requests about the daemon's status.
+//! Applier: serves HTTP requests for the daemon's status.
 //!
-//! There is one task for each listener. `daemon` spawns it and ends it; it can be aborted at any
-//! point without losing anything. The tasks share a thread with the elections, so the cost of
-//! clients is bounded: one request on each connection, within a limited time; a limited number of
-//! connections at once, where the oldest is closed to make room; and a limited number of new
-//! connections in each tenth of a second, after which the others wait in the kernel.
+//! `daemon` spawns one task per listener, which can be aborted at any point without losing
+//! anything. The tasks share a thread with the elections, so the load from clients is bounded:
+//!
+//! - Each connection serves one request, within a timeout.
+//! - The number of concurrent connections is limited; the oldest is closed to make room.
+//! - The number of new connections per 100 ms is limited; further clients wait in the listen
+//!   backlog.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -30,19 +32,20 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(3);
 /// How many connections may be open at once.
 const CONNECTIONS: usize = 32;
 
-/// The largest number of reads for one request.
+/// The maximum number of socket reads for one request.
 const READS: usize = 16;
 
-/// How many connections are accepted in each [`WINDOW`]. That is less than a millisecond of work
-/// between two steps of an election.
+/// How many connections are accepted in each [`WINDOW`]. Serving that many delays an election by
+/// less than a millisecond.
 const ACCEPTS_PER_WINDOW: usize = 16;
 
 const WINDOW: Duration = Duration::from_millis(100);
 
-/// How long to wait after an error that will not go away at once.
+/// The delay before retrying a failed `bind`.
 const BIND_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Answers HTTP requests over TCP at the newest address from `listen`, until its sender is gone.
+/// Serves HTTP over TCP at the latest address in `listen`, rebinding when it changes. Returns when
+/// the sender of `listen` is dropped.
 pub async fn serve_tcp(mut listen: watch::Receiver<Option<SocketAddr>>, board: Board) {
     loop {
         let address = *listen.borrow_and_update();
@@ -111,7 +114,8 @@ impl Listener for UnixListener {
         Ok(self.accept().await?.0)
     }
 
-    /// The operators' commands ask here for one group after the other.
+    /// Scales the limit with the number of groups, because commands query the Unix socket once per
+    /// group.
     fn accepts(&self, board: &Board) -> usize {
         ACCEPTS_PER_WINDOW * board.groups().borrow().present.len().max(1)
     }
@@ -133,8 +137,7 @@ pub(super) async fn serve<L: Listener>(listener: &L, board: &Board) {
         while tasks.try_join_next().is_some() {}
         open.retain(|task| !task.is_finished());
         let Ok(stream) = accepted else {
-            // The process has no free file descriptors. All we can do is wait until others are
-            // closed.
+            // The process has probably run out of file descriptors, so wait for some to be closed.
             tokio::time::sleep(WINDOW).await;
             continue;
         };
@@ -193,8 +196,8 @@ async fn answer<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S, board: &Board)
     };
     stream.write_all(response.as_bytes()).await?;
     stream.shutdown().await?;
-    // Read what the client is still sending. If the socket were closed with unread data, the kernel
-    // would reset the connection, and the client could lose the answer.
+    // Drain what the client is still sending. Closing a socket with unread data makes the kernel
+    // reset the connection, and the client could lose the response.
     let mut rest = [0; 512];
     for _ in 0..READS {
         if stream.read(&mut rest).await? == 0 {

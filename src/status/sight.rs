@@ -1,4 +1,4 @@
-//! Pure: what this host sees of the others in a group: who leads, and who could.
+//! Pure: tracks which hosts of a group lead or could lead, as observed by this host.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,25 +11,27 @@ use vip_core::election::voters::ListNumber;
 
 use crate::status::hosts::{Hosts, Part};
 
-/// What is seen of the hosts of a group. Copies share the hosts.
+/// The observed roles of a group's hosts. Clones share the host list until one of them changes it.
 #[derive(Clone, Debug, Default)]
 pub struct ObservedHosts {
     hosts: Arc<Hosts>,
-    /// Why the last leader does not lead any more, if the lock was free when it was last read.
+    /// Why the previous leader stopped leading, if the lock was free at the last read.
     free: Option<&'static str>,
-    /// The number of the list of voters that guards the lock.
+    /// The number of the voter list that the lock refers to, if any.
     guard: Option<ListNumber>,
-    /// The list of voters that was last read: its number, and since when the leader leads that wrote it.
+    /// The number of the last voter list that was read, and since when the leader that wrote it has
+    /// led.
     list: Option<(ListNumber, Arc<String>)>,
 }
 
 impl ObservedHosts {
-    /// Returns what was seen of each host.
+    /// Returns the observed role and history of each host.
     pub(crate) fn hosts(&self) -> &Hosts {
         &self.hosts
     }
 
-    /// Returns since when a leader leads, in RFC 3339, and whether it may have led for longer.
+    /// Returns since when `leader` has led, in RFC 3339, and whether it may have led for longer
+    /// than that.
     pub(super) fn led_since(&self, leader: &str) -> Option<(String, bool)> {
         let host = self.hosts.host(leader)?;
         let list = self.list.as_ref();
@@ -40,7 +42,7 @@ impl ObservedHosts {
         })
     }
 
-    /// Records what a follower sees: who leads, and what the members are.
+    /// Records the leader and the members' roles in Patroni mode.
     pub(super) fn follow(
         &mut self,
         at: SystemTime,
@@ -53,12 +55,13 @@ impl ObservedHosts {
         hosts.lead(at, leader, true, |_| None);
     }
 
-    /// Notes the state of the lock, before the election knows it.
+    /// Records the state of the lock from a store response, before the election processes that
+    /// response.
     pub(super) fn see_lock(&mut self, state: &LockState) {
         self.guard = state.list();
         self.free = match state {
             LockState::Held { .. } => None,
-            // The leader has released the lock, or a voter has freed it because the leader is dead.
+            // The leader has released the lock, or another host has freed it after the leader died.
             LockState::Released { .. } => Some("the lock became free"),
             LockState::Missing | LockState::Abandoned { .. } => {
                 Some("its session in the store ended")
@@ -67,7 +70,8 @@ impl ObservedHosts {
         };
     }
 
-    /// Records the voter list. Returns whether the entries say something new about the hosts.
+    /// Records the voter list from `read`. Returns whether that list or any host's role has
+    /// changed.
     pub(super) fn see_entries(&mut self, read: &GroupRead) -> bool {
         let list = read.voters.as_ref();
         let list = list.and_then(|list| Some((list.voters.number, list.since.clone()?)));
@@ -76,15 +80,18 @@ impl ObservedHosts {
         is_new_list || self.hosts.is_news(read)
     }
 
-    /// Returns whether another host leads than before, or none, as far as the election knows.
+    /// Returns whether `leader` is known to differ from the recorded leader. `own` is this host's
+    /// name.
     pub(super) fn is_new_leader(&self, leader: Option<&str>, own: &str) -> bool {
-        // Before the lock is read, nobody knows who leads.
+        // Before the first read of the lock, `None` means that the leader is unknown, not that
+        // there is none.
         let is_known =
             leader.is_some() || self.free.is_some() || !self.hosts.is_new_leader(Some(own));
         is_known && self.hosts.is_new_leader(leader)
     }
 
-    /// Records what has changed. `own` is this host, and why it does not lead or could not.
+    /// Records changes of the leader and of the hosts' roles. `own` is this host's name, with why
+    /// it has stopped leading or cannot lead.
     pub(super) fn look(
         &mut self,
         at: SystemTime,

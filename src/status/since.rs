@@ -1,18 +1,20 @@
-//! Pure: a time in a sentence. JSON and other hosts get the time itself, and a person gets its age.
+//! Pure: formats and parses timestamps within sentences. JSON and other hosts get the absolute
+//! time, while output for people shows the age.
 
-/// How a time is joined to what it dates.
+/// The phrasing by which a timestamp is attached to a statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Since {
-    /// `leads since TIME`, or `leads for 5m`.
+    /// An ongoing state: `leads since TIME`, shown as `leads for 5m`.
     State,
-    /// `it fails, since TIME`, or `it fails (for 5m)`.
+    /// A side remark: `it fails, since TIME`, shown as `it fails (for 5m)`.
     Aside,
-    /// `drained by root since TIME`, or `… 5m ago`: `for 5m` would say that the drain ends by itself.
+    /// A past action: `drained by root since TIME`, shown as `drained by root 5m ago`. `for 5m`
+    /// would suggest that the drain expires.
     Deed,
 }
 
 impl Since {
-    /// Returns what stands before the time.
+    /// Returns the text between the statement and the timestamp.
     pub(crate) const fn words(self) -> &'static str {
         match self {
             Self::State | Self::Deed => " since ",
@@ -32,7 +34,8 @@ impl Since {
         }
     }
 
-    /// Reads the text before a time, and also returns what is dated.
+    /// Parses the text that precedes a timestamp into its phrasing and the statement. Returns
+    /// `None` if the text does not end in "since".
     pub(crate) fn read(before: &str) -> Option<(Self, &str)> {
         if let Some(what) = before.strip_suffix(Self::Aside.words()) {
             return Some((Self::Aside, what));

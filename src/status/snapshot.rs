@@ -1,8 +1,7 @@
-//! Pure: the state of one group as its driver last saw it, in the driver's own types and
-//! timestamps.
+//! Pure: a snapshot of one group's state, from which all status output is derived.
 //!
-//! The driver is the only writer. A reader must borrow a snapshot only for as long as it takes to
-//! copy what it needs, because the driver waits meanwhile.
+//! The group's driver is the only writer. Readers must borrow a snapshot only for as long as it
+//! takes to copy what they need, because that blocks the driver.
 
 mod addresses;
 mod follow;
@@ -43,43 +42,42 @@ use crate::status::takeover::{self, Obstacles, Takeover};
 use crate::status::verdict::network::NetworkReport;
 use crate::status::{Role, Transition};
 
-/// What is known about a group before it runs.
+/// The description of a group that is available before it starts to run.
 #[derive(Clone, Debug)]
 pub struct About {
-    /// The trigger key.
+    /// The group's name, which is its trigger key in the store.
     pub group: String,
-    /// The trigger value.
+    /// This host's name in the group (its trigger value).
     pub value: String,
     /// This host's priority; higher is better.
     pub priority: i32,
-    /// The terms that leases are made from.
+    /// The lease parameters, such as the TTL and the lock-delay.
     pub terms: LeaseTerms,
     /// The virtual IPs that this host manages; empty without `--manage-vip`.
     pub vips: Vec<Vip>,
-    /// Counts what is done to the virtual IPs.
+    /// The counters of operations on the VIPs.
     pub address_counters: Arc<AddressCounters>,
-    /// Counts how the hooks of the group ended.
+    /// The counters of successful and failed hook runs.
     pub hooks: Arc<HookRuns>,
-    /// What may keep a dead leader from being replaced at once.
+    /// The conditions on this host that can slow down a takeover if it fails as leader.
     pub obstacles: Obstacles,
 }
 
-/// The state of one group.
+/// The latest state of one group, as published by its driver.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     /// What is known about the group from its configuration.
     pub about: About,
-    /// The status of the election. Before the election has run, this is the status of one that has
-    /// not begun.
+    /// The latest status of the election, or the default status before it has started.
     pub status: Status,
     /// The role of this host in the group.
     pub role: Role,
     /// Since when this host has had this role.
     pub since: SystemTime,
-    /// Since when the current obstacle has kept this host from leading; meaningless while it leads.
+    /// Since when the current problem has kept this host from leading. Meaningless while it leads.
     why_since: SystemTime,
-    /// The `ModifyIndex` that proves that we took the lock; `None` while we do not lead, and until
-    /// the key has been read.
+    /// The trigger key's `ModifyIndex` when this host was first seen holding the lock. `None` while
+    /// it does not lead, and until the key has been read.
     pub term: Option<u64>,
     /// How many candidates there are, including this host; `None` until they have been read.
     pub candidates: Option<usize>,
@@ -87,60 +85,67 @@ pub struct Snapshot {
     pub ready: Arc<[(String, i32)]>,
     pub(crate) roster: Roster,
     pub(crate) moves: MoveObserver,
-    /// What was seen of each host of the group.
+    /// The observed role of each host of the group.
     pub sight: ObservedHosts,
-    /// Whether the kernel has confirmed that at least one of the addresses is up and was added by
-    /// us.
+    /// Whether the kernel has confirmed that at least one VIP is up and was added by us.
     pub held: bool,
-    /// Whether another program has the address on this host. The status forgets that from each order until its report.
+    /// Whether another program has added the VIP on this host. Kept here because `status` omits
+    /// this between each command to the VIP task and its next report.
     pub(crate) has_foreign_address: bool,
-    /// Whether keepalived runs here, while this host does not lead because the address is in use.
+    /// Whether keepalived runs on this host, while the host cannot lead because the VIP is in use.
     pub(crate) is_beside_keepalived: bool,
     /// Whether another host has got the lock since this host last led.
     pub replaced: bool,
     /// The latest changes of the role, newest last.
     pub transitions: VecDeque<Transition>,
-    /// Counters of the group.
+    /// The group's metric counters.
     pub counters: Counters,
-    /// When the driver's loop last ran.
+    /// When the driver's event loop last ran.
     pub loop_ran_at: Timestamp,
-    /// The longest time that the loop waits.
+    /// The maximum interval between two runs of the driver's event loop.
     pub loop_interval: Duration,
-    /// How late that loop has been.
+    /// The longest recent scheduling delays of the driver's event loop.
     pub(crate) pauses: Pauses,
-    /// How often a lease of this host has run out.
+    /// How often this host has lost leadership because its lease expired.
     pub(crate) expired_leases: u32,
-    /// What the group knows of other machines with its addresses. The status only reads it.
+    /// What the group's probes have found out about other machines that use its VIPs. The status
+    /// code only reads this.
     pub(crate) others: Arc<Mutex<OtherMachines>>,
-    /// What the health checks say. The status hides that while this host is drained, or cannot read whether it is.
+    /// Whether this host's health checks pass. `status` does not show this while the host is
+    /// drained, or cannot read whether it is drained.
     pub(crate) passes_checks: bool,
-    /// The highest term that this host has had. A later term is always higher.
+    /// The highest value of `term` that this host has had. A new term must exceed it.
     highest_term: u64,
-    /// When it last became necessary that other hosts vouch for this leader.
+    /// When this leader last began to rely on its voters, rather than the store, to extend its
+    /// lease.
     on_voters_since: SystemTime,
-    /// Since when the leader's address has not answered some host.
+    /// Since when some host's probes of the leader's VIP have gone unanswered.
     unanswered_since: SystemTime,
-    /// Why this daemon takes no part in the group at present, if that is so.
+    /// The error that currently keeps this daemon from running the group, if any.
     failed: Option<String>,
-    /// Why a follower does not have the address. The reasons of an election do not fit it.
+    /// In Patroni mode, why this host does not hold the VIP. The election's reasons do not apply in
+    /// that mode.
     why_not: Option<String>,
-    /// The lock and the keys below it, as they were last read.
+    /// The lock as last read. `entries` has the keys below the trigger key.
     lock: Option<LockState>,
     entries: Option<Arc<GroupRead>>,
-    /// What the other hosts report there about the clients' network. Each change of the status needs it, so it is parsed once.
+    /// The network reports of the other hosts, parsed from `entries`. They are cached because every
+    /// status change needs them.
     network_reports: Arc<BTreeMap<String, NetworkReport>>,
     pub(crate) waits_for_new_addresses: bool,
-    /// When the store had last confirmed the lock.
+    /// When the store last confirmed that this host holds the lock.
     confirmed_at: Timestamp,
     /// The session of the last leader that reported an unreachable store, and when it did.
     last_store_notice: Option<(SessionId, Timestamp)>,
-    /// For a follower: whom Patroni has chosen, once that is known.
+    /// In Patroni mode, the member that Patroni has chosen, once that is known.
     chosen: Option<Seen>,
-    /// The board adds them to the copies that it hands out.
+    /// The results of the daemon's periodic checks. Only filled in on the copies that `Board::look`
+    /// returns.
     pub(super) checks: Arc<Checks>,
 }
 
-/// The longest time that the driver's loop waits, unless hundreds of groups share the process.
+/// The maximum interval between two runs of a driver's event loop, unless the process has hundreds
+/// of groups.
 pub const MAX_LOOP_INTERVAL: Duration = Pacing::SINGLE.loop_interval;
 
 impl Snapshot {
@@ -186,27 +191,27 @@ impl Snapshot {
         }
     }
 
-    /// Sets the moves that the page shows of a group without a store, for its tests.
+    /// Sets the leader changes that the status page shows, for tests that have no store.
     pub fn show_moves(&mut self, moves: Vec<vip_store::history::Move>) {
         self.moves.followed = moves;
     }
 
-    /// Records that this daemon takes no part in the group any more, and why.
+    /// Records that this daemon has stopped running the group because of the error `why`.
     pub fn fail(&mut self, why: String, at: SystemTime) {
         self.leave(Role::Stopped, at);
         self.failed = Some(why);
     }
 
-    /// Returns why this daemon takes no part in the group at present, if that is so.
+    /// Returns the error that currently keeps this daemon from running the group, if any.
     pub fn failed(&self) -> Option<&str> {
         self.failed.as_deref()
     }
 
-    /// Records that the group starts again, with an election that has not begun yet. The counters
-    /// keep their values.
+    /// Resets the snapshot for a restart of the group. The counters keep their values.
     pub fn begin_again(&mut self, about: About, at: SystemTime, now: Timestamp) {
         self.leave(Role::Joining, at);
-        // A VIP task that has crashed has not withdrawn them, and the next one may have other VIPs.
+        // Clear the route errors: a crashed VIP task has not done so, and the new task may have
+        // different VIPs.
         lock(&about.address_counters.refused_routes).clear();
         self.about = about;
         self.loop_ran_at = now;
@@ -228,12 +233,13 @@ impl Snapshot {
         self.why_since = at;
     }
 
-    /// Returns whether this host leads on the word of others, because Consul is silent.
+    /// Returns whether this leader keeps its lease only because other hosts (its voters) extend it,
+    /// since the store does not confirm the lock.
     pub(crate) fn stands_on_voters(&self) -> bool {
         stands_on_voters(&self.status)
     }
 
-    /// Returns the hosts that vouch for this leader.
+    /// Returns this leader's voters: the hosts that extend its lease during a store outage.
     pub(crate) fn voters(&self) -> Option<&[String]> {
         match &self.status.backing {
             Some(VoterSupport::Voters { hosts, .. }) => Some(hosts),
@@ -241,7 +247,8 @@ impl Snapshot {
         }
     }
 
-    /// Returns how soon another host takes over from this leader if it dies.
+    /// Returns how soon another host would take over if this leader died. `None` if this host does
+    /// not lead or manages no VIP.
     pub(super) fn takeover(&self) -> Option<Takeover> {
         let About {
             terms, obstacles, ..
@@ -257,7 +264,8 @@ impl Snapshot {
         Some(lease)
     }
 
-    /// Returns how long the lease is after each proof. A quick leader's is shorter than the configured one.
+    /// Returns the length of the lease right after a confirmation from the store. With fast
+    /// takeover, it is shorter than the configured one.
     pub(super) fn whole_lease(&self) -> Duration {
         let terms = self.lease().map_or(&self.about.terms, Lease::terms);
         terms.span().saturating_sub(terms.margin())
@@ -268,7 +276,7 @@ impl Snapshot {
         self.lease().is_some_and(|lease| lease.is_live(now))
     }
 
-    /// Returns the trigger value of the leader, as far as it is known.
+    /// Returns the leader's name (trigger value), as far as it is known.
     pub fn leader(&self) -> Option<&str> {
         match (self.lease(), &self.status.holder) {
             (Some(_), _) => Some(&self.about.value),
@@ -277,7 +285,8 @@ impl Snapshot {
         }
     }
 
-    /// Returns whether another host leads or, while this one has yet to confirm that, holds the lock.
+    /// Returns whether another host leads, or at least holds the lock according to the last, still
+    /// unverified read.
     pub(crate) fn is_led_elsewhere(&self) -> bool {
         let leader = match &self.lock {
             Some(LockState::Held { value, .. }) => self.leader().or(Some(value)),
@@ -295,14 +304,15 @@ impl Snapshot {
         candidates.any(|entry| entry.session == holder.session && entry.addresses.is_none())
     }
 
-    /// Returns whether Consul does not answer this host, so that what it knows of others may be old.
+    /// Returns whether this host's view of the other hosts may be stale, because it does not lead
+    /// and cannot reach the store.
     pub(crate) fn may_be_old(&self) -> bool {
         let trouble = self.status.trouble.as_ref();
         self.lease().is_none()
             && trouble.is_some_and(|trouble| trouble.kind == FailureKind::Unavailable)
     }
 
-    /// Returns whether another host would take the lock.
+    /// Returns whether another host is a candidate and is not drained, so that it could take over.
     pub(crate) fn has_standby(&self) -> bool {
         self.ready.iter().any(|(host, _)| *host != self.about.value)
     }
@@ -315,7 +325,7 @@ const fn stands_on_voters(status: &Status) -> bool {
     )
 }
 
-/// Returns whether the leader's address does not answer some host.
+/// Returns whether some host's probes of the leader's VIP go unanswered.
 fn is_unanswered(status: &Status) -> bool {
     status.unanswered.is_some() || status.address_answers == Some(false)
 }

@@ -1,8 +1,8 @@
-//! Applier: answers HTTP requests over a Unix socket, which has a path in the file system for each
+//! Applier: serves status requests over a Unix socket, which has one path in the file system per
 //! group.
 //!
-//! All groups of a process share one socket, because a process may have thousands of groups, and
-//! only so many open files. Its paths are hard links.
+//! All groups of a process share one socket, to save file descriptors when there are thousands of
+//! groups. The paths are hard links to that socket.
 
 use std::fs;
 use std::io;
@@ -21,16 +21,16 @@ use crate::status::serve::serve;
 /// are not secret, but other local users have no need to take up the daemon's time.
 const MODE: u32 = 0o660;
 
-/// The Unix socket of a process.
+/// The Unix socket on which a process serves the status of all of its groups.
 #[derive(Debug)]
 pub struct StatusSocket {
     board: Board,
-    /// The path that was added last. The next one is a link to it.
+    /// The most recently added path, to which the next path is hard-linked.
     newest: Mutex<Weak<SocketPath>>,
 }
 
-/// A path of the socket. It is removed when this is dropped, and the socket is closed when it has
-/// no path left.
+/// One path of the status socket. The path is removed on drop, and the socket is closed when its
+/// last path is dropped.
 #[derive(Debug)]
 pub struct SocketPath {
     path: PathBuf,
@@ -47,19 +47,20 @@ impl StatusSocket {
         }
     }
 
-    /// Answers at `path`, too. Removes a socket that an earlier process left there, because the
-    /// caller is the only process that runs for its group.
+    /// Makes the socket reachable at `path`. Replaces any file that an earlier process left there,
+    /// so the caller must be the only process that runs the group.
     ///
     /// # Errors
     ///
-    /// When the socket cannot be created.
+    /// Fails if the socket cannot be created.
     pub fn answer_at(&self, path: &Path) -> io::Result<Arc<SocketPath>> {
         match fs::remove_file(path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             Ok(()) | Err(_) => {}
         }
         let mut newest = lock(&self.newest);
-        // Not every file system has hard links, and somebody may have removed the file.
+        // Fall back to a new socket if linking fails: the file system may lack hard links, or the
+        // other path may have been deleted.
         let linked = newest
             .upgrade()
             .filter(|other| fs::hard_link(&other.path, path).is_ok());
@@ -88,7 +89,8 @@ impl StatusSocket {
 
 impl Drop for SocketPath {
     fn drop(&mut self) {
-        // The next process may already have created its own socket there.
+        // Remove the path only if it is still our socket; the next process may already have
+        // replaced it.
         if fs::symlink_metadata(&self.path).is_ok_and(|there| there.ino() == self.inode) {
             let _ = fs::remove_file(&self.path);
         }

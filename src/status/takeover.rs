@@ -1,5 +1,5 @@
-//! Pure: how long the other hosts wait for the lock of a leader that has died, and why that is not as
-//! short as it could be.
+//! Pure: reports how long the other hosts would wait to replace a dead leader, and why fast
+//! takeover is unavailable if it is.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -11,24 +11,25 @@ use vip_core::election::status::{LongLeaseReason, Phase, Status, VoterSupport};
 
 use crate::config::{Config, Group, ShortLeaseObstacle};
 
-/// What to do if hosts that reach the store do not answer one another.
+/// The remedy if hosts can reach the store but do not receive each other's heartbeats.
 pub(crate) const OPEN_THE_PORT: &str =
     "let UDP 8547, or the port of --peer-listen, through between the hosts, both ways";
 
-/// What may keep the leaders of a group on this host from writing direct lists.
+/// The conditions on this host that can rule out or delay a fast takeover if it fails as leader.
 #[derive(Clone, Debug)]
 pub struct Obstacles {
-    /// A setting that does.
+    /// Describes the setting that rules out fast takeover, if there is one.
     pub setting: Option<&'static str>,
-    /// Why the kernel cannot mute an address at present.
+    /// Why the nftables fence, which mutes a VIP when its lease ends, is currently unavailable.
     pub no_fence: watch::Receiver<Option<String>>,
-    /// Whether Consul's raft leader runs on this host. If both are lost, Consul elects another one
-    /// before anybody can take over.
+    /// Whether the store's raft leader runs on this host. If the host fails, the store must then
+    /// elect a new one before any takeover.
     pub beside_store_leader: Arc<AtomicBool>,
 }
 
 impl Obstacles {
-    /// Returns the obstacle that must be removed first.
+    /// Returns the main reason why fast takeover is unavailable on this host: a missing fence, or
+    /// else a setting.
     fn first(&self) -> Option<String> {
         let no_fence = self.no_fence.borrow().clone();
         no_fence.or_else(|| self.setting.map(str::to_owned))
@@ -36,7 +37,7 @@ impl Obstacles {
 }
 
 impl Default for Obstacles {
-    /// There are none.
+    /// Returns the state in which nothing prevents a fast takeover.
     fn default() -> Self {
         Self {
             setting: None,
@@ -46,8 +47,8 @@ impl Default for Obstacles {
     }
 }
 
-/// Returns the setting that keeps the leaders of a group from writing direct lists, whatever the kernel can do
-/// and the other hosts say. `has_too_many_groups` says whether the pacing rules that out.
+/// Describes the setting, if any, that rules out fast takeover for `group` regardless of the kernel
+/// and the other hosts. `has_too_many_groups` is true if the number of groups rules it out.
 pub(crate) fn setting(
     config: &Config,
     group: &Group,
@@ -56,7 +57,7 @@ pub(crate) fn setting(
     ShortLeaseObstacle::of(config, group, !has_too_many_groups).map(name_setting)
 }
 
-/// Returns how reports name an obstacle.
+/// Returns the text by which reports explain a setting that rules out fast takeover.
 pub(crate) const fn name_setting(obstacle: ShortLeaseObstacle) -> &'static str {
     match obstacle {
         ShortLeaseObstacle::NoKernelLease => "--kernel-lease=off",
@@ -70,7 +71,8 @@ pub(crate) const fn name_setting(obstacle: ShortLeaseObstacle) -> &'static str {
     }
 }
 
-/// Says for `check-config` how soon a dead leader is replaced. `None` if no address is managed.
+/// Returns the sentence for `check-config` on how soon a dead leader is replaced. `None` if the
+/// daemon manages no VIP or runs in Patroni mode.
 pub fn outlook(config: &Config) -> Option<String> {
     if !config.manage_vip || config.groups.is_empty() || config.follow.is_some() {
         return None;
@@ -93,14 +95,15 @@ pub fn outlook(config: &Config) -> Option<String> {
 /// How soon another host takes over from a leader that has died.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Takeover {
-    /// How long the other hosts wait: under a direct list from the leader's death, otherwise once they have noticed it.
+    /// How long the other hosts wait: from the leader's death with fast takeover, otherwise from
+    /// when they detect it.
     pub(super) lock_delay: Duration,
-    /// Why the list is not direct.
+    /// Why fast takeover is unavailable. `None` if it is available.
     pub(super) not_quick: Option<String>,
 }
 
-/// Returns how soon another host takes over from this one. `None` if this host does not lead, or does
-/// not manage the address. `terms` are those of the group.
+/// Returns how soon another host would take over if this one died, given the group's lease
+/// parameters `terms`. `None` if this host does not lead or does not manage the VIP.
 pub(super) fn of(terms: &LeaseTerms, obstacles: &Obstacles, status: &Status) -> Option<Takeover> {
     if !matches!(status.phase, Phase::Leading(_)) || !terms.is_managed() {
         return None;
@@ -146,7 +149,7 @@ mod tests {
             .with_direct_lock_delay(DIRECT_LOCK_DELAY)
     }
 
-    /// A leader that is quick, and whom others vouch for.
+    /// Returns the status of a leader that has voters and for which fast takeover is available.
     fn quick() -> Status {
         leading(usual().direct(), true)
     }

@@ -1,8 +1,9 @@
-//! Tests that each reason of the verdict ends with its cause, on all hosts and without a restart.
+//! Tests that each reason in the verdict disappears once its cause is gone, on all hosts and
+//! without a restart.
 //!
-//! The tests cover what snapshots and stored reports remember. Their inputs are the election's
-//! status, the store's keys and the results of the daemon's periodic checks, so a new check must
-//! itself overwrite its field of `Checks` on every run.
+//! The tests cover the state kept in snapshots and stored reports. They supply the election's
+//! status, the store's keys and the results of the daemon's periodic checks as inputs. So they
+//! cannot verify that a new check overwrites its field of `Checks` on every run, which it must do.
 
 mod site;
 
@@ -23,10 +24,11 @@ use super::counters::{Conflict, Unfinished};
 use super::verdict::network::NetworkReport;
 use super::verdict::{Kind, Patroni, Reason, State};
 
-/// Starts a fault of a site if the flag is true, and otherwise ends it.
+/// Injects a fault into the test site if the flag is true, and removes it otherwise.
 type Fault = fn(&mut Site, bool);
 
-/// Only a command finds these, from what it has just read, so nothing can remember them.
+/// The kinds that only a command detects, from a fresh read. They cannot become stale, so they need
+/// no test here.
 const ONLY_IN_COMMANDS: [Kind; 1] = [Kind::KeyOverwritten];
 
 const FAULTS: &[(Kind, Fault)] = &[
@@ -243,7 +245,7 @@ fn hook_has_failed(daemon: &mut site::Daemon) {
     lock(&runs.unfinished).insert("on-leader", Unfinished::Failed { command, at });
 }
 
-/// Makes `b` a follower, and returns what it knows of Patroni.
+/// Switches host `b` to Patroni mode, and returns its view of Patroni's cluster.
 fn patroni(site: &mut Site) -> &mut Patroni {
     site.b.checks.patroni.get_or_insert_with(|| Patroni {
         members: ["a", "b", "c"]
@@ -262,7 +264,7 @@ fn trouble(kind: FailureKind, on: bool) -> Option<StoreProblem> {
     })
 }
 
-/// Returns the result of a periodic check that words its reasons itself.
+/// Returns a periodic check's result: one reason of this `kind` if `on`, otherwise none.
 fn found(kind: Kind, on: bool) -> Vec<Reason> {
     list(
         on,

@@ -1,14 +1,14 @@
-//! Pure: the counters of several groups, summed up.
+//! Pure: sums the metric counters of several groups.
 //!
-//! A sum must never fall, because Prometheus would take that for a new start of the process. So what
-//! was counted in a group stays in the sum when the group is removed.
+//! A sum must never decrease, because Prometheus would treat that as a process restart. So a
+//! removed group's counts stay in the sum.
 
 use std::sync::atomic::Ordering;
 
 use crate::status::counters::{AddressCounters, Counters, HookRuns};
 use crate::status::snapshot::Snapshot;
 
-/// What was counted in one group, or in several together.
+/// References to the metric counters of one group, or to their sums over several groups.
 #[derive(Clone, Copy, Debug)]
 pub struct Counted<'a> {
     /// The label `group` in the metrics; `None` for a sum.
@@ -17,11 +17,11 @@ pub struct Counted<'a> {
     pub counters: &'a Counters,
     /// The counters of the virtual IPs.
     pub addresses: &'a AddressCounters,
-    /// How the hooks ended.
+    /// The counters of successful and failed hook runs.
     pub hooks: &'a HookRuns,
 }
 
-/// The sums over several groups.
+/// The metric counters summed over several groups.
 #[derive(Debug, Default)]
 pub struct Totals {
     counters: Counters,
@@ -30,7 +30,7 @@ pub struct Totals {
 }
 
 impl Totals {
-    /// Sums up what was counted.
+    /// Sums the counters of all `parts`.
     pub fn of<'a>(parts: impl IntoIterator<Item = Counted<'a>>) -> Self {
         let mut totals = Self::default();
         for part in parts {
@@ -41,7 +41,7 @@ impl Totals {
         totals
     }
 
-    /// Returns the sums, for another sum or for a report.
+    /// Borrows the sums in the same form as a single group's counters.
     pub(crate) const fn counted(&self) -> Counted<'_> {
         Counted {
             group: None,
@@ -53,7 +53,7 @@ impl Totals {
 }
 
 impl Snapshot {
-    /// Returns what was counted in this group.
+    /// Returns this group's metric counters.
     pub fn counted(&self) -> Counted<'_> {
         Counted {
             group: Some(("group", &self.about.group)),
@@ -63,7 +63,8 @@ impl Snapshot {
         }
     }
 
-    /// Returns how many connections to the group's addresses were last reported to the other hosts.
+    /// Returns how many client connections to the group's VIPs this host last reported to the other
+    /// hosts.
     pub(super) fn clients_listed(&self) -> u64 {
         let counters = &self.about.address_counters;
         counters.clients_listed.load(Ordering::Relaxed)

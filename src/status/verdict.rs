@@ -1,7 +1,8 @@
-//! Pure: whether the address of a group is held, and would be served after the loss of any one machine.
+//! Pure: computes a group's verdict: whether its VIP is being served, and would still be after the
+//! failure of any one machine.
 //!
-//! Every verdict begins in `judge`. A command then adds what only it knows of its machine, such as a service that does not run.
-//! Nothing in the election depends on it.
+//! Every verdict is created by `judge`. A command may then add findings about its own machine, such
+//! as a service that is not running. The election never depends on the verdict.
 
 pub(crate) mod drift;
 mod facts;
@@ -40,14 +41,14 @@ pub(crate) use self::value::Reason;
 pub use self::value::{State, Verdict};
 pub(crate) use self::value::{check_line, line};
 
-/// Returns the verdict of a group.
+/// Computes a group's verdict: whether its VIP is being served, and whether a failover would work.
 pub(crate) fn judge(facts: &Facts<'_>) -> Verdict {
     let mut verdict = judge_at_once(facts);
     patience::postpone_silences(&mut verdict, facts.daemon);
     verdict
 }
 
-/// Returns the verdict before any advice about a silence is held back.
+/// Computes the verdict with all repair advice included, even for problems that may be transient.
 fn judge_at_once(facts: &Facts<'_>) -> Verdict {
     let mut verdict = Verdict::default();
     if let Some(daemon) = facts.daemon {
@@ -58,7 +59,8 @@ fn judge_at_once(facts: &Facts<'_>) -> Verdict {
         verdict.unchecked.clone_from(&own.unchecked);
     }
     if let Some(why) = facts.silent_store {
-        // The other reasons would rest on the silence, or on probes for a VIP that this host has.
+        // Return only this reason. Any others would be mere symptoms of the unreachable store, or
+        // of probing a VIP that this host has itself.
         if let Some(reason) = first::without_store(facts, why) {
             return Verdict::of(reason);
         }
@@ -75,7 +77,7 @@ fn judge_at_once(facts: &Facts<'_>) -> Verdict {
             if let Some(reason) = removed::of_group(facts, election) {
                 return Verdict::of(reason);
             }
-            // There is no leader to switch over from, so that advice would be wrong.
+            // Hide reasons that advise a switchover, since there is no leader to switch over from.
             verdict.hide_symptoms(Kind::NoLeader);
             if let Some(reason) = first::step_left(facts, election) {
                 verdict.reasons.insert(0, reason);
@@ -92,7 +94,8 @@ fn judge_at_once(facts: &Facts<'_>) -> Verdict {
             return verdict.conclude(None);
         }
     };
-    // A risk in the store would claim that the VIP is served.
+    // Skip the store's risks while it is unknown whether the VIP is served, because `AtRisk` would
+    // imply that it is.
     let is_unknown = |reason: &Reason| reason.state == State::Unknown;
     let may_be_unserved = facts.patroni.is_some() || facts.leader.is_none();
     if takeover.is_none() && may_be_unserved && verdict.reasons.iter().any(is_unknown) {
@@ -106,8 +109,8 @@ fn judge_at_once(facts: &Facts<'_>) -> Verdict {
     verdict.conclude(takeover.filter(|_| outlives_leader))
 }
 
-/// Judges the hosts of a group that has elected a leader. Returns how long a failover takes, if
-/// there is a standby.
+/// Adds the problems of the hosts in a group that has a leader. Returns the estimated failover
+/// time, or `None` if there is no standby.
 fn judge_led(
     facts: &Facts<'_>,
     election: Election<'_>,

@@ -41,8 +41,8 @@ pub(super) enum NotLeading<'a> {
 }
 
 impl<'a> NotLeading<'a> {
-    /// Returns why the host does not lead. Of several reasons, it returns the one that must be
-    /// removed first; `None` exactly for a leader.
+    /// Returns why the host does not lead, or `None` if it does. If several reasons apply, returns
+    /// the one that must be resolved first.
     pub(super) fn of(status: &'a Status) -> Option<Self> {
         let trouble = status.trouble.as_ref().map(Self::Trouble);
         let ending = status.ending.as_ref();
@@ -51,7 +51,8 @@ impl<'a> NotLeading<'a> {
             Phase::Adopting => Self::Adopting,
             Phase::Clearing => Self::Clearing,
             Phase::Preflight | Phase::Joining => match (&status.health, &status.trouble) {
-                // The refusal of a session does not say what the check has printed.
+                // Prefer the health check's own message, because the store's refusal of the session
+                // lacks the check's output.
                 (
                     Health::Bad(reason),
                     Some(StoreProblem {
@@ -88,7 +89,7 @@ impl<'a> NotLeading<'a> {
         })
     }
 
-    /// Returns whether both describe the same obstacle, even if in different words.
+    /// Returns whether both values describe the same problem, even if their details differ.
     pub(super) fn is_still(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Trouble(one), Self::Trouble(other)) => one.kind == other.kind,
@@ -96,12 +97,12 @@ impl<'a> NotLeading<'a> {
         }
     }
 
-    /// Returns whether this is an obstacle, and not only that another host leads.
+    /// Returns whether something keeps this host from leading, other than that another host leads.
     pub(super) const fn is_an_obstacle(&self) -> bool {
         !matches!(self, Self::Follows(_))
     }
 
-    /// Returns the states that other processes act on.
+    /// Returns the machine-readable states that this reason implies, for other processes to act on.
     pub(super) fn states(&self) -> Vec<Reported> {
         let mut states =
             Vec::from_iter(matches!(self, Self::Prepared).then_some(Reported::Prepared));
@@ -112,8 +113,8 @@ impl<'a> NotLeading<'a> {
         states
     }
 
-    /// Returns the reason as the other hosts need to know it. `None` where the reason does not lie
-    /// with this host, can already be seen in the store, or passes by itself.
+    /// Returns the reason to publish to the other hosts. `None` if the cause is not on this host,
+    /// is already visible in the store, or is transient.
     pub(super) fn for_other_hosts(&self) -> Option<Explanation> {
         match self {
             Self::Unhealthy(reason) => Some((*reason).clone()),

@@ -1,5 +1,5 @@
-//! What the daemons of other hosts say about themselves. It is read from Consul only while somebody looks
-//! at the page, because nothing else needs it.
+//! Caches the reasons that other hosts' daemons have published for not leading. Only the status
+//! page needs them, so they are read from the store only while the page is open.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -9,10 +9,10 @@ use tokio::sync::Notify;
 use vip_base::lock::lock;
 use vip_store::reason::HostReason;
 
-/// How long what was read counts.
+/// How long the cached reasons stay valid.
 const FRESH: Duration = Duration::from_secs(60);
 
-/// What all hosts say about themselves.
+/// The reasons that all hosts have published for not leading, indexed by group and by host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReasonsByHost {
     of_groups: BTreeMap<String, Vec<HostReason>>,
@@ -24,7 +24,8 @@ impl FromIterator<HostReason> for ReasonsByHost {
         let mut all = Self::default();
         for word in words {
             let host = all.of_hosts.entry(word.host.clone());
-            // A host may have left a service behind when it was started anew.
+            // Prefer a live record, because a restarted host may have left a stale service
+            // registration behind.
             let host = host.or_insert_with(|| word.clone());
             if word.is_alive && (!host.is_alive || host.why.is_none()) {
                 *host = word.clone();
@@ -39,12 +40,12 @@ impl FromIterator<HostReason> for ReasonsByHost {
 }
 
 impl ReasonsByHost {
-    /// Returns what the hosts say that speak of this group.
+    /// Returns the records that hosts have published for `group`.
     pub(super) fn of_group(&self, group: &str) -> &[HostReason] {
         self.of_groups.get(group).map_or(&[], Vec::as_slice)
     }
 
-    /// Returns what a host says about this group, or else about any.
+    /// Returns the record that `host` has published for `group` or, failing that, for any group.
     pub(super) fn of_host(&self, group: &str, host: &str) -> Option<&HostReason> {
         let here = self.of_group(group).iter().filter(|word| word.host == host);
         here.max_by_key(|word| word.is_alive)
@@ -52,7 +53,7 @@ impl ReasonsByHost {
     }
 }
 
-/// What the hosts said last. All copies share it.
+/// A cache of the hosts' published reasons for not leading. Clones share the same cache.
 #[derive(Clone, Debug, Default)]
 pub struct HostReasons(Arc<Shared>);
 
@@ -63,17 +64,18 @@ struct Shared {
 }
 
 impl HostReasons {
-    /// Waits until somebody wants to know what the hosts say.
+    /// Waits until the status page requests the hosts' reasons.
     pub(crate) async fn wanted(&self) {
         self.0.wanted.notified().await;
     }
 
-    /// Replaces what the hosts said; `None` if it cannot be read.
+    /// Replaces the cached reasons. Pass `None` if reading them has failed.
     pub fn hear(&self, words: Option<ReasonsByHost>) {
         *self.newest() = words.map(|words| (Instant::now(), Arc::new(words)));
     }
 
-    /// Returns what the hosts said last, and has it read again. `None` if that is not known, or too old.
+    /// Returns the cached reasons, and requests a fresh read in the background. Returns `None` if
+    /// the cache is empty or too old.
     pub(crate) fn ask(&self) -> Option<Arc<ReasonsByHost>> {
         self.0.wanted.notify_one();
         let newest = self.newest();

@@ -1,4 +1,4 @@
-//! Tests of what is remembered of the hosts of a group.
+//! Tests of the tracking of hosts' roles in a group.
 
 use vip_core::election::candidate::Candidate;
 use vip_core::election::session::SessionId;
@@ -86,13 +86,13 @@ fn what_lasts_for_a_moment_only_is_left_out() {
     let mut hosts = Hosts::default();
     hosts.lead(at(1), Some("a"), false, unknown);
     hosts.read(at(1), &entries(&["a", "b"], &[]), unknown);
-    // Its session has ended, and the others vouch for it.
+    // The session of `a` ends, but `a` keeps leading with the support of its peers.
     hosts.lead(moment(0), None, false, died);
     hosts.read(moment(1), &entries(&["b"], &[]), unknown);
     hosts.lead(moment(2), Some("a"), false, unknown);
     assert_eq!(shown(&hosts), ["a Leads", "b Ready already"]);
     assert_eq!(hosts.host("a").unwrap().since, at(1));
-    // They do not any more.
+    // The peers stop supporting `a`, and `b` takes over.
     hosts.lead(moment(3), None, false, died);
     hosts.lead(moment(4), Some("b"), false, unknown);
     assert_eq!(

@@ -1,5 +1,5 @@
-//! Pure: the counters and histograms among the metrics. They have the same names for one group and
-//! for the sum over all groups.
+//! Pure: renders the counter and histogram metrics. They have the same names whether they are per
+//! group or summed over all groups.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -10,7 +10,8 @@ use crate::status::change::Cause;
 use crate::status::counters::AddressCounters;
 use crate::status::totals::Counted;
 
-/// A counter of the virtual IPs: its name, its help, and its number.
+/// Describes a counter metric of the VIPs: its name, its help text, and a function that selects the
+/// counter.
 type AddressCounter = (
     &'static str,
     &'static str,

@@ -1,4 +1,4 @@
-//! Pure: the metrics of each group.
+//! Pure: renders the metrics with one series per group.
 
 use std::fmt::Display;
 

@@ -1,4 +1,4 @@
-//! Pure: the text of the metrics: declarations and samples.
+//! Pure: writes metric declarations and samples in the Prometheus text formats.
 
 use std::fmt::{self, Write as _};
 
@@ -8,11 +8,12 @@ use crate::status::counters::{BUCKETS, Histogram};
 /// The name and the value of a label.
 pub(super) type Label<'a> = (&'a str, &'a str);
 
-/// The text as far as it is written. A sample belongs to the metric that was declared last.
+/// A metrics response that is being built. Each sample belongs to the metric that was declared
+/// last.
 pub(super) struct Page {
     text: String,
     format: Format,
-    /// The name of the next sample.
+    /// The metric name for the following samples.
     name: String,
 }
 
@@ -37,7 +38,7 @@ impl Page {
         self.declare(name, "gauge", help);
     }
 
-    /// Declares a counter. `name` lacks the suffix `_total`, which each sample has.
+    /// Declares a counter. Pass `name` without the suffix `_total`, which is added to each sample.
     pub(super) fn counter(&mut self, name: &str, help: &str) {
         let total = format!("{name}_total");
         match self.format {

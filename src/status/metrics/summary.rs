@@ -1,4 +1,5 @@
-//! Pure: the metrics summed up over all groups. They are as long for thousands of groups as for one.
+//! Pure: renders the metrics summed over all groups. The output has the same size for thousands of
+//! groups as for one.
 
 use vip_core::election::health::Health;
 use vip_core::election::time::Timestamp;
@@ -12,7 +13,8 @@ use crate::status::readiness::is_ready;
 use crate::status::snapshot::Snapshot;
 use crate::status::totals::Totals;
 
-/// A gauge that says in how many groups something is the case: its name, its help, and the question.
+/// Describes a gauge that counts the groups that meet a condition: its name, its help text, and the
+/// condition.
 type Question = (&'static str, &'static str, fn(&Snapshot, Timestamp) -> bool);
 
 const QUESTIONS: [Question; 10] = [
@@ -103,7 +105,8 @@ fn election(page: &mut Page, groups: &[Snapshot], now: Timestamp) {
         "How much longer this host may lead each of its groups without another word from the store.",
     );
     let leases = groups.iter().filter_map(Snapshot::lease);
-    // A host that leads no group has no lease, and no sample that an alert could take for a short one.
+    // Emit no sample if this host leads no group, because an alert would mistake zero for a short
+    // lease.
     if let Some(left) = leases.map(|lease| lease.left(now)).min() {
         page.sample([], left.as_secs_f64());
     }
@@ -139,7 +142,8 @@ fn addresses(page: &mut Page, groups: &[Snapshot], now: Timestamp) {
     page.sample([], listed);
 }
 
-/// Returns whether there is another candidate, or whether that is not known yet.
+/// Returns whether another host is a candidate. Also returns true if the candidates have not been
+/// read yet.
 fn has_successor(group: &Snapshot) -> bool {
     let own = usize::from(group.status.candidate);
     group.candidates.is_none_or(|candidates| candidates > own)

@@ -1,4 +1,5 @@
-//! Pure: which VIPs of a group are served, and which of them the store has no record of.
+//! Pure: determines which of a group's VIPs are being served, and which of them still need a record
+//! in the store.
 
 use std::net::IpAddr;
 
@@ -12,17 +13,18 @@ use crate::status::verdict::HostReport;
 use crate::status::{Address, Role};
 
 impl Snapshot {
-    /// Records whether this host has a VIP of the group.
+    /// Records whether this host holds a VIP of the group.
     ///
-    /// Nothing monitors a VIP that is gone, so nothing would end its conflict. If the other machine
-    /// still has the VIP when it returns here, the first probe finds that again.
+    /// Losing the VIP also clears any recorded conflict, because nothing monitors the VIP
+    /// afterwards. If the other machine still uses the VIP when it returns here, the first probe
+    /// detects the conflict again.
     pub(super) fn set_held(&mut self, held: bool) {
         if std::mem::replace(&mut self.held, held) && !held {
             *lock(&self.about.address_counters.last_conflict) = None;
         }
     }
 
-    /// Returns the virtual IPs, and whether this host has them.
+    /// Returns the group's VIPs, each with whether this host holds it.
     pub(in crate::status) fn addresses(&self) -> impl Iterator<Item = Address> {
         self.about.vips.iter().map(|vip| Address {
             address: vip.address,
@@ -36,8 +38,11 @@ impl Snapshot {
         self.held && !lock(&self.others).leaves_out(address)
     }
 
-    /// Returns the addresses that the group holds, and that the store shows neither as held nor as removed. A leader answers for
-    /// itself. Its standbys answer for one that waits for no address, because it may keep no record.
+    /// Returns the VIPs that the group serves, but that the store records neither as served nor as
+    /// removed.
+    ///
+    /// A leader reports its own VIPs. A standby reports those of a leader that does not probe new
+    /// VIPs, because such a leader may not write these records itself.
     pub(crate) fn unrecorded_addresses(&self) -> Vec<IpAddr> {
         let Some(read) = self.entries.as_deref() else {
             return Vec::new();
@@ -55,7 +60,7 @@ impl Snapshot {
             && !report.waits_for_new_addresses
         {
             held.extend(read.vips.of(&holder.session).iter());
-            // The leader may have left out an address that another machine has.
+            // Exclude the VIPs that the leader has not added because another machine uses them.
             let disputed = report.network.unwrap_or_default().duplicates;
             held.retain(|vip| !disputed.iter().any(|(address, _)| address == vip));
         }
@@ -63,21 +68,22 @@ impl Snapshot {
         held
     }
 
-    /// Returns the VIPs for which this host has yet to write an empty record.
+    /// Returns the new VIPs that this host still has to record in the store as not being served.
     pub(crate) fn unserved_addresses(&self) -> Vec<IpAddr> {
         let others = lock(&self.others);
         let new = others.new_addresses();
         [&new.unserved[..], &new.contested].concat()
     }
 
-    /// Returns whether this host has a new VIP, or the group has any record of a VIP.
+    /// Returns whether this host is configured with a VIP that is new to the group, or the store
+    /// has any VIP record for the group.
     pub(crate) fn has_changed_addresses(&self) -> bool {
         !lock(&self.others).new_addresses().all.is_empty()
             || self.entries.as_deref().is_some_and(has_records)
     }
 
-    /// Returns the VIPs that the leader serves; none if there is no leader, or if another host
-    /// leads and its entry does not name them.
+    /// Returns the VIPs that the leader serves. The list is empty if there is no leader, or if
+    /// another host leads and its entry does not list its VIPs.
     pub(crate) fn served_addresses(&self) -> Vec<IpAddr> {
         if self.role == Role::Leader {
             let held = self.addresses().filter(|vip| vip.held);
@@ -87,14 +93,14 @@ impl Snapshot {
             return Vec::new();
         };
         let mut named = read.vips.of(&holder.session).to_vec();
-        // A leader names the new VIPs that it is still waiting for, too.
+        // The leader's entry also lists new VIPs that it has not added yet, so exclude those.
         if named.len() > 1 {
             named.retain(|address| was_held(read, *address) != Some(false));
         }
         named
     }
 
-    /// Returns the machine because of which this leader does not add an address.
+    /// Returns the other machine that uses `address`, if that keeps this leader from adding it.
     pub(in crate::status) fn withholds(&self, address: IpAddr) -> Option<Occupant> {
         lock(&self.others).rival_for(address)
     }

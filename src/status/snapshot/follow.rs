@@ -1,4 +1,5 @@
-//! Pure: the state of a follower in the form of an election's, so that hooks, metrics and the page work for both.
+//! Pure: stores the state of a daemon in Patroni mode in the same snapshot as an election's, so
+//! that hooks, metrics and the status page work in both modes.
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -14,24 +15,25 @@ use crate::status::Role;
 use crate::status::change::Cause;
 use crate::status::hosts::Part;
 
-/// What a follower says of itself.
+/// The state that a daemon in Patroni mode publishes after each run of its event loop.
 pub(crate) struct Following {
     pub(crate) status: Status,
-    /// This host's name in Patroni.
+    /// This host's member name in Patroni.
     pub(crate) name: String,
-    /// Why this host has the address, or does not.
+    /// Why this host holds the VIP, or why it does not.
     pub(crate) why: (Cause, String),
     pub(crate) term: u64,
     pub(crate) held: bool,
     /// Whether another host leads.
     pub(crate) replaced: bool,
     pub(crate) chosen: Option<Seen>,
-    /// The members; those whose followers answer are ready.
+    /// Patroni's members by name. A member is `Part::Ready` if its vip-elector daemon replies.
     pub(crate) members: BTreeMap<String, Part>,
 }
 
 impl Snapshot {
-    /// Records a run of the follower's loop. Returns whether anything has changed except that a lease was prolonged.
+    /// Updates the snapshot after a run of the event loop in Patroni mode. Returns whether anything
+    /// has changed other than an extension of the lease.
     pub(crate) fn follow(&mut self, at: SystemTime, now: Timestamp, state: Following) -> bool {
         let (before, role) = self.replace_status(at, state.status);
         let why_not = (role != Role::Leader).then(|| state.why.1.clone());

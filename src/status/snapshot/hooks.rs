@@ -1,4 +1,5 @@
-//! Pure: what a host's hooks say against its group. They may be what starts the service, so they are part of a takeover.
+//! Pure: reports failed or unusable hooks in the verdict. A hook may be what starts the service, so
+//! a failover depends on it.
 
 use vip_base::lock::lock;
 
@@ -9,7 +10,8 @@ use crate::status::counters::Unfinished::{Failed, Running};
 use crate::status::verdict::State::{AtRisk, Unknown};
 use crate::status::verdict::{Kind, Reason};
 
-/// A new process runs the hook of its role, and the address stays.
+/// The remedy for a failed hook. Restarting the daemon reruns the hook for its role, without moving
+/// the VIP.
 const MEND: &str = "journalctl -u 'vip-elector*' there says why; correct the hook, and run vip-elector-renew, which restarts the daemon and keeps the address";
 
 impl Snapshot {
@@ -25,8 +27,8 @@ impl Snapshot {
         }
         for (hook, program) in &checks.hooks {
             let mut last_run = lock(&self.about.hooks.unfinished).get(hook).cloned();
-            // A failure says nothing about a hook that has been corrected since. On a leader it
-            // still applies, because the hook's work has not been done.
+            // Ignore a failure if the hook's command or program has changed since. On a leader the
+            // failure still applies, because the hook's work has not been done.
             if let Some(Failed { command, at }) = &last_run
                 && !leads
                 && (*command != program.command || program.changed_at > Some(*at))

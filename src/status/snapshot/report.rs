@@ -1,4 +1,4 @@
-//! Pure: a group as it appears at `/status`.
+//! Pure: converts a group's snapshot into the report that is served at `/status`.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -16,19 +16,20 @@ use crate::status::why::NotLeading;
 use crate::status::{AddressConflict, GroupReport, UnansweredAddress, mistakes};
 use crate::wording;
 
-/// For how long a conflict is reported after it was last heard, unless the other machine is found to have gone. Two holders
-/// answer each other at least each minute, and one that stays quiet is asked about as often.
+/// How long a VIP conflict is reported after the other machine's last claim, unless that machine is
+/// found to be gone. Two holders respond to each other at least once a minute, and a quiet one is
+/// probed as often.
 const CONFLICT_LASTS: Duration = Duration::from_secs(150);
 
 impl GroupReport {
-    /// Returns whether the store has refused the daemon its liveness check.
+    /// Returns whether the store has refused to register the daemon's liveness check.
     pub(crate) fn lacks_liveness_check(&self) -> bool {
         self.lost.contains_key(feature_name(Feature::Liveness))
     }
 }
 
 impl Snapshot {
-    /// Returns the group as it appears in the report, without what the verdict adds.
+    /// Returns the group's report, without the verdict and the host report.
     pub(super) fn plain_report(&self, now: Timestamp) -> GroupReport {
         let About {
             group,
@@ -131,7 +132,8 @@ impl Snapshot {
         all.into_iter().map(str::to_owned).collect()
     }
 
-    /// Returns why the provider is not known to route an address to this leader.
+    /// Returns why the hosting provider has not confirmed that it routes a VIP to this leader, if
+    /// that is the case.
     pub(in crate::status) fn unrouted(&self) -> Option<String> {
         self.lease()?;
         let routes = lock(&self.about.address_counters.routes);
@@ -141,7 +143,7 @@ impl Snapshot {
         })
     }
 
-    /// Returns the other machine that has lately claimed an address of this leader.
+    /// Returns the other machine, if any, that has recently claimed a VIP that this host holds.
     pub(in crate::status) fn conflict(&self, now: Timestamp) -> Option<AddressConflict> {
         let last = lock(&self.about.address_counters.last_conflict).clone()?;
         let is_recent = now.since(last.heard) < CONFLICT_LASTS;
@@ -154,7 +156,8 @@ impl Snapshot {
 }
 
 impl Snapshot {
-    /// Returns who gets no answer from the leader's address, if anybody does not.
+    /// Describes the unanswered probes of the leader's VIP. Returns `None` if no host's probes go
+    /// unanswered.
     pub(in crate::status) fn unanswered(&self) -> Option<UnansweredAddress> {
         let standbys = self.status.unanswered;
         super::is_unanswered(&self.status).then_some(())?;

@@ -1,8 +1,8 @@
-//! Pure: how the other hosts learn that the store does not answer their leader.
+//! Pure: lets a leader that cannot reach the store notify the other hosts directly.
 //!
-//! Such a leader cannot write its report, and the store shows its lock for up to twice the TTL. So
-//! it sends a [`Message::Asked`] about its own session. The election ignores that datagram, in 0.8
-//! too; only the verdict uses it.
+//! Such a leader cannot write its report, and the store keeps showing its lock for up to twice the
+//! TTL. So it sends a [`Message::Asked`] datagram about its own session. The election ignores that
+//! datagram, also in version 0.8; only the verdict uses it.
 
 use std::time::Duration;
 
@@ -15,11 +15,12 @@ use super::Snapshot;
 use crate::status::verdict::{Kind, Reason, State};
 use crate::wording;
 
-/// How often the leader repeats the notice.
+/// How often a leader that cannot reach the store notifies the other hosts of that.
 pub(crate) const NOTICE_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Snapshot {
-    /// Returns the notice and its receivers, if this host leads and the store does not answer it.
+    /// If this host leads and cannot reach the store, returns the datagram that reports this, and
+    /// the hosts to send it to.
     pub(crate) fn store_notice(&self, group: GroupId) -> Option<(Datagram, Vec<Contact>)> {
         let trouble = self.lease().and(self.status.trouble.as_ref());
         trouble.filter(|trouble| trouble.kind == FailureKind::Unavailable)?;
@@ -36,14 +37,15 @@ impl Snapshot {
         Some((notice, others.filter_map(|host| host.contact).collect()))
     }
 
-    /// Records a datagram, if it is such a notice.
+    /// Records `datagram` if it is a leader's notification that it cannot reach the store.
     pub(super) fn record_store_notice(&mut self, now: Timestamp, datagram: &Datagram) {
         if datagram.from == datagram.leader && matches!(datagram.message, Message::Asked { .. }) {
             self.last_store_notice = Some((datagram.leader.clone(), now));
         }
     }
 
-    /// Returns a reason if the store answers this host, but not its leader. One notice may be lost.
+    /// Returns a problem for the verdict if this host can reach the store but the leader has
+    /// recently reported that it cannot. One lost notification is tolerated.
     pub(super) fn of_store_notice(&self, now: Timestamp) -> Option<Reason> {
         let (session, at) = self.last_store_notice.as_ref()?;
         let leader = self.status.holder.as_ref()?;

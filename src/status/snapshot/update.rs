@@ -21,22 +21,23 @@ use crate::status::roster::Roster;
 use crate::status::why::NotLeading;
 use crate::status::{Role, TRANSITIONS, Transition};
 
-/// What an event means for the report, kept while the election handles the event.
+/// What the snapshot needs to remember about an event while the election consumes it.
 #[derive(Debug, Default)]
 #[must_use]
 pub struct EventSummary {
-    /// The session that held the key, and the key's index, if the event was a response that shows
-    /// them.
+    /// The session that holds the lock, and the key's index, if the event was a read that showed a
+    /// held lock.
     holder: Option<(SessionId, u64)>,
-    /// Whether something has changed that the status does not show, such as the VIP or a report.
+    /// Whether the event changed something that the election's status does not cover, such as the
+    /// VIP's state or a host's report.
     is_news: bool,
-    /// Whether the event was a read of the group in which a host has another role than before.
+    /// Whether the event was a read of the group's keys in which a host's role has changed.
     has_host_changed: bool,
 }
 
 impl Snapshot {
-    /// Records that the driver's loop has run, and what an event shows, before the election handles
-    /// the event.
+    /// Records a run of the driver's event loop, and the information in its `event`. Call this
+    /// before the election handles the event.
     pub fn record_loop_run(&mut self, now: Timestamp, event: Option<&Event>) -> EventSummary {
         self.loop_ran_at = now;
         let mut summary = EventSummary::default();
@@ -74,8 +75,8 @@ impl Snapshot {
         }
     }
 
-    /// Records the keys below the trigger key. Returns whether the reports or the known hosts
-    /// differ from an earlier read.
+    /// Records the keys below the trigger key. Returns whether the host reports or the registered
+    /// hosts have changed since the previous read.
     fn record_entries(&mut self, group: &GroupRead) -> bool {
         self.candidates = Some(group.candidates.len());
         let ready = group.candidates.iter();
@@ -99,8 +100,8 @@ impl Snapshot {
         }
     }
 
-    /// Updates the snapshot with the status after the election has handled an event. Returns
-    /// whether anything has changed except that a lease was extended.
+    /// Updates the snapshot with the election's new status after an event. Returns whether anything
+    /// has changed other than an extension of the lease.
     pub fn update_status(&mut self, at: SystemTime, event: EventSummary, status: Status) -> bool {
         let (before, role) = self.replace_status(at, status);
         let own = (&*self.about.group, &*self.about.value);
@@ -120,8 +121,8 @@ impl Snapshot {
         if !self.stands_on_voters() {
             self.confirmed_at = self.loop_ran_at;
         }
-        // The key may still hold the value that this host's previous process wrote, so compare
-        // values and not sessions.
+        // Compare host names rather than sessions, because the lock's holder may be this host's own
+        // previous process.
         let holder = self.status.holder.as_ref();
         let another = holder.is_some_and(|holder| holder.value != self.about.value)
             || self.status.handed_to.is_some();
@@ -135,7 +136,7 @@ impl Snapshot {
         event.is_news || has_new_term || has_host_changed || differ(&before, &self.status)
     }
 
-    /// Returns the previous status, and the role that follows from the new one.
+    /// Stores the new status. Returns the previous status, and the role that the new one implies.
     pub(super) fn replace_status(&mut self, at: SystemTime, status: Status) -> (Status, Role) {
         let before = replace(&mut self.status, status);
         if !stands_on_voters(&before) {
@@ -169,7 +170,8 @@ impl Snapshot {
         });
     }
 
-    /// Sets the term at the first read that shows this leader's lock. Returns whether it did.
+    /// Sets `term` from the first read that shows this leader holding the lock. Returns whether it
+    /// was set by this call.
     fn update_term(&mut self, holder: Option<(SessionId, u64)>) -> bool {
         let Some((session, index)) = holder else {
             return false;
@@ -196,7 +198,7 @@ impl Snapshot {
     }
 }
 
-/// Returns whether the two differ in more than the length of the lease.
+/// Returns whether the two statuses differ in anything other than the leader's lease.
 pub(super) fn differ(before: &Status, after: &Status) -> bool {
     if let (Phase::Leading(_), Phase::Leading(_)) = (&before.phase, &after.phase) {
         let mut after = after.clone();

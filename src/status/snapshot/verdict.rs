@@ -1,4 +1,5 @@
-//! Pure: gives the verdict its facts as a daemon has them.
+//! Pure: collects the daemon's inputs for a group's verdict, and builds the report that this host
+//! shares through the store.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -32,7 +33,7 @@ use crate::status::{GroupReport, Role};
 use crate::wording;
 
 impl Snapshot {
-    /// Returns the group as it appears in the report.
+    /// Returns the group's report for `/status`, including its verdict.
     pub fn report(&self, now: Timestamp) -> GroupReport {
         self.judged(now, &self.checks, BTreeMap::new())
     }
@@ -41,7 +42,8 @@ impl Snapshot {
         self.report(now).verdict.unwrap_or_default().state
     }
 
-    /// Does the same as [`report`](Self::report). `unfit` says why other hosts cannot lead.
+    /// Like [`report`](Self::report), but with the given check results. `unfit` maps other hosts to
+    /// the reasons why they cannot lead.
     pub(crate) fn judged(
         &self,
         now: Timestamp,
@@ -99,7 +101,8 @@ impl Snapshot {
             ..Facts::of(Some(&report))
         };
         let mut verdict = verdict::judge(&facts);
-        // A reader of the report must get the same value.
+        // Clear the fields that are not serialized, so that the verdict equals what a client reads
+        // from the JSON.
         verdict.replaces_leader = false;
         for reason in verdict.reasons.iter_mut().chain(&mut verdict.notes) {
             reason.postponed = None;
@@ -108,7 +111,7 @@ impl Snapshot {
         report
     }
 
-    /// Returns why this session does without the keys below the trigger key.
+    /// Returns why the keys below the trigger key are unavailable to this session, if they are.
     fn without_entries(&self) -> Option<&String> {
         self.status.lost.get(&Feature::Candidates)
     }
@@ -121,7 +124,7 @@ impl Snapshot {
         patroni.with_choice(self.chosen.as_ref())
     }
 
-    /// Returns what the other hosts have last reported about the clients' network.
+    /// Returns the latest network reports of the other hosts, by host name.
     pub(crate) fn network_reports(&self) -> &BTreeMap<String, NetworkReport> {
         &self.network_reports
     }
@@ -137,8 +140,9 @@ impl Snapshot {
             .collect()
     }
 
-    /// Returns those of this host's addresses that the leader's file lacks, as while an added one is rolled out. A leader that
-    /// names none of them tells nothing.
+    /// Returns this host's VIPs that the leader is not configured with, as happens while a new VIP
+    /// is rolled out. Returns none if the leader lists none of this host's VIPs, which is
+    /// inconclusive.
     pub(crate) fn unknown_to_leader(&self) -> Vec<IpAddr> {
         let Some(entries) = &self.entries else {
             return Vec::new();
@@ -153,8 +157,9 @@ impl Snapshot {
         rest
     }
 
-    /// Returns whether the last leader may still serve without the lock, while this host neither
-    /// vouches for it nor is about to take over. `status` is the one that is published next.
+    /// Returns whether the previous leader may still be serving without the lock, while this host
+    /// neither extends its lease nor is about to take over. `status` is the status that is about to
+    /// be published.
     pub(crate) fn waits_for_lost_leader(&self, status: &Status) -> bool {
         let terms = &self.about.terms;
         let is_guarded = matches!(self.lock, Some(LockState::Abandoned { list: Some(_), .. }));
@@ -167,24 +172,28 @@ impl Snapshot {
         }
     }
 
-    /// Returns whether the store shows a host now as this one's leader, or as a standby of this leader.
+    /// Returns whether `host` is the leader or, if this host leads, a candidate. Always false while
+    /// this host has a problem with the store.
     pub(crate) fn is_counterpart(&self, host: &str) -> bool {
         let is_standby =
             self.role == Role::Leader && self.ready.iter().any(|(name, _)| name == host);
         self.status.trouble.is_none() && (is_standby || self.leader() == Some(host))
     }
 
-    /// Returns this host's report for the store, if the one there says something else or is due.
+    /// Returns this host's serialized report if it should be written to the store, because the
+    /// stored one differs or is due for renewal.
     pub(crate) fn report_to_write(&self, now: Timestamp, checks: &Checks) -> Option<Vec<u8>> {
-        // A leader and an entry of ours show that the key is not another program's.
+        // Write only if the group has a leader and this host takes part, which shows that the
+        // trigger key is not another program's.
         let entries = self.leader().and(self.entries.as_deref())?;
         let mut live = entries.candidates.iter().chain(&entries.witnesses);
         let takes_part = self.status.session.as_ref().is_some_and(|session| {
             self.role == Role::Leader || live.any(|host| host.session == *session)
         });
         let stored = HostReport::stored(entries, &self.about.value);
-        // A host without an entry writes only to report a stray VIP, or to clear that. Its earlier
-        // report, or its key below `hosts/`, then shows that the key is ours.
+        // A host that does not take part writes only to report, or to clear, a VIP that vip-manager
+        // has left behind. Its earlier report, or its key below `hosts/`, then shows that the
+        // trigger key is ours.
         let has_stray_vip = self.stray_vip(checks).is_some();
         let must_update =
             |stored: &HostReport| has_stray_vip || stray_vip::reasons_in(stored).next().is_some();
@@ -228,7 +237,8 @@ impl Snapshot {
         }
     }
 
-    /// Returns the VIP if vip-manager has left it on this host. The last check may predate a move.
+    /// Returns the VIP if vip-manager has left it on this host. Checks again that another host
+    /// leads, because the leader may have changed since `checks` was updated.
     fn stray_vip(&self, checks: &Checks) -> Option<IpAddr> {
         let vip = checks.stray_vips.get(&self.about.group)?;
         self.is_led_elsewhere().then_some(*vip)
@@ -257,7 +267,8 @@ impl Snapshot {
             reasons.push(AtRisk.because(Kind::SameName, what, IF_SAME_NAME));
         }
         reasons.extend(checks.of_settings.iter().chain(&checks.of_files).cloned());
-        // All hosts see the same certificate of a server, and it is named once.
+        // Prefix each reason with this host's name, except those about a server's certificate: all
+        // hosts report these identically, so they are shown once.
         for reason in reasons
             .iter_mut()
             .filter(|reason| !checks.of_servers.contains(reason))
@@ -342,8 +353,10 @@ impl Snapshot {
         reasons
     }
 
-    /// Returns the entry with this host's name, if another machine holds it. The election tells twins apart by their ports for
-    /// heartbeats, and a host has none if its file was copied with the other one's `peer-listen`.
+    /// Returns the entry under this host's name, if another machine holds it.
+    ///
+    /// The election detects duplicate names by the hosts' heartbeat addresses. But a host has none
+    /// if its file was copied with the other host's `peer-listen`, so this compares machine IDs.
     fn namesake(&self, own_machine: &str) -> Option<&Candidate> {
         let (entries, name) = (self.entries.as_deref()?, &self.about.value);
         let mut live = entries.candidates.iter().chain(&entries.witnesses);
@@ -351,7 +364,8 @@ impl Snapshot {
             if entry.value != *name || self.status.session.as_ref() == Some(&entry.session) {
                 return false;
             }
-            // Only a host that vouches names its machine in its entry.
+            // An entry has a machine ID only if its host has vouching enabled, so fall back to the
+            // host's report.
             let machine = entry.machine.map(|id| id.to_string()).or_else(|| {
                 let report = HostReport::stored(entries, name)?;
                 report
@@ -362,14 +376,16 @@ impl Snapshot {
         })
     }
 
-    /// Returns why this host would not add an address that is new to the group.
+    /// Returns a problem for the verdict while this host holds back a newly configured VIP, until
+    /// probes show that no other machine uses it.
     fn of_new_addresses(&self, now: Timestamp) -> Option<Reason> {
         let new = lock(&self.others).new_addresses().clone();
         let mut awaited = new.awaited;
         awaited.retain(|it| !self.holds(*it));
         let what = format!("{} is new to the group", list(&awaited));
         let silence = new.silent_since.map_or(Duration::ZERO, |it| now.since(it));
-        // In coarse steps, because each new text is written into the store.
+        // Round the remaining time to 10 s, because every change of the text causes a write to the
+        // store.
         let left = new.needed_silence.saturating_sub(silence).as_secs() / 10 * 10 + 10;
         let force = format!(
             "`sudo vip-elector failover --force {}` on {}",
@@ -399,7 +415,7 @@ impl Snapshot {
         (!awaited.is_empty()).then(|| AtRisk.because(Kind::NewAddress, what, remedy))
     }
 
-    /// Returns this daemon's own trouble with the store.
+    /// Returns the problems that this daemon has in accessing the store.
     fn of_store(&self, now: Timestamp, checks: &Checks) -> Vec<Reason> {
         let (store, trouble) = (wording::store(), self.status.trouble.as_ref());
         let refusal = trouble

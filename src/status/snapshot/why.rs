@@ -26,7 +26,8 @@ impl Snapshot {
             .or_else(reason)
     }
 
-    /// Returns why this host could not lead, as a sentence; `None` where another host simply leads.
+    /// Returns what makes this host unable to lead, as a sentence. `None` if it leads, or if
+    /// another host simply leads.
     pub(in crate::status) fn obstacle(&self) -> Option<String> {
         let reason = || self.reason().filter(NotLeading::is_an_obstacle);
         let said = |why: NotLeading<'_>| {
@@ -38,8 +39,8 @@ impl Snapshot {
         self.failed.clone().or_else(|| reason().map(said))
     }
 
-    /// Returns how long this host will still wait for the last leader's lock-delay before it asks
-    /// for the lock; `None` where it is not waiting for that.
+    /// Returns how much longer this host waits out the previous leader's lock-delay before it tries
+    /// to take the lock. `None` if it is not waiting for that.
     pub(crate) fn lock_delay_left(&self, now: Timestamp) -> Option<Duration> {
         let NotLeading::LockDelay(LockDelay::Until(until) | LockDelay::Unlisted(until)) =
             self.reason()?
@@ -49,7 +50,8 @@ impl Snapshot {
         Some(until.since(now))
     }
 
-    /// Returns what is left of the long wait of a host that is no voter of a lost leader.
+    /// Returns the remainder of the wait of up to 10 minutes that applies after a leader fails, if
+    /// this host was not one of that leader's voters.
     pub(in crate::status) fn unlisted_wait_left(&self, now: Timestamp) -> Option<Duration> {
         match self.status.lock_delay? {
             LockDelay::Unlisted(until) => Some(until.since(now)),
@@ -57,9 +59,9 @@ impl Snapshot {
         }
     }
 
-    /// Returns why this host would not lead, for Consul's service metadata or etcd's
-    /// `vip-elector/daemons/`. These have more readers than the keys below the trigger key, so the
-    /// output of a health check is left out.
+    /// Returns why this host cannot lead, for publication in Consul's service metadata or etcd's
+    /// `vip-elector/daemons/`. More clients can read those than the keys below the trigger key, so
+    /// a health check's output is omitted.
     pub fn public_reason(&self) -> Option<NotLeadingReason> {
         Some(NotLeadingReason {
             why: self
@@ -72,7 +74,8 @@ impl Snapshot {
         })
     }
 
-    /// Returns the codes of the states in this host's sentences about itself.
+    /// Returns the machine-readable codes, such as `drained`, for the states that this host's
+    /// status messages describe.
     pub(super) fn why_codes(&self) -> Vec<String> {
         let reason = self.reason();
         let mut states = reason.map(|reason| reason.states()).unwrap_or_default();

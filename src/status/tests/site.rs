@@ -1,4 +1,4 @@
-//! Three daemons that share a store, as far as their snapshots and reports are concerned.
+//! A test model of three daemons that share a store, limited to their snapshots and reports.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -31,7 +31,8 @@ use crate::status::takeover::Obstacles;
 pub(super) const VIP: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 100));
 pub(super) const NOW: Timestamp = Timestamp::from_boot(Duration::from_secs(3600));
 
-/// One daemon. The snapshot lives as long as the site, and the other fields are its inputs.
+/// One modelled daemon. Its snapshot persists throughout a test, and is updated from the other
+/// fields.
 pub(super) struct Daemon {
     pub(super) snapshot: Snapshot,
     pub(super) status: Status,
@@ -39,16 +40,16 @@ pub(super) struct Daemon {
     pub(super) has_vip: bool,
 }
 
-/// A sound site in which `a` leads. Each host also runs a server of the store.
+/// A healthy site of three hosts, in which `a` leads. Each host also runs a store server.
 pub(super) struct Site {
     pub(super) a: Daemon,
     pub(super) b: Daemon,
     pub(super) c: Daemon,
     pub(super) has_leader: bool,
     pub(super) servers: Servers,
-    /// The keys below the trigger key. A host's session has the name of the host.
+    /// The keys below the trigger key. Each host's session ID is the host's name.
     pub(super) keys: BTreeMap<String, Value>,
-    /// The keys that the store lacks at present.
+    /// The keys that are temporarily hidden from the daemons, as if they were deleted.
     pub(super) missing_keys: Vec<&'static str>,
 }
 
@@ -177,7 +178,8 @@ impl Daemon {
         }
     }
 
-    /// Feeds the snapshot as the driver of an elector does or, with Patroni, that of a follower.
+    /// Updates the snapshot as the election's driver would or, in Patroni mode, as that mode's
+    /// driver would.
     fn update(&mut self, answers: [Answer; 2]) {
         let has_leader = matches!(&answers[0], Answer::Lock(read) if read.state.holder().is_some());
         let name = self.snapshot.about.value.clone();

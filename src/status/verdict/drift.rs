@@ -1,4 +1,5 @@
-//! Pure: mistakes in the hosts' files that show only at the next fault, and what hosts publish to find them.
+//! Pure: detects configuration mistakes, such as differences between hosts, that would otherwise
+//! surface only at the next failure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -17,14 +18,16 @@ const CHECK_ID: &str = "check-id";
 
 const TO_EACH: &str = "if the machines share one file, copy it to each";
 
-/// The settings of a group that its hosts compare. A command or a URL may hold a secret, so none is among them.
+/// The settings that each host publishes so that they can be compared across the group. Commands
+/// and URLs are excluded, because they may contain secrets.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 pub(crate) struct Settings {
-    /// As the file has it. The one in force differs for a moment whenever a host comes.
+    /// The configured lock-delay. The effective one is unsuitable for comparison, because it
+    /// changes briefly whenever a host joins.
     lock_delay_ms: Option<u64>,
     sets_lock_delay: bool,
-    /// The options by which the host has a health check; `None` on a witness.
+    /// The names of the health check options that are set on the host. `None` on a witness.
     checks: Option<BTreeSet<String>>,
 }
 
@@ -52,7 +55,8 @@ impl Settings {
     }
 }
 
-/// Returns how the hosts differ. A check that only some have may be meant, so its reason has the state `Ready`.
+/// Returns the differences between the hosts' settings. A health check that only some hosts have
+/// may be intentional, so it is reported with the state `Ready`, as a note.
 pub(crate) fn compare(leader: &str, hosts: &BTreeMap<&str, &Settings>) -> Vec<Reason> {
     let wanted = hosts.get(leader).and_then(|it| it.checks.as_ref());
     let lacks = hosts.iter().filter_map(|(host, settings)| {
@@ -76,7 +80,8 @@ fn lock_delays(hosts: &BTreeMap<&str, &Settings>) -> Option<Reason> {
             users.entry(millis).or_default().push(*host);
         }
     }
-    // The default is another one beside vip-manager, which is replaced on one host at a time.
+    // Ignore differing defaults: the default depends on whether a host uses vip-manager, and hosts
+    // migrate from it one at a time.
     let differ = users.len() > 1 && hosts.values().any(|it| it.sets_lock_delay);
     let each = users.iter().map(|(millis, hosts)| {
         let delay = Go(Duration::from_millis(*millis));
@@ -91,9 +96,10 @@ fn lock_delays(hosts: &BTreeMap<&str, &Settings>) -> Option<Reason> {
     })
 }
 
-/// Returns a reason for each health check that asks a virtual IP. Of a URL, it names only the address and the port.
+/// Returns a reason for each health check that targets a VIP. For a URL, the message includes only
+/// the IP address and port.
 pub(crate) fn checks_of_address(config: &Config) -> Vec<Reason> {
-    // A witness runs no check.
+    // Skip hosts that run no health check, such as witnesses.
     let warnings = config.warnings.iter().filter(|_| config.probe.is_some());
     let warnings = warnings.filter(|warning| warning.kind == WarningKind::ProbesVirtualIp);
     let reasons = warnings.filter_map(|warning| {
@@ -107,7 +113,8 @@ pub(crate) fn checks_of_address(config: &Config) -> Vec<Reason> {
     reasons.collect()
 }
 
-/// Returns the reason of a host whose files have these problems. It says where the first one is, and quotes no value.
+/// Returns the reason for a host whose configuration files are invalid. The message locates the
+/// first problem, but quotes no values.
 pub(crate) fn broken_file(problems: &Problems) -> Option<Reason> {
     let first = problems.0.first()?;
     let place = match &first.origin {
@@ -130,8 +137,9 @@ pub(crate) fn broken_file(problems: &Problems) -> Option<Reason> {
     ))
 }
 
-/// Returns the reason of a host whose next start would get the settings `next`, because this file was edited.
-/// `was_refused` says that a reload of exactly these files has been refused.
+/// Returns the reason for a host whose `file` was edited but not reloaded, so that a restart would
+/// switch to the settings `next`. `was_refused` is true if a reload of exactly these files was
+/// refused.
 pub(crate) fn edited_file(
     file: &Path,
     in_force: &Config,
@@ -165,7 +173,7 @@ pub(crate) fn edited_file(
     )
 }
 
-/// Returns a note for the first local file that nothing reads.
+/// Returns a note about the first local configuration file, if any, that the daemon does not read.
 pub(crate) fn unread_files(config: &Config) -> Vec<Reason> {
     let unread = config
         .strays

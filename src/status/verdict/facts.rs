@@ -1,4 +1,4 @@
-//! Pure: what a verdict is made from.
+//! Pure: the inputs from which a verdict is computed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -27,106 +27,121 @@ pub(crate) struct Facts<'a> {
     pub(crate) own: Option<&'a str>,
     /// The report of this host's daemon, if one runs.
     pub(crate) daemon: Option<&'a GroupReport>,
-    /// Why the store does not show the group. What is known of other hosts may be old then.
+    /// The error, if the group could not be read from the store. Information about other hosts may
+    /// then be stale.
     pub(crate) silent_store: Option<&'a str>,
-    /// `None` for a follower, and until it has been read.
+    /// The group's state in the store. `None` in Patroni mode, and until it has been read.
     pub(crate) election: Option<Election<'a>>,
     pub(crate) patroni: Option<&'a Patroni>,
-    /// `None` if they have not been asked for.
+    /// The health of the store's servers, or the error from querying it. `None` if it has not been
+    /// queried recently.
     pub(crate) servers: Option<&'a Result<StoreHealth, String>>,
     pub(crate) store: &'static Wording,
-    /// The store's endpoints, for the commands that a remedy names.
+    /// The store's endpoints, for use in the commands that remedies suggest.
     pub(crate) endpoints: String,
-    /// What the caller has found by means of its own.
+    /// Additional problems that the caller has found itself.
     pub(crate) found: &'a [Reason],
-    /// Whether a host that fails its check in Consul looks like one that is off: it has no session, and no liveness check shows it.
+    /// Whether a host whose Consul check fails is indistinguishable from one that is off, because
+    /// it has no session and no liveness check.
     pub(crate) hides_illness: bool,
 }
 
-/// What the store holds about a group.
+/// A group's lock and entries, as read from the store.
 #[derive(Clone, Copy)]
 pub(crate) struct Election<'a> {
     pub(crate) lock: &'a LockState,
     pub(crate) entries: &'a GroupRead,
-    /// Why hosts cannot lead, as far as that is known.
+    /// Why each unfit host cannot lead, by host name, as far as that is known.
     pub(crate) unfit: &'a BTreeMap<String, Statement>,
-    /// How long the session of a dead host may last.
+    /// The session TTL, which bounds how long a dead host's session lasts.
     pub(crate) ttl: Duration,
-    /// The time in seconds since 1970.
+    /// The current time in Unix seconds.
     pub(crate) at: u64,
 }
 
-/// What a follower knows of Patroni's cluster.
+/// The state of Patroni's cluster, as seen by a daemon in Patroni mode.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Patroni {
-    /// This host's name there.
+    /// This host's member name in Patroni.
     pub(crate) name: String,
-    /// Whether some member should have the address; `None` until that is known.
+    /// Whether any member should currently hold the VIP. `None` until that is known.
     pub(crate) has_leader: Option<bool>,
     pub(crate) is_paused: bool,
     pub(crate) is_for_replicas: bool,
-    /// Whether each member could get the address, or why its API does not say so.
+    /// For each member, whether it is eligible for the VIP, or the error from querying its REST
+    /// API.
     pub(crate) members: BTreeMap<String, Result<bool, String>>,
-    /// How long Patroni and the next follower take to replace a leader that has died.
+    /// How long Patroni, and then vip-elector on the new primary, take to replace a leader that has
+    /// died.
     pub(crate) failover: Duration,
-    /// Whether the address is on this host, whoever has added it.
+    /// Whether the VIP is on this host, regardless of which program added it.
     pub(crate) has_address: bool,
 }
 
-/// What only a host's own daemon knows. It keeps that in the store, so that all hosts come to the same verdict.
+/// The facts that only a host's own daemon knows. The daemon publishes them in the store, so that
+/// all hosts reach the same verdict.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 pub struct HostReport {
-    /// The key outlives the daemon, and counts only while this session holds the host's entry or the lock.
+    /// The session of the daemon that wrote the report. The report's key outlives the daemon, so
+    /// the report is valid only while this session holds the host's entry or the lock.
     pub(crate) session: String,
-    /// When the report was written, in seconds since 1970. A daemon that is locked out of the store may keep its session, so an old
-    /// report is the only sign of the lockout.
+    /// When the report was written, in Unix seconds. A daemon that has lost access to the store may
+    /// keep its session, so an old report is the only sign of that.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) at: Option<u64>,
     pub(crate) leads: bool,
-    /// A hash of the machine's id, which tells a twin from this host's last process.
+    /// A hash of the machine ID, which distinguishes another host with the same name from this
+    /// host's previous process.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) machine: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) settings: Option<Settings>,
-    /// The server of the store that runs on this host.
+    /// The name of the store server that runs on this host, if any.
     pub(crate) server: Option<String>,
-    /// The state of the links from that server to the others.
+    /// The state of the network links from this host's store server to the other servers.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) links: Links,
-    /// What the daemon has lately seen of all servers. That is for commands on its host, and is not kept in the store.
+    /// The faults of the store's servers at the daemon's last check. Only for commands on the same
+    /// host; not written to the store.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) server_faults: Option<ServerFaults>,
     pub(crate) beside_raft_leader: bool,
     pub(crate) reasons: Vec<Reason>,
     pub(crate) unchecked: Vec<String>,
-    /// What is worth knowing about the host, and no risk.
+    /// Findings about the host that are worth showing, but do not put the group at risk.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) notes: Vec<Reason>,
-    /// Why the host fails a check that only lowers its priority. The failure itself shows in the host's entry, which is written sooner.
+    /// Why the host's health check fails, under `health-mode: prefer`. The fact that it fails is
+    /// taken from the priority in the host's entry, which is updated sooner.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) failing: Option<String>,
-    /// What the host's check in Consul warns of, if that moves nothing.
+    /// The warning of the host's Consul check, if the warning does not cause a failover.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) warning: Option<String>,
-    /// Whether the address of another leader answers this host. That is not kept in the store.
+    /// Whether the VIP replies to this host's probes from another host of the group. Not written to
+    /// the store.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) address_answers: bool,
-    /// Whether the host passes its checks but does not count as healthy, because it is or may be drained. Not kept in the store.
+    /// Whether the host passes its health checks but is not reported as healthy, because it is or
+    /// may be drained. Not written to the store.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) passes_checks: bool,
-    /// The kinds of reasons that have [lasted](super::patience), if the daemon keeps track of them. Not kept in the store.
+    /// The codes of the problems that have [persisted](super::patience) long enough to advise a
+    /// repair. `None` if the daemon does not track that. Not written to the store.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) lasting: Option<BTreeSet<String>>,
-    /// The daemon's longest recent pause, if it has had one. Not kept in the store.
+    /// The daemon's longest recent scheduling delay, if it has had one. Not written to the store.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) longest_pause_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) network: Option<NetworkReport>,
-    /// The addresses in the host's file that the group has removed. Not kept in the store.
+    /// The VIPs that are still configured on the host although they were removed from the group.
+    /// Not written to the store.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) removed: Vec<IpAddr>,
-    /// Whether the host may lead without an address of its file, because that is new to the group.
+    /// Whether the host holds back newly configured VIPs until it has probed them, and so may lead
+    /// without one of its VIPs.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) waits_for_new_addresses: bool,
 }
@@ -134,7 +149,8 @@ pub struct HostReport {
 pub(super) type Reports<'a> = BTreeMap<&'a str, HostReport>;
 
 impl<'a> Facts<'a> {
-    /// Returns the facts that come from this host's daemon alone, and the store of this process.
+    /// Creates the facts from the report of this host's daemon and this process's store type. The
+    /// caller adds what it has read from the store.
     pub(crate) fn of(daemon: Option<&'a GroupReport>) -> Self {
         let settings = daemon.and_then(|it| it.host_report.as_ref()?.settings.as_ref());
         Self {
@@ -167,7 +183,7 @@ impl<'a> Facts<'a> {
         self.daemon.is_some_and(|own| own.role == Role::Leader)
     }
 
-    /// Returns the reasons that only this host's daemon can find.
+    /// Returns the problems that this host's daemon has found by its own checks.
     pub(super) fn own_reasons(&self) -> &'a [Reason] {
         self.own_report().map_or(&[], |own| &own.reasons)
     }
@@ -177,10 +193,12 @@ impl<'a> Facts<'a> {
         self.servers?.as_ref().ok()
     }
 
-    /// Returns the present report of each host that has one.
+    /// Returns the valid report of each host that has one. A stored report is valid if it was
+    /// written under the host's current session.
     pub(super) fn reports(&self) -> Reports<'a> {
         let stored = self.election.into_iter().flat_map(|election| {
-            // A leader that is cut off has no entry.
+            // Include the lock's holder explicitly, because a leader that is cut off from the
+            // network has no entry.
             let leader = self.leader.zip(election.lock.holder());
             let live = election
                 .live()
@@ -190,13 +208,15 @@ impl<'a> Facts<'a> {
                 (report.session == session.as_str()).then_some((host, report))
             })
         });
-        // The name of an idle twin may stand for the leader.
+        // Do not use the local report if this host shares its name with another and does not lead,
+        // because it could replace the leader's report.
         let daemon = self.daemon.filter(|daemon| !daemon.is_idle_twin());
         let own = daemon.and_then(|daemon| Some((&*daemon.value, daemon.host_report.clone()?)));
         stored.chain(own).collect()
     }
 
-    /// Returns the servers of the store whose machines are on. If the local server has lost its address, this host's name identifies it.
+    /// Returns the store servers whose machines are known to be running. The local server is
+    /// identified by this host's name if its IP address is no longer on this host.
     pub(super) fn running(&self, reports: &Reports<'_>) -> Running<'a> {
         let live = self.election.into_iter().flat_map(Election::live);
         let heard = live.filter_map(|entry| self.server_on(&entry.value, reports));
@@ -208,7 +228,8 @@ impl<'a> Facts<'a> {
         }
     }
 
-    /// Returns the members of the private etcd of whose machines the group has no trace. Each of them is meant to run it.
+    /// Returns the members of the private etcd on whose machines this group has never run. Every
+    /// such machine is expected to run it.
     pub(super) fn newcomers(&self) -> Vec<&'a Server> {
         let health = self.store_health().filter(|_| self.store.is_private);
         let Some((election, health)) = self.election.zip(health) else {
@@ -226,20 +247,22 @@ impl<'a> Facts<'a> {
         servers.filter(|server| !taken.contains(server)).collect()
     }
 
-    /// Returns whether `retire` is the way to give a host up. A member of the private etcd is part of the quorum, and is replaced instead.
+    /// Returns whether to suggest `retire` for a host that is gone. A member of the private etcd
+    /// must be replaced instead, because it is part of the quorum.
     pub(crate) fn may_retire(&self, host: &str) -> bool {
         !self.store.is_private
             || matches!(self.servers, Some(Ok(_)))
                 && self.server_on(host, &Reports::new()).is_none()
     }
 
-    /// Returns how to end [`hides_illness`](Self::hides_illness).
+    /// Returns advice on how to make a failing Consul check distinguishable from a dead host; see
+    /// [`hides_illness`](Self::hides_illness).
     pub(crate) fn how_to_see_illness(&self) -> String {
         let grant = self.store.grant_liveness;
         format!("only the liveness check tells which: {grant}")
     }
 
-    /// Returns the server of the store that runs on a host.
+    /// Returns the store server that runs on `host`, if any.
     pub(super) fn server_on(&self, host: &str, reports: &Reports<'_>) -> Option<&'a Server> {
         let servers = &self.store_health()?.servers;
         let entries = self.election.map(|election| election.entries);
@@ -279,11 +302,13 @@ fn published_address(entries: &GroupRead, host: &str) -> Option<IpAddr> {
 }
 
 impl HostReport {
-    /// After how many seconds a report is written again, and after how many it is too old.
+    /// The age in seconds at which a host rewrites its report even if nothing has changed. After
+    /// `OUTDATED` seconds, other hosts consider it stale.
     pub(crate) const RENEWED: u64 = 60;
     pub(super) const OUTDATED: u64 = 150;
 
-    /// Returns what is wrong with a host whose entry says that its check fails.
+    /// Returns why a host's health check fails according to its `report`, or a generic message if
+    /// the report gives no reason.
     pub(crate) fn why_failing(report: Option<&Self>) -> &str {
         report
             .and_then(|report| report.failing.as_deref())
@@ -301,7 +326,8 @@ impl HostReport {
 }
 
 impl<'a> Election<'a> {
-    /// Returns the hosts whose session holds an entry.
+    /// Returns the entries of the candidates and witnesses, which exist only while their hosts have
+    /// a session.
     pub(super) fn live(self) -> impl Iterator<Item = &'a Candidate> + Clone {
         self.entries
             .candidates
@@ -309,7 +335,7 @@ impl<'a> Election<'a> {
             .chain(&self.entries.witnesses)
     }
 
-    /// Returns the list of voters that guards the lock.
+    /// Returns the leader's voter list, if it is the one that the lock refers to.
     pub(super) fn list(self) -> Option<&'a Voters> {
         let list = &self.entries.voters.as_ref()?.voters;
         (Some(list.number) == self.lock.list()).then_some(list)
@@ -317,7 +343,7 @@ impl<'a> Election<'a> {
 }
 
 impl Patroni {
-    /// Adds what the newest read has shown.
+    /// Sets `has_leader` from `seen`, the latest read of Patroni's leader.
     pub(crate) fn with_choice(self, seen: Option<&Seen>) -> Self {
         let has_leader = seen.map(|seen| match seen {
             Seen::Other(None) if self.is_for_replicas => {
@@ -329,7 +355,8 @@ impl Patroni {
         Self { has_leader, ..self }
     }
 
-    /// Returns the member that should have an address for replicas, if this host does not match.
+    /// If the VIP is for replicas and this host is not eligible for it, returns another member that
+    /// is.
     pub(crate) fn replica(&self, seen: Option<&Seen>) -> Option<&str> {
         let (name, _) = self
             .members

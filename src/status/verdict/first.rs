@@ -1,4 +1,5 @@
-//! Pure: which step is left, and on which machine, while a group is being set up or taken over from keepalived.
+//! Pure: determines the next setup step, and on which machine, while a group is being installed or
+//! migrated from keepalived.
 
 use vip_core::election::lock::{LockState, VACANT};
 use vip_store::servers::Server;
@@ -11,7 +12,8 @@ use super::value::State::{AtRisk, Unknown};
 use crate::status::Role;
 use crate::status::reported::Reported;
 
-/// Returns the step that a group is waiting for before its first leader.
+/// If the group has never had a leader because its setup is incomplete, returns a reason that names
+/// the next step.
 pub(super) fn step_left(facts: &Facts<'_>, election: Election<'_>) -> Option<Reason> {
     let is_vacant = matches!(election.lock, LockState::Abandoned { value, .. } if value == VACANT);
     if !is_vacant && *election.lock != LockState::Missing {
@@ -44,7 +46,8 @@ pub(super) fn step_left(facts: &Facts<'_>, election: Election<'_>) -> Option<Rea
     if !election.unfit.is_empty() {
         return None;
     }
-    // Any machine that has not said how it is may be keepalived's master.
+    // Any machine on which the group has not run yet may be keepalived's master, so the state is
+    // `Unknown`.
     let occupied = facts.daemon.and_then(|daemon| daemon.occupied.as_ref());
     let begin = occupied.map_or_else(|| "nobody has led yet".to_owned(), ToString::to_string);
     if let Some(Reason { what, remedy, .. }) = lacking {
@@ -54,7 +57,8 @@ pub(super) fn step_left(facts: &Facts<'_>, election: Election<'_>) -> Option<Rea
         );
         return Some(Unknown.because(Kind::HalfSetUp, format!("{begin}; {what}"), remedy + or));
     }
-    // A daemon does not read why other hosts cannot lead, and a witness does not ask for the address.
+    // Infer an incomplete setup from an unfit host, because a daemon does not read why other hosts
+    // cannot lead, and a witness does not probe the VIP.
     let is_own = |host: &str| facts.own == Some(host);
     let is_witness = election
         .entries
@@ -73,9 +77,11 @@ pub(super) fn step_left(facts: &Facts<'_>, election: Election<'_>) -> Option<Rea
     })
 }
 
-/// Returns the step that is left on keepalived's master while the store is silent, as before a second machine has joined.
+/// Returns the next setup step if this host is keepalived's master and the store is unreachable, as
+/// it is before a second machine has joined.
 pub(super) fn without_store(facts: &Facts<'_>, why: &str) -> Option<Reason> {
-    // A daemon that has taken part may know of a leader, beside which keepalived is a second holder.
+    // Only a daemon that is still joining and knows of no leader qualifies. If the group has a
+    // leader, keepalived holding the VIP is a split brain instead.
     let daemon = facts
         .daemon
         .filter(|it| it.role == Role::Joining && it.occupied.is_none() && facts.leader.is_none())?;
@@ -91,7 +97,8 @@ pub(super) fn without_store(facts: &Facts<'_>, why: &str) -> Option<Reason> {
     ))
 }
 
-/// Returns that machines of the private etcd have never run the group, with what starts it there.
+/// Returns a reason if the group has never run on some machines of the private etcd, with
+/// instructions for starting it there.
 pub(super) fn lacking(facts: &Facts<'_>) -> Option<Reason> {
     let (off, on): (Vec<_>, Vec<_>) = facts
         .newcomers()

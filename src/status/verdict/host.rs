@@ -1,4 +1,5 @@
-//! Pure: the problems that a daemon's own report shows in its group. Other hosts read these sentences, so each names the host.
+//! Pure: derives a host's problems from its daemon's status report. Each message names the host,
+//! because other hosts display it too.
 
 use vip_base::calendar::whole_seconds;
 
@@ -15,17 +16,20 @@ use crate::wording::Wording;
 
 const NOT_UP: &str = "if that lasts, its log says why; vip-elector switchover moves the address";
 
-/// Returns the reasons that a host writes to the store, where they stay for up to two seconds after they are over.
+/// Returns the problems that this host publishes in the store. They can remain there for up to two
+/// seconds after they are resolved.
 pub(crate) fn reasons_to_share(store: &Wording, daemon: &GroupReport) -> Vec<Reason> {
     let mut reasons = reasons(store, daemon);
-    // Only the leader reports the address as down, because it hears from all standbys whether the address answers.
-    // A stray VIP is the exception: only its host sees it.
+    // Only the leader reports the VIP as down, because it receives the probe results of all
+    // standbys. The exception is a VIP that vip-manager has left behind, which only its host can
+    // see.
     reasons.retain(|reason| {
         daemon.role == Role::Leader || reason.state != Down || reason.is(Kind::StrayVip)
     });
-    // If this report gets written, the store is no longer silent.
+    // Drop "store unreachable": it is no longer true once this report has been written.
     reasons.retain(|reason| !reason.is(Kind::StoreSilent));
-    // Every new leader lacks the address for a moment.
+    // Do not report a new leader's missing VIP as down yet, because adding it always takes a
+    // moment.
     for reason in &mut reasons {
         if reason.is(Kind::NotUp) && is_new(&reason.code, Some(daemon)) {
             reason.state = Unknown;
@@ -50,7 +54,8 @@ pub(crate) fn reasons(store: &Wording, daemon: &GroupReport) -> Vec<Reason> {
         let state = if leads { Down } else { AtRisk };
         add(state, Kind::CutOff, CUT_OFF, IF_CUT_OFF);
     } else if leads && network.is_some_and(|network| network.reaches_neighbour == Some(false)) {
-        // Without a standby's report, it is unknown whether any other machine is on that network.
+        // Report only `Unknown`: without a standby's report, there may simply be no other machine
+        // on that network.
         add(Unknown, Kind::CutOff, CUT_OFF, IF_CUT_OFF);
     }
     if let Some(port) =
@@ -64,7 +69,8 @@ pub(crate) fn reasons(store: &Wording, daemon: &GroupReport) -> Vec<Reason> {
         let remedy = format!("open it in the firewall of {host}{or_move}");
         add(state, Kind::Firewall, &what, &remedy);
     }
-    // A leader that withholds a VIP says why. Moving the group would not help.
+    // A leader that deliberately holds back a VIP has already reported why, so do not also advise
+    // moving the group.
     let reported = report.map_or(&[][..], |report| &report.reasons);
     let withholds = reported.iter().any(|reason| {
         reason.state == Down && reason.is(Kind::NoAddress) || reason.is(Kind::NewAddress)

@@ -1,22 +1,26 @@
-//! Pure: the kinds of reasons, and what follows from each. The verdict decides by these, and never by a sentence.
+//! Pure: the kinds of reasons in a verdict, and how each is handled. Code must match on these
+//! kinds, never on message text.
 
-/// What follows from a kind.
+/// How the verdict handles one kind of reason.
 #[derive(Clone, Copy)]
 pub(super) struct Rules {
-    /// Programs read these words, so they stay.
+    /// The kind's code in JSON. Programs depend on it, so it must not change.
     pub(super) code: &'static str,
-    /// Whether it always rests on a silence, whichever host has found it. Its advice then [waits](super::patience).
+    /// Whether this kind is always inferred from missing replies, and so may be transient. Its
+    /// repair advice is then [delayed](super::patience).
     pub(super) waits: bool,
-    /// The kind under which it counts as having lasted, because one fault may show under several codes in turn.
+    /// The kind under which this one's duration is tracked, if not its own. One fault may appear
+    /// under several codes in succession.
     pub(super) lasts_as: Option<Kind>,
-    /// Its symptoms, which are left out beside it.
+    /// The kinds that are mere symptoms of this one, and are hidden while it is present.
     pub(super) hides: &'static [Kind],
 }
 
-/// Makes the enum, its list and its match from one table, so that none can lack a kind.
+/// Generates the enum `Kind`, `Kind::ALL` and `Kind::rules` from one table, so that they cannot get
+/// out of sync.
 macro_rules! kinds {
     ($($(#[$doc:meta])* $kind:ident => $rules:expr,)*) => {
-        /// Why a group is not ready, more finely than the code says.
+        /// Why a group is not ready. Several kinds may share one code in JSON.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub(crate) enum Kind {
             $($(#[$doc])* $kind,)*
@@ -74,39 +78,45 @@ kinds! {
     UnreadFile => code("unread-file"),
     UnsupportedVersion => code("unsupported-version"),
 
-    // The finer kinds. JSON has only the code, so another process reads each as the kind above that it is a case of.
+    // The following kinds are special cases of those above. JSON has only the code, so another
+    // process reads each of them as the general kind.
 
-    /// The leader has not added the address.
+    /// The leader has not added the VIP.
     NotUp => NoAddress.rules(),
-    /// Standbys get no answer from the address.
+    /// The VIP does not reply to the standbys' probes.
     Unanswered => NoAddress.rules(),
-    /// The address does not answer, and neither does the store.
+    /// The VIP does not reply to probes, and the store is unreachable, so no host can take over.
     Stranded => NoAddress.rules().hides(&[ClosedPort, NoAddress, StoreSilent]),
     /// vip-manager has left the VIP on a host that does not lead.
     StrayVip => TwoHolders.rules(),
-    /// The hosts wait for a lost leader.
+    /// The leader was lost, and the other hosts must wait for up to 10 minutes before they may take
+    /// over.
     LongWait => NoLeader.rules(),
-    /// Nobody has led yet, and keepalived still has the address on a host of the group.
+    /// The group has never had a leader, and keepalived still holds the VIP on one of its hosts.
     BesideKeepalived => NoLeader.rules(),
-    /// Nobody has led yet, and not all machines take part.
+    /// The group has never had a leader, and does not run on all of its machines yet.
     HalfSetUp => NoLeader.rules(),
-    /// The store is silent, because most of its servers fail. Machines that are off send no heartbeats either.
+    /// The store is unreachable because most of its servers are failing. This also explains missing
+    /// heartbeats from those machines.
     MostServersFail => StoreSilent.rules().hides(&[ClosedPort]),
-    /// This host has an address that no daemon has added.
+    /// The VIP was added on this host manually, not by a daemon.
     ServedByHand => ByHand.rules().hides(&[NoAddress, NoLeader, CutOff, ClosedPort, StoreQuorum, StoreSilent]),
 
-    // The troubles that a command finds on its own machine of the private etcd.
+    // The following kinds are problems that a command finds on its own machine, if that is a member
+    // of the private etcd.
 
     LockedOut => Certificate.rules().hides(&[Certificate, StoreSilent, StoreTrouble, StoreQuorum]),
     MemberDown => StoreQuorum.rules().hides(&[StoreQuorum]),
     DaemonDown => NoStandby.rules(),
-    /// It has more detail than the daemon's reason for the same disk.
+    /// The disk of the private etcd is filling up. This hides the daemon's less detailed
+    /// `DiskFull`.
     DiskFills => StoreTrouble.rules().hides(&[DiskFull]),
     FailsLater => StoreTrouble.rules(),
 }
 
 impl Kind {
-    /// Returns the first kind with this code; `None` for the code of a later version.
+    /// Returns the general kind with this code, or `None` for an unknown code, such as one from a
+    /// later version.
     pub(super) fn of_code(code: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|kind| kind.code() == code)
     }

@@ -1,4 +1,4 @@
-//! Pure: why nobody has the lock, and what to do about it.
+//! Pure: explains why a group has no leader, and what to do about it.
 
 use vip_core::election::lock::{FORCED, LockState, VACANT};
 use vip_core::vip::leader_watch::Answerer;
@@ -31,7 +31,8 @@ pub(super) fn without_session(store: &Wording, leader: &str) -> Reason {
     )
 }
 
-/// Returns the last leader, if the lock names it, and nobody has said that its address is off.
+/// Returns the previous leader's name if it lost the lock without releasing it, and so may still
+/// hold the VIP.
 pub(crate) fn lost_leader(state: &LockState) -> Option<&str> {
     let LockState::Abandoned { value, .. } = state else {
         return None;
@@ -39,7 +40,7 @@ pub(crate) fn lost_leader(state: &LockState) -> Option<&str> {
     Some(value.as_str()).filter(|value| !["", VACANT, FORCED].contains(value))
 }
 
-/// Returns how to end a long wait for the last leader of a group.
+/// Returns advice on ending the wait of up to 10 minutes for a lost leader.
 fn way_out(state: &LockState) -> String {
     let name = lost_leader(state).map(|name| format!(" ({})", shorten(name.as_bytes())));
     format!(
@@ -61,12 +62,14 @@ pub(super) fn nobody(facts: &Facts<'_>, election: Election<'_>) -> Reason {
         let what = format!("no leader in this store; {STILL_HELD}: {holder}");
         return Unknown.because(Kind::TwoHolders, what, IF_STILL_HELD);
     }
-    // A host in hold-down only had such a VIP earlier.
+    // Ignore hosts in hold-down: their reason describes a foreign VIP that they had earlier, not
+    // one that they have now.
     let mut foreign = election
         .unfit
         .iter()
         .filter(|(_, why)| why.is_inheritable() && !why.has(Reported::Pausing));
-    // Do not advise bringing the last leader back while another host has the VIP added manually.
+    // Do not advise bringing the previous leader back while the VIP has been added manually on
+    // another host.
     if let LockState::Abandoned { list: Some(_), .. } = election.lock
         && let Some((host, _)) = foreign.clone().find(|(host, _)| facts.own != Some(host))
     {
@@ -81,16 +84,19 @@ pub(super) fn nobody(facts: &Facts<'_>, election: Election<'_>) -> Reason {
     reason
 }
 
-/// Returns the reason for a long wait, during which the last leader may still serve with the
-/// support of its voters. The daemon's probes of the VIP decide the state.
+/// Returns the reason for the long wait after a leader has lost its session, during which it may
+/// still serve with its voters' support. The state depends on whether the VIP replies to the
+/// daemon's probes.
 fn long_wait(facts: &Facts<'_>, lock: &LockState, what: &str, remedy: &str) -> Reason {
     if facts.vip_answers() {
         return without_session(facts.store, lost_leader(lock).unwrap_or("the last leader"));
     }
-    // An unknown machine that answers may be a gateway with proxy ARP.
+    // A reply from an unknown machine is inconclusive, because it may come from a gateway with
+    // proxy ARP.
     let network = facts.own_report().and_then(|own| own.network.as_ref());
     let is_answered = network.is_some_and(|network| network.answered_by != Answerer::Nobody);
-    // A daemon that cannot probe, or that no machine answers, never gets a result.
+    // Also report `Down` once the wait has lasted without any reply, because a daemon that cannot
+    // probe, or is isolated, never gets a definite result.
     let is_down = facts.daemon.is_some_and(|daemon| {
         daemon.unanswered.is_some() || !is_answered && !is_new(Kind::NoLeader.code(), facts.daemon)
     });
@@ -98,7 +104,7 @@ fn long_wait(facts: &Facts<'_>, lock: &LockState, what: &str, remedy: &str) -> R
     state.because(Kind::LongWait, what, remedy)
 }
 
-/// Returns what the state of the lock says about a group without a leader.
+/// Explains from the state of the lock why the group has no leader.
 fn of_lock(facts: &Facts<'_>, election: Election<'_>) -> Reason {
     let (daemon, state) = (facts.daemon, election.lock);
     let wait = daemon.and_then(|daemon| daemon.unlisted_wait_left_ms);
@@ -117,7 +123,8 @@ fn of_lock(facts: &Facts<'_>, election: Election<'_>) -> Reason {
         }
         LockState::Released { .. } => "the lock is free",
         LockState::Abandoned { list: Some(_), .. } => {
-            // A voter that waits for the lock-delay has stopped vouching.
+            // If this host is waiting out the lock-delay, it has stopped extending the old leader's
+            // lease, and a takeover is imminent.
             if daemon.is_some_and(|daemon| daemon.lock_delay_left_ms.is_some()) {
                 return down(&guarded(state), WAIT);
             }
@@ -136,7 +143,8 @@ fn of_lock(facts: &Facts<'_>, election: Election<'_>) -> Reason {
             "the last leader was lost, and its lock-delay runs, or has just run"
         }
         LockState::Missing => "nobody has led yet, or the last leader was lost",
-        // After a pause, this host knows that it no longer leads before it has read who does.
+        // After a process pause, this host knows that it no longer leads before it has reread the
+        // lock.
         LockState::Held { value, .. }
             if facts.own == Some(value) && is_new(Kind::NoLeader.code(), daemon) =>
         {
@@ -148,8 +156,8 @@ fn of_lock(facts: &Facts<'_>, election: Election<'_>) -> Reason {
     next_leader(facts, election, why)
 }
 
-/// Returns the reason for a group without a leader, by whether any host could take over. `why` says
-/// what happened to the lock.
+/// Returns the reason for a group without a leader, with a remedy that depends on whether any host
+/// could take over. `why` describes what happened to the lock.
 fn next_leader(facts: &Facts<'_>, election: Election<'_>, why: &str) -> Reason {
     let (daemon, state) = (facts.daemon, election.lock);
     if !election.entries.candidates.is_empty() {
@@ -164,7 +172,8 @@ fn next_leader(facts: &Facts<'_>, election: Election<'_>, why: &str) -> Reason {
         };
         return down(&format!("nobody leads: {why}"), remedy);
     }
-    // A host is no candidate while it waits for a new address, and the lock says nothing about that.
+    // A host is not a candidate while it is still probing a newly configured VIP. The lock does not
+    // show that, so check the host's own reasons.
     let mut own_reasons = facts.own_reasons().iter();
     if let Some(wait) = own_reasons.find(|reason| reason.is(Kind::NewAddress)) {
         return down(&format!("nobody leads: {}", wait.what), &wait.remedy);
@@ -180,7 +189,8 @@ fn next_leader(facts: &Facts<'_>, election: Election<'_>, why: &str) -> Reason {
     down(&what, "start vip-elector on the hosts").caused_by(cause.as_ref())
 }
 
-/// Returns what follows from a free lock that a list of voters guards.
+/// Describes a lock that is free while the previous leader may still be serving with the support of
+/// its voters.
 fn guarded(state: &LockState) -> String {
     let Some(leader) = lost_leader(state) else {
         return "nobody has the lock: the trigger key was deleted or overwritten, and the last leader may go on".to_owned();

@@ -1,26 +1,31 @@
-//! Pure: which servers of the store hear each other, by what the daemons on their machines have tried.
+//! Pure: determines which store servers can reach each other, from the port probes of the daemons
+//! on their machines.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// The state of the link from a daemon's machine to another server. Clearer faults compare as greater.
+/// The state of the network link from a daemon's machine to another store server. More definite
+/// faults compare as greater.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Link {
     Open,
-    /// The server does not answer this daemon at all. It may be off.
+    /// The other server does not respond to this daemon at all, and may be off.
     Unreached,
-    /// Its port for other servers answers, but a connection that the two servers already have passes nothing.
+    /// The other server's peer port accepts new connections, but an existing connection between the
+    /// two servers is stuck in retransmissions.
     Stuck,
-    /// The server answers this daemon, but that port does not.
+    /// The other server responds to this daemon on its client port, but its peer port is
+    /// unreachable.
     Closed,
 }
 
-/// The links of one server, by the names of the others.
+/// The state of one store server's links, keyed by the name of the server at the other end.
 pub(crate) type Links = BTreeMap<String, Link>;
 
-/// Returns the state of the link between two servers that are up; `None` if nobody has tried it.
+/// Combines the results from both ends of the link between two running servers. Returns `None` if
+/// neither end has tested it.
 pub(super) fn between(one: &str, other: &str, tried: &BTreeMap<&str, &Links>) -> Option<Link> {
     let ends = [(one, other), (other, one)].map(|(from, to)| tried.get(from)?.get(to).copied());
     if ends == [Some(Link::Unreached); 2] {

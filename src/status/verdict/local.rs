@@ -1,4 +1,5 @@
-//! Pure: adds the troubles that a command has found on its own machine to a verdict, and removes their symptoms.
+//! Pure: adds the problems that a command has found on its own machine to a verdict, and removes
+//! the reasons that are only their symptoms.
 
 use super::kind::Kind;
 use super::value::State::{AtRisk, Down, Unknown};
@@ -21,8 +22,9 @@ impl From<Effect> for Kind {
 }
 
 impl Verdict {
-    /// Returns whether a trouble fits what else is known. A member that has crashed a moment ago may be back, and a daemon may
-    /// run without its unit.
+    /// Returns whether a locally found problem is consistent with the verdict. It may not be: an
+    /// etcd member that crashed a moment ago may be back, and a daemon may be running outside its
+    /// systemd unit.
     pub(crate) fn agrees_with(&self, trouble: &Trouble, has_daemon: bool) -> bool {
         let of_store = [Kind::StoreQuorum, Kind::StoreSilent, Kind::StoreTrouble];
         let mut all = self.reasons_and_notes();
@@ -35,9 +37,10 @@ impl Verdict {
         }
     }
 
-    /// Puts this machine's troubles before what follows from them.
+    /// Adds this machine's problems to the verdict, ahead of their consequences, and hides their
+    /// symptoms.
     pub(crate) fn explain_by(&mut self, troubles: &[Trouble], is_store_silent: bool) {
-        // `AtRisk` would imply that the address is served.
+        // Keep an `Unknown` state, because `AtRisk` would imply that the VIP is served.
         let is_unknown = self.state == Unknown;
         let risk = if is_unknown { Unknown } else { AtRisk };
         let state = match is_store_silent {
@@ -62,7 +65,8 @@ impl Verdict {
         self.rank();
     }
 
-    /// Says that this host has an address that no daemon has added. `leader` is another host that has it, too.
+    /// Adds the finding that `addresses` were added on this host manually. `leader` is the other
+    /// host, if any, that holds them as leader.
     pub(crate) fn add_hand_made(
         &mut self,
         addresses: &str,
@@ -97,8 +101,9 @@ impl Verdict {
         self.rank();
     }
 
-    /// Corrects the advice of a command that the store has refused. The daemon may not have that
-    /// fault, and then never finds that it has lasted.
+    /// Replaces the advice to wait with advice about credentials, for a command that the store has
+    /// refused. The daemon may not be affected, in which case the delayed advice would never
+    /// appear.
     pub(crate) fn explain_refusal(&mut self) {
         for reason in &mut self.reasons {
             if reason.is(Kind::StoreSilent) && reason.postponed.take().is_some() {
@@ -107,7 +112,8 @@ impl Verdict {
         }
     }
 
-    /// Adds a risk that a command has found, unless a daemon has already named one of its kind.
+    /// Adds a risk that a command has found, unless the verdict already has a reason with the same
+    /// code.
     pub(crate) fn add_risk(&mut self, risk: &Reason) {
         if self.reasons.iter().all(|reason| reason.code != risk.code) {
             self.reasons.push(risk.clone());

@@ -1,4 +1,5 @@
-//! Pure: whether clients reach the leader, and would reach a standby, by what the hosts see on their network.
+//! Pure: determines from the hosts' network reports whether clients can reach the leader, and could
+//! reach a standby.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -10,40 +11,47 @@ use super::kind::Kind;
 use super::value::State::Unknown;
 use super::value::{Reason, Verdict};
 
-/// The remedy while a proof is pending. A fault that blocks the proof is reported as a separate reason.
+/// The remedy while a network check has no result yet. A fault that prevents the result is reported
+/// as a separate reason.
 pub(super) const WAIT: &str =
     "that is normal for some seconds after a move or a start, so ask again";
 
-/// What a host saw on its network when it last checked.
+/// The results of a host's latest checks of the VIP's network.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 pub(crate) struct NetworkReport {
-    /// The Ethernet addresses from which the host would answer for a virtual IP.
+    /// The MAC addresses from which the host would reply for a VIP.
     pub(crate) macs: Vec<String>,
     pub(crate) address: Option<IpAddr>,
     pub(crate) service_port: Option<u16>,
-    /// Whether `service_port` is only the port of the health check, which is never tried at the virtual IP.
+    /// Whether `service_port` was taken from the health check rather than configured. Such a port
+    /// is never probed at the VIP.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_health_port: bool,
-    /// False if even the host itself is refused at `address` and `service_port`.
+    /// Whether the service appears to listen at `address` and `service_port`. False if even the
+    /// host's own connection is refused.
     pub(crate) listens: bool,
     /// Whether this host gets through each other host's firewall to the service port; `None` if the attempt was inconclusive.
     pub(crate) passes: BTreeMap<String, Option<bool>>,
-    /// Who answers this standby for the leader's address.
+    /// What kind of machine replies to this standby's probes of the leader's VIP.
     #[serde(with = "AnswererName")]
     pub(crate) answered_by: Answerer,
-    /// Whether this host can probe the network, but no leader's address has answered yet. One answer proves the interface for all groups.
+    /// Whether this host can send probes, but no leader's VIP has replied yet. One reply verifies
+    /// the interface for all groups.
     pub(crate) awaits_answer: bool,
-    /// Whether any machine answers this leader. The leader asks only while no standby gets an answer from it.
+    /// Whether any neighbour replies to this leader. The leader probes neighbours only while no
+    /// standby gets replies from its VIP; otherwise this is `None`.
     pub(crate) reaches_neighbour: Option<bool>,
-    /// Whether this host's service port is closed to another host whose own service port is open.
+    /// Whether this host's service port is unreachable from another host, although the same port is
+    /// reachable in the opposite direction.
     pub(crate) is_closed: bool,
-    /// The addresses that it leaves to other machines, with their MACs.
+    /// The VIPs that this host does not add because other machines use them, each with that
+    /// machine's MAC address.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) duplicates: Vec<(IpAddr, [u8; 6])>,
 }
 
-/// How a report names an [`Answerer`].
+/// The serialized form of an [`Answerer`].
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "Answerer", rename_all = "kebab-case")]
 enum AnswererName {
@@ -53,7 +61,7 @@ enum AnswererName {
 }
 
 impl NetworkReport {
-    /// Returns the report of a host before its first look.
+    /// Returns the report of a host that has not run its first network check yet.
     pub(crate) fn pending() -> Self {
         Self {
             awaits_answer: true,
@@ -80,7 +88,8 @@ impl NetworkReport {
     }
 }
 
-/// Adds what a standby and its leader have not proven of each other. A silence is a reason in their own reports.
+/// Adds to the verdict the network checks between a standby and its leader that are pending or
+/// inconclusive. Checks that have failed are reported by the hosts themselves.
 pub(super) fn judge(
     (standby, of_standby): (&str, &NetworkReport),
     (leader, of_leader): (&str, Option<&NetworkReport>),
@@ -103,7 +112,8 @@ pub(super) fn judge(
         of_standby.passes_to(leader),
         of_leader.and_then(|report| report.passes_to(standby)),
     ];
-    // The standby itself says that its port is closed, once it has read the leader's report.
+    // Treat a failed probe of the standby's port as pending, because the standby itself reports
+    // that once it has read the leader's report.
     let is_pending = of_leader.is_some_and(|report| !report.passes.contains_key(standby))
         || of_standby.listens && ways == [Some(true), Some(false)] && !of_standby.is_closed;
     if of_standby.service_port.is_none() {

@@ -1,7 +1,8 @@
-//! Pure: when a silence is reason enough to advise a repair.
+//! Pure: delays repair advice for problems that may be transient.
 //!
-//! For some seconds, a pause, a reboot or a move looks like a closed port, a dead cable or a lost machine. The verdict says at
-//! once what was seen. Only its advice waits, until this host's daemon has seen the same kind of reason at every look for a while.
+//! For a few seconds, a process pause, a reboot or a handover looks like a blocked port, a broken
+//! cable or a dead machine. The verdict reports the symptom at once. It adds the repair advice only
+//! after this host's daemon has seen the same kind of problem at every check for a while.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,18 +13,21 @@ use super::kind::Kind;
 use super::value::{Reason, Verdict};
 use crate::status::GroupReport;
 
-/// A host that has died leaves its group within this time, which is the default TTL.
+/// How long a problem must persist before a repair is advised. This is the default TTL, within
+/// which a dead host drops out of its group.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
 
-/// A command may keep seeing what its daemon does not see. So this names `doctor`, which has the advice at once.
+/// The placeholder for delayed advice. It points to `doctor`, which gives advice at once, because a
+/// command may keep seeing a problem that the daemon never sees.
 const ASK_AGAIN: &str = "this may pass by itself, so ask again in some seconds; if it stays, vip-elector doctor says what to do";
 
-/// Since when every look has shown each kind of reason.
+/// For each reason code, the time since which it has been present at every check.
 #[derive(Default)]
 pub(crate) struct Symptoms(BTreeMap<String, Timestamp>);
 
 impl Symptoms {
-    /// Records a look at all groups, and returns the kinds that have lasted.
+    /// Records the current verdicts of all groups, and returns the reason codes that have persisted
+    /// for at least `PATIENCE`.
     pub(crate) fn lasting(&mut self, verdicts: &[Verdict], now: Timestamp) -> BTreeSet<String> {
         let seen = verdicts.iter().flat_map(Verdict::reasons_and_notes);
         let since = |kind: &str| (kind.to_owned(), self.0.get(kind).copied().unwrap_or(now));
@@ -33,13 +37,15 @@ impl Symptoms {
     }
 }
 
-/// Returns whether a daemon keeps track of its reasons, and none like this one has lasted.
+/// Returns whether a problem with this `code` has not yet persisted long enough to advise a repair.
+/// Always false unless `daemon` tracks how long problems last.
 pub(super) fn is_new(code: &str, daemon: Option<&GroupReport>) -> bool {
     let lasting = daemon.and_then(|daemon| daemon.host_report.as_ref()?.lasting.as_ref());
     lasting.is_some_and(|lasting| !lasting.contains(lasts_as(code)))
 }
 
-/// Holds back the advice of a new reason.
+/// Replaces the reason's remedy with advice to check again, unless the problem has already
+/// persisted for a while.
 pub(super) fn postpone(mut reason: Reason, daemon: Option<&GroupReport>) -> Reason {
     if is_new(&reason.code, daemon) {
         let mut remedy = ASK_AGAIN.to_owned();
@@ -51,7 +57,8 @@ pub(super) fn postpone(mut reason: Reason, daemon: Option<&GroupReport>) -> Reas
     reason
 }
 
-/// Holds back the advice of each new reason whose kind always rests on a silence.
+/// Delays the repair advice of each recent reason whose kind is inferred from missing replies, and
+/// so may be transient.
 pub(super) fn postpone_silences(verdict: &mut Verdict, daemon: Option<&GroupReport>) {
     for reason in &mut verdict.reasons {
         if reason.kind().is_some_and(|kind| kind.rules().waits) {
@@ -60,7 +67,8 @@ pub(super) fn postpone_silences(verdict: &mut Verdict, daemon: Option<&GroupRepo
     }
 }
 
-/// Returns the code under which a reason counts as having lasted.
+/// Returns the code under which the duration of a reason with this `code` is tracked. Related codes
+/// share one timer.
 fn lasts_as(code: &str) -> &str {
     let kind = Kind::of_code(code).and_then(|kind| kind.rules().lasts_as);
     kind.map_or(code, |kind| kind.code())

@@ -1,4 +1,5 @@
-//! Pure: whether Patroni could choose another member, and the address would follow.
+//! Pure: the verdict in Patroni mode: whether Patroni could promote another member, and whether the
+//! VIP would follow.
 
 use std::time::Duration;
 
@@ -10,7 +11,8 @@ use crate::status::{GroupReport, Role};
 
 const START: &str = "start it there: systemctl enable --now vip-elector-follow@NAME";
 
-/// Returns how long a failover takes, if there is a member for it.
+/// Adds the problems of a Patroni cluster to `verdict`. Returns the estimated failover time, or
+/// `None` if no member is known to be able to take over.
 pub(super) fn judge(
     facts: &Facts<'_>,
     patroni: &Patroni,
@@ -71,7 +73,7 @@ pub(super) fn judge(
     Some(patroni.failover)
 }
 
-/// Returns the reason for a host on which no follower answers.
+/// Returns the reason for a Patroni member on which no vip-elector daemon responds.
 fn no_follower(is_chosen: bool, has_address: bool) -> Reason {
     let what = match (is_chosen, has_address) {
         (true, false) => "the address is for this host, but no follower runs here to add it",
@@ -86,10 +88,12 @@ fn no_follower(is_chosen: bool, has_address: bool) -> Reason {
     state.because(Kind::NoFollower, what, remedy)
 }
 
-/// Adds the reasons about silent followers, and about this host's follower, whose name is `own`.
+/// Adds the reasons about other members' daemons that do not reply, and about this host's daemon.
+/// `own` is this host's member name.
 fn add_followers(facts: &Facts<'_>, daemon: &GroupReport, own: &str, reasons: &mut Vec<Reason>) {
     let is_chosen = facts.leader == Some(own);
-    // If a follower is silent, it is more likely not running than behind a closed port.
+    // Replace the generic "closed port" reason: a daemon that does not reply is more likely stopped
+    // than firewalled.
     reasons.retain(|it| !it.is(Kind::ClosedPort));
     for member in &daemon.silent_hosts {
         let remedy = format!(

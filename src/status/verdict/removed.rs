@@ -1,4 +1,5 @@
-//! Pure: the reasons of a host whose file still has an address that its group has given up.
+//! Pure: the reasons for a host that is still configured with a VIP that was removed from its
+//! group.
 
 use std::net::IpAddr;
 
@@ -12,7 +13,8 @@ use crate::status::GroupReport;
 use crate::status::mistakes::list;
 use crate::wording::Wording;
 
-/// Returns the removed addresses that a daemon's file has.
+/// Returns the VIPs that are still in the daemon's configuration although they were removed from
+/// the group.
 pub(crate) fn addresses_of(daemon: &GroupReport) -> &[IpAddr] {
     daemon.host_report.as_ref().map_or(&[], |it| &it.removed)
 }
@@ -27,7 +29,8 @@ pub(super) fn of_host(store: &Wording, daemon: &GroupReport) -> Option<Reason> {
     (!removed.is_empty()).then(|| reason(store, State::AtRisk, &daemon.value, removed, result))
 }
 
-/// Returns the only reason of a group without a leader, if nothing is left of the group. Any other would advise bringing it back.
+/// Returns the reason for a leaderless group whose VIPs were all removed. It must be the verdict's
+/// only reason, because any other would advise bringing the group back.
 pub(super) fn of_group(facts: &Facts<'_>, election: Election<'_>) -> Option<Reason> {
     let daemon = facts.daemon?;
     let all = Vec::from_iter(daemon.addresses.iter().map(|it| it.address));

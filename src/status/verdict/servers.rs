@@ -1,4 +1,5 @@
-//! Pure: which servers of the store can be counted on, and what is wrong with the others.
+//! Pure: determines which of the store's servers can contribute to a quorum, and what is wrong with
+//! the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,25 +14,29 @@ use crate::wording::Wording;
 const RECOVERING: &str =
     "new connections pass, and the old ones recover within two minutes, so ask again";
 
-/// The names of the servers that could not help to commit. [`StoreHealth`] explains the fields.
+/// The names of the store servers that have a fault, by type of fault. See [`StoreHealth`] for the
+/// meaning of the fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 pub(crate) struct ServerFaults {
-    /// How many servers there are.
+    /// The total number of voting servers.
     pub(super) voters: usize,
-    /// The servers that do not answer at all.
+    /// The servers that do not respond at all.
     pub(super) silent: Vec<String>,
     pub(super) leaderless: Vec<String>,
     pub(super) slow: Vec<String>,
     pub(super) deaf: Vec<String>,
     pub(super) links_unchecked: Option<String>,
-    /// The clearest fault that daemons have found on a link.
+    /// The most definite fault that any daemon has found on a link between two servers.
     #[serde(skip)]
     worst_link: Option<Link>,
 }
 
 impl ServerFaults {
-    /// Returns the faults that one check shows. A single check cannot tell a slow disk from one slow flush, but this host's `daemon` can.
+    /// Extracts the faults from one health check of the store.
+    ///
+    /// A single check cannot tell a slow disk from one slow flush. So if the local `daemon`'s
+    /// results are given, a server is considered slow only if they show a fault, too.
     pub(crate) fn of(health: &StoreHealth, daemon: Option<&Self>) -> Self {
         let voters = health.servers.voters.iter();
         let silent = voters.filter(|server| {
@@ -51,8 +56,10 @@ impl ServerFaults {
         }
     }
 
-    /// Adds the links that daemons have `tried` from each server. For those links, the store's own report counts only if both
-    /// ends agree: one late failure of a request makes a member of etcd consider a healthy peer lost.
+    /// Merges in the link states that the daemons on the servers' machines have probed (`tried`).
+    ///
+    /// For a probed link, the store's own report of a broken link is used only if both ends agree,
+    /// because one late request failure makes an etcd member consider a healthy peer lost.
     pub(super) fn with_links(
         mut self,
         health: &StoreHealth,
@@ -67,7 +74,8 @@ impl ServerFaults {
         let (mut broken, mut untried) = (BTreeSet::new(), BTreeSet::new());
         for (place, &one) in up.iter().enumerate() {
             for &other in &up[..place] {
-                // Two servers may accept each other's connections, and refuse each other's certificates.
+                // Trust the store if both ends report a lost peer, even if the port is open: the
+                // servers may be rejecting each other's certificates.
                 let are_deaf = health.deaf.contains(one) && health.deaf.contains(other);
                 let link = links::between(one, other, tried).max(are_deaf.then_some(Link::Closed));
                 self.worst_link = self.worst_link.max(link);
@@ -76,7 +84,8 @@ impl ServerFaults {
                         broken.extend([one, other])
                     }
                     Some(Link::Open) => {}
-                    // A commit through a follower proves its link to the raft leader.
+                    // A link to the raft leader needs no probe, because a commit through the
+                    // follower has shown that it works.
                     None if [one, other]
                         .map(Some)
                         .contains(&health.raft_leader.as_ref()) => {}
@@ -91,7 +100,8 @@ impl ServerFaults {
         self
     }
 
-    /// Returns the faults if none of these servers answers.
+    /// Returns the faults for the case that none of the servers in `silent` responds. `why` is the
+    /// error message.
     pub(crate) fn of_silence(silent: Vec<String>, why: String) -> Self {
         Self {
             voters: silent.len(),
@@ -101,20 +111,20 @@ impl ServerFaults {
         }
     }
 
-    /// Returns whether a server has been slow, or worse.
+    /// Returns whether the server `name` is slow, unreachable or without a raft leader.
     pub(crate) fn doubts(&self, name: &String) -> bool {
         [&self.silent, &self.leaderless, &self.slow]
             .iter()
             .any(|names| names.contains(name))
     }
 
-    /// Returns whether every server has committed in time.
+    /// Returns whether every server has committed a write in time.
     pub(crate) fn all_commit(&self) -> bool {
         self.silent.is_empty() && self.leaderless.is_empty() && self.slow.is_empty()
     }
 
-    /// Returns whether a majority could commit without the machines of the `lost` servers. `if_unseen` says whether a server in an
-    /// unknown state counts as up.
+    /// Returns whether the store would keep its quorum without the machines of the `lost` servers.
+    /// A server in an unknown state is assumed to be up if `if_unseen` is true.
     pub(super) fn leave_quorum(
         &self,
         servers: &Servers,
@@ -128,12 +138,14 @@ impl ServerFaults {
         });
         let (deaf, sound): (Vec<_>, Vec<_>) =
             left.partition(|server| self.deaf.contains(&server.name));
-        // Two deaf servers are the ends of one link, and either of them can commit with the rest.
+        // If exactly two servers have lost a peer, they are the ends of one broken link, and either
+        // one can still form a quorum with the rest.
         let one_end = usize::from(self.deaf.len() == 2 && !deaf.is_empty());
         2 * (sound.len() + one_end) > servers.voters.len()
     }
 
-    /// Returns the gravest fault, as words that follow the store's name, and its remedy.
+    /// Returns the most serious fault and its remedy, or `None` if there is no fault. The
+    /// description is a phrase to follow the store's name, such as "is down on lb2".
     pub(super) fn explain(
         &self,
         store: &Wording,
@@ -165,7 +177,8 @@ impl ServerFaults {
                 },
             )
         } else if !slow.is_empty() {
-            // Every commit waits for the raft leader.
+            // Point to the raft leader if it is among the slow servers, because every commit waits
+            // for it.
             let first = raft_leader
                 .filter(|name| self.slow.contains(name))
                 .unwrap_or(&slow);
@@ -194,18 +207,20 @@ impl ServerFaults {
     }
 }
 
-/// The servers whose machines are known to be on.
+/// The store servers whose machines are known to be running, used to choose the right advice for a
+/// server that is down.
 #[derive(Default)]
 pub(super) struct Running<'a> {
     pub(super) own: Option<&'a str>,
-    /// The servers whose machines run a daemon that has a session.
+    /// The servers on machines whose vip-elector daemon has a session.
     pub(super) heard: Vec<&'a str>,
-    /// The servers whose machines may not have joined yet.
+    /// The servers on machines that may not have run `join` yet.
     pub(super) new: Vec<&'a Server>,
 }
 
 impl Running<'_> {
-    /// Returns the remedy for `silent` servers. `and` joins those that may be off.
+    /// Returns the remedy for the unreachable servers in `silent`. `and` is the separator between
+    /// the names of machines that may be off.
     pub(super) fn revive(&self, store: &Wording, silent: &[String], and: &str) -> String {
         let names = silent.iter().map(String::as_str);
         let (own, others): (Vec<_>, Vec<_>) = names.partition(|name| Some(*name) == self.own);
@@ -227,14 +242,16 @@ impl Running<'_> {
     }
 }
 
-/// Returns whether a server has answered with a refusal. The election treats a failed login or handshake as silence, and retries.
+/// Returns whether a failure means that the store rejected the client, rather than being
+/// unreachable. This includes failed logins and TLS handshakes, which the election treats as an
+/// outage and retries.
 pub(crate) fn is_refused(kind: FailureKind, causes: &[Cause]) -> bool {
     matches!(kind, FailureKind::Denied | FailureKind::Refused)
         || causes.contains(&Cause::WrongPassword)
         || causes.iter().any(Cause::is_tls)
 }
 
-/// Returns the remedy for servers that do not answer.
+/// Returns the remedy for unreachable servers whose machines may be off.
 pub(super) fn switch_on(store: &Wording, names: &str) -> String {
     format!(
         "switch on {names}; if it is on, check the network to it, or {}",

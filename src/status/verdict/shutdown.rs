@@ -1,4 +1,5 @@
-//! Pure: whether the store can spare the machine of a host, which is often drained in order to be switched off.
+//! Pure: checks whether the store keeps its quorum if a host is switched off, which often follows a
+//! drain.
 
 use vip_core::election::candidate::GroupRead;
 use vip_store::servers::StoreHealth;
@@ -8,11 +9,12 @@ use super::facts::{HostReport, server_on};
 use super::servers::{Running, ServerFaults};
 use crate::wording::Wording;
 
-/// Returns the `others` whose servers must stay up while `host` is off. The flag in `others` marks a host as drained: such a
-/// host may be switched off at any moment.
+/// Returns those of `others` whose store servers must stay up while `host` is off. The flag in
+/// `others` is true for a drained host, which may be switched off at any moment.
 ///
 /// # Errors
-/// A warning, if the store would have no quorum, or if that is not known.
+///
+/// Returns a warning if the store would lose its quorum, or if that cannot be determined.
 pub(crate) fn relies_on<'a>(
     store: &Wording,
     health: &Result<StoreHealth, String>,
@@ -31,7 +33,8 @@ pub(crate) fn relies_on<'a>(
         return Err(unknown("it lists no server"));
     }
     let server_of = |host: &str| {
-        // A large process keeps no report in the store.
+        // Fall back to the local daemon's report, because a process with more than 100 groups
+        // writes none to the store.
         let entry = entries.candidates.iter().find(|entry| entry.value == host);
         let local = daemon
             .filter(|report| entry.is_some_and(|entry| entry.session.as_str() == report.session));
@@ -53,7 +56,8 @@ pub(crate) fn relies_on<'a>(
         }
     }
     let live = entries.candidates.iter().chain(&entries.witnesses);
-    // A drained host has no entry, and its report is old.
+    // Use only the reports of hosts that have an entry. A drained host has none, and its report is
+    // stale.
     let reports = Vec::from_iter(live.clone().filter_map(|entry| {
         HostReport::stored(entries, &entry.value)
             .filter(|report| report.session == entry.session.as_str())

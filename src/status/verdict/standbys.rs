@@ -1,4 +1,5 @@
-//! Pure: whether the other hosts could replace an elected leader, and keep it while the store elects its own.
+//! Pure: checks whether the other hosts could replace the leader, and could extend its lease while
+//! the store elects a new raft leader.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,13 +18,16 @@ use super::value::{Reason, State, Verdict};
 use crate::status::mistakes::{IF_MISMATCHED, list};
 use crate::status::reported::Reported;
 
-/// The time allowed for taking the lock, adding the address and announcing it.
+/// The time that the failover estimate allows for taking the lock, adding the VIP and announcing
+/// it.
 const TAKING: Duration = Duration::from_millis(500);
 
-/// The time allowed for noticing that frequent heartbeats have stopped.
+/// The time that the failover estimate allows for detecting that the leader's heartbeats have
+/// stopped.
 const NOTICING: Duration = Duration::from_millis(1500);
 
-/// Returns how long the loss of a machine interrupts the service, if there is a standby.
+/// Adds the problems of the leader's standbys and voters to `verdict`. Returns the estimated
+/// failover time, or `None` if there is no standby.
 pub(super) fn judge(
     facts: &Facts<'_>,
     election: Election<'_>,
@@ -45,7 +49,8 @@ pub(super) fn judge(
     });
     let has_reported =
         |host| HostReport::stored(entries, host).is_some_and(|report| report.network.is_some());
-    // Processes that have grown large leave their last reports behind.
+    // Expect reports only if the leader's is recent. Processes that grow beyond 100 groups stop
+    // writing reports, and leave their last ones behind.
     let shares_reports = HostReport::stored(entries, leader)
         .and_then(|report| report.at)
         .is_some_and(|at| election.at.saturating_sub(at) <= HostReport::OUTDATED);
@@ -59,7 +64,8 @@ pub(super) fn judge(
             let what = format!("port, firewall and hooks of {standby}");
             verdict.unchecked.push(what);
         } else if !is_reporting && has_reported(standby) && shares_reports {
-            // The standby has just started or was resumed, and its last process did report.
+            // The standby has just started or been resumed. Its previous process wrote reports, so
+            // a new one is pending.
             verdict.push(network::awaits_answer(standby));
         }
     }
@@ -86,7 +92,8 @@ fn no_standby(facts: &Facts<'_>, leader: &str, mut absent: Vec<Reason>) -> Reaso
     absent.extend(lacking(facts));
     let why = String::from_iter(absent.iter().map(|reason| format!("; {}", reason.what)));
     let what = format!("there is no standby to take over from {leader}{why}");
-    // A file written by `join` cannot be copied: it has the name and the address of its own machine.
+    // With the private etcd, do not advise copying the file: `join` writes the machine's own name
+    // and address into it.
     let remedy = match facts.store.is_private {
         true => {
             "start vip-elector on a second host that has joined, or add one with `init --update --add-host`"
@@ -97,7 +104,8 @@ fn no_standby(facts: &Facts<'_>, leader: &str, mut absent: Vec<Reason>) -> Reaso
     reason.caused_by(absent.first()).if_lost(leader)
 }
 
-/// Returns the longest time that a failover takes, and notes which timers it assumes.
+/// Returns the worst-case failover time. If that relies on assumed raft timers, says so in
+/// `verdict.unchecked`.
 fn failover_time(
     facts: &Facts<'_>,
     election: Election<'_>,
@@ -109,12 +117,14 @@ fn failover_time(
     let list = election.list();
     let store = facts.store;
     let wait = match list {
-        // The first round of the store's election runs during the lock-delay. A split vote needs a second one.
+        // The first round of the store's raft election overlaps with the lock-delay. Allow for a
+        // second round in case of a split vote.
         Some(list) if list.is_direct && store.has_known_timers => {
             let round = store.election / 2;
             return list.lock_delay.max(round) + round + TAKING;
         }
-        // One late answer of a voter brings the long lock-delay back.
+        // Assume the long lock-delay, because a single late reply from a voter disables fast
+        // takeover.
         Some(list) if list.is_direct => NOTICING + lock_delay.max(list.lock_delay),
         Some(list) => election.ttl + list.lock_delay,
         None => election.ttl + lock_delay,
@@ -127,7 +137,8 @@ fn failover_time(
         Some(report) => report.beside_raft_leader,
         None => facts.server_on(leader, reports).is_some(),
     };
-    // Without voters, the store's election costs the address wherever its leader was.
+    // Leave out the raft election only if the leader has voters and does not run the raft leader.
+    // Without voters, the loss of the raft leader on any machine takes the VIP down.
     if list.is_some() && !is_beside_raft_leader {
         return wait + TAKING;
     }
@@ -139,7 +150,8 @@ fn failover_time(
     store.election + wait + TAKING
 }
 
-/// An address that does not answer this standby is not down while it answers another host that asks in the same way.
+/// Downgrades this standby's unanswered probes of the VIP from `Down` to `AtRisk`, if another
+/// standby gets replies to the same kind of probe.
 fn weigh_own_silence(
     facts: &Facts<'_>,
     leader: &str,
@@ -163,7 +175,8 @@ fn weigh_own_silence(
     }
 }
 
-/// Adds the hosts that fail a check that only lowers their priority. Such a standby is no risk if the `best` standby passes.
+/// Adds the hosts whose health check fails under `health-mode: prefer`, which only lowers their
+/// priority. A failing standby is just a note if the `best` standby is healthy.
 fn add_failing(
     entries: &GroupRead,
     leader: &str,
@@ -174,7 +187,7 @@ fn add_failing(
     let candidates = entries.candidates.iter();
     let demoted = candidates.filter(|entry| is_demoted(entry.priority));
     let mut hosts = BTreeSet::from_iter(demoted.map(|entry| entry.value.as_str()));
-    // A leader may have no entry.
+    // Check the leader's report as well, because a leader may have no candidate entry.
     if reports.get(leader).is_some_and(|own| own.failing.is_some()) {
         hosts.insert(leader);
     }
@@ -194,7 +207,7 @@ fn add_failing(
     }
 }
 
-/// Returns a note for each host whose check in Consul warns without moving the address.
+/// Returns a note for each host whose Consul check has a warning that does not cause a failover.
 fn warnings<'a>(reports: &'a Reports<'_>) -> impl Iterator<Item = Reason> + 'a {
     reports.iter().filter_map(|(host, report)| {
         let what = format!("{host}: {}", report.warning.as_ref()?);
@@ -207,8 +220,8 @@ fn is_fit(election: Election<'_>, host: &Candidate) -> bool {
     !election.entries.drained.contains(&host.value) && !election.unfit.contains_key(&host.value)
 }
 
-/// Returns the hosts that belong to the group and could not lead, each with what would bring it back. Drained ones
-/// come first, because one command does it.
+/// Returns a note, with a remedy, for each host of the group that cannot lead. Drained hosts come
+/// first, because a single command brings them back.
 pub(super) fn absent(
     facts: &Facts<'_>,
     election: Election<'_>,
@@ -229,7 +242,7 @@ pub(super) fn absent(
         .map(move |host| why_absent(facts, election, host))
 }
 
-/// Returns why a host could not lead, as a note.
+/// Returns a note that explains why `host` cannot lead.
 fn why_absent(facts: &Facts<'_>, election: Election<'_>, host: &String) -> Reason {
     let (entries, word, why) = (election.entries, shell_word(host), election.unfit.get(host));
     let note =
@@ -267,7 +280,8 @@ fn why_absent(facts: &Facts<'_>, election: Election<'_>, host: &String) -> Reaso
     postpone(reason, facts.daemon)
 }
 
-/// Adds what the daemons of the other hosts say. One standby with a fault is a risk: it may be the one that takes over.
+/// Adds the problems that the other hosts' daemons have reported. A fault on any one standby is a
+/// risk, because that standby may be the one that takes over.
 fn add_reports(
     facts: &Facts<'_>,
     election: Election<'_>,
@@ -289,7 +303,8 @@ fn add_reports(
                 let remedy = "see vip-elector status there, and compare the clocks";
                 verdict.push(Unknown.because(Kind::NotChecked, what, remedy));
             }
-            // What a host has said in its last role is out of date.
+            // Use a report only if it matches the host's current role; otherwise it predates the
+            // last leader change.
             Some(report) if report.leads == (host == leader) => {
                 verdict.reasons.extend_from_slice(&report.reasons);
                 verdict.unchecked.extend_from_slice(&report.unchecked);
@@ -313,7 +328,8 @@ fn judge_vouching(
     verdict: &mut Verdict,
 ) {
     let store = facts.store.title;
-    // If vouching is off, the failover time already allows for the store's election.
+    // Skip these checks if any host has vouching disabled, because the failover estimate then
+    // already includes the store's raft election.
     if election.live().any(|entry| entry.machine.is_none()) {
         return;
     }
@@ -331,8 +347,8 @@ fn judge_vouching(
         let remedy = format!("vip-elector status on {leader} says whom it does not hear");
         verdict.push(AtRisk.because(Kind::ClosedPort, what, remedy));
     }
-    // The only other host stays a voter even while it runs the raft leader, and its server may
-    // become raft leader at any time.
+    // A sole voter that also runs a store server is a risk: that server may become raft leader at
+    // any time, and the host remains the only voter even then.
     let voters = others.iter().map(|entry| entry.value.as_str());
     if let [only] = Vec::from_iter(voters.filter(|host| *host != leader))[..]
         && facts.server_on(only, reports).is_some()
@@ -348,7 +364,7 @@ fn judge_vouching(
     }
 }
 
-/// Returns which hosts have other virtual IPs than the first one, if any have.
+/// Returns a reason if some candidates are configured with different VIPs than the first one.
 fn other_addresses(entries: &GroupRead) -> Option<Reason> {
     let candidates = entries.candidates.iter();
     let mut hosts = candidates.filter(|host| host.addresses.is_some());

@@ -1,4 +1,5 @@
-//! Pure: whether the store could give the lock to another host, now and without one of its machines.
+//! Pure: checks whether the store could grant the lock to another host, both now and after losing
+//! one of its machines.
 
 use vip_store::servers::{Server, StoreHealth};
 
@@ -11,7 +12,7 @@ use super::value::{Reason, Verdict};
 use crate::status::Role;
 use crate::wording::Wording;
 
-/// What an operator should do while a leader has no proof from the store.
+/// Returns the advice for an operator while the store does not confirm the leader's lock.
 pub(crate) fn keep_running(store: &Wording) -> String {
     format!(
         "see that {} runs and answers this host; if the leader's daemon, or that of a host that vouches for it, is stopped or restarted before that, nobody has \
@@ -20,7 +21,8 @@ pub(crate) fn keep_running(store: &Wording) -> String {
     )
 }
 
-/// Judges a group that the store does not show. Only a daemon can know then that the address is held.
+/// Adds the reasons for a group that cannot be read from the store; `why` is the error. Only the
+/// local daemon can then tell whether the VIP is served.
 pub(super) fn judge_silent(facts: &Facts<'_>, why: &str, verdict: &mut Verdict) {
     let store = facts.store.title;
     let is_held = facts.leads_here() || facts.vip_answers();
@@ -60,8 +62,9 @@ pub(super) fn judge_silent(facts: &Facts<'_>, why: &str, verdict: &mut Verdict) 
     }
 }
 
-/// Returns whether the store names a leader that may well lack the address. A store that is too slow for leases and reports still
-/// answers a read with a long timeout.
+/// Returns whether the lock is the only evidence of a leader, which may well not hold the VIP. A
+/// store that is too slow to renew leases and accept reports can still serve a read that has a long
+/// timeout.
 pub(super) fn shows_only_lock(facts: &Facts<'_>, reports: &Reports<'_>) -> bool {
     let cannot_commit = facts.store_health().is_some_and(|health| {
         !ServerFaults::of(health, None).leave_quorum(&health.servers, &[], true)
@@ -75,17 +78,18 @@ pub(super) fn shows_only_lock(facts: &Facts<'_>, reports: &Reports<'_>) -> bool 
     (cannot_commit || is_late || leader.is_some_and(|report| !report.leads)) && !is_served
 }
 
-/// Returns why the store is silent and what to do, if that is known of its servers.
+/// Returns the cause and remedy of a store outage, if the state of the store's servers explains it.
 pub(super) fn cause_of_silence(facts: &Facts<'_>) -> Option<(String, String)> {
     let (store, faults) = (facts.store, faults(facts)?);
-    // The entries of other hosts may be old.
+    // Do not infer from other hosts' entries that their machines are running, because the entries
+    // may be stale.
     let running = Running {
         heard: Vec::new(),
         ..facts.running(&Reports::new())
     };
     let (fault, mut remedy) = faults.explain(store, None, &running)?;
     let silent = faults.silent.len();
-    // The store survives the loss of a minority, so something else is the cause.
+    // Faults on a minority of the servers do not explain the outage.
     if 2 * (silent + faults.leaderless.len() + faults.slow.len()) < faults.voters {
         return None;
     }
@@ -106,7 +110,8 @@ fn faults(facts: &Facts<'_>) -> Option<ServerFaults> {
     }
 }
 
-/// Returns whether the store takes writes after the loss of the leader's host.
+/// Adds the store's problems to `verdict`. Returns whether the store would still accept writes if
+/// the leader's host failed.
 pub(super) fn judge(facts: &Facts<'_>, reports: &Reports<'_>, verdict: &mut Verdict) -> bool {
     let (store, title) = (facts.store, facts.store.title);
     let health = match facts.servers {
@@ -144,7 +149,8 @@ pub(super) fn judge(facts: &Facts<'_>, reports: &Reports<'_>, verdict: &mut Verd
     has_quorum && alarm.is_none()
 }
 
-/// Returns whether a majority could commit after the loss of the leader's host.
+/// Adds any risk to the store's quorum to `verdict`. Returns whether the quorum would survive the
+/// failure of the leader's host.
 fn judge_quorum(
     facts: &Facts<'_>,
     health: &StoreHealth,
@@ -184,9 +190,11 @@ fn judge_quorum(
     let remedy = repair.map_or(spread, |(_, remedy)| remedy);
     let what = format!("{why}: if {machine} is lost, it has no quorum, and no host can take over");
     let reason = AtRisk.because(Kind::StoreQuorum, what, remedy);
-    // Postpone the advice only for a fault: waiting does not help if there are too few servers.
+    // Delay the advice only for a server fault, which may be transient. Waiting does not help if
+    // there are too few servers.
     let reason = postpone(reason.if_lost(machine), fault.and(facts.daemon));
-    // A machine that is off is also why a standby or its heartbeats are missing.
+    // List an unreachable server first, because a machine that is off also explains a missing
+    // standby or missing heartbeats.
     match faults.silent.is_empty() {
         true => verdict.reasons.push(reason),
         false => verdict.reasons.insert(0, reason),
@@ -195,7 +203,7 @@ fn judge_quorum(
 }
 
 /// Records that the store's servers could not be checked. Returns whether the group can be ready
-/// all the same, as a follower's can: its rights are for Patroni's keys alone.
+/// anyway, which is so in Patroni mode, where the daemon has permissions only for Patroni's keys.
 fn not_checked(facts: &Facts<'_>, why: &str, verdict: &mut Verdict) -> bool {
     let title = facts.store.title;
     let what = format!("whether the store keeps its quorum without one of its servers: {why}");
@@ -214,7 +222,8 @@ fn not_checked(facts: &Facts<'_>, why: &str, verdict: &mut Verdict) -> bool {
         _ => facts.store.show_servers,
     };
     let reason = Unknown.because(Kind::StoreQuorum, format!("cannot check {what}"), remedy);
-    // A store that answers and hides all its servers does so for lack of a right, which lasts.
+    // If the store responds but hides all of its servers, a permission is missing. That is not
+    // transient, so do not delay the advice.
     let may_pass = hidden == 0 || hidden < voters.len();
     let daemon = facts.daemon.filter(|_| may_pass);
     verdict.reasons.push(postpone(reason, daemon));

@@ -1,7 +1,8 @@
-//! Pure: a split brain that vip-manager causes by leaving the VIP on a host that no longer leads.
+//! Pure: reports the split brain that results if vip-manager leaves the VIP on a host that no
+//! longer leads.
 //!
-//! Only that host can see its VIP. It is often drained or fails its check, and then has no entry
-//! that would validate its report. So it writes the report anyway, and the other hosts trust the
+//! Only that host can see the stray VIP. It is often drained or unhealthy, and then has no entry in
+//! the store to validate its report. So it writes the report anyway, and the other hosts trust the
 //! report for as long as it is recent.
 
 use std::net::IpAddr;
@@ -11,11 +12,11 @@ use super::kind::Kind;
 use super::value::Reason;
 use super::value::State::Down;
 
-/// After how many seconds a report of a stray VIP is written again.
+/// The interval, in seconds, at which a host rewrites its report while it has a stray VIP.
 pub(crate) const RENEWAL_SECS: u64 = 10;
 
-/// For how many seconds such a report applies if its host has no entry. The host may have been
-/// switched off since.
+/// How many seconds a report of a stray VIP stays valid if its host has no entry in the store. The
+/// host may have been switched off since.
 const VALIDITY_SECS: u64 = 60;
 
 /// Returns the reason that the host with the stray `vip` reports.
@@ -27,14 +28,15 @@ pub(crate) fn reason(vip: IpAddr) -> Reason {
     )
 }
 
-/// Returns the reasons of a report that are about a stray VIP. In JSON these have only the code
-/// `two-holders`, which a host that does not lead shares for no other cause.
+/// Returns the reasons in `report` that are about a stray VIP. JSON has only their code,
+/// `two-holders`, but a host that does not lead publishes that code for no other cause.
 pub(crate) fn reasons_in(report: &HostReport) -> impl Iterator<Item = &Reason> {
     let reasons = report.reasons.iter();
     reasons.filter(|reason| !report.leads && reason.is(Kind::TwoHolders))
 }
 
-/// Returns the stray VIPs on hosts that have no entry, and whose reports `reports` therefore lacks.
+/// Returns the stray VIPs recently reported by hosts that have no entry in the store, and are
+/// therefore missing from `reports`.
 pub(super) fn on_unfit_hosts(
     election: Election<'_>,
     leader: &str,

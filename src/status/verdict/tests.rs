@@ -1,4 +1,5 @@
-//! The verdict of sound and unsound sites. `cargo lab verdicts` compares it with what then happens.
+//! Tests of the verdict for healthy and faulty sites. `cargo lab verdicts` also compares verdicts
+//! with real failovers.
 
 mod drift;
 mod first;
@@ -31,7 +32,8 @@ struct Site {
 }
 
 impl Site {
-    /// Each of the hosts `a`, `b` and `c` runs a server, `sa` and so on, on a network of its own.
+    /// Returns a healthy site of the hosts `a`, `b` and `c`. They run the store servers `sa`, `sb`
+    /// and `sc`, whose addresses are on a separate network.
     fn sound() -> Self {
         let list = json!({"number": 1, "lock_delay_ms": 850, "direct": true, "hosts": {}});
         let (mut keys, mut voters) = (BTreeMap::from([("voters".to_owned(), list)]), Vec::new());

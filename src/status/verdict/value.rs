@@ -1,4 +1,4 @@
-//! Pure: a verdict, and how it is written.
+//! Pure: the types of a verdict, and their formatting.
 
 use std::cmp::Reverse;
 use std::fmt;
@@ -9,10 +9,12 @@ use vip_store::text::{cut, printable};
 
 use super::kind::Kind;
 
-/// The longest sentence, in characters. Sentences quote the store, checks and other hosts.
+/// The maximum length of a message in characters. It is bounded because messages quote the store,
+/// health checks and other hosts.
 const MAX_SENTENCE: usize = 600;
 
-/// The kinds that, with the state `Unknown`, leave open whether clients are served.
+/// The kinds of reasons that, in the state `Unknown`, mean that it is uncertain whether clients are
+/// being served.
 const OF_SERVICE: &[Kind] = &[
     Kind::CutOff,
     Kind::Firewall,
@@ -28,54 +30,57 @@ const OF_SERVICE: &[Kind] = &[
 )]
 #[serde(rename_all = "kebab-case")]
 pub enum State {
-    /// The address is held, and is served again in time after the loss of any one machine.
+    /// The VIP is served, and a failover would succeed if any one machine failed.
     Ready,
-    /// Something that decides this could not be found out.
+    /// The state could not be determined, because a necessary check has no result.
     #[default]
     Unknown,
-    /// The address is held, but some loss would not be survived, or soon will not.
+    /// The VIP is served, but would not survive some failure, either now or in the near future.
     AtRisk,
-    /// No host serves the address, or two do.
+    /// No host serves the VIP, or two hosts do.
     Down,
 }
 
-/// Why a group is not ready.
+/// One problem in a verdict, with its severity and remedy.
 #[derive(Clone, Debug, Eq, Serialize, Deserialize)]
 pub struct Reason {
     /// The state that this reason puts the group in.
     pub state: State,
-    /// Its kind, for programs.
+    /// The machine-readable kind of the problem, such as `no-standby`.
     pub code: String,
     /// What is wrong, as a sentence.
     pub what: String,
-    /// What to do about it.
+    /// The advice on how to fix the problem.
     pub remedy: String,
-    /// A host, or a server of the store, whose loss would not be survived.
+    /// The host or store server, if any, whose failure would take the VIP down.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub machine: Option<String>,
-    /// The remedy to show if the reason [lasts](super::patience).
+    /// The repair advice that is withheld until the problem has [persisted](super::patience).
+    /// `remedy` holds a placeholder meanwhile.
     #[serde(skip)]
     pub(crate) postponed: Option<String>,
-    /// `None` if it has arrived as JSON.
+    /// The exact kind, which may be more specific than `code`. `None` if the reason was parsed from
+    /// JSON.
     #[serde(skip)]
     kind: Option<Kind>,
 }
 
-/// The verdict of one group.
+/// Whether a failover of one group would work, and if not, why.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 pub struct Verdict {
     /// The worst state of the reasons.
     pub state: State,
-    /// If it is ready: for how long the loss of one machine interrupts the service at most, in milliseconds.
+    /// The longest outage, in milliseconds, that the failure of one machine would cause. `None`
+    /// unless the state is `Ready`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub within_ms: Option<u64>,
-    /// The worst first.
+    /// The problems that keep the group from being ready, the worst first.
     pub reasons: Vec<Reason>,
-    /// What is out of order, but can be spared at present.
+    /// Problems that do not currently put the group at risk.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<Reason>,
-    /// What the verdict does not cover.
+    /// Descriptions of what could not be checked.
     pub unchecked: Vec<String>,
     /// Whether another host would take over if the leader's host were lost.
     #[serde(skip)]
@@ -123,12 +128,12 @@ impl State {
 }
 
 impl Reason {
-    /// Returns its kind; `None` if it has the code of a later version.
+    /// Returns the reason's kind, or `None` for an unknown code, such as one from a later version.
     pub(super) fn kind(&self) -> Option<Kind> {
         self.kind.or_else(|| Kind::of_code(&self.code))
     }
 
-    /// Returns whether it is of this kind, or of a finer one.
+    /// Returns whether the reason is of this `kind`, or of a special case of it.
     pub(crate) fn is(&self, kind: Kind) -> bool {
         self.kind == Some(kind)
             || self.code == kind.code() && Kind::of_code(&self.code) == Some(kind)
@@ -138,13 +143,13 @@ impl Reason {
         kinds.iter().any(|kind| self.is(*kind))
     }
 
-    /// Names the machine whose loss would not be survived.
+    /// Sets the machine whose failure would take the VIP down.
     pub(crate) fn if_lost<'a>(mut self, machine: impl Into<Option<&'a str>>) -> Self {
         self.machine = machine.into().map(line);
         self
     }
 
-    /// Takes the remedy of its cause, if that is known.
+    /// Replaces this reason's remedy with that of `cause`, if one is given.
     pub(super) fn caused_by(mut self, cause: Option<&Self>) -> Self {
         if let Some(cause) = cause {
             (self.remedy, self.postponed) = (cause.remedy.clone(), cause.postponed.clone());
@@ -165,7 +170,7 @@ impl Reason {
     }
 }
 
-/// The kind does not count: a reason equals what is read back from its JSON.
+/// Ignores `kind`, so that a reason still equals itself after a round trip through JSON.
 impl PartialEq for Reason {
     fn eq(&self, other: &Self) -> bool {
         let [one, other] = [self, other].map(|it| {
@@ -207,7 +212,7 @@ impl Verdict {
         self.reasons.iter().chain(&self.notes)
     }
 
-    /// Returns the first reason of this kind, or of a finer one.
+    /// Returns the first reason of this `kind`, or of a special case of it.
     pub(super) fn find(&self, kind: Kind) -> Option<&Reason> {
         self.reasons.iter().find(|reason| reason.is(kind))
     }
@@ -216,7 +221,8 @@ impl Verdict {
         self.find(kind).is_some()
     }
 
-    /// Adds why it is not known whether the VIP is served.
+    /// Adds, as the first reason, why it is unknown whether the VIP is served. Existing `AtRisk`
+    /// reasons become `Unknown`.
     pub(super) fn doubt(&mut self, kind: Kind, what: &str, remedy: &str) {
         self.drop_risks();
         self.reasons.retain(|reason| !reason.is(kind));
@@ -224,7 +230,7 @@ impl Verdict {
             .insert(0, State::Unknown.because(kind, what, remedy));
     }
 
-    /// Leaves out the reasons that follow from one of this kind.
+    /// Removes the reasons that are only symptoms of a problem of the kind `cause`.
     pub(super) fn hide_symptoms(&mut self, cause: Kind) {
         self.reasons
             .retain(|reason| !reason.is_any(cause.rules().hides));
@@ -239,24 +245,27 @@ impl Verdict {
         }
     }
 
-    /// Derives the state from the reasons. `takeover` is how long a takeover takes; `None` if it would fail, which rules out `Ready`.
+    /// Sorts and deduplicates the reasons, and derives the verdict's state from them. `takeover` is
+    /// the estimated failover time, or `None` if a failover would fail, which rules out `Ready`.
     pub(crate) fn conclude(mut self, takeover: Option<Duration>) -> Self {
         let doubts_service =
             |reason: &Reason| reason.state == State::Unknown && reason.is_any(OF_SERVICE);
         if self.reasons.iter().any(doubts_service) {
-            // The last machine of a site reaches nobody, although its port works.
+            // List an unreachable store first. The last running machine of a site reaches no
+            // neighbour either, although its own network port works.
             let is_cause =
                 |reason: &Reason| reason.state == State::Unknown && reason.is(Kind::StoreSilent);
             self.reasons
                 .sort_by_key(|reason| (!is_cause(reason), !doubts_service(reason)));
             self.drop_risks();
         }
-        // The advice to go on with a change of addresses is right only once the new one is known to be free.
+        // Hide the advice to continue rolling out a new VIP until that VIP is known to be free.
         if self.has(Kind::NewAddress) {
             self.hide_symptoms(Kind::NewAddress);
         }
         let mut reasons = distinct(self.reasons.iter().map(Reason::bounded));
-        // A file that is out of date is why hosts differ, or have no standby.
+        // List an outdated configuration file first, because it explains differing VIPs and a
+        // missing standby.
         reasons.sort_by_key(|reason| (!reason.is(Kind::Removed), reason.is(Kind::NoWitness)));
         reasons.sort_by_key(|reason| Reverse(reason.state));
         let worst = reasons.first().map(|reason| reason.state);
@@ -274,7 +283,7 @@ impl Verdict {
         }
     }
 
-    /// Returns the worst reason, or else what is promised.
+    /// Returns the worst problem or, if there is none, the expected failover time, as a sentence.
     pub(crate) fn summary(&self) -> String {
         let tenths = self.within_ms.map(|millis| millis.div_ceil(100));
         match (self.reasons.first(), tenths) {
@@ -289,7 +298,8 @@ impl Verdict {
     }
 }
 
-/// Returns the line and the exit status of a monitoring plugin for these groups.
+/// Returns the output line and exit status of a Nagios-style monitoring plugin, based on the worst
+/// of these groups.
 pub(crate) fn check_line(all: &[(String, Verdict)]) -> (String, u8) {
     let severity = |(_, verdict): &&(String, Verdict)| (verdict.state, verdict.within_ms);
     let Some((group, worst)) = all.iter().rev().max_by_key(severity) else {
@@ -310,7 +320,8 @@ pub(crate) fn check_line(all: &[(String, Verdict)]) -> (String, u8) {
         [only] => only.to_string(),
         [first, more @ ..] => format!("{first} (and {} more: vip-elector status)", more.len()),
     };
-    // The advice for the worst group may be to switch a host on, which must wait until no address is served by hand.
+    // Also mention a manually added VIP in any other group, because it must be removed before
+    // following advice to switch a host on.
     let mut others = all.iter().filter(|(other, _)| other != group);
     if let Some(by_hand) = others.find_map(|(_, verdict)| verdict.find(Kind::ByHand)) {
         what += &format!("; also, {by_hand}");
@@ -324,7 +335,7 @@ pub(crate) fn check_line(all: &[(String, Verdict)]) -> (String, u8) {
         })
     });
     what.extend(note.filter(|_| worst.state == State::Ready));
-    // What follows a bar would be taken for performance data.
+    // Replace `|`, because monitoring systems treat what follows it as performance data.
     let text = format!("{}: {subject}{what}", worst.state.name().to_uppercase()).replace('|', "/");
     (printable(&text), worst.state.number())
 }

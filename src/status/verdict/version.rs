@@ -12,10 +12,12 @@ const OLDEST_SUPPORTED: [u32; 2] = [0, 8];
 
 /// Returns a reason for each running host that is known to be older than [`OLDEST_SUPPORTED`].
 ///
-/// The store has a host's version only while a session holds its candidate or witness entry. Of a
-/// drained or unfit host, and of a follower, only a command on that host learns the version.
+/// The store has a host's version only while a session holds its candidate or witness entry. The
+/// version of a drained or unfit host, or of one in Patroni mode, is visible only to a command on
+/// that host.
 pub(super) fn unsupported_hosts(facts: &Facts<'_>) -> Vec<Reason> {
-    // A daemon that has just adopted its session has not yet rewritten its predecessor's entry.
+    // Skip this daemon's own entry: after adopting a session, it may still show the previous
+    // process's version.
     let own_session = facts.daemon.and_then(|daemon| daemon.session.as_deref());
     let stored = facts.election.into_iter().flat_map(|election| {
         let others = election

@@ -1,4 +1,4 @@
-//! The verdict of sites whose files differ.
+//! Tests of the verdict for hosts whose configurations differ.
 
 use serde_json::{Value, json};
 

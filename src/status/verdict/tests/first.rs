@@ -1,4 +1,4 @@
-//! The verdict of sites that are half set up.
+//! Tests of the verdict for sites whose setup is incomplete.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::status::reported::Statement;
 use crate::status::verdict::{Election, Facts, Verdict, judge};
 use crate::wording::PRIVATE_ETCD;
 
-/// Returns a site of `init` in which the group has never run on these machines.
+/// Returns a site with a private etcd, in which the group has never run on `hosts`.
 fn without(hosts: &[&str]) -> Site {
     let mut site = Site::sound();
     site.keys
@@ -25,7 +25,7 @@ fn without(hosts: &[&str]) -> Site {
     site
 }
 
-/// Judges before the first leader. `of_a` is why the host `a` cannot lead.
+/// Returns the verdict for a group that has never had a leader. `of_a` is why host `a` cannot lead.
 fn before_first(mut site: Site, of_a: Option<String>) -> Verdict {
     site.keys.remove("candidates/a");
     judge(&Facts {
@@ -60,7 +60,8 @@ fn beside_keepalived_the_next_step_is_named() {
         let said = verdict.reasons[0].to_string();
         assert!(verdict.state == AtRisk && said.contains(step), "{said}");
     }
-    // Another program may serve clients there.
+    // Without keepalived, the state is unknown, because the program that added the VIP may be
+    // serving clients.
     let foreign = before_first(without(&[]), Some(ForeignAddress.phrase().to_owned()));
     assert_eq!(foreign.state, Unknown);
 }

@@ -1,4 +1,4 @@
-//! What the verdict concludes from this host's probes, and from observations that have failed.
+//! Tests of how the verdict uses this host's probes, and how it handles checks that failed to run.
 
 use super::*;
 use crate::status::GroupReport;
@@ -15,7 +15,8 @@ fn daemon(fields: &Value) -> GroupReport {
     serde_json::from_value(json!(daemon)).unwrap()
 }
 
-/// Returns the verdict on `b` after `a` has lost the lock, which its voter list still guards.
+/// Returns the verdict on host `b` after the session of the leader `a` has ended, while the lock
+/// still refers to `a`'s voter list.
 fn without_leader(fields: &Value, unfit: &BTreeMap<String, Statement>) -> Verdict {
     let site = Site::sound();
     judge(&Facts {
@@ -52,7 +53,8 @@ fn long_wait_is_down_only_if_vip_does_not_answer() {
             "network": {"answered-by": answered_by},
             "lasting": lasting,
         });
-        // A drained or unhealthy host does not count the wait down.
+        // Test with and without the remaining wait, which a drained or unhealthy host does not
+        // report.
         for wait in [json!(500_000), Value::Null] {
             let fields = json!({
                 "unlisted-wait-left-ms": wait, "unanswered": unanswered, "host-report": report,

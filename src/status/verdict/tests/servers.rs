@@ -1,4 +1,4 @@
-//! The verdict of sites whose store has a fault.
+//! Tests of the verdict for sites whose store has a fault.
 
 use serde_json::json;
 use vip_store::servers::{Server, StoreHealth};

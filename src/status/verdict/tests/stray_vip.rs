@@ -1,4 +1,4 @@
-//! The verdict when vip-manager has left the VIP on a host that does not lead.
+//! Tests of the verdict when vip-manager has left the VIP on a host that does not lead.
 
 use super::*;
 use crate::status::verdict::stray_vip::reason;

@@ -9,7 +9,8 @@ impl Site {
     }
 }
 
-/// Returns the report of host `b`'s daemon. Only a command that has read it knows a `version`.
+/// Returns the report of host `b`'s daemon. `version` is set if a command has read the report, and
+/// `None` inside the daemon.
 fn daemon(session: &str, version: Option<&str>) -> GroupReport {
     let report = json!({
         "group": "k", "value": "b", "role": Role::Standby, "since": "", "candidate": true,
@@ -22,7 +23,7 @@ fn daemon(session: &str, version: Option<&str>) -> GroupReport {
     }
 }
 
-/// Returns the messages of this reason in the verdict of a group that `a` leads.
+/// Returns the `unsupported-version` messages in the verdict of a group that `a` leads.
 fn messages(entries: &GroupRead, daemon: Option<&GroupReport>) -> Vec<String> {
     let lock = &LockState::Held {
         by: SessionId::new("a"),
