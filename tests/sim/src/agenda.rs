@@ -1,8 +1,8 @@
-//! Pure: the events of a simulation that are still to come, in the order of their times.
+//! Pure: the queue of a simulation's pending events, ordered by time.
 
 use std::time::Duration;
 
-/// The events to come. Of two at the same time, the one that was scheduled first happens first.
+/// The pending events. Events with the same time run in the order in which they were scheduled.
 ///
 /// Most events are due within a millisecond, so a sorted list is faster than a heap.
 #[derive(Debug)]

@@ -1,4 +1,5 @@
-//! Pure: the shipped transactions, as the models of the stores take them and answer them.
+//! Pure: converts the production code's transactions into commands for the simulated Consul and
+//! etcd, and converts the replies back.
 
 use std::time::{Duration, SystemTime};
 
@@ -20,26 +21,26 @@ use crate::store::{self, Op, Reply, Write};
 /// The settings of a simulated daemon that its transactions depend on.
 #[derive(Clone, Debug)]
 pub struct Sender {
-    /// Its trigger value.
+    /// The daemon's trigger value, which is its host's name in the group.
     pub value: String,
-    /// The number of its secret.
+    /// The number from which the daemon's simulated secret is derived.
     pub secret: u64,
-    /// Its priority; higher is better.
+    /// The daemon's priority as a candidate; higher is better.
     pub priority: i32,
-    /// The lock-delay that its entry says.
+    /// The lock-delay that the daemon publishes in its candidate entry.
     pub lock_delay: Duration,
-    /// Where it receives heartbeats, if it does.
+    /// The address and secret for sending heartbeats to the daemon; `None` if it receives none.
     pub contact: Option<Contact>,
-    /// Its machine, if it vouches for leaders.
+    /// The daemon's machine id; `None` if the daemon does not act as a voter for leaders.
     pub machine: Option<MachineId>,
-    /// Whether it only does that, and is no candidate.
+    /// Whether the daemon is a witness, which acts as a voter but never leads.
     pub witness: bool,
-    /// The addresses that its entry names.
+    /// The VIPs that the daemon lists in its candidate entry.
     pub vips: Vec<std::net::IpAddr>,
 }
 
 impl Sender {
-    /// Returns the command that makes a change to the group with this trigger key.
+    /// Returns the store command that applies `change` to the group with the trigger key `key`.
     pub fn command(&self, store: StoreKind, key: &str, change: &Change) -> Command {
         match store {
             StoreKind::Consul => Command::Consul(store::Command::Txn(self.operations(key, change))),
@@ -47,7 +48,8 @@ impl Sender {
         }
     }
 
-    /// Returns what the client makes of the reply to a command that has made `change`, and perhaps others.
+    /// Converts the store's reply to `command` into the outcome of `change`, as the real client
+    /// does. The command may contain other changes too.
     pub fn outcome(&self, key: &str, change: &Change, command: &Command, reply: &Reply) -> Outcome {
         let Command::Consul(store::Command::Txn(operations)) = command else {
             return self.for_etcd(key, change).outcome(match reply {
@@ -107,14 +109,16 @@ impl Sender {
         }
     }
 
-    /// No election reads the time in an entry. But it differs from that of a process with another
-    /// secret, so Consul takes the entry for a change, and answers the watches.
+    /// Returns the timestamp to write into the daemon's entries, which no election reads. It is
+    /// derived from the secret, so that Consul treats the entry of a process with another secret as
+    /// a change, and wakes the watches.
     fn now(&self) -> SystemTime {
         SystemTime::UNIX_EPOCH + Duration::from_secs(self.secret)
     }
 }
 
-/// These have the index 0 only if the rule is broken that they check the index.
+/// Returns whether `change` must be sent without its index check. An acquire or takeover has the
+/// index 0 only if the simulation has deliberately disabled that check.
 const fn is_unchecked(change: &Change) -> bool {
     matches!(
         change,
@@ -261,7 +265,8 @@ mod tests {
         }
     }
 
-    /// Few schedules depend on this check, so the seeds that the tests run may all pass without it.
+    /// Few schedules depend on the index check of an acquire, so the simulation sweeps might not
+    /// notice if the check were missing.
     #[test]
     fn an_acquire_fails_if_the_key_has_changed_since_it_was_seen() {
         for kind in [StoreKind::Consul, StoreKind::Etcd] {

@@ -13,8 +13,8 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// Returns a clock that reads `reads` at true time `booted` and runs fast by `drift_ppm`
-    /// millionths (slow if that is negative).
+    /// Returns a clock that shows `reads` at the true time `booted`, and runs fast by `drift_ppm`
+    /// parts per million (slow if negative).
     pub const fn new(booted: Duration, reads: Duration, drift_ppm: i64) -> Self {
         Self {
             booted,
@@ -52,7 +52,7 @@ impl Clock {
     }
 
     fn lengthened(&self, elapsed: i64) -> i64 {
-        // In two steps, so that no product overflows.
+        // Divide in two steps, so that no multiplication overflows.
         let rate = 1_000_000 + self.drift_ppm;
         (elapsed / rate)
             .saturating_mul(1_000_000)

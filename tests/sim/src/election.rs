@@ -1,5 +1,5 @@
-//! Pure: one run of a group in a process: the shipped machine and the shipped reconciler, and what their
-//! driver and their VIP task remember between two calls.
+//! Pure: the state of one group in a simulated daemon: the production election state machine and
+//! VIP reconciler, and the state that their drivers keep between calls.
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
@@ -30,41 +30,46 @@ use crate::request::Request;
 use crate::schedule::HostPlan;
 use crate::world::{Delegation, Reclaim};
 
-/// A group that runs.
+/// A group that is running in a simulated daemon.
 #[derive(Debug)]
 pub struct Election {
-    /// A number that is unique in a simulation.
+    /// Identifies this run of the group; unique within a simulation.
     pub id: LocalGroupId,
     /// The state machine of the election.
     pub machine: Machine,
-    /// Its deadline after its last step.
+    /// The deadline that the state machine requested in its last step.
     pub deadline: Option<Timestamp>,
-    /// The calls into it at the last instant that had any.
+    /// Counts the state machine's steps at one instant, to detect a busy loop.
     pub calls_now: CallsAtOnce,
-    /// Whether each note was kept, for those notes whose result the machine does not know yet. The
-    /// machine gets these results before answers and reports.
+    /// Results of session record writes (`true` for success) that the state machine has not
+    /// received yet. They are delivered before store responses and VIP reports.
     pub remembered: VecDeque<(OpId, bool)>,
-    /// The session of the previous process that this one may adopt. Cleared when it first leads.
+    /// The previous process's session, which this process may adopt. Cleared when this process
+    /// first becomes leader.
     pub adopts: Option<SessionId>,
-    /// The last request for a holder's lock-delay, and the process's own session at that time. If
-    /// the process has another session when the answer arrives, the answer is dropped.
+    /// The last request for the lock holder's lock-delay, and this process's own session at that
+    /// time. The response is dropped if the process has another session when it arrives.
     pub asking: Option<(OpId, Option<SessionId>)>,
-    /// The same for the last watch of the group, on etcd.
+    /// On etcd: the last watch request for the group's keys, and this process's own session at that
+    /// time.
     pub reading_group: Option<(OpId, Option<SessionId>)>,
-    /// The longest lock-delay in a candidate entry that it has read, on etcd. Nothing else tells it
-    /// the lock-delay of a leader there.
+    /// On etcd: the longest lock-delay that this daemon has read in a candidate entry. etcd offers
+    /// no other way to learn a leader's lock-delay.
     pub longest_entry: Duration,
-    /// The state of the lock that its machine was last shown, and when the first request was sent that showed it.
+    /// The lock state last delivered to the state machine, and the send time of the first request
+    /// that returned this state.
     pub shown: Option<(LockState, Duration)>,
-    /// [`Self::shown_index`] when the machine last asked to take or free the lock. Other answers may be handled before that is sent.
+    /// The value of [`Self::shown_index`] when the state machine last requested to take or free the
+    /// lock. It is saved because other responses may be handled before that request is sent.
     pub shown_at_change: Option<(u64, Duration)>,
-    /// The last states that it was shown before that one.
+    /// The most recent lock states that the state machine received before `shown`, newest first.
     pub shown_before: VecDeque<LockState>,
-    /// When the newest read was sent whose answer its machine was shown.
+    /// The send time of the newest read whose response the state machine has received.
     pub last_read: Duration,
-    /// Answers that have arrived and that the driver has not handled yet, with the request that has brought each.
+    /// Store responses that the driver has not handled yet, each with its request.
     pub inbox: VecDeque<(OpId, Outcome, Option<Rc<Request>>)>,
-    /// The calls whose answers the driver expects from what the groups share.
+    /// The store calls whose results the driver awaits from the process's request batching
+    /// (`Sharing`).
     pub waits: Vec<Wait>,
     /// The newest report of the VIP task, if the driver has not handled it yet.
     pub report: Option<VipReport>,
@@ -73,80 +78,90 @@ pub struct Election {
     /// Datagrams that the driver has not handled yet: when each arrived, from which host, and its
     /// content. The time is `None` if the process was frozen when the datagram arrived.
     pub heard: VecDeque<(Option<Timestamp>, usize, Rc<Datagram>)>,
-    /// Hosts that vouch for this one: each one's secret, the question that it answers, and whether
-    /// the raft leader runs there.
+    /// Unhandled replies of voters to this leader's heartbeats: the voter's secret, the id of the
+    /// vouch request that it answers, and the kind of voter.
     pub vouched: VecDeque<(Secret, u64, VoterKind)>,
-    /// Which neighbours answer on the network of the address, if the driver has not handled that
+    /// The result of probing the neighbours on the VIP's network, if the driver has not handled it
     /// yet.
     pub answered: Option<Neighbours>,
-    /// The same for the question who has the address: when it was sent, and who has answered.
+    /// The unhandled result of the probe for the VIP's current holder: when the probe was sent, and
+    /// which machine replied, if any.
     pub holder_answer: Option<(Timestamp, Option<Occupant>)>,
-    /// When it last sent such a question that was answered, unless it has led since.
+    /// The machine that last replied to this host's probe for the VIP, and when that probe was
+    /// sent. Cleared when this host becomes leader.
     pub found_holder: Option<(usize, Duration)>,
-    /// Its probe as a first leader, until the driver has handled the result.
+    /// The probe by which a key's first leader checks that the VIP is free, until the driver has
+    /// handled its result.
     pub(crate) probe: Option<Probe>,
-    /// The machine that has announced the address, if the driver has not handled that yet.
+    /// Another machine that has announced the VIP, if the driver has not handled that yet.
     pub(crate) claim: Option<usize>,
-    /// What it knows of other machines with its addresses.
+    /// What the daemon knows about other machines that use the group's VIPs.
     pub(crate) others: OtherMachines,
-    /// What it has found out about its leader's address, and whether the driver has yet to handle that.
+    /// The results of probing the leader's VIP. `has_finding` is set while the driver has yet to
+    /// handle a new result.
     pub(crate) leader_watch: LeaderWatch,
     pub(crate) has_finding: bool,
-    /// Whether the address of any leader has answered this daemon.
+    /// Whether this daemon has ever received a reply to a probe for a leader's VIP.
     pub(crate) was_answered: bool,
     pub(crate) reclaim: Reclaim,
     pub(crate) delegation: Delegation,
-    /// Where the process now receives datagrams, if the driver has not handled that yet.
+    /// The process's new UDP address, if the driver has not handled the change yet. `Some(None)`
+    /// means that the process has lost its address.
     pub(crate) new_contact: Option<Option<Contact>>,
-    /// How long it has to wait as a first leader.
+    /// Tracks how long this daemon must probe the VIP before it may become the key's first leader.
     pub(crate) first_wait: FirstWait,
-    /// Whether it waits for new addresses, its probe for one, and how long it has to wait.
+    /// Whether the daemon probes newly configured VIPs before adding them. `new_probe` is that
+    /// probe, and `new_wait` tracks how long the daemon must wait.
     pub(crate) has_shared_file: bool,
     pub(crate) new_probe: Option<Probe>,
     pub(crate) new_wait: FirstWait,
-    /// Whether its address was removed, or within that wait, at the last poll.
+    /// Whether, at the last poll, the host was barred from adding its VIP, because the VIP had a
+    /// tombstone or was new and still being probed.
     pub(crate) is_kept_off: bool,
-    /// For each host, whether the machine was given a heartbeat of it.
+    /// For each host, whether the state machine has received a heartbeat from it.
     pub has_heard: [bool; NODES],
-    /// The leader that was heard last, and when the newest heartbeat from it was sent.
+    /// The session of the leader that was heard last, and the send time of its newest heartbeat.
     pub last_heartbeat: Option<(SessionId, Duration)>,
-    /// Whether it had seen who held the lock when Consul was last restored from a snapshot.
+    /// Whether this daemon knew the current lock holder when the store was last restored from a
+    /// snapshot.
     pub knew: bool,
-    /// The index at which the machine has last named a holder. It may be shown later ones by watches that it has given up.
+    /// The lock index at which the state machine's status last named a holder. Watches that the
+    /// state machine has abandoned may deliver later indexes, which it ignores.
     pub knew_holder_at: Option<u64>,
-    /// When the last proof was sent that had arrived by the last answer that the machine has handled.
+    /// The send time of the newest lock confirmation that had arrived when the state machine last
+    /// handled a store response.
     pub proof_handled: Duration,
-    /// The same, as it was when the machine last asked for a list.
+    /// The value of `proof_handled` when the state machine last requested to write a voter list.
     pub proof_at_list: Duration,
-    /// How far a requested stop has come.
+    /// The progress of a requested shutdown.
     pub stop: Stop,
-    /// Since when it has been running without a break.
+    /// When the daemon was started or last resumed after a freeze.
     pub running_since: Duration,
-    /// The VIP task.
+    /// The state of the simulated task that adds and removes the VIP.
     pub task: Task,
 }
 
-/// A first leader's question whether the address is in use.
+/// An ARP probe that checks whether another machine uses the VIP.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Probe {
     pub(crate) asked: Duration,
     pub(crate) ends: Duration,
-    /// The machine that answers.
+    /// The machine that replies to the probe, if any.
     pub(crate) found: Option<usize>,
 }
 
-/// A call that the driver waits for.
+/// A store call whose result the driver is waiting for.
 #[derive(Clone, Copy, Debug)]
 pub struct Wait {
-    /// What the machine knows it by.
+    /// The call's id in the state machine.
     pub op: OpId,
-    /// What the process knows it by.
+    /// The call's id in the process's request batching (`Sharing`).
     pub ticket: Ticket,
-    /// When the driver gives it up.
+    /// When the call times out.
     pub until: Timestamp,
 }
 
-/// Counts the calls into a machine at one instant. This reveals a machine that spins.
+/// Counts the calls into a state machine at one instant, to detect a busy loop.
 #[derive(Debug, Default)]
 pub struct CallsAtOnce {
     at: Duration,
@@ -162,21 +177,21 @@ impl CallsAtOnce {
     }
 }
 
-/// How far a stop has come.
+/// The progress of a group's shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stop {
     /// No stop was requested.
     No,
-    /// A stop was requested, but the machine does not know it yet.
+    /// A stop was requested, but the state machine has not been notified yet.
     Asked,
-    /// The machine has withdrawn, and goes on vouching until this instant at most.
+    /// The state machine has withdrawn its candidacy, but remains a voter until this time at most.
     Withdrawn(Timestamp),
-    /// The machine knows that it has to stop.
+    /// The state machine has received the stop event.
     Told,
 }
 
 impl Stop {
-    /// Returns when a withdrawn machine is told to stop at the latest.
+    /// Returns when a withdrawn state machine receives the stop event at the latest.
     pub(crate) const fn notice_ends(self) -> Option<Timestamp> {
         match self {
             Self::Withdrawn(until) => Some(until),
@@ -185,60 +200,60 @@ impl Stop {
     }
 }
 
-/// The VIP task.
+/// The state of the simulated task that adds and removes the VIP.
 #[derive(Debug)]
 pub struct Task {
     /// Decides what the task does next.
     pub reconciler: Reconciler,
-    /// The newest order from the machine.
+    /// The newest desired VIP state from the state machine.
     pub order: VipOrder,
-    /// Whether the task has not seen the newest order yet.
+    /// Whether the task has not yet read the newest desired VIP state.
     pub news: bool,
-    /// Whether the kernel has reported a change that the task has not looked at yet.
+    /// Whether the kernel has reported a change that the task has not handled yet.
     pub changed: bool,
-    /// Reports in its place if the address does not come up.
+    /// Reports a failure on the task's behalf if the VIP is not added in time.
     pub watchdog: Watchdog,
-    /// The order that has planned its last look or step.
+    /// The desired VIP state for which the task planned its last kernel read or change.
     pub using: VipOrder,
     /// What the task waits for.
     pub stage: Stage,
-    /// How many looks and steps the current pass has had.
+    /// The number of kernel reads and changes in the current reconciliation pass.
     pub turns: u32,
-    /// The last report of each address.
+    /// The last report for each of the group's VIPs.
     pub reports: Vec<Option<VipReport>>,
-    /// The number of its question who else has an address, while that is under way.
+    /// The id of the leader's probe for other machines that use its VIPs, while that probe is in
+    /// flight.
     pub survey: Option<u64>,
-    /// The last report that it or the watchdog has sent.
+    /// The last report that the task or its watchdog sent to the state machine.
     pub said: Option<VipReport>,
-    /// Whether the driver has ended. The task then ends as soon as the address is off.
+    /// Whether the election's driver has ended. The task then ends as soon as the VIP is removed.
     pub ending: bool,
-    /// The number of the next turn. A turn that was scheduled with an earlier number does not
-    /// happen.
+    /// The id of the task's next scheduled wake-up. Wake-ups with an earlier id are ignored.
     pub turn: u64,
 }
 
-/// What the VIP task waits for between two turns.
+/// What the VIP task is currently waiting for.
 #[derive(Debug)]
 pub enum Stage {
-    /// An order, a change or its next wake-up.
+    /// Waiting for a new desired state, a kernel change or a timer.
     Idle,
-    /// The result of a look at the kernel, which is already known here.
+    /// Waiting for a read of the kernel's state, whose result the simulation already knows.
     Looking(Observed),
-    /// The result of a step that it has asked the kernel for, which is already known here.
+    /// Waiting for the kernel to carry out a step, whose result the simulation already knows.
     Acting(Step, Result<(), String>),
-    /// Nftables, to put the address behind the fence before this step.
+    /// Waiting for nftables, so that the VIP can be added to the fence before this step.
     Fencing(Step),
-    /// Rtnl, for this step.
+    /// Waiting for the kernel's rtnl lock, which this step needs.
     Blocked(Step),
 }
 
 impl Stage {
-    /// Returns whether an add is under way.
+    /// Returns whether the task is in the middle of adding the VIP.
     pub const fn is_adding(&self) -> bool {
         matches!(self.step(), Some(Step::Add { .. }))
     }
 
-    /// Returns whether a removal is under way.
+    /// Returns whether the task is in the middle of removing the VIP.
     pub const fn is_removing(&self) -> bool {
         matches!(self.step(), Some(Step::Remove { .. }))
     }
@@ -252,7 +267,7 @@ impl Stage {
 }
 
 impl Election {
-    /// Returns a group whose machine was just started.
+    /// Returns the state of a group whose state machine has just been started.
     pub fn new(
         id: LocalGroupId,
         now: Duration,
@@ -288,7 +303,7 @@ impl Election {
             probe: None,
             claim: None,
             others: OtherMachines::new(addresses.to_vec(), !plan.ignores_voters),
-            // Only the first address is modelled well enough to be asked for.
+            // Only the first VIP is modelled in enough detail to be probed.
             leader_watch: LeaderWatch::new(addresses.iter().copied().take(1)),
             has_finding: false,
             was_answered: false,
@@ -326,28 +341,31 @@ impl Election {
         }
     }
 
-    /// Records the state of the lock that the machine is shown by the answer to a request. A watch may show an old one,
-    /// and so may a read that was overtaken.
+    /// Records the lock state that the response to `request` delivers to the state machine, unless
+    /// it is outdated. Watches and reordered reads can return outdated states.
     pub fn show(&mut self, request: &Request, state: &LockState) {
         let is_newest = !request.call().is_watch() && self.last_read <= request.sent;
         if is_newest {
             self.last_read = request.sent;
         }
         let is_news = self.shown.as_ref().is_none_or(|(known, since)| {
-            // The trigger key changes what a lock looks like at one index, but not what an abandoned one says.
+            // On etcd, the trigger key can change the lock state without changing its index. It
+            // cannot change the content of an abandoned lock, so two different abandoned states are
+            // distinct.
             let are_endings = [known, state].map(|it| matches!(it, LockState::Abandoned { .. }));
             let differs =
                 state.index() != known.index() || are_endings == [true; 2] && known != state;
             state.index() > known.index() || differs && is_newest && *since <= request.sent
         });
         if is_news && let Some((before, _)) = self.shown.replace((state.clone(), request.sent)) {
-            // With the newest one, these are the 16 that H12 speaks of.
+            // Together with `shown`, this keeps the 16 states that hazard H12 refers to.
             self.shown_before.truncate(14);
             self.shown_before.push_front(before);
         }
     }
 
-    /// Records it if the machine names the holder that it was last shown.
+    /// Updates `knew_holder_at` if the state machine's status names the holder in the last lock
+    /// state that it received.
     pub fn note_known_holder(&mut self) {
         if let Some((LockState::Held { by, index, .. }, _)) = &self.shown
             && self.knew_holder_at != Some(*index)
@@ -361,27 +379,29 @@ impl Election {
         }
     }
 
-    /// Returns whether the machine can tell that this state of the lock is an old one.
+    /// Returns whether the state machine has seen enough to recognise `state` as outdated.
     pub fn has_seen_newer_than(&self, state: &LockState) -> bool {
         self.shown.as_ref().is_some_and(|(shown, _)| {
             shown.index() > state.index() || shown != state && self.shown_before.contains(state)
         })
     }
 
-    /// Returns the index of the lock that the machine was last shown, and since when it was shown no other state.
+    /// Returns the index of the last lock state that the state machine received, and since when
+    /// that state has been unchanged.
     pub fn shown_index(&self) -> Option<(u64, Duration)> {
         let (state, since) = self.shown.as_ref()?;
         Some((state.index()?, *since))
     }
 
-    /// Returns when the newest heartbeat that has arrived from this leader was sent.
+    /// Returns the send time of the newest heartbeat received from `leader`.
     pub fn last_word_of(&self, leader: &SessionId) -> Option<Duration> {
         let last = self.last_heartbeat.as_ref().filter(|(of, _)| of == leader);
         last.map(|(_, sent)| *sent)
     }
 
-    /// Returns the next input of a stop. With a `notice`, a voter of a leader with a short lease first
-    /// only withdraws, so that the leader has time to lengthen its lease.
+    /// Returns the next shutdown event for the state machine, if one is due. If `notice` is set, a
+    /// voter whose leader has a short lease first only withdraws its candidacy, so that the leader
+    /// has time to switch to a longer lease.
     pub(crate) fn next_stop_input(
         &mut self,
         now: Timestamp,

@@ -1,7 +1,8 @@
-//! Pure: the state of one member of etcd: keys, revisions and leases.
+//! Pure: the state of one etcd member: keys, revisions and leases.
 //!
-//! All members apply the same [`Command`]s in the same order. Nothing here depends on time: etcd has no lock-delay, and
-//! only its raft leader knows when a lease is over. The tests in `tests/etcd` check that this answers as a real etcd does.
+//! All members apply the same [`Command`]s in the same order. Nothing here depends on time: etcd
+//! has no lock-delay, and only its raft leader knows when a lease expires. The tests in
+//! `tests/etcd` check that this model responds as a real etcd does.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -9,15 +10,16 @@ use std::time::Duration;
 
 use vip_store::etcd::txn::{Compare, KeyValue, LeaseId, NO_LEASE, Op, Txn};
 
-/// The shortest TTL of a lease, with the default election timeout. etcd raises a shorter one.
+/// The minimum TTL of an etcd lease with the default election timeout. etcd raises shorter TTLs to
+/// this value.
 pub const MIN_TTL: Duration = Duration::from_secs(2);
 
-/// The state of one member. A clone of it is a member that has applied the same log.
+/// The state of one etcd member. Cloning it gives a member that has applied the same log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Store {
     revision: u64,
     keys: BTreeMap<String, KeyValue>,
-    /// The revision of the last event of each key that there ever was.
+    /// For each key that has ever existed, the revision of its last put or delete.
     events: BTreeMap<String, u64>,
     /// The TTL of each lease.
     leases: BTreeMap<LeaseId, Duration>,
@@ -30,13 +32,13 @@ pub enum Command {
     Grant(LeaseId, Duration),
     /// Carries out a transaction.
     Txn(Txn),
-    /// Deletes all keys that begin with this.
+    /// Deletes all keys with this prefix.
     DeletePrefix(String),
-    /// Stands for this many changes of keys that belong to other programs.
+    /// Advances the revision by this number, to simulate writes by other programs.
     Elsewhere(u64),
 }
 
-/// Why etcd has done nothing.
+/// The reason why etcd rejected a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
     /// There is no such lease.
@@ -48,7 +50,8 @@ pub enum Refusal {
 }
 
 impl Command {
-    /// Returns whether an etcd without space refuses this. It does so whatever the conditions of a transaction say.
+    /// Returns whether etcd rejects this command when its storage quota is exhausted. The
+    /// conditions of a transaction make no difference to that.
     pub fn needs_space(&self) -> bool {
         match self {
             Self::Grant(..) => true,
@@ -59,7 +62,7 @@ impl Command {
 }
 
 impl Store {
-    /// Returns a member that has this revision, and no key and no lease. A new cluster has revision 1.
+    /// Returns an empty member at `revision`. A new cluster starts at revision 1.
     pub const fn at(revision: u64) -> Self {
         Self {
             revision,
@@ -69,7 +72,7 @@ impl Store {
         }
     }
 
-    /// Returns the revision. It rises by one with each command that changes a key, and with no other.
+    /// Returns the current revision, which rises by one with each command that changes a key.
     pub const fn revision(&self) -> u64 {
         self.revision
     }
@@ -84,13 +87,14 @@ impl Store {
         below(&self.keys, prefix).map(|(_, key)| key)
     }
 
-    /// Returns the revision at which a key was last put or deleted, of those that begin with `prefix` and are wanted.
+    /// Returns the revision of the last put or delete among the keys that begin with `prefix` and
+    /// match `is_wanted`, or 1 if there was none.
     pub fn last_event(&self, prefix: &str, is_wanted: impl Fn(&str) -> bool) -> u64 {
         let events = below(&self.events, prefix).filter(|(key, _)| is_wanted(key));
         events.map(|(_, at)| *at).max().unwrap_or(1)
     }
 
-    /// Returns the TTL of a lease, if it lives.
+    /// Returns the TTL of a lease, or `None` if the lease does not exist.
     pub fn ttl(&self, lease: LeaseId) -> Option<Duration> {
         self.leases.get(&lease).copied()
     }
@@ -100,7 +104,7 @@ impl Store {
         self.leases.keys().copied()
     }
 
-    /// Returns the keys that have a lease.
+    /// Returns the keys that are attached to `lease`.
     pub fn attached(&self, lease: LeaseId) -> Vec<String> {
         let attached = self.keys.values().filter(|key| key.lease == lease);
         attached.map(|key| key.key.clone()).collect()
@@ -133,7 +137,7 @@ impl Store {
         self.delete(self.range(prefix).map(|key| key.key.clone()).collect());
     }
 
-    /// Counts changes of keys that the model does not have.
+    /// Advances the revision, to simulate changes to keys that are not modelled.
     pub const fn skip(&mut self, revisions: u64) {
         self.revision += revisions;
     }
@@ -184,7 +188,8 @@ impl Store {
         self.write(&keys.into_iter().map(Op::Delete).collect::<Vec<_>>());
     }
 
-    /// A put is a change even if the key stays as it is, and replaces its lease. To delete a missing key is none.
+    /// Applies `operations` at one new revision. A put always counts as a change, even with the
+    /// same value, and replaces the key's lease. Deleting a missing key is not a change.
     fn write(&mut self, operations: &[Op]) {
         let next = self.revision + 1;
         for operation in operations {

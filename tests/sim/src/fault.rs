@@ -5,20 +5,20 @@ use std::time::Duration;
 
 use vip_store::access::StoreKind;
 
-/// The host that a fault hits.
+/// Selects the host that a fault affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Target {
-    /// The host that has the address when the fault begins, or a random one if none has it.
+    /// The host that has the VIP when the fault begins, or a random host if none has it.
     Leader,
-    /// The host that last got the address, even if nobody is answered there any more.
+    /// The host that most recently added the VIP, even if it no longer answers for it.
     LastLeader,
-    /// A host that does not have the address when the fault begins.
+    /// A host that does not have the VIP when the fault begins.
     Standby,
-    /// This host.
+    /// The host with this number.
     Host(usize),
 }
 
-/// In which direction a cut stops messages.
+/// The directions in which a network fault blocks messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ways {
     /// In both directions.
@@ -29,49 +29,50 @@ pub enum Ways {
     In,
 }
 
-/// What the next daemon finds in the runtime directory after one was killed.
+/// The state of the session record that a restarted daemon finds in the runtime directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Record {
-    /// The note that the killed daemon left.
+    /// The previous daemon's record is intact.
     Kept,
-    /// Nothing.
+    /// The record is missing.
     Lost,
-    /// Something that cannot be read.
+    /// The record is corrupt.
     Garbage,
-    /// A note from an earlier boot.
+    /// The record is from an earlier boot.
     OtherBoot,
 }
 
-/// How the check of a dead service shows in the agent.
+/// How the Consul agent reports the health check of a failed service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Symptom {
-    /// It is critical, and says why.
+    /// The check is critical and has output.
     Loud,
-    /// It is critical without output, like one that has not run yet.
+    /// The check is critical without output, like a check that has not run yet.
     Silent,
-    /// It was deregistered with its service.
+    /// The check was deregistered together with its service.
     Deregistered,
-    /// Its script exits with 1, so it warns. That ends no session.
+    /// The check's script exits with 1, so the check is in the warning state, which ends no
+    /// session.
     Warning,
 }
 
-/// A key that a lock has in etcd, besides the trigger key.
+/// One of the two etcd keys that, together with the trigger key, make up a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LockKey {
-    /// The one that names the last leader and its list of voters.
+    /// The key that names the last leader and its voter list.
     Holder,
-    /// The one that has the leader's lease.
+    /// The key that is attached to the leader's etcd lease.
     Lock,
 }
 
-/// Keys of a group in etcd.
+/// A selection of a group's keys in etcd.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keys {
-    /// This one.
+    /// A single key of the lock.
     One(LockKey),
     /// All keys below the trigger key.
     Below,
-    /// Those and the trigger key.
+    /// The trigger key and all keys below it.
     All,
 }
 
@@ -88,8 +89,8 @@ pub struct NetworkConditions {
     pub by: Duration,
 }
 
-/// One fault, which begins at an instant and ends after a while. On etcd, a server and an agent are the host's member, and
-/// a daemon that is cut from its agent reaches no member.
+/// A fault that the simulation injects for a period of time. On etcd, "server" and "agent" both
+/// mean the host's etcd member, and a daemon that is cut off from its agent reaches no member.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Fault {
     /// The daemon gets SIGKILL. When the fault ends, another one is started.
@@ -121,8 +122,8 @@ pub enum Fault {
     },
     /// Messages between daemons and Consul, and between daemons, are lost, late or duplicated.
     Weather(NetworkConditions),
-    /// The agent restarts. It may leave the cluster before that, and it may forget what was
-    /// registered with it.
+    /// The Consul agent restarts. With `leave`, it leaves the cluster first. With `forgets`, it
+    /// loses its registered services.
     RestartAgent {
         whom: Target,
         leave: bool,
@@ -131,110 +132,120 @@ pub enum Fault {
     /// Another server becomes raft leader, and the old one believes for a while that it still
     /// leads.
     ChangeRaftLeader,
-    /// The check that the host's session is bound to is critical.
+    /// The Consul health check that the host's session is bound to becomes critical.
     FlapCheck { whom: Target },
-    /// A server applies committed commands only after a while.
+    /// A store server applies committed commands with a delay.
     Lag { whom: Target },
-    /// Somebody deletes the trigger key.
+    /// An operator deletes the trigger key.
     DeleteKey,
-    /// Somebody destroys the session that holds the lock.
+    /// An operator destroys the session that holds the lock.
     DestroySession,
-    /// Somebody overwrites the trigger key without the lock flag and without a session. A session
-    /// that holds the key goes on holding it.
+    /// An operator overwrites the trigger key without the lock flag and without a session. If a
+    /// session holds the key, it continues to hold it.
     Overwrite,
-    /// Somebody replaces the trigger key with a value that has the lock flag and no session.
+    /// An operator replaces the trigger key with a value that has the lock flag but no session.
     WriteValue,
-    /// The interface is down. With `flushes` it also loses the address, as happens with IPv6.
+    /// The VIP's interface goes down. With `flushes`, it also loses the VIP, as happens with IPv6.
     LinkDown { whom: Target, flushes: bool },
-    /// Somebody removes the address.
+    /// Another program removes the VIP from the interface.
     RemoveAddress { whom: Target },
-    /// The host is not fit to lead, because its own probe fails or because it is under maintenance.
+    /// The host is unfit to lead, because its health check fails or it is under maintenance.
     Unfit { whom: Target },
-    /// An operator requests a switchover: to this host, or with `None` to the best candidate.
+    /// An operator requests a switchover to the host `to`, or with `None` to the best candidate.
     Switchover { to: Option<usize> },
     /// An operator drains the host, and resumes it when the fault ends.
     Drain { whom: Target },
-    /// Heartbeats and all other datagrams between two daemons are lost. Nothing else is.
+    /// All datagrams between two daemons, including heartbeats, are lost. Other traffic is
+    /// unaffected.
     CutPeers {
         whom: Target,
         with: usize,
         ways: Ways,
     },
-    /// The host's port is removed from the network of the address. There, the host and all others
-    /// cannot reach each other, though frames may pass one way. Consul is reached over another network.
+    /// The host's switch port on the VIP's network fails, so the host and the other machines cannot
+    /// reach each other there, though frames may still pass in one direction. The store stays
+    /// reachable over another network.
     CutPort { whom: Target },
-    /// Somebody replays old datagrams.
+    /// Recorded datagrams are delivered again later.
     Replay,
-    /// Somebody deletes the host's candidate entry.
+    /// An operator deletes the host's candidate entry from the store.
     DeleteEntry { whom: Target },
-    /// Somebody takes a snapshot of Consul, and restores it when the fault ends.
+    /// An operator takes a snapshot of the store, and restores it when the fault ends.
     Restore,
-    /// All of Consul's servers lose all data. They go on with none, and count from zero.
+    /// All store servers lose their data, and continue empty with their index reset.
     LoseData,
-    /// Another program removes the fence, as `nft flush ruleset` does. If it `goes_on` changing
-    /// rules, the daemon has to wait until it can put the fence back.
+    /// Another program removes the nftables fence, as `nft flush ruleset` does. With `goes_on`,
+    /// that program keeps changing rules, which delays the daemon in restoring the fence.
     RemoveFence { whom: Target, goes_on: bool },
-    /// The runtime directory cannot be written. With `full`, files can still be removed from it.
+    /// The runtime directory cannot be written. With `full`, it is merely full, so files can still
+    /// be deleted.
     NoMemory { whom: Target, full: bool },
-    /// The service behind the address is dead.
+    /// The service behind the VIP is down.
     ServiceDown { whom: Target, symptom: Symptom },
     /// The daemon gets SIGTERM. When the fault ends, one with another trigger value is started.
     Rename { whom: Target },
-    /// The host loses power. When the fault ends, one with its name and another machine id boots.
+    /// The host loses power. When the fault ends, a replacement with the same name but another
+    /// machine id boots.
     Replace { whom: Target },
-    /// Consul answers reads, but transactions are lost or take seconds.
+    /// The store answers reads, but transactions are lost or take seconds.
     SlowWrites,
-    /// Somebody deletes these keys of etcd.
+    /// An operator deletes these etcd keys.
     DeleteKeys(Keys),
-    /// Somebody overwrites this key of etcd, without a lease.
+    /// An operator overwrites this etcd key, which detaches it from its lease.
     OverwriteKey(LockKey),
     /// etcd has no space left. Puts and grants fail; reads, deletes, keepalives and revokes work.
     NoSpace,
-    /// Other programs change their keys in etcd so often that a snapshot from before does not catch up with that.
+    /// Other programs advance etcd's revision so far that, after a restore from an earlier
+    /// snapshot, the revision never catches up.
     OthersWrite,
-    /// Like `Restore`, but etcd gets a new token, and with it another cluster id.
+    /// Like `Restore`, but etcd gets a new cluster token, and therefore a new cluster id.
     RestoreAsNewCluster,
     /// The daemon gets SIGTERM, and another one is started as soon as it has ended.
     Restart { whom: Target, record: Record },
-    /// Somebody copies the keys of the group to the second store.
+    /// An operator copies the group's keys to a second store, to prepare a migration.
     CopyKeys,
     /// Like `Restart`, but the new daemon uses the second store.
     Move { whom: Target, record: Record },
-    /// The group is taken out of the daemon's configuration, and put back when the fault ends.
+    /// The group is removed from the daemon's configuration, and added again when the fault ends.
     StopGroup { whom: Target },
-    /// The store answers nobody.
+    /// The store is unreachable for all daemons.
     Silence,
-    /// Something holds the kernel's lock for network configuration. No address is added, refreshed, removed or expired.
+    /// Another task holds rtnl, the kernel's lock for network configuration. Meanwhile no IP
+    /// address can be added, refreshed, removed or expired.
     HoldRtnl { whom: Target },
-    /// Another program's change of nftables takes this long. Nothing is put behind the fence, and no fence is put back.
+    /// Another program's nftables transaction lasts for the whole fault. Meanwhile no VIP can be
+    /// added to the fence, and a removed fence cannot be restored.
     HoldNftables { whom: Target },
-    /// A check fails that only prefers.
+    /// A health check with `health-mode: prefer` fails. The host may still lead, but healthy hosts
+    /// are preferred.
     FailPreferredCheck { whom: Target },
-    /// Another program on the host, such as keepalived, has the address and announces it.
+    /// Another program on the host, such as keepalived, adds the VIP and announces it.
     ForeignAddress { whom: Target },
-    /// A machine that is no host of the group has the address.
+    /// A machine outside the group uses the VIP.
     Stranger { announces: bool },
-    /// The host shuts down in order: its daemon stops, it warns the leader if the store needs it for a quorum, and its server
-    /// stops. When the fault ends, it boots.
+    /// The host shuts down cleanly: its daemon stops, it warns the leader if the store will lose
+    /// its quorum, and its store server stops. When the fault ends, the host boots.
     Reboot { whom: Target },
-    /// Somebody warns the leader that the store is about to lose its quorum, and stops nothing.
+    /// The leader is warned that the store is about to lose its quorum, but no server stops.
     StrayWarning,
-    /// Every request takes up to `there` until the store carries it out, and its answer up to `back`. With `is_steady`, they
-    /// always take that long.
+    /// The store is slow: each request is delayed by up to `there`, and each response by up to
+    /// `back`. With `is_steady`, the delays are always that long.
     SlowStore {
         there: Duration,
         back: Duration,
         is_steady: bool,
     },
-    /// A machine that is no host of the group has the second of its two addresses.
+    /// A machine outside the group uses the second of the group's two VIPs.
     SecondAddressTaken,
-    /// The owner writes the address with this last number into the host's shared file, and reloads.
+    /// An operator changes the VIP in the host's config file to the one with this last octet, and
+    /// reloads the daemon.
     Edit { whom: Target, address: u8 },
-    /// The owner marks that address as removed, for good.
+    /// An operator writes a permanent tombstone for the VIP with this last octet.
     Retire { address: u8 },
-    /// A machine that is no host of the group has that address, and does not announce it.
+    /// A machine outside the group uses the VIP with this last octet, without announcing it.
     OtherServer { address: u8 },
-    /// No host reaches another one, the clients or the store. With `splits_store`, the servers lose each other, too.
+    /// No host can reach another host, the clients or the store. With `splits_store`, the store's
+    /// servers cannot reach each other either.
     Outage { splits_store: bool },
 }
 
@@ -303,7 +314,7 @@ impl Fault {
         "whole network out",
     ];
 
-    /// Returns the names of the kinds that the schedules of one group have on a store.
+    /// Returns the names of the fault kinds that occur in single-group schedules on `store`.
     pub fn kinds(store: StoreKind) -> Vec<&'static str> {
         let lacks: &[&str] = match store {
             StoreKind::Consul => &[
@@ -387,7 +398,8 @@ impl Fault {
         }]
     }
 
-    /// Returns whether it is a step of a scenario, which holds up no daemon and no message.
+    /// Returns whether this fault is a scripted scenario step, which delays no daemon and no
+    /// message.
     pub(crate) const fn is_scenario_step(&self) -> bool {
         matches!(
             self,

@@ -1,4 +1,4 @@
-//! Pure: who the hosts of a group are, and how they reach each other.
+//! Pure: the identities and network addresses of the simulated hosts.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -8,7 +8,7 @@ use vip_core::election::voters::MachineId;
 /// The UDP port that every host starts with.
 pub const PORT: u16 = 8547;
 
-/// One group on one host.
+/// Identifies one group on one host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Seat {
     /// The number of the host.
@@ -18,7 +18,7 @@ pub struct Seat {
 }
 
 impl Seat {
-    /// Returns the first group on a host. Most schedules have no other.
+    /// Returns the first group on `host`. Most schedules have only one group.
     pub const fn first(host: usize) -> Self {
         Self { host, group: 0 }
     }
@@ -30,12 +30,12 @@ impl Seat {
     }
 }
 
-/// What a host calls itself. A clone has the identity of another host.
+/// The trigger value and machine id of a host. A cloned host has the same identity as its original.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// The number in its trigger value.
+    /// The number from which the host's trigger value is built.
     pub name: usize,
-    /// Its machine id.
+    /// The host's machine id.
     pub machine: MachineId,
 }
 
@@ -60,7 +60,7 @@ pub fn address(host: usize) -> SocketAddr {
     SocketAddr::from((Ipv4Addr::new(10, 0, 0, host), PORT))
 }
 
-/// Returns the host that has an address.
+/// Returns the number of the host whose own IP address is `address`.
 pub fn host_at(address: IpAddr) -> Option<usize> {
     match address {
         IpAddr::V4(address) => Some(address.octets()[3].into()),
@@ -68,7 +68,7 @@ pub fn host_at(address: IpAddr) -> Option<usize> {
     }
 }
 
-/// Returns the host that a contact belongs to, and the number of its secret.
+/// Returns the host number and the secret's number that are encoded in `contact`.
 pub fn addressee(contact: &Contact) -> (usize, u64) {
     let host = host_at(contact.address.ip()).unwrap_or(usize::MAX);
     let Secret(secret) = contact.secret;
@@ -77,13 +77,13 @@ pub fn addressee(contact: &Contact) -> (usize, u64) {
     (host, u64::from_le_bytes(number))
 }
 
-/// Returns the machine that a host runs on.
+/// Returns the initial machine id of a host.
 pub const fn machine(host: usize) -> MachineId {
     MachineId(host as u64)
 }
 
-/// Returns the contact of a process: the address of its host, and its secret, which contains this
-/// number.
+/// Returns the contact of a process on `host`: the host's UDP address, and a secret derived from
+/// `number`.
 pub fn contact(host: usize, number: u64) -> Contact {
     let mut secret = [0; 32];
     secret[..8].copy_from_slice(&number.to_le_bytes());
@@ -93,7 +93,7 @@ pub fn contact(host: usize, number: u64) -> Contact {
     }
 }
 
-/// Returns the virtual IP with this last number.
+/// Returns the VIP with this last octet.
 pub const fn virtual_ip(last: u8) -> std::net::IpAddr {
     std::net::IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, last))
 }

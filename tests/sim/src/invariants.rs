@@ -1,76 +1,84 @@
-//! Pure: what must be true at every instant. It is checked from outside, on the kernels and on
-//! Consul's log, and not on what a daemon believes.
+//! Pure: the invariants that must hold at every instant. They are checked against the simulated
+//! kernels and the store's log, not against what a daemon believes.
 //!
-//! - Two hosts never have the address at the same time, whether or not clients reach them.
-//! - While a healthy leader or voter that is not drained reaches the clients and the store, somebody answers them within
-//!   [`answer_bound`], whatever faults last. That time does not run while the lock is held by a daemon whose requests arrive
-//!   and whose answers do not, or during the wait for a leader that a restored store has forgotten. Hosts without heartbeats
-//!   cannot notice a cut port.
-//!   The time begins anew, once, when a host leads on which rtnl or nftables is held. It does not run while a large process,
-//!   which has no watchdog, has the lock and waits for rtnl.
-//! - If nothing else goes wrong, a leader keeps its address while rtnl or nftables is held, and leads on afterwards.
-//! - No host releases the lock or hands it over while its kernel has the address, or may still add it.
-//! - A host that was answered by a holder which its lock does not account for does not lead for a lock-delay.
-//! - No session leads a group after it has sent a release or a handover of its lock.
-//! - No host has the address for longer than its lock-delay after the true sending time of the
-//!   request that last proved its lock, or of the last question that another host has answered by
-//!   vouching for it. A running leader vouches for itself once the store has confirmed a list with no other host.
-//! - Such a list is sent only after a warning, and is never direct.
-//! - No lease lasts until another host may lead by a list of voters that is in force or can still be
-//!   carried out. No host takes the lock as unguarded beside a list that it is not on.
-//! - With the shipped settings, each [`Promise`] is kept in time.
-//! - A process with one group has at most one live session. A second one that nobody renews is allowed if Consul
-//!   created it after the daemon had given up the request, or by carrying out a duplicated request
-//!   twice.
-//! - After the last fault, there is a leader again within [`recovery_bound`], and it stays the
+//! - Two hosts never have the VIP at the same time, whether or not clients can reach them.
+//! - While a healthy, undrained leader or voter can reach the clients and the store, some host
+//!   answers the clients within [`answer_bound`], whatever faults persist. That time is suspended
+//!   while the lock is held by a daemon whose requests arrive but whose responses do not, and
+//!   during the wait for a leader that a restored store has forgotten. Hosts without heartbeats
+//!   cannot detect a dead switch port. The time restarts once when a host on which the rtnl or
+//!   nftables lock is held becomes leader. It is suspended while a process with very many groups,
+//!   which has no watchdog, holds the lock and waits for rtnl.
+//! - Absent other faults, a leader keeps its VIP while the rtnl or nftables lock is held, and
+//!   remains leader afterwards.
+//! - No host releases or hands over the lock while its kernel has the VIP, or may still add it.
+//! - If a host's probe is answered by a VIP holder that the lock's history does not explain, the
+//!   host does not lead for one lock-delay.
+//! - No session leads a group after it has sent a release or a handover of the group's lock.
+//! - No host has the VIP for longer than its lock-delay after the true send time of the request
+//!   that last confirmed its lock, or of the last heartbeat for which a voter vouched. A running
+//!   leader vouches for itself once the store has confirmed a voter list that names only the
 //!   leader.
-//! - If nothing else goes wrong, a leader whose daemon is killed or frozen is replaced within
-//!   [`takeover_bound`]. A broken link between two hosts makes one of them end the session of at
-//!   most one leader. What happens only to a standby makes no host end a leader's session.
-//! - If nothing else goes wrong, a drained host gives up the address, and does not get it while it
-//!   is drained.
-//! - The first leader of a key asks for the lock only after its probes have gone unanswered for as long as the manual says.
-//!   No host has to lead during that time, or while another program has the address.
-//! - If nothing else goes wrong, no host adds the address beside another program's, a prepared host replaces that program at
-//!   once, and only a leader that has skipped its wait gives way to it. Any other overlap with such a program is counted.
-//! - If nothing else goes wrong, a host whose preferred check fails is handed the lock only by a switchover from another such.
-//! - While the store answers within a second, one host with a fence leads within 20 s of a death or a pause, and stays.
-//! - What happens to one of several groups costs no other its leader. In the end, a group uses each live session, and each
-//!   key is locked by a session that its group uses.
+//! - A leader-only voter list is sent only after a warning that the store will lose its quorum, and
+//!   never permits a fast takeover.
+//! - No lease lasts until another host may lead under a voter list that is active or may still be
+//!   committed. No host acquires the lock while ignoring a voter list that does not name it.
+//! - With the default settings, each [`Promise`] is kept in time.
+//! - A process with one group has at most one live session. A second, unrenewed session is allowed
+//!   if Consul created it after the request had timed out, or by executing a duplicated request
+//!   twice.
+//! - After the last fault, a stable leader emerges within [`recovery_bound`].
+//! - Absent other faults, a leader whose daemon is killed or frozen is replaced within
+//!   [`takeover_bound`]. A broken link between two hosts leads to at most one leader being deposed.
+//!   A fault that affects only a standby leads to none being deposed.
+//! - Absent other faults, a drained host gives up the VIP, and does not get it while it is drained.
+//! - The first leader of a key requests the lock only after its probes have gone unanswered for as
+//!   long as the manual specifies. No host has to lead during that time, or while another program
+//!   has the VIP.
+//! - Absent other faults, no host adds the VIP while another program has it, a switchover target
+//!   that has waited in advance replaces that program at once, and only a leader that skipped its
+//!   wait steps down for that program. Any other overlap with such a program is counted.
+//! - Absent other faults, a host whose `prefer` check fails is handed the lock only by a switchover
+//!   from another host whose check fails.
+//! - While the store responds within a second, a host with a fence leads within 20 s of a crash or
+//!   a pause, and remains leader.
+//! - A fault in one of several groups costs no other group its leader. At the end, every live
+//!   session is used by a group, and every locked key is held by a session of its own group.
 //!
-//! There are nine known exceptions. They are no wider than they are written here. If clients reach both hosts, an exception
-//! is not enough: the question to the network must have been unable to show the other host. Each such overlap is counted.
+//! There are nine known exceptions, which apply only exactly as written here. If clients can reach
+//! both hosts, an exception alone is not enough: the new leader's probe for the VIP must also have
+//! been unable to detect the other host. Each such overlap is counted.
 //!
-//! - The two hosts have their locks in different stores.
+//! - The two hosts hold their locks in different stores.
 //! - The lock-delay is below [`STRICT_LOCK_DELAY`], and the daemon is killed or frozen. Then only
-//!   the kernel's own expiry removes the address, up to one whole second plus the kernel's lateness
-//!   after the end of the lease. This excuses two hosts with the address only if something other
-//!   than the end of that daemon has ended the session ([`Cause`]): a liveness check, a TTL or
-//!   another host that no longer hears the daemon must leave the kernel enough time.
-//! - With `--kernel-lease off`, nothing removes the address while the daemon is killed or frozen.
-//! - Lock-delays differ between hosts. The process of the next leader never learnt the lock-delay
-//!   of the last one, which is longer than its own wait, and Consul does not refuse the lock for
-//!   that long. The reason is that somebody deleted the key and no session ended, or that Consul
-//!   forgot the lock-delay. (If a server begins two lock-delays for one key, both end when the
-//!   first of them does. A server that has lagged and becomes raft leader may begin two at the same
-//!   time although the sessions ended far apart.) etcd never refuses the lock, and only a candidate
-//!   entry tells of a lock-delay there. The host that leads too early may also pass the lock on. On etcd,
-//!   this excuses nothing of the time that the last leader has from its voters.
-//! - Consul was restored from a snapshot in which the lock is free or belongs to another host.
-//!   Because of that, a host got the lock, or passed it on, that had not seen the last leader, or whose request was
-//!   sent before the restore. The last leader may go on until its lease ends. If Consul has lost
-//!   everything, or the restored holder's session has ended, that is so only for a leader for whom others vouch: these states
-//!   are waited out.
-//! - Somebody has removed the fence, and the daemon is killed or frozen before it has put it back.
-//!   The address then answers until its lifetime is over.
-//! - A host has no fence, or it was removed and is not back. Its address then outlasts its order while rtnl is held, and for
-//!   the lifetime of a request that has waited for a lock.
-//! - etcd was restored, and the lock has come to an index again that it had before. A host that had
-//!   seen that index then, and no other state since, has taken or freed the lock by it. The last leader
-//!   may go on until its lease ends.
-//! - Somebody has deleted the list of voters together with the lock, the leader has had no proof
-//!   since, and others vouch for it for longer than its lock-delay. No daemon of a host on that list has done so after
-//!   it had read the lock since.
+//!   the expiry of its lifetime removes the VIP, up to one whole second plus the kernel's lateness
+//!   after the lease ends. This excuses a split brain only if the session ended for a reason other
+//!   than that daemon's failure ([`Cause`]): a liveness check, a TTL or a host that misses the
+//!   heartbeats must leave the kernel enough time.
+//! - With `--kernel-lease off`, nothing removes the VIP while the daemon is killed or frozen.
+//! - Lock-delays differ between hosts. The next leader's process never learnt the last leader's
+//!   lock-delay, which is longer than its own wait, and Consul does not refuse the lock for that
+//!   long. This happens if the key was deleted without a session ending, or if Consul forgot the
+//!   lock-delay. (If a server starts two lock-delays for one key, both end when the first one does.
+//!   A lagging server that becomes raft leader may start two at once although the sessions ended
+//!   far apart.) etcd never refuses the lock, and only candidate entries reveal lock-delays there.
+//!   The host that leads too early may also pass the lock on. On etcd, this does not excuse the
+//!   time by which voters extended the last leader's lease.
+//! - Consul was restored from a snapshot in which the lock is free or belongs to another host. As a
+//!   result, the lock was taken or passed on by a host that had not seen the last leader, or whose
+//!   request was sent before the restore. The last leader may keep the VIP until its lease ends. If
+//!   Consul lost all data, or the restored holder's session has ended, all hosts wait one
+//!   lock-delay, so the exception applies only to a leader whose voters have extended its lease.
+//! - Another program removed the fence, and the daemon was killed or frozen before restoring it.
+//!   The VIP then answers until its lifetime expires.
+//! - A host has no fence, or its fence was removed and not restored. Its VIP then outlasts the
+//!   lease while rtnl is held, and for the lifetime set by a request that waited for a kernel lock.
+//! - etcd was restored, and the lock has reached an index that it had before the restore. A host
+//!   that saw that index then, and no other state since, has taken or freed the lock based on it.
+//!   The last leader may keep the VIP until its lease ends.
+//! - The voter list was deleted together with the lock, the leader's lock has not been confirmed
+//!   since, and voters extend its lease beyond its lock-delay. No daemon on that list has vouched
+//!   after reading the lock since the deletion.
 
 mod bounds;
 mod death;
@@ -96,47 +104,45 @@ pub use self::sessions::Sessions;
 pub use self::violation::Violation;
 use crate::world::CountedViolations;
 
-/// How long a daemon that was just started or thawed may need before it can remove the address
-/// itself again.
+/// How long a daemon may need after a start or a freeze until it can remove the VIP itself.
 const COMING_TO: Duration = Duration::from_millis(100);
 
 /// A duration that is longer than any simulation.
 const FOR_EVER: Duration = Duration::from_secs(86_400);
 
-/// What the invariants look at on one host.
+/// The state of one host, as far as the invariants need it.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Seen {
-    /// Whether the kernel has the address.
+    /// Whether the host's kernel has the VIP.
     pub up: bool,
-    /// Since when the kernel has the address, if it has it.
+    /// When the kernel added the VIP; meaningful only if `up` is set.
     pub since: Duration,
-    /// Since when the daemon has been running without a break; `None` if it is not running or
-    /// frozen.
+    /// When the daemon was started or last resumed; `None` if it is not running, or is frozen.
     pub running_since: Option<Duration>,
-    /// When its daemon was last killed or frozen.
+    /// When the host's daemon was last killed or frozen.
     pub gone: Duration,
-    /// The longest lock-delay that the host's last daemon knew of: its own, and those that the store
-    /// has shown it of other hosts.
+    /// The longest lock-delay that the host's last daemon knew of: its own, or one of another host
+    /// that it read from the store.
     pub known_lock_delay: Duration,
-    /// Whether the kernel gets the address with a limited lifetime.
+    /// Whether the VIP is added with a limited lifetime (`kernel-lease`).
     pub kernel_lease: bool,
-    /// Whether the kernel mutes the address where it would remove it too late.
+    /// Whether the host has the nftables fence, which mutes the VIP exactly when the lease ends.
     pub has_fence: bool,
-    /// When the fence would have muted the address, if somebody has removed the fence and the daemon
-    /// was killed or frozen before it had put it back.
+    /// When the fence would have muted the VIP. Set only if another program removed the fence, and
+    /// the daemon was killed or frozen before restoring it.
     pub forsaken_since: Option<Duration>,
-    /// When the lifetime of the address is over at the latest.
+    /// The latest time at which the VIP's lifetime expires.
     pub gone_by: Option<Duration>,
-    /// Whether a busy kernel has kept the address beyond its order, and no working fence mutes it.
+    /// Whether a busy kernel has kept the VIP beyond the lease, with no working fence to mute it.
     pub is_overdue: bool,
-    /// Whether its last lease is from the second store.
+    /// Whether the host got its last lease from the second store, to which hosts are migrated.
     pub is_moved: bool,
 }
 
 impl Seen {
-    /// Returns whether the address only answers because somebody has removed the fence.
+    /// Returns whether the VIP still answers only because another program removed the fence.
     fn is_forsaken(&self, now: Duration) -> bool {
-        // The clock of the host may be slow.
+        // The extra 220 ms are a margin, since the host's clock may be slow.
         let lifetime = Duration::from_millis(1220) + KERNEL_LATENESS;
         self.forsaken_since.is_some_and(|since| {
             since <= now && (now <= since + lifetime || Some(now) <= self.gone_by)
@@ -147,29 +153,31 @@ impl Seen {
 /// Checks the invariants of one group.
 #[derive(Debug)]
 pub struct Invariants {
-    /// How long a host that is no voter waits.
+    /// How long a host that is not on the voter list must wait before it takes the lock.
     unlisted_wait: Duration,
-    /// For each host: when the request was sent whose answer last proved that the host has the
-    /// lock, and the host's lock-delay.
+    /// For each host: the send time of the request that last confirmed its lock, and its
+    /// lock-delay.
     proofs: Vec<(Duration, Duration)>,
-    /// For each host: when the newest question was sent that another host has answered by vouching
-    /// for it.
+    /// For each host: the send time of its newest heartbeat for which a voter vouched, which
+    /// extends the lease.
     vouches: Vec<Duration>,
-    /// When somebody last deleted the trigger key.
+    /// When an operator last deleted the trigger key.
     deleted: Option<Duration>,
-    /// When somebody last deleted the list of voters together with the lock.
+    /// When an operator last deleted the voter list together with the lock.
     list_deleted: Option<Duration>,
-    /// For each host: when the newest read was sent that another host had made before it vouched for this one.
+    /// For each host: the send time of the newest lock read that one of its voters had completed
+    /// before vouching for it.
     read_by_voters: Vec<Duration>,
-    /// When a host last took or freed the lock by an index that etcd had used before.
+    /// When a host last took or freed the lock based on an index that etcd reused after a restore.
     index_reused: Option<Duration>,
-    /// The last leader whose lock another host has taken too early for lack of its lock-delay, and its proof then.
+    /// The last leader that was replaced too early because its successor did not know its
+    /// lock-delay, and the time of that leader's last lock confirmation.
     cut_short: Option<(usize, Duration)>,
     /// When a session that held the trigger key last ended.
     died: Option<Duration>,
     /// The last restore of Consul from a snapshot, if there was one.
     pub restored: Option<Restored>,
-    /// For each host, the last end of a session that held the trigger key.
+    /// For each host: when and why its last lock-holding session ended.
     deaths: Vec<Option<Death>>,
 }
 
@@ -191,53 +199,56 @@ impl Invariants {
         }
     }
 
-    /// Records that an answer has proved to a host that it has the lock. The request was sent at
-    /// `sent`.
+    /// Records that the response to a request sent at `sent` has confirmed that `host` holds the
+    /// lock.
     pub fn proven(&mut self, host: usize, sent: Duration, lock_delay: Duration) {
         self.proofs[host] = self.proofs[host].max((sent, lock_delay));
     }
 
-    /// Returns when the request was sent whose answer last proved that a host has the lock.
+    /// Returns the send time of the request that last confirmed that `host` holds the lock.
     pub fn last_proof(&self, host: usize) -> Duration {
         self.proofs[host].0
     }
 
-    /// Records that another host has vouched for this one, in answer to a question sent at `asked`.
-    /// Returns whether the lease of the host would have been over without such answers.
+    /// Records that a voter has vouched for `host`, replying to a heartbeat sent at `asked`.
+    /// Returns whether the host's lease would have ended without its voters.
     pub fn vouched(&mut self, host: usize, asked: Duration) -> bool {
         self.vouches[host] = self.vouches[host].max(asked);
         let (proof, lock_delay) = self.proofs[host];
         asked > proof + lock_delay && asked < proof + self.unlisted_wait
     }
 
-    /// Records that another host vouches for this one, and when it has sent its last read that was answered.
+    /// Records that a voter vouches for `host`, and that this voter sent its last successful lock
+    /// read at `read`.
     pub fn vouches_after(&mut self, host: usize, read: Duration) {
         self.read_by_voters[host] = self.read_by_voters[host].max(read);
     }
 
-    /// Returns whether the lease that a host has from its last proof is over.
+    /// Returns whether more than one lock-delay has passed since the store last confirmed the lock
+    /// of `host`.
     pub fn is_past_its_proof(&self, now: Duration, host: usize) -> bool {
         let (proof, lock_delay) = self.proofs[host];
         now > proof + lock_delay
     }
 
-    /// Records that somebody deletes the trigger key.
+    /// Records that an operator deletes the trigger key.
     pub const fn deleted(&mut self, now: Duration) {
         self.deleted = Some(now);
     }
 
-    /// Records that somebody deletes the list of voters together with the lock.
+    /// Records that an operator deletes the voter list together with the lock.
     pub const fn list_deleted(&mut self, now: Duration) {
         self.list_deleted = Some(now);
     }
 
-    /// Records that a host takes or frees the lock by an index that etcd had used before.
+    /// Records that a host takes or frees the lock based on an index that etcd reused after a
+    /// restore.
     pub const fn index_reused(&mut self, now: Duration) {
         self.index_reused = Some(now);
     }
 
-    /// Records that another host has the address beside this one, because it did not know this one's lock-delay. Whoever gets
-    /// the lock from that host goes by its word.
+    /// Records that another host added the VIP too early because it did not know the lock-delay of
+    /// `host`. Later leaders that get the lock from that other host are excused too.
     pub fn cut_short(&mut self, host: usize) {
         self.cut_short = Some((host, self.last_proof(host)));
     }
@@ -248,7 +259,8 @@ impl Invariants {
         self.deaths[host] = Some(Death { at: now, cause });
     }
 
-    /// Checks the kernels of all hosts. What is true now has been true since the last check.
+    /// Checks for split brain and for a VIP without a lease. The state in `hosts` must have been
+    /// unchanged since the last check.
     ///
     /// # Errors
     ///
@@ -274,7 +286,8 @@ impl Invariants {
             if let Some(other) = holder.replace(host) {
                 let late = |host: usize| {
                     let (end, excuse) = self.lease(now, host, &hosts[host]);
-                    // Nobody may vouch for it although it was asked to.
+                    // The lease may end one lock-delay after the last confirmation, because the
+                    // voters' replies may not have extended it.
                     let (proof, lock_delay) = self.proofs[host];
                     !excuse.is_zero()
                         && now > proof + lock_delay
@@ -304,8 +317,8 @@ impl Invariants {
         Ok(excused)
     }
 
-    /// Returns whether a host's session ended only because its daemon did. In that case, the
-    /// session lasted long enough for the kernel to remove the address.
+    /// Returns whether the host's session ended only because its daemon was killed or frozen. Such
+    /// a session must last long enough for the kernel to expire the VIP.
     fn had_its_time(&self, host: usize, seen: &Seen) -> bool {
         let (proof, _) = self.proofs[host];
         seen.kernel_lease
@@ -313,14 +326,15 @@ impl Invariants {
                 .is_some_and(|death| death.at >= proof && death.is_of_the_daemon(seen.gone))
     }
 
-    /// Returns what orders two holders, the elder first. It goes by the proofs: a leader that has lost the lock may lose the
-    /// address for a moment, and so be the one that has added it last.
+    /// Returns a sort key that puts the older of two VIP holders first. It compares lock
+    /// confirmations first, because the old leader may briefly lose the VIP and so be the last to
+    /// add it.
     pub fn seniority(&self, host: usize, seen: &Seen) -> (Duration, Duration) {
         (self.last_proof(host), seen.since)
     }
 
-    /// Returns the exception that applies if the younger of two holders could not know how long the
-    /// lease of the elder lasts.
+    /// Returns the exception that applies if the newer of two VIP holders could not know how long
+    /// the older one's lease lasts.
     fn was_not_told(
         &self,
         now: Duration,
@@ -365,8 +379,8 @@ impl Invariants {
         }
     }
 
-    /// Returns when a host's lease ends, and how much later the kernel may remove the address by
-    /// itself.
+    /// Returns when a host's lease ends, and how much longer the VIP may stay if only the kernel
+    /// can remove it.
     fn lease(&self, now: Duration, host: usize, seen: &Seen) -> (Duration, Duration) {
         let (_, lock_delay) = self.proofs[host];
         let alone = seen
@@ -385,43 +399,46 @@ impl Invariants {
     /// Returns when a host's lease ends at the latest.
     pub fn lease_end(&self, host: usize) -> Duration {
         let (proof, lock_delay) = self.proofs[host];
-        // A leader that others vouch for may act for longer, but not for ever.
+        // Voters extend a leader's lease, but only up to `unlisted_wait` after the last
+        // confirmation.
         let vouched = (self.vouches[host] + lock_delay).min(proof + self.unlisted_wait);
         vouched.max(proof + lock_delay)
     }
 }
 
-/// Which documented exception has occurred.
+/// The documented exception that explains why two hosts have the VIP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Excused {
-    /// None.
+    /// No exception was needed.
     Nothing,
-    /// Two hosts have the address. On one of them, only the kernel's own expiry can remove it, and
+    /// Two hosts have the VIP. On one of them only the expiry of its lifetime can remove it, and
     /// the lock-delay is below [`STRICT_LOCK_DELAY`].
     KernelAlone,
-    /// Two hosts have the address, one of them without a lifetime and without a running daemon.
+    /// Two hosts have the VIP. On one of them it has no lifetime, and no daemon is running.
     NoKernelLease,
-    /// Two hosts have the address after the key was deleted by hand, while lock-delays differ.
+    /// Two hosts with different lock-delays have the VIP after the trigger key was deleted
+    /// manually.
     LockDelayUnknown,
-    /// Two hosts have the address after Consul forgot a lock-delay, while lock-delays differ.
+    /// Two hosts with different lock-delays have the VIP after Consul forgot a lock-delay.
     LockDelayForgotten,
-    /// Two hosts have the address after Consul was restored from a snapshot, or has lost everything.
+    /// Two hosts have the VIP after the store was restored from a snapshot, or lost all data.
     Restored,
-    /// Two hosts have the address after a restored etcd has come to an index for the second time.
+    /// Two hosts have the VIP after a restored etcd reused a lock index.
     IndexReused,
-    /// Two hosts have the address after the list of voters was deleted together with the lock.
+    /// Two hosts have the VIP after the voter list was deleted together with the lock.
     ListDeleted,
-    /// Two hosts answer after somebody has removed the fence of one whose daemon was then killed or
-    /// frozen.
+    /// Two hosts answer for the VIP. On one of them the fence was removed, and the daemon was then
+    /// killed or frozen.
     FenceRemoved,
-    /// Two hosts answer because rtnl is or was held on one that has no working fence.
+    /// Two hosts answer for the VIP because the kernel's rtnl lock is or was held on one that has
+    /// no working fence.
     KernelBusy,
-    /// Two hosts have the address, and their locks are in different stores.
+    /// Two hosts have the VIP, and hold their locks in different stores.
     TwoStores,
 }
 
 impl Excused {
-    /// Returns the cause, in words.
+    /// Returns a short name of the exception, for reports.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Nothing => "nothing",

@@ -1,18 +1,17 @@
-//! Pure: a model of one host's kernel, limited to one address with a lifetime.
+//! Pure: a model of one host's kernel, limited to one VIP with a lifetime.
 //!
 //! The bounds were measured on Linux: a lifetime of N whole seconds ends between 20 ms early and
-//! 1.3 s late, for N up to 15. Adding an address fails if it is already there. Refreshing an
-//! address that has gone adds it again, as kernels before Linux 4.1 do: the safety argument does
-//! not depend on the kernel refusing that.
+//! 1.3 s late, for N up to 15. Adding an address fails if it already exists. Refreshing an expired
+//! address adds it again, as kernels before Linux 4.1 do: the safety argument does not depend on
+//! the kernel refusing that.
 //!
-//! While something holds rtnl, the kernel neither expires the address nor carries out a [`Request`]. The [`Fence`] waits for
-//! no lock to mute or renew it. What the daemon does with the fence around each step is modelled here too, for electors and
-//! followers alike.
+//! While the rtnl lock is held, the kernel neither expires the VIP nor carries out a [`Request`].
+//! The [`Fence`] needs no lock to mute the VIP or to be renewed. The daemon's handling of the fence
+//! around each step is modelled here too, for both electors and followers.
 //!
-//! The model leaves out a process that is stopped after it has looked at the lease and before the
-//! kernel receives the request that follows. In that case, the address is up for one netlink round
-//! trip after the process goes on, until the process has looked at the lease again. This is hazard H2
-//! of `docs/design/safety.md`.
+//! The model omits a process that is paused between checking its lease and sending the netlink
+//! request. In that case the VIP is up for one netlink round trip after the process resumes, until
+//! the process checks the lease again. This is hazard H2 of `docs/design/safety.md`.
 
 mod fence;
 mod rules;
@@ -35,57 +34,58 @@ use crate::clock::Clock;
 const EARLY: Duration = Duration::from_millis(20);
 const LATE: Duration = Duration::from_millis(1300);
 
-/// The prefix length of the address.
+/// The prefix length of the VIP.
 const PREFIX: u8 = 32;
 
-/// How long after its lease the fence forgets an address if [`KernelRule::MuteUntilGone`] is broken.
+/// How long after the lease's end the fence stops muting a VIP if [`KernelRule::MuteUntilGone`] is
+/// disabled.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(3);
 
-/// How long a daemon may need to remove its addresses once rtnl is free.
+/// How long a daemon may need to remove its VIPs once the rtnl lock is released.
 const CATCHING_UP: Duration = Duration::from_millis(100);
 
-/// An interface and the address on it.
+/// A simulated network interface with its VIP.
 #[derive(Clone, Debug, Default)]
 pub struct Kernel {
     address: Option<Address>,
     /// How many active faults keep the interface down.
     pub down: u32,
-    /// Whether another program has added the address too, with the prefix of its network.
+    /// Whether another program has also added the VIP, with the network's prefix length.
     pub(crate) has_foreign_address: bool,
-    /// The fence of the address.
+    /// The nftables fence, which mutes the VIP when the lease ends.
     pub fence: Fence,
-    /// The settings of the last daemon.
+    /// The settings of the daemon that was started last.
     pub setup: Setup,
-    /// Until when the daemon has last ordered the address, in true time.
+    /// The end of the lease that the daemon last set for the VIP, in true time.
     ordered_until: Duration,
     is_rtnl_held: bool,
-    /// When a daemon has had the time to do what rtnl has held up.
+    /// When a daemon will have finished the work that was blocked by the rtnl lock.
     caught_up_at: Duration,
     changes: u64,
 }
 
-/// How a daemon uses its kernel.
+/// The daemon settings that affect the kernel model.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Setup {
-    /// Whether it has a fence.
+    /// Whether the daemon uses the nftables fence.
     pub has_fence: bool,
-    /// Its `address-lifetime` in seconds; 0 if it has none.
+    /// The option `address-lifetime` in seconds; 0 if it is not set.
     pub address_lifetime: u64,
-    /// The broken rule, if any.
+    /// The rule that the simulation deliberately disables, if any.
     pub broken: Option<KernelRule>,
-    /// Whether its reports leave out that another program has the address, too.
+    /// Whether the kernel's reports omit that another program also has the VIP.
     pub hides_copy: bool,
 }
 
-/// A change of the address, which needs rtnl.
+/// A netlink request that adds, refreshes or removes the VIP. It needs the rtnl lock.
 #[derive(Clone, Copy, Debug)]
 pub struct Request {
     step: Step,
-    /// The lifetime in seconds, unless it is unlimited.
+    /// The VIP's lifetime in seconds; `None` means unlimited.
     seconds: Option<u64>,
-    /// Whether `address-lifetime` has made it longer.
+    /// Whether `address-lifetime` has lengthened the lifetime.
     is_lengthened: bool,
-    /// Whether it may outlast the lease, so that only the fence ends the address in time.
+    /// Whether the lifetime may outlast the lease, so that only the fence mutes the VIP in time.
     needs_fence: bool,
     is_late: bool,
 }
@@ -103,15 +103,16 @@ pub struct Expiry {
 struct Address {
     token: u64,
     since: Duration,
-    /// The request that has set its lifetime, and when that ends if the kernel is on time.
+    /// The request that set the VIP's lifetime. `ends` is when the lifetime ends if the kernel is
+    /// punctual.
     request: Request,
     ends: Option<Duration>,
-    /// Whether its expiry waits for rtnl.
+    /// Whether the lifetime has ended, but the removal is waiting for the rtnl lock.
     is_expired: bool,
 }
 
 impl Request {
-    /// Returns the same request after it has waited for a lock.
+    /// Returns this request, flagged as having waited for a kernel lock.
     #[must_use]
     pub const fn late(self) -> Self {
         Self {
@@ -120,12 +121,12 @@ impl Request {
         }
     }
 
-    /// Returns the step that it is for.
+    /// Returns the reconciler step that this request carries out.
     pub const fn step(&self) -> Step {
         self.step
     }
 
-    /// Returns the name under which it is counted if it has waited for rtnl.
+    /// Returns the name of the statistics counter for such requests that waited for the rtnl lock.
     pub const fn late_name(&self) -> &'static str {
         match self.step {
             Step::Add { .. } => "adds that waited for rtnl",
@@ -136,12 +137,12 @@ impl Request {
 }
 
 impl Kernel {
-    /// Returns whether the address is on the interface, mute or not.
+    /// Returns whether the VIP is on the interface, muted or not.
     pub const fn is_present(&self) -> bool {
         self.address.is_some()
     }
 
-    /// Returns since when the address has been up, if it is up and not muted at `now`.
+    /// Returns when the VIP was added, or `None` if it is absent or muted at `now`.
     pub fn answers_since(&self, now: Duration) -> Option<Duration> {
         let (since, Fence { entry, end, .. }) = (self.address.as_ref()?.since, self.fence);
         let is_mute = entry == Entry::Present
@@ -150,20 +151,21 @@ impl Kernel {
         (!is_mute).then_some(since)
     }
 
-    /// Returns when the fence would have muted an address that needs it, if somebody has removed it and the daemon
-    /// was killed or frozen before it had put it back.
+    /// Returns when the fence would have muted the VIP. Returns `None` unless the VIP depends on
+    /// the fence, another program removed the fence, and the daemon was killed or frozen before
+    /// restoring it.
     pub fn forsaken_since(&self) -> Option<Duration> {
         let needs_fence = self.address?.request.needs_fence;
         (needs_fence && self.fence.entry == Entry::Forsaken).then_some(self.fence.end)
     }
 
-    /// Returns when a kernel that is not busy has removed the address at the latest.
+    /// Returns the latest time at which the kernel expires the VIP, provided that rtnl is free.
     pub fn gone_by(&self) -> Option<Duration> {
         Some(self.address?.ends? + LATE)
     }
 
-    /// Returns whether hazard H25 applies: the address is no longer ordered and has no working fence, and either rtnl is held,
-    /// or its lifetime has begun late.
+    /// Returns whether hazard H25 applies: the lease has ended, no working fence mutes the VIP, and
+    /// either rtnl is held or the VIP's lifetime began late.
     pub fn is_overdue(&self, now: Duration) -> bool {
         let Some(address) = &self.address else {
             return false;
@@ -176,7 +178,8 @@ impl Kernel {
             && (self.is_rtnl_held || now < self.caught_up_at || is_late)
     }
 
-    /// Records the start of a daemon with a fence after one without. The address that it finds is not behind that.
+    /// Records that a daemon with a fence starts. If the previous daemon had none, a VIP that it
+    /// left behind is not covered by the new fence.
     pub const fn get_fence(&mut self) {
         if !self.setup.has_fence && self.is_present() {
             self.fence.entry = Entry::Removed;
@@ -184,7 +187,7 @@ impl Kernel {
         self.setup.has_fence = true;
     }
 
-    /// Gives the fence the end of a new order.
+    /// Updates the fence's deadline from a new desired VIP state.
     pub fn follow(&mut self, now: Duration, order: &VipOrder, clock: &Clock) {
         let Some(end) = mute_at(order) else { return };
         self.ordered_until = clock.when(end).max(self.ordered_until.min(now));
@@ -194,7 +197,8 @@ impl Kernel {
         }
     }
 
-    /// Returns what a netlink dump would show. A daemon that sees the address gone takes it out of the fence.
+    /// Returns what a netlink dump would show. If the VIP is gone, also removes it from the fence,
+    /// as the daemon does.
     pub fn observe(&mut self) -> Observed {
         if !self.is_present() {
             self.fence.entry = Entry::Absent;
@@ -228,7 +232,8 @@ impl Kernel {
         matches!(step, Step::Add { lifetime, .. } if self.fences(lifetime))
     }
 
-    /// Puts the address behind the fence for a step that `order` has planned. Returns the request, if the step needs one.
+    /// Adds the VIP to the fence before a `step` that was planned for the desired state `order`.
+    /// Returns the netlink request, if the step needs one.
     pub fn prepare(
         &mut self,
         now: Duration,
@@ -272,7 +277,7 @@ impl Kernel {
         request.seconds = Some(if request.is_lengthened { long } else { usual });
         request.needs_fence =
             request.is_lengthened || matches!(lifetime, KernelLifetime::MutedAt(_));
-        // A long lifetime is renewed when half of it is over.
+        // A long lifetime is refreshed only when half of it has passed.
         let lasts = |it: Address| it.ends > Some(now + Duration::from_secs(usual.max(long / 2)));
         let is_spared = request.is_lengthened
             && matches!(step, Step::Refresh { .. })
@@ -280,7 +285,8 @@ impl Kernel {
         (!is_spared).then_some(request)
     }
 
-    /// Returns the request by which a daemon that has lost its fence takes back what `address-lifetime` has added.
+    /// Returns the request by which a daemon that has lost its fence shortens the VIP's lifetime,
+    /// or `None` if `address-lifetime` has not lengthened it.
     pub fn shortening(&self, now: Duration) -> Option<Request> {
         let last = self.address.filter(|it| it.request.is_lengthened)?.request;
         let seconds = muted_lifetime(self.ordered_until.saturating_sub(now));
@@ -336,13 +342,13 @@ impl Kernel {
         Ok(at.map(|at| Expiry { token, at }))
     }
 
-    /// Removes the address, and returns whether it was there.
+    /// Removes the VIP, and returns whether it was present.
     pub fn remove(&mut self) -> bool {
         self.address.take().is_some()
     }
 
-    /// Removes the address at the end of the lifetime that `token` identifies, unless another
-    /// lifetime was set since or rtnl is held. Returns whether it did.
+    /// Expires the lifetime that `token` identifies, and returns whether the VIP was removed. The
+    /// VIP stays if it has been refreshed since, or if rtnl is held.
     pub fn expire(&mut self, token: u64) -> bool {
         let Some(address) = self.address.as_mut().filter(|it| it.token == token) else {
             return false;
@@ -351,7 +357,7 @@ impl Kernel {
         !self.is_rtnl_held && self.remove()
     }
 
-    /// Records that something holds rtnl.
+    /// Records that another task holds the rtnl lock.
     pub const fn hold_rtnl(&mut self) {
         self.is_rtnl_held = true;
     }

@@ -1,15 +1,15 @@
-//! A deterministic simulation of whole clusters. It runs the shipped state machines without any
-//! real machine, and a seed decides everything that happens to them.
+//! A deterministic simulation of whole clusters. It runs the production state machines without real
+//! hosts, and a seed decides everything that happens to them.
 //!
-//! The module [`store`] is a model of one Consul server, and [`etcd`] one of a member of etcd. The
-//! tests in `tests/consul` and `tests/etcd` check that they answer as the real ones do. A
-//! [`replica`] is either. The simulation adds the cluster of servers, the network, hosts with skewed
-//! clocks and model kernels, and on each host the *shipped* machines, reconcilers and transactions,
-//! and the code by which the groups of a process share their requests.
+//! The module [`store`] models one Consul server, and [`etcd`] one etcd member. The tests in
+//! `tests/consul` and `tests/etcd` check that the models respond as the real stores do. A
+//! [`replica`] wraps either model. The simulation adds the server cluster, the network, and hosts
+//! with skewed clocks and model kernels. Each host runs the *production* state machines,
+//! reconcilers, transactions and request batching.
 //!
-//! A seed determines which faults hit which host and when ([`schedule::Schedule::draw`]).
-//! [`world`] runs this schedule, and [`invariants`] checks what must always hold. It
-//! is a [`simulation::Simulation`], which [`sweep`] runs for many seeds and [`shrink`] reduces.
+//! A seed determines which faults hit which host and when ([`schedule::Schedule::draw`]). [`world`]
+//! runs this schedule, and [`invariants`] checks what must always hold. Together they form a
+//! [`simulation::Simulation`], which [`sweep`] runs for many seeds and [`shrink`] minimises.
 
 mod agenda;
 pub mod change;

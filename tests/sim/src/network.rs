@@ -26,10 +26,10 @@ pub const LATEST: Duration = Duration::from_secs(8);
 #[derive(Debug, Default)]
 pub struct Network {
     cuts: [[u32; NODES]; NODES],
-    /// How many active faults stop the datagrams from one daemon to another, and nothing else.
+    /// For each pair of daemons: how many active faults block only their datagrams.
     peers: [[u32; NODES]; NODES],
-    /// How many active faults have removed each node's port from the network of the address. Consul
-    /// has a network of its own.
+    /// For each node: how many active faults have disconnected its port on the VIP's network. The
+    /// store has a separate network.
     ports: [u32; NODES],
     /// How many active faults cut each node off from all other machines, in one direction or both.
     isolated: [u32; NODES],
@@ -37,16 +37,17 @@ pub struct Network {
     pub replays: u32,
     /// How many active faults lose or delay transactions.
     pub slow_writes: u32,
-    /// How long each request to the store and each answer takes, if a fault slows the store down.
+    /// The delay ranges for store requests and for responses, while a fault slows the store down.
     pub slow_store: Option<[RangeInclusive<Duration>; 2]>,
-    /// How many active faults stop the messages from a daemon to its agent, and those back.
+    /// For each node: how many active faults block messages from the daemon to its agent, and from
+    /// the agent to the daemon.
     local: [[u32; 2]; NODES],
     weather: Vec<(usize, NetworkConditions)>,
     /// Whether messages are lost, late or duplicated only by faults.
     calm: bool,
-    /// Whether datagrams take the store's network.
+    /// Whether datagrams travel over the store's network instead of the VIP's.
     pub has_heartbeat_network: bool,
-    /// In which direction a cut port loses its frames, if not in both.
+    /// The direction in which a failed switch port drops frames; `None` means both.
     pub one_way_ports: Option<Ways>,
 }
 
@@ -69,7 +70,7 @@ impl Network {
         self.weather.is_empty() && self.slow_writes == 0 && self.slow_store.is_none()
     }
 
-    /// Draws how long a slow store holds a request back, or with `is_answer` its answer.
+    /// Draws the delay that a slow store adds to a request, or with `is_answer` to a response.
     pub fn store_delay(&self, is_answer: bool, draw: &mut Rng) -> Duration {
         self.slow_store.as_ref().map_or(Duration::ZERO, |ways| {
             let (least, most) = ways[usize::from(is_answer)].clone().into_inner();
@@ -109,12 +110,12 @@ impl Network {
             && (self.has_heartbeat_network || self.ports_pass(from, to))
     }
 
-    /// Returns whether two nodes reach each other on the network of the address.
+    /// Returns whether two nodes reach each other on the VIP's network.
     pub fn sees(&self, a: usize, b: usize) -> bool {
         self.overhears(a, b) && self.overhears(b, a)
     }
 
-    /// Returns whether a node receives the frames of another on that network.
+    /// Returns whether `node` receives the frames of `other` on the VIP's network.
     pub fn overhears(&self, node: usize, other: usize) -> bool {
         self.passes(other, node) && self.ports_pass(other, node)
     }
@@ -130,18 +131,18 @@ impl Network {
         cut(&mut self.cuts, a, b, ways, heal);
     }
 
-    /// Does the same only to the datagrams between the daemons of two nodes.
+    /// Blocks only the datagrams between the daemons of two nodes, or with `heal` unblocks them.
     pub fn cut_peers(&mut self, a: usize, b: usize, ways: Ways, heal: bool) {
         cut(&mut self.peers, a, b, ways, heal);
     }
 
-    /// Cuts a node off from all others and from the clients, or with `heal` ends that.
+    /// Cuts a node off from all other nodes and from the clients, or with `heal` reconnects it.
     pub fn isolate(&mut self, node: usize, ways: Ways, heal: bool) {
         count(&mut self.isolated[node], true, heal);
         (0..NODES).for_each(|other| self.cut(node, other, ways, heal));
     }
 
-    /// Removes a node's port from the network of the address, or with `heal` puts it back.
+    /// Disconnects a node from the VIP's network, or with `heal` reconnects it.
     pub const fn cut_port(&mut self, node: usize, heal: bool) {
         count(&mut self.ports[node], true, heal);
     }

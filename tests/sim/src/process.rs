@@ -1,4 +1,4 @@
-//! Pure: one run of the daemon: what its groups have in common.
+//! Pure: the state of one simulated daemon process that its groups share.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
@@ -19,38 +19,40 @@ pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// A running daemon.
 #[derive(Debug)]
 pub struct Process {
-    /// A number that is unique in a simulation.
+    /// Identifies the process; unique within a simulation.
     pub number: u64,
-    /// A number that tells the secrets apart by which others know this process. One that is started
-    /// again keeps the secret.
+    /// The number of the secret that authenticates datagrams to this process. A restarted daemon
+    /// keeps the secret.
     pub secret: u64,
-    /// The configuration that it was started with.
+    /// The configuration that the process was started with.
     pub plan: HostPlan,
-    /// Makes requests of all calls but watches.
+    /// Batches all store calls of the process's groups, except watches, into requests.
     pub sharing: Sharing,
-    /// Whether that may have requests to send.
+    /// Whether `sharing` may have requests ready to send.
     pub may_send: bool,
-    /// The group of each id that it has ever used.
+    /// Maps each local group id that the process has ever used to the group's number.
     pub groups: BTreeMap<LocalGroupId, usize>,
-    /// When groups of it have ended.
+    /// The times at which groups of this process ended.
     pub departures: Vec<Duration>,
-    /// The id of the cluster that has answered it first. It takes no answer from another one.
+    /// The id of the first store cluster that responded. The process rejects responses from any
+    /// other cluster.
     pub cluster: Option<u64>,
-    /// Requests without an answer.
+    /// The store requests that are awaiting a response.
     pub pending: Vec<Rc<Request>>,
-    /// The results that it has not handled yet, one for each part of their request.
+    /// Responses that the process has not handled yet, with one result for each part of the
+    /// request.
     pub inbox: VecDeque<(Rc<Request>, Vec<Outcome>)>,
-    /// The judge of the check of `--check-id`, once the agent was asked about it.
+    /// Evaluates the Consul check of `--check-id`; `None` until the agent is first queried.
     pub judge: Option<CheckJudge>,
-    /// What that check says about the health of the host.
+    /// The host's health according to the check of `--check-id`.
     pub checked: Health,
-    /// Whether the agent has last shown that check as warning.
+    /// Whether the agent last reported the check of `--check-id` in the warning state.
     pub has_warning: bool,
-    /// Whether it was told to stop.
+    /// Whether the process has been asked to stop.
     pub is_stopping: bool,
-    /// When its drivers wake up next, if that is scheduled.
+    /// When the process's drivers wake up next, if a wake-up is scheduled.
     pub wake: Option<Duration>,
-    /// How many active faults freeze it.
+    /// The number of active faults that keep the process frozen.
     pub frozen: u32,
 }
 
@@ -80,15 +82,15 @@ impl Process {
         }
     }
 
-    /// Stops waiting for the answer to a request. Returns whether it did wait.
+    /// Removes `request` from the pending requests, and returns whether it was pending.
     pub fn settle(&mut self, request: &Rc<Request>) -> bool {
         let place = self.pending.iter().position(|it| Rc::ptr_eq(it, request));
         place.map(|place| self.pending.remove(place)).is_some()
     }
 }
 
-/// Returns what the previous process left, as `runtime::session` judges its note. `same_terms` says
-/// whether that process ran in the same boot and with the same settings.
+/// Converts the previous process's session record into a `PreviousSession`, as `runtime::session`
+/// does. `same_terms` is whether that process ran in the same boot and with the same settings.
 pub(crate) fn previous_session(note: SessionRecord, same_terms: bool) -> PreviousSession {
     match note {
         SessionRecord::Nothing => PreviousSession::Nothing,

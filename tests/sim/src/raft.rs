@@ -1,8 +1,9 @@
-//! Pure: the servers of the store. They share one log, and each has applied its own part of it.
+//! Pure: the simulated raft cluster. Its servers share one log, and each has applied a prefix of
+//! it.
 //!
-//! A deposed leader that does not yet know that it is deposed still gives the answers that a leader
-//! gives from its own memory: default reads and renewals. It gives no answer that needs a majority:
-//! consistent reads and writes.
+//! A deposed raft leader that has not noticed yet still answers default reads and session renewals
+//! from its own memory. It does not answer requests that need a majority: consistent reads and
+//! writes.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -15,15 +16,15 @@ use crate::replica::{Command, Replica};
 use crate::request::Request;
 use crate::store::Timers;
 
-/// The number of servers, whatever the number of hosts. The first hosts have one each.
+/// The number of store servers, regardless of the number of hosts. Server N runs on host N.
 pub const SERVERS: usize = 3;
 
 /// The servers, and the log that they have agreed on.
 #[derive(Debug)]
 pub struct Cluster {
-    /// Its id. etcd gets another one if it is restored with a new token.
+    /// The cluster id. etcd gets a new one if it is restored with a new cluster token.
     pub id: u64,
-    /// The id that it has after the next restore.
+    /// The cluster id that applies after the next restore.
     pub next_id: u64,
     /// The servers, each with its own part of the log applied.
     pub servers: Vec<Server>,
@@ -33,7 +34,8 @@ pub struct Cluster {
     pub leader: Option<usize>,
     /// The raft term, which rises with every new leader.
     pub term: u64,
-    /// The first term after all data was lost. What was proposed before is lost, too.
+    /// The first raft term after the last data loss or etcd restore. Proposals from earlier terms
+    /// are dropped.
     pub first_term: u64,
     /// Whether an election is under way.
     pub electing: bool,
@@ -51,17 +53,17 @@ pub struct Cluster {
 pub struct Server {
     /// The state after all commands that the server has applied.
     pub store: Replica,
-    /// How many commands of the log it has applied.
+    /// The number of log entries that the server has applied.
     pub applied: usize,
-    /// The clock of its host, by which it measures lock-delays and TTLs.
+    /// The host's clock, by which the server measures lock-delays and TTLs.
     pub clock: Clock,
     /// The timers for session TTLs, which only a leader uses.
     pub timers: Timers,
-    /// When it checks the timers next, if that is scheduled.
+    /// When the server next checks its TTL timers, if a check is scheduled.
     pub ttl_wake: Option<Duration>,
-    /// Until when it believes that it leads, although another server does.
+    /// Until when the server wrongly believes that it is still the raft leader.
     pub believes_until: Duration,
-    /// How many active faults make it apply commands late.
+    /// The number of active faults that make the server apply commands late.
     pub lags: u32,
     /// The blocking reads that wait on this server.
     pub watches: Vec<Watch>,
@@ -76,18 +78,18 @@ pub struct Watch {
     pub index: u64,
 }
 
-/// A command on its way through the log.
+/// A command that has been proposed but not yet committed.
 #[derive(Clone, Debug)]
 pub struct Proposal {
     /// The server that accepted the command as leader.
     pub server: usize,
-    /// The raft term in which it did.
+    /// The raft term in which the command was proposed.
     pub term: u64,
     /// The command.
     pub command: Command,
-    /// The request that waits for the result, if there is one.
+    /// The daemon's request that awaits the result, if any.
     pub request: Option<Rc<Request>>,
-    /// The results of the parts of that request before the one that this command is for.
+    /// The results of the earlier parts of `request`.
     pub earlier: Vec<Outcome>,
 }
 
@@ -128,8 +130,8 @@ impl Cluster {
         &newest.unwrap_or(&self.servers[0]).store
     }
 
-    /// Lets all servers apply a command after which they all start again, and drops what was under
-    /// way between them.
+    /// Restarts the cluster after a data loss or an etcd restore: all servers apply the whole log,
+    /// and pending proposals and watches are dropped.
     pub fn begin_anew(&mut self, now: Duration) {
         self.first_term = self.term + 1;
         self.unreplicated.clear();

@@ -1,4 +1,4 @@
-//! Pure: how one server answers the reads of a group, and the blocking ones among them.
+//! Pure: how one store server answers a group's reads and watches.
 
 use std::time::Duration;
 
@@ -17,12 +17,13 @@ pub(crate) fn answer(store: &Replica, key: &str, call: &Call) -> Answer {
     }
 }
 
-/// Returns whether a watch that has seen this index is answered at once.
+/// Returns whether the watched keys have changed since the index `seen`, so that the watch is
+/// answered at once.
 pub(crate) fn has_news(store: &Replica, key: &str, watch: &Call, seen: u64) -> bool {
     index(store, key, watch) > seen
 }
 
-/// Returns the index of the keys that a watch is for.
+/// Returns the current index of the keys that `watch` covers.
 pub(crate) fn index(store: &Replica, key: &str, watch: &Call) -> u64 {
     match is_below(watch) {
         true => store.index_of_group(key),

@@ -1,5 +1,5 @@
-//! Pure: one server of either store, as the simulations see it. Only this file and [`change`](crate::change) know what
-//! the keys of a lock are like in each.
+//! Pure: a common interface to the models of a Consul server and an etcd member. Only this file and
+//! [`change`](crate::change) know how each store represents a lock.
 
 use std::fmt;
 use std::time::Duration;
@@ -20,13 +20,13 @@ use vip_store::etcd::txn::{Compare, NO_LEASE, Op, Txn};
 use crate::etcd::{self, Refusal};
 use crate::store::{self, Reply, Session, Timers, Write};
 
-/// The revision of an etcd that others have used for long.
+/// The initial revision of an etcd that other programs have long been using.
 const IN_USE: u64 = 10_000;
 
-/// How often etcd's raft leader looks for leases that are over.
+/// How often etcd's raft leader checks for expired leases.
 const LEASE_PACE: Duration = Duration::from_millis(500);
 
-/// What a new raft leader of etcd adds to every lease: its election timeout.
+/// The time that a new etcd raft leader adds to every lease, which is its election timeout.
 const NEW_LEADERS_GRACE: Duration = Duration::from_secs(1);
 
 /// The state of one server.
@@ -41,24 +41,27 @@ pub enum Replica {
 /// A change that goes through the raft log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
-    /// What only Consul knows.
+    /// A command specific to Consul.
     Consul(store::Command),
-    /// What only etcd knows.
+    /// A command specific to etcd.
     Etcd(etcd::Command),
     /// Ends a session, if it still lives.
     EndSession(SessionId),
-    /// Writes a key as an operator does. On Consul, its holder stays and its flags go. On etcd, its lease goes.
+    /// Writes a key as an operator would. On Consul, the key keeps its holder and loses its flags.
+    /// On etcd, it is detached from its lease.
     Put(String, String),
     /// Deletes a key, if it is there.
     Delete(String),
-    /// Restores a snapshot. Consul's index goes on. etcd's revision goes back, and is used again.
+    /// Restores a snapshot. Consul's index keeps rising, whereas etcd's revision goes back, so that
+    /// revisions are reused.
     Restore(Box<Replica>),
-    /// Loses everything, and counts from the beginning.
+    /// Deletes all data, and resets the index or revision.
     LoseData,
 }
 
 impl Command {
-    /// Returns the command that creates a session. `number` is used for no other.
+    /// Returns the command that creates a session. `number` must be unique, since it becomes the
+    /// session's id.
     pub fn create(kind: StoreKind, session: Session, number: u64) -> Self {
         match kind {
             StoreKind::Consul => {
@@ -72,7 +75,7 @@ impl Command {
         }
     }
 
-    /// Returns the session that this creates, if it creates one.
+    /// Returns the id of the session that this command creates, if any.
     pub fn created(&self) -> Option<SessionId> {
         if let Self::Consul(store::Command::CreateSession { id, .. }) = self {
             Some(id.clone())
@@ -91,7 +94,7 @@ impl Command {
         )
     }
 
-    /// Returns whether an etcd without space refuses this.
+    /// Returns whether etcd rejects this command when its storage quota is exhausted.
     pub fn needs_space(&self) -> bool {
         match self {
             Self::Etcd(command) => command.needs_space(),
@@ -147,8 +150,8 @@ impl Replica {
         }
     }
 
-    /// Returns a server of a cluster that has been used by others for long. So if it loses everything, it takes long until
-    /// it has counted as far again.
+    /// Returns a server whose index is already high, as in a long-used cluster. After a data loss,
+    /// the index then takes long to reach its old value.
     pub fn in_use(kind: StoreKind) -> Self {
         match kind {
             StoreKind::Consul => Self::Consul(store::Store::in_use()),
@@ -201,7 +204,7 @@ impl Replica {
         }
     }
 
-    /// Returns what the client reads of the lock with this trigger key.
+    /// Returns the result of reading the lock with the trigger key `key`.
     pub fn lock(&self, key: &str) -> LockRead {
         match self {
             Self::Consul(store) => store.read(key).lock(key),
@@ -222,7 +225,7 @@ impl Replica {
         self.lock(key).state.holder().cloned()
     }
 
-    /// Returns what the client reads from the keys below a trigger key.
+    /// Returns the result of reading all keys below the trigger key `key`.
     pub fn group(&self, key: &str) -> GroupRead {
         let prefix = entries::prefix(key);
         match self {
@@ -234,7 +237,7 @@ impl Replica {
         }
     }
 
-    /// Returns the list of voters below a trigger key.
+    /// Returns the voter list of the group with the trigger key `key`, if there is one.
     pub fn voters(&self, key: &str) -> Option<Voters> {
         let name = entries::voters_key(key);
         let (group, _) = match self {
@@ -293,8 +296,9 @@ impl Replica {
         self.ttl(id).is_some()
     }
 
-    /// Returns the live session with this id or, without one, with this name. A lease has no name, and a session that groups
-    /// share has the one that the first of them gave it.
+    /// Returns the live session with this `id` or, on Consul if `id` is `None`, with this `name`.
+    /// An etcd lease has no name, and a session shared by several groups was named by the first of
+    /// them.
     pub fn find(&self, name: &str, id: Option<&SessionId>) -> Option<SessionId> {
         match (self, id) {
             (Self::Consul(store), None) => {
@@ -343,7 +347,8 @@ impl Replica {
         }
     }
 
-    /// Returns the timers of this server if it becomes the raft leader at `now`: every TTL starts anew.
+    /// Returns this server's session timers if it becomes the raft leader at `now`. Every TTL
+    /// restarts.
     pub fn timers(&self, now: Duration, draw: &mut Rng) -> Timers {
         let from = match self {
             Self::Consul(_) => now,
@@ -351,13 +356,14 @@ impl Replica {
         };
         let mut timers = Timers::default();
         for id in self.sessions() {
-            // The session lives.
+            // This cannot fail, because the session exists.
             let _ = self.renew(&mut timers, from, &id, draw);
         }
         timers
     }
 
-    /// Returns what an operator sends to replace the trigger key with a lock that is abandoned and not guarded.
+    /// Returns the commands by which an operator replaces the trigger key with an abandoned lock
+    /// that refers to no voter list.
     pub fn abandon_by_hand(&self, key: &str) -> [Command; 2] {
         let value = "by hand";
         let write = match self {
@@ -367,7 +373,8 @@ impl Replica {
         [Command::Delete(key.to_owned()), write]
     }
 
-    /// Returns what copies a trigger key and the keys below it, without their sessions, unless the new key is in use.
+    /// Returns a transaction that copies the trigger key `from` and the keys below it to `to`,
+    /// without their sessions. It fails if `to` is in use.
     pub fn copy(&self, from: &str, to: &str) -> Command {
         let renamed = |key: &str| key.replacen(from, to, 1);
         match self {
@@ -400,7 +407,7 @@ impl Replica {
         }
     }
 
-    /// Returns what `failover --force` sends.
+    /// Returns the transaction that `failover --force` sends.
     pub fn force(&self, key: &str) -> Command {
         let list = entries::voters_key(key);
         match self {
@@ -453,7 +460,7 @@ fn apply_to_etcd(store: &mut etcd::Store, command: &Command) -> Result<bool, Ref
         Command::Etcd(etcd::Command::DeletePrefix(prefix)) => store.delete_prefix(prefix),
         Command::Etcd(etcd::Command::Elsewhere(revisions)) => store.skip(*revisions),
         Command::EndSession(id) => {
-            // For the client, a lease that is gone has been ended.
+            // The client treats revoking a missing lease as success.
             let _ = lease_of(id).map(|lease| store.revoke(lease));
         }
         Command::Restore(snapshot) => match &**snapshot {
@@ -466,13 +473,15 @@ fn apply_to_etcd(store: &mut etcd::Store, command: &Command) -> Result<bool, Ref
     Ok(true)
 }
 
-/// Returns the index from which a watch of a lock goes on. The client takes the revision at which it first saw the keys as
-/// they are, which may be a later one. Either way, the index changes with these keys and with no others.
+/// Returns the index from which a watch on the lock resumes. The real client uses the revision at
+/// which it first saw the keys' current state, which may be later. Either way, the index changes
+/// only when the lock's keys do.
 fn index_of_lock(store: &etcd::Store, names: &LockNames) -> u64 {
     lock::last_index_at(store.last_event(&names.trigger, |key| is_among(names, key)))
 }
 
-/// Returns the same for the other keys below the trigger key.
+/// Returns the index from which a watch on the group resumes. It covers the keys below the trigger
+/// key, except those of the lock.
 fn index_of_group(store: &etcd::Store, key: &str) -> u64 {
     let names = LockNames::of(key);
     lock::last_index_at(store.last_event(&entries::prefix(key), |key| !is_among(&names, key)))
@@ -498,7 +507,8 @@ fn unleased(key: &str, value: &str) -> Op {
     }
 }
 
-/// Returns the transaction that leaves a lock abandoned and without a guard, and deletes one more key.
+/// Returns the transaction that marks a lock as abandoned, with no reference to a voter list, and
+/// also deletes the key `more`.
 fn abandon(key: &str, value: &str, compares: Vec<Compare>, more: Option<String>) -> etcd::Command {
     let names = LockNames::of(key);
     let record = unleased(&names.holder, &format!(r#"{{"value":"{value}"}}"#));

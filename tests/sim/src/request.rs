@@ -1,4 +1,4 @@
-//! Pure: a request that a daemon sends to the store, and how the store understands it.
+//! Pure: a daemon's request to the store, and its conversion to store commands and results.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -24,15 +24,15 @@ pub const KEY: &str = "service/pg/leader";
 /// The trigger keys of all groups.
 pub const KEYS: [&str; 5] = [KEY, "g1/leader", "g2/leader", "g3/leader", "g4/leader"];
 
-/// The trigger key of the first group in the second store. That store has keys and sessions of its own. It runs on the
-/// servers of the first one, and so has the same outages.
+/// The first group's trigger key in the second store, to which hosts are migrated. That store has
+/// its own keys and sessions, but is simulated on the first store's servers, and so shares their
+/// outages.
 pub const MOVED_KEY: &str = "second/pg/leader";
 
-/// The check of each host that its sessions are bound to, besides `serfHealth`.
+/// The id of the service's health check, to which sessions are bound in addition to `serfHealth`.
 pub const CHECK: &str = "pg";
 
-/// The liveness check: the check of each host's own service, which its daemon passes as long as it
-/// lives.
+/// The id of the liveness check, a TTL check that each daemon keeps passing while it runs.
 pub const LIVE: &str = "service:vip-elector";
 
 /// Consul's own check of every node.
@@ -41,70 +41,73 @@ pub const SERF: &str = "serfHealth";
 /// A request that a daemon has sent.
 #[derive(Debug)]
 pub struct Request {
-    /// The host that sent it.
+    /// The host that sent the request.
     pub host: usize,
-    /// The node that it is sent to: the host's agent, or a member of etcd.
+    /// The node that receives the request: the host's Consul agent, or an etcd member.
     pub via: usize,
-    /// The leases of etcd that the request keeps alive without naming them.
+    /// The etcd leases that a liveness request renews implicitly.
     pub sessions: Vec<SessionId>,
-    /// The process of that host that sent it.
+    /// The number of the sending process.
     pub process: u64,
-    /// The number of its secret.
+    /// The number of the sending process's secret.
     pub secret: u64,
-    /// The configuration of that process.
+    /// The configuration of the sending process.
     pub plan: HostPlan,
-    /// Who gets the answer.
+    /// The part of the process that receives the response.
     pub asker: Asker,
-    /// What it asks for each group: one call, or several reads, or several changes.
+    /// The calls in the request: a single call, or a batch of reads or of changes with one part per
+    /// group.
     pub parts: Vec<Part>,
-    /// When it was sent, in true time.
+    /// When the request was sent, in true time.
     pub sent: Duration,
     /// When the daemon stops waiting for the answer, in true time.
     pub times_out: Duration,
-    /// Whether its timeout is scheduled, so that the daemon does not wait for ever.
+    /// Whether a timeout event has been scheduled for the request.
     pub timeout_scheduled: Cell<bool>,
-    /// Whether it has been through the log. If it is carried out once more, it does what nobody
-    /// asked for.
+    /// Whether the request has been committed, so that committing it again is an unwanted
+    /// duplicate.
     pub carried_out: Cell<bool>,
 }
 
-/// Who in a process waits for the answer to a request.
+/// The part of a process that waits for the response to a request.
 #[derive(Clone, Copy, Debug)]
 pub enum Asker {
-    /// What the groups share.
+    /// The request batching that the process's groups share.
     Sharing(BatchId),
     /// The driver of a group, for a watch.
     Driver(LocalGroupId, OpId),
 }
 
-/// What a request asks for one group.
+/// One group's call within a request.
 #[derive(Debug)]
 pub struct Part {
-    /// The group, and the host that asks.
+    /// The calling host and group.
     pub seat: Seat,
-    /// Its trigger key.
+    /// The group's trigger key.
     pub key: &'static str,
     /// The call.
     pub call: Call,
-    /// The index of the lock that its process was last shown, and since when it had been shown no other.
+    /// The lock index that the caller had last seen when it decided on the change, and since when
+    /// it had seen no other lock state.
     pub shown: Option<(u64, Duration)>,
-    /// For a request that ends the session of a silent leader: when the newest heartbeat that has
-    /// arrived from this leader was sent.
+    /// For a request that deposes a silent leader: the send time of the newest heartbeat received
+    /// from that leader.
     pub last_heartbeat_sent: Option<Duration>,
 }
 
 impl Request {
-    /// Returns the first call. Any others are of its kind, and take its way.
+    /// Returns the request's first call. Any other calls are of the same kind, and are routed the
+    /// same way.
     pub fn call(&self) -> &Call {
         &self.parts[0].call
     }
 
-    /// Returns the trigger key of that call.
+    /// Returns the trigger key of the request's first call.
     pub fn key(&self) -> &'static str {
         self.parts[0].key
     }
 
-    /// Returns the results if the whole request fails.
+    /// Returns a failure of this `kind` for each part of the request.
     pub fn failed(&self, kind: FailureKind) -> Vec<Outcome> {
         vec![Err(failure(kind)); self.parts.len()]
     }
@@ -120,12 +123,12 @@ pub fn value(host: usize) -> String {
     format!("host{host}")
 }
 
-/// Returns the command for a part of a request, if it goes through the log. `id` makes the name of a session
-/// that it creates.
+/// Returns the store command for one part of a request, or `None` if the call does not go through
+/// the raft log. `id` becomes the id of a new session.
 pub fn command(schedule: &Schedule, request: &Request, part: &Part, id: u64) -> Option<Command> {
     let (store, plan) = (schedule.store, &request.plan);
     if let Call::CreateSession { name, liveness } = &part.call {
-        // On etcd, the lease is the liveness check.
+        // On etcd, the session's lease also serves as the liveness check.
         let is_check = *liveness && store == StoreKind::Etcd;
         let session = Session {
             name: name.clone(),
@@ -175,8 +178,8 @@ fn without_list(change: &Change) -> Change {
     change
 }
 
-/// Returns the answer to a read or a watch, as the host that has sent it understands it. An earlier
-/// version knows neither voters nor witnesses nor members.
+/// Returns the results of a read or watch, as the sending daemon interprets them. An older elector
+/// knows nothing of voters, witnesses or member entries.
 pub fn read(store: &Replica, request: &Request) -> Vec<Outcome> {
     let parts = request.parts.iter();
     parts
@@ -199,8 +202,8 @@ fn read_part(store: &Replica, request: &Request, part: &Part) -> Answer {
     answer
 }
 
-/// Returns the state of the lock as a host sees it. An elector that ignores voters takes a guarded lock for
-/// something else.
+/// Returns the lock state as a host with `plan` interprets it. An elector that ignores voters does
+/// not recognise a lock whose flags refer to a voter list.
 pub fn seen_by(plan: &HostPlan, mut read: LockRead) -> LockRead {
     if plan.ignores_voters {
         match &mut read.state {
@@ -236,7 +239,7 @@ fn bound_to(class: u64, liveness: bool) -> Vec<String> {
     checks.map(str::to_owned).collect()
 }
 
-/// Returns what the client makes of the reply to the command of a request.
+/// Converts the store's reply to `command` into the result that the real client would return.
 pub fn answer(request: &Request, part: &Part, command: &Command, reply: Reply) -> Outcome {
     if let Call::Change(change) = &part.call {
         return sender(request).outcome(part.key, change, command, &reply);

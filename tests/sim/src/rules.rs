@@ -1,5 +1,5 @@
-//! Pure: the rules that are enforced outside `vip-core`, and that the simulation therefore breaks in
-//! its own model of the daemon. The submodules list the rules of `vip-core`.
+//! Pure: the rules that are enforced outside `vip-core`, and that the simulation therefore disables
+//! in its own model of the daemon. The submodules list the rules of `vip-core`.
 
 pub mod election;
 pub mod follower;
@@ -13,34 +13,46 @@ use crate::kernel::KernelRule;
 pub enum ModelRule {
     /// A rule that applies while the kernel is busy.
     Kernel(KernelRule),
-    /// A host hands over only if no other program has the address on it. Broken, its kernel does not report that.
+    /// A host hands over only if no other program has the VIP on that host. If disabled, the kernel
+    /// model does not report the other program's copy.
     NoHandoverBesideCopy,
-    /// A late answer of the store counts while the fence works. Broken, the machine never learns that it does.
+    /// A late lock confirmation is still accepted while the fence works. If disabled, the state
+    /// machine never learns that the fence works.
     SlowGrantCounts,
-    /// A machine that also answers for the own address of a host is an old holder. Broken, no host is pinged.
+    /// A machine that answers for both the VIP and a group member's own address is recognised as a
+    /// previous leader. If disabled, the members' own addresses are not pinged.
     OldHolderIsRecognised,
-    /// A leader adds no address for which another machine has answered. Broken, it learns of no answer.
+    /// A leader does not add a VIP for which another machine replied to a probe. If disabled, the
+    /// replies are dropped.
     TakenAddressStaysOff,
-    /// A standby asks for its leader's address, which shows a dead port there. Broken, it relies on heartbeats.
+    /// A standby probes its leader's VIP, which reveals a dead switch port on the leader. If
+    /// disabled, the standby relies only on heartbeats.
     StandbyAsksForAddress,
-    /// A standby whose own port is dead is no candidate. Broken, its machine is not told.
+    /// A standby whose own switch port is dead withdraws its candidacy. If disabled, its state
+    /// machine is not notified.
     DeadPortWithdraws,
-    /// Only a reply shows that a neighbour is reached. Broken, so does a request of that neighbour.
+    /// Only a reply proves that a neighbour is reachable. If disabled, any frame from that
+    /// neighbour does.
     OnlyRepliesCount,
-    /// A standby goes on asking for the address of a leader that has lost its session. Broken, it stops.
+    /// A standby keeps probing the VIP of a leader that has lost its session. If disabled, it
+    /// stops.
     DeadPortEndsVouching,
-    /// A silent address counts against its leader only if a third machine answers. Broken, one always seems to.
+    /// An unresponsive VIP is blamed on the leader only if a third machine replies. If disabled, a
+    /// third machine always appears to reply.
     SilenceNeedsThirdMachine,
-    /// With `reclaim-after`, a preferred host asks for the lead. Broken, it never does.
+    /// With `reclaim-after`, a host of higher priority requests a switchover to itself. If
+    /// disabled, it never does.
     PreferredHostReclaims,
-    /// It rests after its lease has run out. Broken, that is not counted.
+    /// A host waits before reclaiming the leadership after its lease has expired. If disabled,
+    /// expiries are not counted.
     ReclaimRestsAfterExpiry,
-    /// A tenure takes back the record of each address that its file lacks. Broken, it stays.
+    /// A leader clears the store's record of each VIP that is missing from its configuration. If
+    /// disabled, the record stays.
     RecordIsTakenBack,
 }
 
 impl ModelRule {
-    /// Returns all that can be broken.
+    /// Returns all rules that can be disabled.
     pub fn all() -> impl Iterator<Item = Self> {
         KernelRule::ALL.map(Self::Kernel).into_iter().chain([
             Self::NoHandoverBesideCopy,
@@ -58,7 +70,7 @@ impl ModelRule {
         ])
     }
 
-    /// Returns the rule if it is about a busy kernel.
+    /// Returns the inner rule of the `Kernel` variant, or `None` for other variants.
     pub const fn of_kernel(self) -> Option<KernelRule> {
         if let Self::Kernel(rule) = self {
             Some(rule)
@@ -70,7 +82,7 @@ impl ModelRule {
 
 impl fmt::Display for ModelRule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Of `Kernel(Name)`, only the inner name is left.
+        // Print `Kernel(Name)` as just `Name`.
         let name = format!("{self:?}");
         f.pad(
             name.trim_end_matches(')')

@@ -1,4 +1,4 @@
-//! Pure: everything that a seed decides before a simulation begins.
+//! Pure: the hosts, settings and faults that a seed determines before a simulation begins.
 
 mod added;
 mod aimed;
@@ -45,17 +45,17 @@ use crate::request::{KEYS, MOVED_KEY};
 /// The session TTL: the default of the daemon, and the shortest that Consul accepts by default.
 pub const TTL: Duration = Duration::from_secs(10);
 
-/// How long a host that is no voter waits, so that schedules get there. Those with the shipped
-/// settings have the daemon's ten minutes.
+/// How long a host that is not on the voter list waits before it takes the lock. It is shortened so
+/// that schedules reach it; those with the default settings use the daemon's ten minutes.
 pub const UNLISTED_WAIT: Duration = Duration::from_secs(25);
 
-/// The earliest time of a fault. A leader has had the time to come up before that.
+/// The earliest time of a random fault, which gives the first leader time to come up.
 const CALM: Duration = Duration::from_secs(6);
 
 /// The plan of one simulation.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Schedule {
-    /// Decides what the schedule leaves open, such as delays, losses and late timers.
+    /// The seed for the remaining randomness, such as delays, losses and late timers.
     pub seed: u64,
     /// The store.
     pub store: StoreKind,
@@ -63,38 +63,41 @@ pub struct Schedule {
     pub hosts: Vec<HostPlan>,
     /// The faults, in the order in which they begin.
     pub faults: Vec<Timed>,
-    /// Whether the hosts have the shipped defaults and constants, and the network loses nothing by
-    /// itself. The times that the manual promises are checked then.
+    /// Whether the hosts have the production defaults and constants, and the network has no random
+    /// losses. Only then are the manual's time limits checked.
     pub is_shipped: bool,
-    /// The session class of each group. Only the sessions of class 0 are bound to the check of the service.
+    /// The session class of each group; groups of one class can share a session. Only sessions of
+    /// class 0 are bound to the service's health check.
     pub session_classes: Vec<u64>,
-    /// The one of several groups that all faults concern, if there is such a one.
+    /// The group that all faults target, if they are limited to one of several groups.
     pub only_group: Option<usize>,
-    /// Whether the first leader of the key probes for the address. Most schedules need a leader sooner than that allows.
+    /// Whether the key's first leader probes the VIP before leading. Most schedules need a leader
+    /// sooner than that allows.
     pub has_probes: bool,
-    /// What else the site has.
+    /// Optional features of the site.
     pub surroundings: Surroundings,
 }
 
-/// What only some sites have.
+/// Optional features of a simulated site.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Surroundings {
-    /// Whether standbys ask for their leader's address.
+    /// Whether standbys probe their leader's VIP.
     pub asks_leader: bool,
-    /// Whether datagrams take the store's network, and so pass a dead port.
+    /// Whether datagrams use the store's network, and so are unaffected by a dead port on the VIP's
+    /// network.
     pub has_heartbeat_network: bool,
-    /// In which direction a cut port loses its frames, if not in both.
+    /// The direction in which a failed switch port drops frames; `None` means both.
     pub one_way_ports: Option<Ways>,
-    /// Whether the group has two addresses.
+    /// Whether the group has two VIPs.
     pub has_second_address: bool,
-    /// Whether the socket of a process vouches for groups that have nothing else to do.
+    /// Whether a process's UDP socket replies to heartbeats on behalf of idle groups.
     pub delegates_vouching: bool,
     /// Whether a daemon receives datagrams at another address after it was frozen, as in a migrated VM.
     pub rebinds_after_freeze: bool,
-    /// For how long a daemon has no address for datagrams after it was frozen, as in a migrated VM
-    /// that waits for DHCP. It gets another one when all faults have ended, at the latest.
+    /// For how long a daemon has no UDP address after a freeze, as in a migrated VM that waits for
+    /// DHCP. It gets a new one when all faults have ended, at the latest.
     pub lacks_address_after_freeze: Option<Duration>,
-    /// Whether the files that the owner edits lack `machine-file`.
+    /// Whether the config files that the operator edits lack `machine-file`.
     pub has_plain_files: bool,
     /// The `reclaim-after` of all hosts.
     pub reclaim_after: Option<Duration>,
@@ -116,52 +119,54 @@ pub struct SlowCheck {
 pub struct HostPlan {
     /// Its trigger value and its machine id.
     pub identity: Identity,
-    /// Whether its daemon asks the agent about the check of its service, as with `--check-id`.
+    /// Whether the daemon queries its Consul agent about the service's health check, as with
+    /// `--check-id`.
     pub has_check_id: bool,
-    /// The lock-delay of its daemon and sessions. It differs between hosts while a new
+    /// The lock-delay of the daemon and its sessions. It differs between hosts while a new
     /// configuration is rolled out.
     pub lock_delay: Duration,
-    /// What its clock reads when the simulation begins.
+    /// What the host's clock reads when the simulation begins.
     pub clock_reads: Duration,
-    /// Whether its kernel gets the address with a limited lifetime. `false` is
-    /// `--kernel-lease off`.
+    /// Whether the VIP is added with a limited lifetime. `false` is `--kernel-lease off`.
     pub kernel_lease: bool,
-    /// Whether its kernel can mute the address exactly when a lease ends.
+    /// Whether the host has the nftables fence, which mutes the VIP exactly when a lease ends.
     pub has_fence: bool,
-    /// Its `address-lifetime` in seconds; 0 if it has none.
+    /// The option `address-lifetime` in seconds; 0 if it is not set.
     pub address_lifetime: u64,
-    /// The lock-delay of its direct lists, if it writes any.
+    /// The lock-delay for the fast takeover; `None` if this host, as leader, does not permit one.
     pub direct: Option<Duration>,
-    /// By how many millionths its clock runs fast (slow if negative).
+    /// How fast the host's clock runs, in parts per million (slow if negative).
     pub drift_ppm: i64,
-    /// When its daemon starts.
+    /// When the host's daemon starts.
     pub starts: Duration,
-    /// Whether it is a candidate.
+    /// Whether the daemon registers a candidate entry in the store.
     pub candidates: bool,
-    /// Its priority among candidates; higher is better.
+    /// The host's priority among candidates; higher is better.
     pub priority: i32,
     /// How long a better candidate must have been ready before this host hands the lock over to it;
     /// `None` if it never does.
     pub preempt_after: Option<Duration>,
-    /// The TTL of its liveness check, if it has one.
+    /// The TTL of the daemon's liveness check, if it has one.
     pub liveness_ttl: Option<Duration>,
-    /// The interval between its heartbeats, if it sends any.
+    /// The interval between the daemon's heartbeats, if it sends any.
     pub peer_interval: Option<Duration>,
-    /// Whether it is configured to vouch for leaders.
+    /// Whether the host is configured to act as a voter, which extends the leader's lease.
     pub vouch: bool,
-    /// Whether it only vouches, and never leads.
+    /// Whether the host is a witness, which acts as a voter but never leads.
     pub witness: bool,
-    /// Whether it runs an elector that does not know about voters, such as the Go vip-elector.
+    /// Whether the host runs an elector that does not know about voters, such as the Go
+    /// vip-elector.
     pub ignores_voters: bool,
-    /// Whether its daemon starts without knowing the health of the host.
+    /// Whether the daemon starts without knowing the host's health.
     pub unknown: bool,
-    /// The feature that Consul's ACL refuses to it, if any.
+    /// The feature that Consul's ACL denies to this host, if any.
     pub denied: Option<Feature>,
-    /// Whether it uses the second store.
+    /// Whether the host has been migrated to the second store.
     pub is_moved: bool,
-    /// The port of its UDP socket.
+    /// The port of the daemon's UDP socket; 0 while it has no address.
     pub udp_port: u16,
-    /// The last number of the address in its file, if that is a shared one. Other hosts have the same address, and name none.
+    /// The last octet of the VIP in the host's config file, in schedules that edit that file. Hosts
+    /// with `None` use the default VIP, and publish no VIP in their entries.
     pub shared_address: Option<u8>,
 }
 
@@ -183,7 +188,8 @@ impl Schedule {
     }
 
     fn draw_with_prompt_kernels(seed: u64) -> Self {
-        // These three kinds are about certain times, and choose them themselves.
+        // These three kinds of schedule depend on particular timing settings, which they choose
+        // themselves.
         if direct::has(seed) {
             return direct::draw(seed);
         }
@@ -204,14 +210,16 @@ impl Schedule {
             _ if moves::has(seed) => moves::draw(seed),
             _ => return Self::draw_mix(seed),
         };
-        // Half of those with the shipped defaults play on the site that `init` makes.
+        // Half of the schedules with the default settings use the timing that `init` writes
+        // instead.
         if seed / 64 % 2 == 1 {
             schedule.hosts.iter_mut().for_each(plan::set_up_by_init);
         }
         schedule
     }
 
-    /// Draws hosts with any settings, and any faults. A fifth of these schedules have the times that `init` writes.
+    /// Draws hosts with random settings, and random faults. A fifth of these schedules have the
+    /// timing that `init` writes.
     fn draw_mix(seed: u64) -> Self {
         let set_up = |hosts: &mut [HostPlan]| {
             if seed / 64 % 5 == 1 {
@@ -221,7 +229,8 @@ impl Schedule {
         let mut draw = Rng::with_seed(seed);
         let count = [2, 3, 3, 3, 3, 3, 3, 4][draw.usize(..8)];
         let mut hosts = plan::hosts(&mut draw, count);
-        // The faults are timed by the lock-delay.
+        // Apply the settings of `init` before drawing faults, whose timing depends on the
+        // lock-delay.
         set_up(&mut hosts);
         if let [_, _, .., last] = hosts.as_mut_slice()
             && draw.u8(..8) == 0
@@ -229,7 +238,8 @@ impl Schedule {
             last.witness = last.vouches();
         }
         let mut faults = mix::faults(&mut draw, &hosts);
-        // Drawn apart, so that everything else is as it was before there were fences.
+        // Use a separate generator, so that drawing the fences does not change the seed's other
+        // choices.
         let mut draw = Rng::with_seed(!seed);
         let all = draw.bool();
         for host in hosts.iter_mut().filter(|host| !host.ignores_voters) {
@@ -239,7 +249,7 @@ impl Schedule {
         if added::has(seed) {
             added::to(seed, &mut hosts, &mut faults);
         }
-        // The fences were drawn since.
+        // Apply the settings of `init` again, because drawing the fences overwrote some of them.
         set_up(&mut hosts);
         Self::new(seed, hosts, faults)
     }
@@ -249,15 +259,18 @@ impl Schedule {
         several::draw(seed).complete(store)
     }
 
-    /// Adds the faults that schedules of every kind may have, and those of the store.
+    /// Adds the features and faults that any kind of schedule may have, and those specific to
+    /// `store`.
     fn complete(mut self, store: StoreKind) -> Self {
-        // Most other schedules do without, so that a seed that once found something still does.
+        // Most other schedules omit these probes, so that a seed that once found a bug still
+        // reproduces it.
         self.surroundings.asks_leader |=
             self.seed % 11 == 2 || ports::has(self.seed) || has_scenario(self.seed);
         self.surroundings.delegates_vouching = self.seed % 3 == 1;
         self.surroundings.rebinds_after_freeze = self.seed % 7 == 3 && !self.has_calm_network();
         let cuts_port = |timed: &Timed| matches!(timed.fault, Fault::CutPort { .. });
-        // Only a standby that asks for the address can notice a leader that still sends heartbeats.
+        // A one-way port may still pass the leader's heartbeats, so only a standby that probes the
+        // VIP can detect it.
         if self.surroundings.asks_leader && self.faults.iter().any(cuts_port) {
             self.surroundings.one_way_ports =
                 [None, Some(Ways::Out), Some(Ways::In)][(self.seed / 128 % 3) as usize];
@@ -289,8 +302,8 @@ impl Schedule {
         self.session_classes.len()
     }
 
-    /// Returns the group that a fault concerns, or whose leader it hits. It goes by the time, which is random, and stays the
-    /// same when other faults are left out.
+    /// Returns the group that a fault targets. It is derived from the fault's random start time, so
+    /// it stays the same when other faults are removed.
     pub fn group_of(&self, timed: &Timed) -> usize {
         self.only_group
             .unwrap_or(timed.at.subsec_millis() as usize % self.groups())
@@ -322,14 +335,14 @@ impl Schedule {
         self.is_alone() || self.is_shipped || self.only_group.is_some()
     }
 
-    /// Returns whether the network drops every question for the holder of the address. Half of all networks do, so that the
-    /// rules of the lock are also tested without this second safeguard.
+    /// Returns whether the network drops all pings for the VIP's holder. Half of all schedules do,
+    /// so that the lock protocol is also tested without this second safeguard.
     pub const fn drops_questions(&self) -> bool {
         self.seed / 32 % 2 == 1
     }
 
-    /// Returns whether the hosts can find out that the leader's port is cut. They need each other's addresses for that, and the
-    /// right to end a session.
+    /// Returns whether the hosts can detect that the leader's switch port is dead. They need each
+    /// other's addresses for that, and the permission to destroy a session.
     pub fn notices_cut_ports(&self) -> bool {
         self.hosts.iter().all(|host| {
             host.peer_interval.is_some()
@@ -338,7 +351,7 @@ impl Schedule {
         })
     }
 
-    /// Returns how long a host that is no voter waits.
+    /// Returns how long a host that is not on the voter list waits before it takes the lock.
     pub const fn unlisted_wait(&self) -> Duration {
         match self.is_shipped {
             true => voters::UNLISTED_WAIT,
@@ -346,10 +359,10 @@ impl Schedule {
         }
     }
 
-    /// Returns how many leaders may lose their session because another host no longer hears them.
-    /// This is known only for some schedules with a single fault. It is one if the fault cuts the
-    /// link between two hosts or cuts the leader off from the network of the address. It is none if
-    /// another host can still confirm that the leader is alive.
+    /// Returns how many leaders may be deposed for missed heartbeats, which is known only for some
+    /// single-fault schedules. It is 1 if the fault cuts the link between two hosts, or cuts the
+    /// leader off from the VIP's network. It is 0 if another host can still confirm that the leader
+    /// is alive.
     pub fn deposes(&self) -> Option<u32> {
         let [alone] = self.faults.as_slice() else {
             return None;
@@ -376,25 +389,24 @@ impl Schedule {
         (self.is_alone() && (one || none)).then_some(u32::from(one))
     }
 
-    /// Returns how long a host's daemon may be silent before its session ends, if its agent notices
-    /// the silence.
+    /// Returns how long a host's daemon may be silent before its liveness check ends its session,
+    /// or `None` if it has no such check.
     pub fn silence_of(&self, host: usize) -> Option<Duration> {
         let plan = self.hosts.get(host)?;
         if plan.denied == Some(Feature::Liveness) {
             return None;
         }
-        // This is an upper bound: unless a rule is broken, the shortest TTL that the lease allows
+        // This is an upper bound: unless a rule is disabled, the shortest TTL that the lease allows
         // is below the default.
         plan.liveness_ttl.map(|ttl| ttl.max(plan::LIVENESS_TTL))
     }
 
-    /// Returns how long a host's daemon may be silent before its session ends, if other hosts
-    /// notice the silence.
+    /// Returns how long a host's daemon may be silent before other hosts end its session, or `None`
+    /// if they cannot detect its failure.
     ///
-    /// This is the time of the heartbeats that may be missed, or the time that the host's kernel
-    /// needs to remove the address, plus a question to another host and its answer. The host's
-    /// kernel still answers its neighbours when the daemon is dead. So it takes two other hosts
-    /// together to find out that the daemon is dead.
+    /// This is the heartbeat timeout, or the time that the host's kernel needs to expire the VIP,
+    /// plus one round trip to ask another host. The host's kernel still replies to its neighbours
+    /// when the daemon is dead, so it takes two other hosts to establish the failure.
     pub fn watched_silence(&self, host: usize) -> Option<Duration> {
         let plan = self.hosts.get(host)?;
         if matches!(plan.denied, Some(Feature::Candidates | Feature::PeerWatch))
@@ -408,7 +420,7 @@ impl Schedule {
             return None;
         }
         let interval = plan.peer_interval?;
-        // Below the strict lock-delay, the kernel gets the address for one second.
+        // Below `STRICT_LOCK_DELAY`, the VIP is added with a lifetime of one second.
         let kernel = Duration::from_secs(1) + KERNEL_LATENESS + interval;
         let few = interval * MISSED_HEARTBEATS;
         let patience = few.max(kernel.saturating_sub(plan.lock_delay));
@@ -416,12 +428,12 @@ impl Schedule {
     }
 
     /// Returns how long a session may outlive its daemon. This is twice the TTL, because a TTL may
-    /// end that late. It is less if every host's agent notices a silent daemon, and if every daemon
-    /// finds the note of the previous one.
+    /// expire that late. It is less if every host has a liveness check, and no fault loses a
+    /// session record.
     pub fn silence(&self) -> Duration {
         let loses_notes = |fault: &Fault| {
-            // A restored snapshot brings back sessions that nobody uses any more. After a loss of all
-            // data, hosts wait for a leader whose lock-delay they did not get to know.
+            // A restored snapshot revives unused sessions. After a loss of all data, hosts wait for
+            // a leader whose lock-delay they never learnt.
             matches!(
                 fault,
                 Fault::Crash { .. }
@@ -471,7 +483,7 @@ impl HostPlan {
         }
     }
 
-    /// Returns the terms of its leases.
+    /// Returns the host's lease parameters.
     pub fn terms(&self) -> LeaseTerms {
         let mut terms = LeaseTerms::managed(self.lock_delay, TTL);
         if !self.kernel_lease {
@@ -486,12 +498,12 @@ impl HostPlan {
         terms
     }
 
-    /// Returns the addresses that its entry names.
+    /// Returns the VIPs that the host lists in its candidate entry.
     pub fn named_addresses(&self) -> Vec<IpAddr> {
         Vec::from_iter(self.shared_address.map(group::virtual_ip))
     }
 
-    /// Returns whether the host vouches for leaders.
+    /// Returns whether the host acts as a voter, which extends the leader's lease.
     pub const fn vouches(&self) -> bool {
         self.vouch && !self.ignores_voters && self.peer_interval.is_some()
     }
@@ -556,7 +568,7 @@ impl fmt::Display for Schedule {
                     (false, None) => String::new(),
                 },
                 plan.extras(),
-                // Between -5000 and 5000.
+                // The drift is between -5000 and 5000 ppm, so it fits into an `i32`.
                 f64::from(i32::try_from(plan.drift_ppm).unwrap_or_default()) / 10_000.0,
                 plan.starts
             )?;
@@ -589,8 +601,8 @@ impl fmt::Display for Schedule {
     }
 }
 
-/// Draws whether a host writes direct lists. Their lock-delay is the default, the shortest that the heartbeats allow,
-/// or the longest.
+/// Draws the lock-delay for a host's fast takeover, or `None` to disable that. It is the default,
+/// the shortest that the heartbeats allow, or the longest.
 fn direct_lock_delay(seed: u64, host: &HostPlan, draw: &mut Rng) -> Option<Duration> {
     let is_direct = host.has_fence && host.vouches() && draw.u8(..4) > 0;
     let lock_delay = match seed / 8 % 3 {

@@ -3,7 +3,7 @@
 use crate::simulation::Simulation;
 use crate::trace::Trace;
 
-/// A failing schedule after its reduction.
+/// A minimised failing schedule.
 pub struct Shrunk<S: Simulation> {
     /// The schedule, with only the faults that it needs to fail.
     pub schedule: S::Schedule,
@@ -18,7 +18,7 @@ pub struct Shrunk<S: Simulation> {
 pub fn shrink<S: Simulation>(seed: u64, simulation: S) -> Option<Shrunk<S>> {
     let mut shrunk = fails(seed, simulation, Vec::new())?;
     let faults = S::faults(&shrunk.schedule);
-    // A fault that could not be left out before may not be needed now, so each round tries all.
+    // Removing one fault can make another unnecessary, so each round retries all remaining faults.
     loop {
         let mut kept = (0..faults).rev().filter(|it| !shrunk.without.contains(it));
         let smaller = kept.find_map(|fault| {

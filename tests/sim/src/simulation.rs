@@ -1,5 +1,5 @@
-//! Pure: what the simulations of electors and of followers have in common, so that their schedules are
-//! run, reduced and replayed by the same code.
+//! Pure: the interface shared by all kinds of simulation, so that the same code can run, minimise
+//! and replay their schedules.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -30,17 +30,18 @@ pub trait Simulation: Copy + Sync {
     /// Runs a schedule to its end or to the first violation.
     fn run(self, schedule: &Self::Schedule, trace: Trace) -> Ended<Self::Violation>;
 
-    /// Returns the rule of the election that is broken, if any.
+    /// Returns the election rule that is deliberately disabled, if any.
     fn broken(self) -> Option<Rule> {
         None
     }
 
-    /// Returns the rule that is broken in the model of the daemon, if any.
+    /// Returns the rule that is deliberately disabled in the model of the daemon, if any.
     fn broken_in_model(self) -> Option<ModelRule> {
         None
     }
 
-    /// Returns the store that is simulated. The default suits a simulation in which both are alike.
+    /// Returns the simulated store. The default suits simulations that do not distinguish Consul
+    /// from etcd.
     fn store(self) -> StoreKind {
         StoreKind::default()
     }
@@ -79,7 +80,7 @@ pub struct Ended<V> {
     pub violation: Option<(Duration, V)>,
     /// Counts of what happened.
     pub tally: Tally,
-    /// The lines of the trace; empty unless the trace was kept.
+    /// The lines of the trace; empty unless tracing was enabled.
     pub trace: Vec<String>,
 }
 

@@ -10,13 +10,13 @@ use crate::simulation::{Ended, Simulation};
 use crate::tally::Tally;
 use crate::trace::Trace;
 
-/// How many seeds a thread takes at a time.
+/// The number of seeds that a worker thread takes at a time.
 const BATCH: u64 = 16;
 
 /// The result of many simulations.
 #[derive(Debug)]
 pub struct Swept<V> {
-    /// The sum of their counts.
+    /// The summed statistics of all simulations.
     pub tally: Tally,
     /// The failures, in the order of their seeds.
     pub failures: Vec<Failed<V>>,
@@ -33,8 +33,8 @@ pub struct Failed<V> {
     pub violation: V,
 }
 
-/// Runs the schedules of these seeds. Stops once one thread has seen `patience` of them fail. The
-/// first failing seed is the same every time.
+/// Runs the schedules of `seeds` in parallel, and stops early once one thread has seen `patience`
+/// failures. The lowest failing seed is the same in every run.
 pub fn sweep<S: Simulation>(
     seeds: Range<u64>,
     simulation: S,

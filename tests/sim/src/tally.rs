@@ -1,5 +1,5 @@
-//! Pure: counts of what a simulation did. They reveal a simulation that did nothing, and so proves
-//! nothing.
+//! Pure: statistics of what happened in a simulation. They reveal a simulation that passed only
+//! because it exercised nothing.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -75,21 +75,21 @@ pub struct Tally {
     pub simulated: Duration,
     /// Faults by kind.
     pub faults: BTreeMap<&'static str, u64>,
-    /// How often anything else was seen, by name.
+    /// Counters for other notable events, by name.
     pub seen: BTreeMap<&'static str, u64>,
-    /// How often two hosts answered and were excused: by the documented exception, and by what kept the question to the
-    /// network from showing it.
+    /// The number of excused split brains, keyed by the documented exception and by the reason why
+    /// a probe could not detect the other host.
     pub excused: BTreeMap<(&'static str, &'static str), u64>,
-    /// The longest of those overlaps, by the exception.
+    /// The longest excused split brain for each documented exception.
     pub longest_overlap: BTreeMap<&'static str, Duration>,
     /// The longest time from the end of the last fault to a stable leader.
     pub longest_recovery: Duration,
-    /// The longest time from the end of a leader's daemon to another leader, if nothing else went
-    /// wrong: first where the leader's agent noticed the end, then where other hosts did.
+    /// The longest takeover after a leader's daemon failed, absent other faults. Index 0 is for
+    /// failures that the store detected, and index 1 for those that other hosts detected.
     pub longest_takeover: [Duration; 2],
     /// A hash of what the daemons did, and when.
     pub digest: Digest,
-    /// One bit for each [`Given`] that a machine has got.
+    /// One bit for each [`Given`] input that any state machine has received.
     pub(crate) given: u32,
 }
 
@@ -99,7 +99,7 @@ impl Tally {
         *self.faults.entry(kind).or_default() += 1;
     }
 
-    /// Counts one occurrence of anything else.
+    /// Increments the counter named `what`.
     pub fn saw(&mut self, what: &'static str) {
         *self.seen.entry(what).or_default() += 1;
     }
@@ -108,20 +108,20 @@ impl Tally {
         self.given |= 1 << input as u32;
     }
 
-    /// Returns whether any machine has got this input.
+    /// Returns whether any state machine has received this input.
     pub const fn has_given(&self, input: Given) -> bool {
         self.given & 1 << input as u32 != 0
     }
 
-    /// Counts how long it took to replace a leader. `watched` says whether other hosts listened to
-    /// its heartbeats.
+    /// Records how long it took to replace a failed leader. `watched` is whether other hosts
+    /// monitored its heartbeats.
     pub fn takeover(&mut self, time: Duration, watched: bool) {
         self.saw("takeovers from a dead or frozen daemon alone");
         let longest = &mut self.longest_takeover[usize::from(watched)];
         *longest = time.max(*longest);
     }
 
-    /// Returns how often something was seen.
+    /// Returns the value of the counter named `what`.
     pub fn count(&self, what: &str) -> u64 {
         self.seen.get(what).copied().unwrap_or_default()
     }

@@ -5,18 +5,18 @@ use std::time::Duration;
 
 use crate::group::Seat;
 
-/// Collects lines if they are wanted, and costs nothing if not.
+/// Collects trace lines if tracing is enabled, and costs nothing otherwise.
 #[derive(Debug, Default)]
 pub struct Trace {
     lines: Option<Vec<String>>,
 }
 
-/// What a line is about.
+/// The subject of a trace line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Who {
     /// A host, its daemon or its kernel.
     Host(usize),
-    /// One group of a host. The first one goes by the name of the host.
+    /// One group on a host. The first group is labelled with only the host's name.
     Seat(Seat),
     /// The servers of the store.
     Store,

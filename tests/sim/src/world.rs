@@ -1,5 +1,5 @@
-//! Pure: one simulation. It runs events in the order of true time, and with them the shipped
-//! machines and reconcilers. Everything that is left to chance is drawn from the seed.
+//! Pure: runs one simulation. Events are processed in the order of true time, and drive the
+//! production state machines and reconcilers. All randomness comes from the seed.
 
 mod account;
 mod agent;
@@ -76,36 +76,38 @@ use crate::simulation::{Ended, Simulation};
 use crate::tally::Tally;
 use crate::trace::Trace;
 
-/// What is simulated: the daemon as it is, or with one of its rules broken.
+/// The options of a simulation: the store, and which rule of the daemon is disabled, if any.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RunOptions {
     /// The store.
     pub store: StoreKind,
-    /// The broken rule, if any.
+    /// The election rule that is deliberately disabled, if any.
     pub broken: Option<Rule>,
-    /// The rule that is broken in the model of the daemon, if any.
+    /// The rule that is deliberately disabled in the model of the daemon, if any.
     pub broken_in_model: Option<ModelRule>,
     /// Which violations end the simulation.
     pub counted_violations: CountedViolations,
-    /// Whether each process looks at the lock some time before its group runs, as one with many groups does.
+    /// Whether each process reads the lock some time before its group starts, as a process with
+    /// many groups does.
     pub looks_ahead: bool,
     /// Whether each process has several groups.
     pub has_several_groups: bool,
 }
 
-/// Which violations count.
+/// Selects which violations fail a simulation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CountedViolations {
-    /// All of them.
+    /// Every violation fails the simulation.
     #[default]
     All,
-    /// Only two hosts that have the address at the same time. This shows whether a broken rule has
-    /// its worst consequence.
+    /// Only a split brain fails the simulation. This shows whether a disabled rule can lead to the
+    /// worst outcome.
     Overlap,
 }
 
 impl RunOptions {
-    /// Returns a simulation on Consul with this rule broken, in which all violations count.
+    /// Returns options for a simulation on Consul in which `rule` is disabled, and any violation is
+    /// a failure.
     pub const fn breaking(rule: Rule) -> Self {
         Self {
             store: StoreKind::Consul,
@@ -122,7 +124,8 @@ impl RunOptions {
     }
 }
 
-/// Returns why no simulation on this store can notice that a rule is broken, if that is so.
+/// Returns why simulations on `store` can never detect that `rule` is disabled, or `None` if they
+/// can.
 pub const fn why_never_noticed(store: StoreKind, rule: Rule) -> Option<&'static str> {
     match (store, rule) {
         (StoreKind::Etcd, Rule::LivenessOutlastsKernel) => Some("no lease is shorter than 2 s"),
@@ -195,22 +198,23 @@ struct World<'a> {
     snapshots: BTreeMap<usize, Box<Replica>>,
     /// The host that each fault has hit, by the number of the fault.
     victims: Vec<usize>,
-    /// The last number that was given to a session, a process or a service.
+    /// The last unique id that was given to a session, a process or a service.
     numbers: u64,
-    /// How many leaders' sessions were ended by another host that no longer heard them.
+    /// The number of leaders that were deposed by a host that missed their heartbeats.
     deposes: u32,
     /// The leader whose daemon was killed or frozen by the only fault of the schedule, until
     /// another host has taken over.
     vacated: Option<LostLeader>,
-    /// The leader that has to stay so, because the only fault is a short pause.
+    /// The leader that must keep the VIP, because the schedule's only fault is a short pause.
     rides_out: Option<usize>,
-    /// The leaders that have to stay so, because the only fault so far is a held lock of their kernel.
+    /// The leaders that must keep the VIP, because the only fault so far is a held rtnl or nftables
+    /// lock on their host.
     staying: Vec<Seat>,
-    /// Whether the last tenure that has ended did so for a preferred host with `reclaim-after`.
+    /// Whether the last leader stepped down because a host of higher priority used `reclaim-after`.
     is_reclaimed: bool,
-    /// The addresses that other programs have up.
+    /// The VIPs that other programs currently have.
     foreign: Vec<ForeignAddress>,
-    /// How many active faults give the second address to a stranger.
+    /// The number of active faults in which an unknown host uses the group's second VIP.
     second_address_taken: u32,
     last_leader: LastLeader,
     first_tenure: FirstTenure,
@@ -292,7 +296,8 @@ impl<'a> World<'a> {
             // The kernels have been in this state since the previous event.
             self.look();
             self.see_whether_taken_over();
-            // A violation that does not count must not swallow the event: without the next poll, the run would never end.
+            // An ignored violation must not skip the event: without the next poll, the run would
+            // never end.
             if let Some(violation) = self.heeded() {
                 return Some((at, violation));
             }
@@ -318,7 +323,8 @@ impl<'a> World<'a> {
         });
     }
 
-    /// Takes the violation that was seen last, and returns it if it counts.
+    /// Takes the last recorded violation, and returns it unless `counted_violations` ignores its
+    /// kind.
     fn heeded(&mut self) -> Option<Violation> {
         let seen = self.violation.take()?;
         let counts = match self.game.counted_violations {
@@ -368,7 +374,7 @@ impl<'a> World<'a> {
             | Event::LeaderAnswer { seat, id, .. }
                 if !self.is_running(seat, id) =>
             {
-                // A frozen daemon goes on later, and one that has ended never does.
+                // Retry later for a frozen daemon, and drop the event if the group has ended.
                 if self.hosts[seat]
                     .election
                     .as_ref()
@@ -419,18 +425,18 @@ impl<'a> World<'a> {
         }
     }
 
-    /// Returns whether this run of a group goes on, in a process that is not frozen.
+    /// Returns whether the run `id` of a group is still active, in a process that is not frozen.
     fn is_running(&self, seat: Seat, id: LocalGroupId) -> bool {
         let election = self.hosts[seat].election.as_ref();
         election.is_some_and(|it| it.id == id) && self.hosts[seat.host].is_awake()
     }
 
-    /// Returns whether nothing has happened so far but the steps of a scenario.
+    /// Returns whether the only faults so far were scripted scenario steps.
     fn is_undisturbed(&self) -> bool {
         self.disturbances().next().is_none()
     }
 
-    /// Returns the faults that have begun, except for those steps.
+    /// Returns the faults that have begun, except for scripted scenario steps.
     fn disturbances(&self) -> impl Iterator<Item = Fault> {
         let begun = self
             .schedule
@@ -447,7 +453,7 @@ impl<'a> World<'a> {
         (0..self.groups.len()).map(move |group| Seat { host, group })
     }
 
-    /// Returns a group on all hosts.
+    /// Returns the instances of `group` on all hosts.
     fn seats_of(&self, group: usize) -> impl Iterator<Item = Seat> + Clone + use<> {
         (0..self.hosts.len()).map(move |host| Seat { host, group })
     }
@@ -470,8 +476,7 @@ impl<'a> World<'a> {
         Duration::from_micros(self.draw.u64(from * 1000..=to * 1000))
     }
 
-    /// Draws how long a task that is ready to run waits until it runs, or a netlink request until
-    /// it is answered.
+    /// Draws a short delay: the scheduling latency of a task, or the duration of a netlink request.
     fn nap(&mut self) -> Duration {
         match self.draw.u8(..64) {
             0 => self.millis(1, 12),

@@ -1,26 +1,26 @@
-//! Pure: why a session ended, and whether the kernel had enough time to remove the address by
-//! itself.
+//! Pure: records why a session ended, to decide whether the kernel had enough time to expire the
+//! VIP.
 
 use std::time::Duration;
 
 /// Why a session that held the lock ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// Its daemon was no longer heard: the liveness check or the TTL ran out, or another host
-    /// noticed.
+    /// The daemon went silent: its liveness check or TTL expired, or another host missed its
+    /// heartbeats.
     Silence {
         /// When the last message that arrived from the daemon was sent.
         last_word: Duration,
         /// When a healthy daemon would have sent the next message, at the latest.
         missed: Duration,
     },
-    /// Anything else, which does not depend on the state of the daemon.
+    /// Any other cause, independent of the daemon's state.
     Other,
 }
 
 impl Cause {
-    /// Returns the cause for a daemon that has been silent since `last_word`. A healthy daemon
-    /// sends the next message within `well`.
+    /// Returns the cause for a daemon that sent its last message at `last_word`. `well` is the
+    /// longest gap between the messages of a healthy daemon.
     pub fn silence(last_word: Duration, well: Duration) -> Self {
         Self::Silence {
             last_word,
@@ -37,10 +37,9 @@ pub(super) struct Death {
 }
 
 impl Death {
-    /// Returns whether the session ended only because its daemon was killed or frozen, at `gone`.
-    /// Then the session must have lasted long enough after that for the kernel to remove the
-    /// address. This does not apply if the daemon was silent even before `gone`, or if the session had
-    /// ended by then.
+    /// Returns whether the session ended only because its daemon was killed or frozen at `gone`.
+    /// Such a session must last long enough for the kernel to expire the VIP. Returns `false` if
+    /// the daemon was already silent before `gone`, or if the session had ended by then.
     pub(super) fn is_of_the_daemon(&self, gone: Duration) -> bool {
         match self.cause {
             Cause::Silence { last_word, missed } => {

@@ -1,5 +1,6 @@
-//! Pure: how long a daemon has to wait as a first leader, by what the network and the store have told it. The times are those
-//! of the manual.
+//! Pure: computes how long a daemon must probe the VIP before it may become a key's first leader,
+//! from the probe results and store responses that it received. The times are taken from the
+//! manual.
 
 use std::time::Duration;
 
@@ -7,28 +8,32 @@ use vip_core::election::lock::{LockState, VACANT};
 
 use crate::schedule::{HostPlan, TTL};
 
-/// For how long nobody must have answered once a machine has, besides the time for which it was heard.
+/// How long probes must go unanswered after a machine has replied. The time during which that
+/// machine kept replying is added to this.
 const SILENCE_AFTER_ANSWER: Duration = Duration::from_secs(24);
 
-/// What a duration is at least in true time, if a fast clock measures it.
+/// The shortest true duration of an interval measured by a fast clock, as a fraction of its nominal
+/// length.
 const FAST_CLOCK: f64 = 0.99;
 
-/// What one daemon was told, in true time.
+/// What one daemon has learnt that affects its wait as a first leader. All times are true time.
 #[derive(Debug, Default)]
 pub(crate) struct FirstWait {
-    /// Whether it has led, or was shown a lock that has had a leader.
+    /// Whether the daemon has led, or has read a lock that has had a leader.
     pub(crate) knows_of_leader: bool,
-    /// The host that a switchover has named before that.
+    /// The target of a switchover that was requested before the daemon knew of any leader.
     pub(crate) heir: Option<String>,
-    /// When its host was last seen unable to lead, or beside another program's address.
+    /// When the wait last had a reason to restart, for example because the host was unfit or
+    /// another program had the VIP.
     pub(crate) hindered_at: Duration,
-    /// For how long nobody must have answered: 7 s by default, and 8 s with the times that `init` writes.
+    /// How long probes must go unanswered: 7 s by default, and 8 s with the timing that `init`
+    /// writes.
     pub(crate) failover_time: Duration,
-    /// When a machine was first heard, and when last.
+    /// The times of the first and the last reply from a machine that has the VIP.
     heard: Option<(Duration, Duration)>,
-    /// When the first probe since then was sent, and when the last one.
+    /// The send times of the first and the last unanswered probe since the last reply.
     silence: Option<(Duration, Duration)>,
-    /// When the wait would end that a switchover lets it skip.
+    /// If a switchover let the daemon skip the wait: when the wait would have ended.
     pub(crate) skipped_until: Option<Duration>,
 }
 
@@ -51,7 +56,8 @@ impl FirstWait {
         self.silence.get_or_insert((asked, asked)).1 = asked;
     }
 
-    /// Records that another program has taken the address off the host with this trigger value.
+    /// Records that another program has removed the VIP from the host with the trigger value
+    /// `value`. A switchover target skips the wait; any other host restarts it.
     pub(crate) fn see_address_go(&mut self, now: Duration, value: &str) {
         if self.heir.as_deref() == Some(value) && !self.knows_of_leader {
             self.skipped_until = Some(now + self.needed().mul_f64(FAST_CLOCK));
@@ -68,14 +74,14 @@ impl FirstWait {
         self.heard.is_some()
     }
 
-    /// Returns how long the whole wait is.
+    /// Returns the total time for which probes must go unanswered.
     pub(crate) fn needed(&self) -> Duration {
         self.heard.map_or(self.failover_time, |(first, last)| {
             SILENCE_AFTER_ANSWER + (last - first)
         })
     }
 
-    /// Returns how much of it the unanswered probes do not cover.
+    /// Returns how much longer probes must go unanswered.
     pub(crate) fn remaining(&self) -> Duration {
         let covered = self
             .silence
@@ -84,7 +90,7 @@ impl FirstWait {
     }
 }
 
-/// Returns whether a lock looks as if nobody had ever led.
+/// Returns whether the lock state suggests that the key has never had a leader.
 pub(crate) fn is_unused(lock: &LockState) -> bool {
     *lock == LockState::Missing
         || matches!(lock, LockState::Abandoned { value, list: None, .. } if value == VACANT)

@@ -1,58 +1,72 @@
-//! Pure: what the manual promises with the shipped settings, and how soon.
+//! Pure: the behaviour that the manual guarantees with the default settings, and the time limit of
+//! each guarantee.
 
 use std::time::Duration;
 
-/// How long a host may need to act on the store after it reaches it again: a lost watch times out
-/// after 13 s, and is followed by a pause or by the lock-delay.
+/// How long a host may need to act after the store becomes reachable again: a lost watch times out
+/// after 13 s, and is followed by a retry pause or the lock-delay.
 pub(super) const CATCHING_UP: Duration = Duration::from_secs(20);
 
-/// A state that must not last.
+/// A guarantee of the manual, which may be unmet only for a limited time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Promise {
-    /// A leader that can know that it is ill lets go.
+    /// A leader that is able to detect that it is unhealthy gives up the VIP.
     IllLetsGo,
-    /// A leader with a check whose agent is gone gives way to a host that is well.
+    /// A leader that cannot read its health check, because its Consul agent is down, steps down for
+    /// a healthy host.
     StaleGivesWay,
-    /// An agent that is back and has the check passing within 15 s moves nothing.
+    /// A Consul agent restart does not move the VIP if the health check passes again within 15 s.
     RestartIsFree,
-    /// A fit host takes a lock that nobody holds, if any daemon on the list reaches the store.
+    /// A fit host takes a free lock if any daemon on the voter list can reach the store.
     SomebodyLeads,
-    /// If none does, the status of a fit host shows the long wait, so that an operator can end it.
+    /// If no daemon on the voter list can reach the store, the status of a fit host shows its long
+    /// wait, so that an operator can force a failover.
     LongWaitShows,
-    /// Every running daemon is on the list, except the one beside the raft leader.
+    /// Every running daemon is on the voter list, except the one on the raft leader's host.
     EveryDaemonVotes,
-    /// Every host on the list has a running daemon.
+    /// Every host on the voter list has a running daemon.
     EveryVoterExists,
-    /// A leader whose preferred check fails hands over to a host that passes.
+    /// A leader whose `prefer` check fails hands over to a host whose check passes.
     FailingHandsOver,
-    /// It does so as soon as that host has been better for 2 s, if nothing else has gone wrong.
+    /// Absent other faults, a leader whose `prefer` check fails hands over as soon as another host
+    /// has been healthier for 2 s.
     FailingHandsOverAtOnce,
-    /// A leader that has skipped its wait gives way to a machine that it hears, or that would answer its question.
+    /// A first leader that skipped its wait steps down if another machine announces the VIP, or
+    /// would reply to a probe for it.
     PreparedGivesWay,
-    /// If nothing else has gone wrong, it removes the request, and leaves the key as if nobody had led.
+    /// Absent other faults, a first leader that steps down for a conflict deletes the switchover
+    /// request, and leaves the key as if it had never had a leader.
     TenureIsTakenBack,
-    /// If nothing else has gone wrong, a daemon that finds no note ends the session of the one before it.
+    /// Absent other faults, a daemon that finds no session record destroys the previous daemon's
+    /// session.
     PredecessorGoes,
-    /// While one machine is off, an orderly reboot of another costs no more than a handover.
+    /// While one machine is off, a clean reboot of another interrupts the VIP for no longer than a
+    /// handover.
     RebootIsFree,
-    /// A leader that reaches the store does not list only itself after its warning is over.
+    /// A leader that can reach the store replaces its leader-only voter list once the quorum
+    /// warning has ended.
     LoneListGoes,
-    /// While the store answers within a second, a host with a fence leads soon after a death or a pause, and stays.
+    /// While the store responds within a second, a host with a fence becomes a stable leader soon
+    /// after a crash or a pause.
     SlowStoreHasLeader,
-    /// A standby whose port is dead leaves the candidates, also while it hears heartbeats.
+    /// A standby whose switch port is dead withdraws its candidacy, even while it receives
+    /// heartbeats.
     DeadPortWithdraws,
-    /// A leader that has lost only the store stays, also beside a standby whose port is dead.
+    /// A leader that has lost only the store keeps the VIP, even if a standby's switch port is
+    /// dead.
     StaysWithoutStore,
-    /// A leader adds an address that it has withheld once nobody else has it.
+    /// A leader adds a VIP that it withheld because of a conflict, once no other machine uses it.
     FreeAddressIsAdded,
-    /// With `reclaim-after` of up to 5 s, a fit host of higher priority gets the lead, also after one rest of 10 s.
+    /// With a `reclaim-after` of up to 5 s, a fit host of higher priority becomes leader, even
+    /// after one hold-down of 10 s.
     PreferredHostReclaims,
-    /// If nothing else has gone wrong, no host waits for the address that its leader has.
+    /// Absent other faults, no host treats a VIP that its leader already has as new and waits to
+    /// probe it.
     ServedAddressIsKnown,
 }
 
 impl Promise {
-    /// Returns for how long the opposite may be true.
+    /// Returns for how long the guarantee may be unmet.
     pub const fn bound(self) -> Duration {
         match self {
             Self::IllLetsGo => Duration::from_secs(5),
@@ -75,7 +89,7 @@ impl Promise {
         }
     }
 
-    /// Returns the opposite, in words.
+    /// Returns a short description of a breach of the guarantee.
     pub const fn breach(self) -> &'static str {
         match self {
             Self::IllLetsGo => "an ill host with the address",

@@ -1,4 +1,5 @@
-//! Pure: what hosts wrongly believe after Consul was restored from a snapshot, or has lost everything.
+//! Pure: tracks whether hosts were misled by a store that was restored from a snapshot or lost all
+//! data.
 
 use std::time::Duration;
 
@@ -10,22 +11,23 @@ pub struct Restored {
     /// Whether a host got the lock because of the restored state, and could not know that this
     /// state was old.
     believed: bool,
-    /// Whether such a host got the lock after a wait. It went by an old list of voters, or by none.
+    /// Whether a host that could not know that the state was outdated got the lock after waiting.
+    /// Its wait was based on an outdated voter list, or on none.
     waited: bool,
     earlier: Option<Box<Self>>,
 }
 
-/// What the restored trigger key shows.
+/// The state of the lock after the restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shows {
     /// The key is missing, or it is locked by a session that no host uses or by the host that has
     /// the lock anyway.
     Nothing,
-    /// Nobody holds the key.
+    /// No session holds the key.
     Free,
     /// This host holds the key.
     LockOf(usize),
-    /// Consul has lost everything, and the list of voters with it.
+    /// The store has lost all data, including the voter list.
     NoData,
 }
 
@@ -41,47 +43,54 @@ impl Restored {
         }
     }
 
-    /// Keeps what the restore before this one excuses.
+    /// Links the record of the previous restore, so that the overlaps that it excuses remain
+    /// excused.
     pub(crate) fn after(self, earlier: Option<Self>) -> Self {
         let earlier = earlier.map(Box::new);
         Self { earlier, ..self }
     }
 
-    /// Returns whether a request was under way during the restore. If it frees the lock, its sender cannot take that back.
+    /// Returns whether the restore happened after a request was sent at `sent`. If such a request
+    /// frees the lock, its sender cannot cancel it.
     pub(crate) fn came_after(&self, sent: Duration) -> bool {
         sent <= self.at
     }
 
-    /// Records that a host has got the lock. `knew` says whether it had seen the last holder before the restore.
+    /// Records that a host has acquired the lock. `knew` is whether the host had seen the last
+    /// holder before the restore.
     pub fn acquired(&mut self, knew: bool) {
         self.believed |= !knew && self.shows == Shows::Free;
         self.waited |= !knew;
     }
 
-    /// Records the same for a lock that was held: a restored direct list says nothing about later leaders.
+    /// Records that a host has taken the lock from its holder by a fast takeover. Unless the host
+    /// `knew` the last leader, it was misled, because a restored voter list does not cover later
+    /// leaders.
     pub(crate) fn took_over(&mut self, knew: bool) {
         self.believed |= !knew;
     }
 
-    /// Records that a host was shown that it has the lock, perhaps by a read that was sent before
+    /// Records that the store has confirmed the lock of `host`, possibly through a read sent before
     /// the restore.
     pub fn proven(&mut self, host: usize, knew: bool) {
         self.believed |= self.shows == Shows::LockOf(host) && !knew;
     }
 
-    /// Records that a host has passed the lock on. Whoever takes it goes by the word of that host, which could
-    /// as well have led itself.
+    /// Records that a host has released, freed or handed over the lock. The next leader trusts that
+    /// host, so this counts as if the host had become leader itself.
     pub(crate) fn passed_on(&mut self, host: usize, sent: Duration, knew: bool) {
         self.acquired(knew && !(self.shows == Shows::Free && self.came_after(sent)));
         self.proven(host, knew);
     }
 
-    /// Returns whether a leader may have the address beside another one. `proof` is when the
-    /// request was sent that last proved its lock. The leader is excused if the restored Consul has
-    /// forgotten this proof, and another host believed Consul.
+    /// Returns whether the restore excuses a leader that has the VIP at the same time as another
+    /// host. `proof` is the send time of the request that last confirmed the leader's lock. The
+    /// leader is excused if the restore erased that confirmation, and another host trusted the
+    /// restored state.
     ///
-    /// Where there is no data, or the restored lock is held and its session ends, everybody waits for the lock-delay. This
-    /// excuses only a leader for whom others have vouched for longer than that.
+    /// If the store lost all data, or the session of the restored holder ends, all hosts wait one
+    /// lock-delay. In those cases a leader is excused only if voters extended its lease beyond
+    /// that.
     pub(super) fn excuses(&self, now: Duration, (proof, lock_delay): (Duration, Duration)) -> bool {
         let is_misled = match now <= proof + lock_delay {
             true => self.believed && self.shows != Shows::NoData,

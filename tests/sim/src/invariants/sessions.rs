@@ -1,4 +1,4 @@
-//! Pure: which process each session belongs to, and how many one may have.
+//! Pure: tracks which process owns each session, and checks that no process has too many.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,9 +27,9 @@ struct Owner {
     /// Whether Consul created it after the daemon had given up the request, or by carrying out a
     /// request twice.
     orphan: bool,
-    /// Whether it had ended and came back when the store was restored from a snapshot.
+    /// Whether the session had ended, and was revived by a restore from a snapshot.
     returned: bool,
-    /// Whether it is in the second store.
+    /// Whether the session is in the second store, to which hosts are migrated.
     is_moved: bool,
 }
 
@@ -49,14 +49,14 @@ impl Sessions {
         }
     }
 
-    /// Returns why a session ended that Consul or an operator has destroyed: because of its TTL, if
-    /// that was over.
+    /// Returns the cause of a session's end that no daemon requested: the daemon's silence if the
+    /// TTL had expired, and otherwise `Cause::Other`.
     pub fn forgotten(&self, session: &SessionId, now: Duration) -> Cause {
         let last = self.ran_out(session, now);
         last.map_or(Cause::Other, |last| Cause::silence(last, TTL / 2))
     }
 
-    /// Returns when the last renewal of a session was sent, if its TTL is over.
+    /// Returns the send time of a session's last renewal, or `None` if its TTL has not expired.
     pub fn ran_out(&self, session: &SessionId, now: Duration) -> Option<Duration> {
         let owner = self.owners.get(session)?;
         (owner.renewed + owner.ttl.mul_f64(0.99) <= now).then_some(owner.renewed)
@@ -67,14 +67,14 @@ impl Sessions {
         self.owners.get(session).map(|owner| owner.host)
     }
 
-    /// Returns whether a session is in another store than the one that a request goes to.
+    /// Returns whether `session` is in a different store from the one that `request` is sent to.
     pub fn is_elsewhere(&self, session: &SessionId, request: &Request) -> bool {
         let owner = self.owners.get(session);
         owner.is_some_and(|owner| owner.is_moved != request.plan.is_moved)
     }
 
-    /// Records that the store has created a session. `orphan` says that no process waits for this
-    /// session.
+    /// Records that the store has created a session. `orphan` means that no process is waiting for
+    /// it.
     pub fn made(&mut self, session: &SessionId, request: &Request, ttl: Duration, orphan: bool) {
         let owner = Owner {
             host: request.host,
@@ -89,8 +89,8 @@ impl Sessions {
         self.owners.insert(session.clone(), owner);
     }
 
-    /// Records that a process uses a session, because an answer has named this session or because
-    /// the process renews it.
+    /// Records that the process `by` uses a session, because it received the session's id or renews
+    /// the session.
     pub fn taken_up(&mut self, session: &SessionId, by: u64, live: impl Fn(&SessionId) -> bool) {
         let Some(owner) = self.owners.get_mut(session) else {
             return;

@@ -26,8 +26,7 @@ fn up(since: Duration) -> Seen {
     }
 }
 
-/// Returns the invariants for two hosts whose locks were last proved by requests sent 10 s after
-/// the beginning.
+/// Returns the invariants for two hosts whose locks were last confirmed by requests sent at 10 s.
 fn proven(lock_delays: [Duration; 2]) -> Invariants {
     let mut invariants = Invariants::new(2, crate::schedule::UNLISTED_WAIT);
     for (host, lock_delay) in lock_delays.into_iter().enumerate() {

@@ -8,84 +8,94 @@ use super::{Excused, Promise};
 /// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Violation {
-    /// Two hosts have the address.
+    /// Split brain: these two hosts have the VIP.
     TwoHolders(usize, usize),
-    /// A host has the address without a lease, which ended this long ago.
+    /// This host has the VIP although its lease ended this long ago.
     NoLease(usize, Duration),
-    /// A process of this host has these live sessions.
+    /// A process on this host has too many live sessions, which the string lists.
     TooManySessions(usize, String),
     /// There is no stable leader this long after the last fault.
     NoLeader(Duration),
     /// No host has taken over this long after a leader's daemon ended.
     SlowTakeover(Duration),
-    /// Other hosts have ended the sessions of this many healthy leaders. That is more than the
-    /// schedule's only fault explains.
+    /// This many healthy leaders were deposed by other hosts, which is more than the schedule's
+    /// only fault explains.
     WrongDepose(u32),
-    /// A drained host has the address this long after it was drained.
+    /// A drained host still has the VIP this long after it was drained.
     DrainedLeads(usize, Duration),
-    /// The machine of this host asks again and again to be called at the same instant.
+    /// This host's state machine is in a busy loop: it keeps asking to be called at the same
+    /// instant.
     Spins(usize),
-    /// The lease of the first host ends this long after a list of voters may let the second one lead.
+    /// The first host's lease ends this long after a voter list may allow the second host to lead.
     BeyondList(usize, usize, Duration),
-    /// This host has taken the lock as if there were no list of voters, beside one that it is not on.
+    /// This host has acquired the lock while ignoring a voter list that does not name it.
     ListIgnored(usize),
-    /// A promise about this host was not kept in time.
+    /// A guarantee of the manual was not met in time for this host.
     Broken(Promise, usize),
-    /// The first host has added the address beside the second one. The store could not prevent that, but the network would
-    /// have shown it.
+    /// The first host added the VIP while the second one had it. The store could not prevent that,
+    /// but a probe for the VIP would have detected it.
     Unasked(usize, usize, Excused),
-    /// This host leads so soon after another one has answered for the address. It may have met a handover between others.
+    /// This host became leader only this long after another host replied to its probe for the VIP.
+    /// The probe may have coincided with a handover between other hosts.
     TooSoon(usize, Duration),
-    /// No client was answered for this long, although this host could have done it.
+    /// No host answered for the VIP for this long, although this host could have led.
     NobodyAnswers(usize, Duration),
-    /// The lease of this host ends this long after what its proofs and its voters allow.
+    /// This host's lease ends this much later than its lock confirmations and its voters allow.
     BeyondProof(usize, Duration),
-    /// This host leads with a session that has sent a release or a handover. That may still take effect.
+    /// This host leads with a session that has already sent a release or a handover, which may
+    /// still take effect.
     SpentSessionLeads(usize),
     /// This host has lost the lead of a group because of a fault that hit another group.
     EndsAnother(usize),
-    /// This session lives, and no group uses it.
+    /// This session is alive, but no group uses it.
     Idle(String),
     /// This key is locked by a session that its group does not use.
     LockedForNobody(String),
-    /// The process of this host has so many requests under way.
+    /// This host's process has this many store requests in flight, which exceeds the limit.
     TooManyRequests(usize, usize),
-    /// This healthy leader has lost the address or the lead to a held lock of its kernel.
+    /// This healthy leader lost the VIP or its leadership because the kernel's rtnl or nftables
+    /// lock was held.
     LostToBusyKernel(usize),
-    /// This host has sent a release or a handover while its address may be up.
+    /// This host sent a release or a handover while it still had the VIP, or could still add it.
     EarlyRelease(usize),
-    /// This host has sent a handover although another program has the address on it.
+    /// This host sent a handover although another program has the VIP on the same host.
     HandoverBesideCopy(usize),
-    /// This host asks for the lock as a first leader, with so much of its wait left.
+    /// This host requested the lock as the key's first leader, with this much of its probing period
+    /// left.
     FirstWaitCutShort(usize, Duration),
-    /// This host has added the address although another program has had it for a while.
+    /// This host added the VIP although another program had already been using it for a while.
     BesideStranger(usize),
-    /// This leader has given way to another program outside a skipped wait.
+    /// This leader stepped down for another program that has the VIP. That is allowed only during a
+    /// first leader's skipped wait.
     LostToStranger(usize),
-    /// This host had the time to prepare, and has not added the address as soon as another program took it off.
+    /// This switchover target had time to prepare, but did not add the VIP as soon as another
+    /// program removed it.
     SlowMigration(usize),
-    /// This host was handed the lock although its preferred check fails.
+    /// This host was handed the lock although its `prefer` check fails.
     FailingSuccessor(usize),
-    /// This host has handed over for a failure that all hosts share, and was not the first to do so.
+    /// This host made a second handover for a health check failure that affects all hosts.
     SecondMoveForSharedFailure(usize),
-    /// This leader lists only itself, although no warning counts.
+    /// This leader wrote a leader-only voter list without a current quorum warning.
     UnwarnedLoneList(usize),
-    /// This leader lists only itself, in a direct list.
+    /// This leader wrote a leader-only voter list that permits a fast takeover.
     DirectLoneList(usize),
-    /// This leader deletes a warning before it can do without the store.
+    /// This leader deleted a quorum warning before it was able to keep the VIP without the store.
     EarlyAnswer(usize),
-    /// This leader has added an address for which a stranger has answered, or for which it has not asked.
+    /// This leader added a VIP without probing it, or although an unknown host replied to the
+    /// probe.
     TakenAddressAdded(usize),
-    /// This host asks for the lead right after its lease has run out.
+    /// This host tried to reclaim the leadership right after its lease expired, without a
+    /// hold-down.
     EarlyReclaim(usize),
-    /// After an outage of the whole network, this host asks for the lock before the last leader, which is a candidate again.
+    /// After a total network outage, this host requested the lock before the last leader did,
+    /// although that leader is a candidate again.
     LastLeaderOvertaken(usize),
-    /// A violation in this one of several groups.
+    /// A violation in the group with this number, in a schedule with several groups.
     InGroup(usize, Box<Self>),
 }
 
 impl Violation {
-    /// The kind of the violations in which two hosts have the address.
+    /// The kind name of the violations in which two hosts have the VIP.
     pub const TWO_HOLDERS: &str = "two holders";
 
     /// Returns the name of the violation's kind.

@@ -1,39 +1,41 @@
-//! Pure: what the fence has of one address, and what the daemon knows of that.
+//! Pure: models the nftables fence of one VIP, and what the daemon knows about it.
 //!
-//! Another program can remove the fence: then the address answers until its lifetime is over, unless the daemon puts the
-//! fence back. A daemon that does not know when the lease ends, because an earlier one gave it, lets it end then.
+//! If another program removes the fence, the VIP answers until its lifetime expires, unless the
+//! daemon restores the fence. If the lease was set by a previous daemon, its end is unknown, so the
+//! restored fence mutes the VIP at once.
 
 use std::time::Duration;
 
-/// The fence of one address.
+/// The nftables rules that mute one VIP when its lease ends.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Fence {
-    /// Whether somebody has removed the table, and no daemon has put it back.
+    /// Whether another program has removed the nftables table, and no daemon has restored it.
     pub is_missing: bool,
-    /// Whether the daemon has found that it cannot put the table back for now.
+    /// Whether the daemon has found that it currently cannot restore the nftables table.
     pub is_lost: bool,
     pub(super) entry: Entry,
-    /// From when the address is mute, in true time.
+    /// When the fence starts to mute the VIP, in true time.
     pub(super) end: Duration,
-    /// Whether the daemon that runs has given the lease, and not an earlier one.
+    /// Whether the running daemon set the lease, rather than a previous one.
     pub(super) is_known: bool,
 }
 
-/// Whether the address is behind the fence.
+/// Whether the fence covers the VIP.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Entry {
     #[default]
     Absent,
     Present,
-    /// It would be, if nobody had removed the table.
+    /// The fence should cover the VIP, but another program has removed the table.
     Removed,
-    /// The same, and the daemon was killed, frozen or starting before it had put it back.
+    /// Like `Removed`, and the daemon was killed, frozen or still starting before it could restore
+    /// the table.
     Forsaken,
 }
 
 impl Fence {
-    /// Removes the table, as `nft flush ruleset` does. A daemon that has just been started does not take
-    /// the address off when the lease ends that an earlier one gave.
+    /// Removes the nftables table, as `nft flush ruleset` does. A newly started daemon does not
+    /// remove the VIP at the end of a previous daemon's lease, so the VIP is then unprotected.
     pub fn remove(&mut self) {
         self.is_missing = true;
         if self.entry == Entry::Present {
@@ -44,7 +46,8 @@ impl Fence {
         }
     }
 
-    /// Puts the table back, with the lease of the address. It ends at once if the daemon does not know it.
+    /// Restores the nftables table with the VIP's lease. If the daemon does not know the lease, the
+    /// VIP is muted at once.
     pub fn restore(&mut self, now: Duration) {
         (self.is_missing, self.is_lost) = (false, false);
         if !self.is_known {
@@ -62,8 +65,8 @@ impl Fence {
         }
     }
 
-    /// Records that another daemon starts. It finds the table as it is, or makes a new one, and does
-    /// not know when the lease of the address ends.
+    /// Records that a new daemon starts. It reuses or recreates the nftables table, and does not
+    /// know when the VIP's lease ends.
     pub fn join(&mut self) {
         self.forsake();
         (self.is_missing, self.is_lost, self.is_known) = (false, false, false);

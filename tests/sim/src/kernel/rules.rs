@@ -1,24 +1,29 @@
-//! Pure: the rules by which the daemon copes with a busy kernel. They are not in the core, so the model breaks them.
+//! Pure: the rules by which the daemon copes with a busy kernel. They are enforced outside
+//! `vip-core`, so the simulation disables them in its own kernel model.
 
-/// A rule that a simulation can break.
+/// A rule that the simulation can disable, to check that the invariants notice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KernelRule {
-    /// An address stays mute until a daemon has seen it gone. Broken, the fence forgets it 3 s after its lease.
+    /// A VIP stays muted until a daemon has seen that it is gone. If disabled, the fence stops
+    /// muting 3 s after the lease ends.
     MuteUntilGone,
-    /// Every address is behind the fence. Broken, only one with a short lease or the tail of a long one is.
+    /// The fence covers every VIP. If disabled, it covers only short leases and the end of long
+    /// ones.
     FenceAtEveryLockDelay,
-    /// The fence gets the end of each order at once. Broken, it gets that only with a step of the VIP task.
+    /// The fence's deadline is updated as soon as the desired VIP state changes. If disabled, it is
+    /// updated only when the VIP task takes a step.
     FenceFollowsOrders,
-    /// A leader whose address does not come up gives way.
+    /// A leader steps down if its VIP is not added in time.
     Watchdog,
-    /// The VIP task reads the newest order before every look or step. Broken, it does so once in a pass.
+    /// The VIP task reads the newest desired state before every kernel read or change. If disabled,
+    /// it does so only once per pass.
     NewestOrder,
-    /// All of these.
+    /// All of the kernel rules together.
     EveryKernelRule,
 }
 
 impl KernelRule {
-    /// All that can be broken.
+    /// All variants.
     pub const ALL: [Self; 6] = [
         Self::MuteUntilGone,
         Self::FenceAtEveryLockDelay,

@@ -16,7 +16,7 @@ const fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-/// Returns an order whose lease ends 2,920 ms later.
+/// Returns a desired VIP state whose lease ends 2,920 ms after `at`.
 fn order(at: u64) -> VipOrder {
     let terms = LeaseTerms::managed(ms(3_000), ms(10_000));
     VipOrder::first(VipTarget::HeldUntil(Lease::new(terms, CLOCK.read(ms(at)))))

@@ -1,11 +1,11 @@
-//! Pure: lists and describes the rules of the election that the simulation breaks.
+//! Pure: lists and describes the election rules that the simulation can disable.
 
 use vip_core::election::rules::Rule;
 
 /// The rules that apply only alongside vip-manager.
 pub const COMPANION: [Rule; 2] = [Rule::RemainingVipRefusesMove, Rule::VacatedKeyIsRestored];
 
-/// The rules about what several groups of one process share.
+/// The rules about sessions and requests that several groups of one process share.
 pub const SHARED: [Rule; 4] = [
     Rule::ReadAnswersEarlierCalls,
     Rule::LeftSessionIsNotReturned,

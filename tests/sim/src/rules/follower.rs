@@ -1,8 +1,8 @@
-//! Pure: lists and describes the rules of a follower that the simulation breaks.
+//! Pure: lists and describes the rules of Patroni mode that the simulation can disable.
 
 use vip_core::follow::Rule;
 
-/// All rules of a follower.
+/// All rules of a follower, which is a daemon in Patroni mode.
 pub const ALL: [Rule; 31] = [
     Rule::LeaseCountsFromRequest,
     Rule::OnlyLiveLeaseIsProlonged,

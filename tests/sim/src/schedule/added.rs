@@ -1,5 +1,5 @@
-//! Pure: faults that only one schedule in eight has. All others are what they were before there were
-//! such faults, so that a seed that once found something still does.
+//! Pure: adds fence removals and data loss to one schedule in eight. The other schedules stay
+//! unchanged, so that a seed that once found a bug still reproduces it.
 
 use std::time::Duration;
 
@@ -8,13 +8,13 @@ use fastrand::Rng;
 use super::{CALM, HostPlan, Timed, direct_lock_delay, millis};
 use crate::fault::{Fault, Target};
 
-/// Returns whether the schedule of this seed has such faults.
+/// Returns whether the schedule of this seed gets fence removals and data loss.
 pub(super) const fn has(seed: u64) -> bool {
     seed % 8 == 6
 }
 
-/// Adds a removed fence or several, and often a loss of all data. If the schedule has only one fault,
-/// a removed fence may take its place, but not that of the few that end a daemon.
+/// Adds one or more fence removals, and often a loss of all data. In a single-fault schedule, a
+/// fence removal may replace the fault instead, unless that kills or freezes a daemon.
 pub(super) fn to(seed: u64, hosts: &mut [HostPlan], faults: &mut Vec<Timed>) {
     let mut draw = Rng::with_seed(seed.rotate_left(32));
     give_fences(seed, &mut draw, hosts);
@@ -36,7 +36,8 @@ pub(super) fn to(seed: u64, hosts: &mut [HostPlan], faults: &mut Vec<Timed>) {
         Timed { at, until, fault }
     };
     for _ in 0..draw.usize(1..=3) {
-        // The fence matters most where the daemon cannot put it back.
+        // A removed fence matters most when the daemon is killed or frozen, and so cannot restore
+        // it.
         let at = match ends.as_slice() {
             [_, ..] if draw.u8(..4) > 0 => {
                 let end = ends[draw.usize(..ends.len())];

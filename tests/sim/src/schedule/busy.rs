@@ -1,4 +1,5 @@
-//! Pure: the one schedule in seven, of every other kind, in which rtnl or nftables is held. The rest keep their faults.
+//! Pure: adds a held rtnl or nftables lock to one schedule in seven, of any kind. The other
+//! schedules stay unchanged.
 
 use std::time::Duration;
 
@@ -7,13 +8,14 @@ use fastrand::Rng;
 use super::{CALM, Schedule, Timed, millis, spread};
 use crate::fault::{Fault, Record, Target, Ways};
 
-/// Returns whether the schedule of this seed has a busy kernel, for electors and for followers.
+/// Returns whether the schedule of this seed holds the kernel's rtnl or nftables lock. Applies to
+/// both electors and followers.
 pub const fn has_busy_kernel(seed: u64) -> bool {
-    // Tests need these seeds for the faults that they have without it.
+    // These two seeds are exempt, because tests need their original faults.
     seed % 7 == 3 && !matches!(seed, 90_730 | 698_694)
 }
 
-/// Draws for how long a lock is held. The longest times outlast every bound on an outage.
+/// Draws for how long a kernel lock is held. The longest times exceed every bound on an outage.
 pub(crate) fn hold_time(draw: &mut Rng) -> Duration {
     match draw.u8(..8) {
         0 => millis(draw, 30_000, 90_000),
@@ -34,7 +36,8 @@ pub(super) fn add(mut schedule: Schedule) -> Schedule {
     let draw = &mut Rng::with_seed(schedule.seed ^ 0x7274_6e6c);
     let all_have_fences = draw.u8(..4) > 0;
     for host in &mut schedule.hosts {
-        // The election of an elector that ignores voters stands still, which is a freeze.
+        // An older elector would simply block on the kernel lock, which the freeze faults already
+        // cover.
         host.ignores_voters = false;
         host.has_fence |= all_have_fences && host.kernel_lease;
         host.address_lifetime = address_lifetime(draw);
@@ -50,7 +53,8 @@ pub(super) fn add(mut schedule: Schedule) -> Schedule {
         schedule.faults.push(then);
     }
     for _ in 0..draw.usize(1..=2) {
-        // It hits the victim of another fault, or who takes over from that.
+        // The kernel lock is held on the victim of another fault, or on a host that may take over
+        // from it.
         let other = schedule.faults[draw.usize(..schedule.faults.len())];
         let at = (other.at + millis(draw, 0, 3_000)).saturating_sub(Duration::from_secs(2));
         let victim = other.fault.whom().unwrap_or(Target::Leader);
@@ -75,7 +79,7 @@ fn hold(draw: &mut Rng, at: Duration, whom: Target) -> Timed {
     Timed { at, until, fault }
 }
 
-/// Draws what happens to the leader soon after a lock was taken.
+/// Draws a fault that hits the leader soon after the kernel lock of `held` was taken.
 fn meanwhile(draw: &mut Rng, schedule: &Schedule, held: Timed) -> Timed {
     let (whom, record, ways) = (Target::LastLeader, Record::Kept, Ways::Both);
     let fault = match draw.u8(..8) {

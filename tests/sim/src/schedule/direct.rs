@@ -1,5 +1,5 @@
-//! Pure: the one schedule in sixteen whose hosts all write direct lists, and whose faults last about as long as the
-//! lock-delay of those lists. A takeover and the return of the leader then race each other.
+//! Pure: the one schedule in sixteen in which all hosts use the fast takeover, and faults last
+//! about as long as its lock-delay. The takeover then races with the leader's recovery.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use vip_core::election::lease::{DIRECT_LOCK_DELAY, LONGEST_DIRECT_LOCK_DELAY};
 use super::{CALM, HostPlan, Schedule, Timed, millis, mix, plan};
 use crate::fault::{Fault, NetworkConditions, Record, Target};
 
-/// Returns whether the schedule of this seed is such a one.
+/// Returns whether the schedule of this seed races faults against the fast takeover.
 pub(super) const fn has(seed: u64) -> bool {
     seed % 16 == 13
 }
@@ -19,8 +19,8 @@ pub(super) fn draw(seed: u64) -> Schedule {
     let shortest = Duration::from_millis(250);
     let direct = [shortest, DIRECT_LOCK_DELAY, LONGEST_DIRECT_LOCK_DELAY][draw.usize(..3)];
     let count = [2, 3, 3, 3][draw.usize(..4)];
-    // With `lock-delay: 2s`, a host without direct lists has no other lock-delay. One bit of the
-    // seed for each host decides whether the host has only that one.
+    // With `lock-delay: 2s`, a host without the fast takeover has no longer lock-delay to fall back
+    // on. One bit of the seed per host decides whether that host has only the one lock-delay.
     let has_one_lock_delay = |number: usize| (seed >> (6 + number)) & 1 == 1;
     let with_direct = |(number, host)| HostPlan {
         direct: Some(direct),
@@ -50,7 +50,8 @@ pub(super) fn draw(seed: u64) -> Schedule {
     Schedule::new(seed, hosts.map(with_direct).collect(), faults)
 }
 
-/// Draws a pause of the leader that must move nothing, or one that must.
+/// Draws a pause of the leader that is either too short to cause a failover, or long enough to
+/// require one.
 fn pause(draw: &mut Rng, lock_delay: Duration) -> Timed {
     let at = CALM + millis(draw, 4_000, 5_000);
     let lasts = match draw.bool() {

@@ -1,6 +1,7 @@
-//! Pure: the one schedule in 32 in which the owner changes the address in a shared file, host by host, and another server has
-//! the old or the new one. The hosts have the shipped defaults, and half of these schedules have other faults too.
-//! In every second one, the files lack `machine-file`, so one unanswered probe frees a VIP.
+//! Pure: the one schedule in 32 in which an operator changes the VIP in the config file, host by
+//! host, while another server uses the old or the new VIP. The hosts have the default settings, and
+//! half of these schedules have other faults too. In every second one, the files lack
+//! `machine-file`, so one unanswered probe frees a VIP.
 
 use std::time::Duration;
 
@@ -10,15 +11,15 @@ use super::scenarios::{disturbance, lasting};
 use super::{CALM, Schedule, Surroundings, Timed, millis, plan};
 use crate::fault::{Fault, Target};
 
-/// The last numbers of the address before and after the change.
+/// The last octets of the VIP before and after the change.
 const OLD: u8 = 1;
 const NEW: u8 = 3;
 
-/// How long the group may take to serve an address that all its hosts have: the wait for a new one, and that of a host
-/// which differs from the last leader.
+/// How long the group may take to serve a VIP that all its hosts have configured: the probing
+/// period for a new VIP, plus the wait of a host whose VIP differs from the last leader's.
 const SETTLING: Duration = Duration::from_secs(26);
 
-/// Returns whether the schedule of this seed is such a one, if each process has one group.
+/// Returns whether the single-group schedule of this seed changes the VIP in the config files.
 pub const fn has_edits(seed: u64) -> bool {
     seed % 32 == 18
 }
@@ -38,9 +39,9 @@ pub(super) fn draw(seed: u64) -> Schedule {
         draw,
     };
     match story.draw.u8(..4) {
-        // The new address is another server's.
+        // Another server already uses the new VIP.
         0 => story.beside_server(NEW, |story| story.edit(&all, NEW)),
-        // One host keeps its old file, and is asked to lead.
+        // One host keeps its old config file, and becomes the target of a switchover.
         1 => {
             story.edit(&all[1..], NEW);
             story.at += SETTLING;
@@ -51,7 +52,7 @@ pub(super) fn draw(seed: u64) -> Schedule {
             });
             story.edit(&all[..1], NEW);
         }
-        // The change is taken back after another server has got the old address.
+        // The change is reverted after another server has started to use the old VIP.
         _ => {
             story.edit(&all, NEW);
             story.at += SETTLING;
@@ -86,7 +87,7 @@ impl Story<'_> {
         self.at += millis(self.draw, 1_000, 3_000);
     }
 
-    /// The owner may or may not wait for a host before he goes to the next one.
+    /// Edits the config file on each of `hosts` in order, with or without a pause in between.
     fn edit(&mut self, hosts: &[usize], address: u8) {
         for &host in hosts {
             let whom = Target::Host(host);

@@ -1,5 +1,5 @@
-//! Pure: what the schedule of a seed is like on etcd. It has the hosts, the faults and the times that it has on Consul, as
-//! far as etcd has such things, and some faults more.
+//! Pure: converts a Consul schedule to etcd. It keeps the hosts, faults and times as far as etcd
+//! has equivalents, and adds some faults specific to etcd.
 
 use std::time::Duration;
 
@@ -13,7 +13,8 @@ pub(super) fn convert(mut schedule: Schedule) -> Schedule {
     let draw = &mut Rng::with_seed(schedule.seed.rotate_left(16) ^ 0x6574_6364);
     schedule.store = StoreKind::Etcd;
     for host in &mut schedule.hosts {
-        // The Go vip-elector does not use etcd, and who may use the lock may use all keys below it.
+        // etcd has no health checks, the Go vip-elector does not support it, and a user who may
+        // write the lock may write all keys below it.
         (host.has_check_id, host.ignores_voters, host.denied) = (false, false, None);
     }
     for timed in &mut schedule.faults {
@@ -23,12 +24,14 @@ pub(super) fn convert(mut schedule: Schedule) -> Schedule {
         return schedule;
     }
     let faults = &mut schedule.faults;
-    // Revisions are used again at once in an etcd that is ours alone, and not for long in a busy one.
+    // After a restore, a dedicated etcd reuses revisions at once, whereas a busy one does not for a
+    // long time.
     let snapshots = faults.iter().filter(|it| it.fault == Fault::Restore);
     let busy = snapshots.filter(|_| draw.bool());
     let busy: Vec<_> = busy.map(|it| moment(it.at, Fault::OthersWrite)).collect();
     faults.extend(busy);
-    // Only these schedules restart the daemons, which refuse a new cluster.
+    // Daemons reject a new cluster id until they are restarted, which only the `moves` schedules
+    // do.
     if moves::has(schedule.seed) && draw.u8(..4) > 0 {
         for timed in faults.iter_mut().filter(|it| it.fault == Fault::Restore) {
             timed.fault = Fault::RestoreAsNewCluster;
@@ -53,7 +56,7 @@ const fn moment(at: Duration, fault: Fault) -> Timed {
     Timed { at, until, fault }
 }
 
-/// Draws a lack of space that begins at about the time of another fault.
+/// Draws a period in which etcd's quota is exhausted, beginning at about the time of another fault.
 fn no_space(draw: &mut Rng, others: &[Timed]) -> Timed {
     let beside = others[draw.usize(..others.len())].at;
     let at = CALM.max(beside.saturating_sub(Duration::from_secs(2))) + millis(draw, 0, 4_000);
@@ -61,8 +64,9 @@ fn no_space(draw: &mut Rng, others: &[Timed]) -> Timed {
     Timed { at, until, fault }
 }
 
-/// Returns faults for this case: a standby sees a tenure end, and is frozen. etcd is restored to before that tenure, and
-/// another one takes the same revisions. It ends too, just before the standby goes on.
+/// Returns faults for this case: a standby sees a leader lose the lock, and is frozen. etcd is
+/// restored to before that leader, and another leader reuses the same revisions. That one loses the
+/// lock too, just before the standby resumes.
 fn repeated_after_a_restore(draw: &mut Rng, lock_delay: Duration) -> [Timed; 6] {
     let first = CALM + lock_delay + millis(draw, 0, 5_000);
     let second = first + lock_delay + millis(draw, 500, 1_000);
@@ -84,7 +88,8 @@ fn repeated_after_a_restore(draw: &mut Rng, lock_delay: Duration) -> [Timed; 6] 
     ]
 }
 
-/// Returns faults for this case: the leader and some others reach no member, and somebody deletes keys of the group.
+/// Returns faults for this case: the leader and some other hosts cannot reach etcd, and an operator
+/// deletes or overwrites keys of the group.
 fn deleted_while_others_vouch(draw: &mut Rng, hosts: usize) -> Vec<Timed> {
     let at = CALM + millis(draw, 2_000, 15_000);
     let until = at + millis(draw, 10_000, 25_000);
@@ -111,7 +116,7 @@ fn deleted_while_others_vouch(draw: &mut Rng, hosts: usize) -> Vec<Timed> {
 )]
 fn counterpart(draw: &mut Rng, fault: Fault) -> Fault {
     match fault {
-        // Only the daemon learns that its host is ill.
+        // etcd has no health checks, so only the daemon learns that its host is unhealthy.
         Fault::FlapCheck { whom } | Fault::ServiceDown { whom, .. } => Fault::Unfit { whom },
         Fault::DeleteKey => match draw.u8(..8) {
             0 => fault,

@@ -71,8 +71,8 @@ fn alone(draw: &mut Rng, hosts: usize) -> Timed {
     Timed { at, until, fault }
 }
 
-/// Returns faults for this case: the session ends just after a confirm whose answer is slow, and
-/// then the leader gets no more answers.
+/// Returns faults for this case: the session ends just after a lock confirmation whose response is
+/// slow, and then the leader is cut off from the store.
 fn lost_while_answers_are_slow(draw: &mut Rng, lock_delay: Duration) -> [Timed; 3] {
     let slow = NetworkConditions {
         late: 0.8,
@@ -95,8 +95,8 @@ fn lost_while_answers_are_slow(draw: &mut Rng, lock_delay: Duration) -> [Timed; 
     ]
 }
 
-/// Returns faults for this case: a leader gives up for a moment, and its release takes longer than
-/// that to arrive.
+/// Returns faults for this case: a leader's interface is down briefly, and its release of the lock
+/// arrives only after the interface is back.
 fn given_up_while_requests_are_late(draw: &mut Rng) -> [Timed; 2] {
     let late = NetworkConditions {
         loss: 0.2,
@@ -142,8 +142,8 @@ fn lost_again_while_an_acquire_is_late(draw: &mut Rng, lock_delay: Duration) -> 
     ]
 }
 
-/// Returns faults for this case: a standby waits after an unclean ending, the next leader dies, and
-/// a restored Consul shows the first ending once more.
+/// Returns faults for this case: a standby waits after the lock was lost without a release, the
+/// next leader dies, and a restore brings back the state after the first loss.
 fn restored_when_the_next_leader_dies(draw: &mut Rng, lock_delay: Duration) -> [Timed; 3] {
     let lost = CALM + millis(draw, 0, 15_000);
     let free = lost + lock_delay;
@@ -255,7 +255,8 @@ fn fault(draw: &mut Rng, hosts: usize) -> (Fault, f64, f64) {
         59 | 60 => (Fault::RemoveAddress { whom }, moment),
         61..=64 => (Fault::Unfit { whom }, (50.0, 20_000.0)),
         65..=67 => {
-            // One host more than there are, as if an operator had mistyped the name.
+            // The target may be a host that does not exist, as if an operator had mistyped the
+            // name.
             let to = (draw.u8(..4) > 0).then(|| draw.usize(..=hosts));
             (Fault::Switchover { to }, moment)
         }

@@ -1,5 +1,6 @@
-//! Pure: the one schedule in 32 in which an operator restores the store, or copies the keys to a second one, and then
-//! restarts the daemons one by one. The store then tells a new process nothing about the host that has the address.
+//! Pure: the one schedule in 32 in which an operator restores the store, or copies the keys to a
+//! second store, and then restarts the daemons one by one. A new process then cannot learn from the
+//! store which host has the VIP.
 
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use fastrand::Rng;
 use super::{CALM, Schedule, Timed, millis, plan, shipped, spread};
 use crate::fault::{Fault, Record, Target};
 
-/// Returns whether the schedule of this seed is such a one.
+/// Returns whether the schedule of this seed restores or migrates the store.
 pub(super) const fn has(seed: u64) -> bool {
     seed % 32 == 21
 }
@@ -31,7 +32,7 @@ pub(super) fn draw(seed: u64) -> Schedule {
             Fault::Restore
         },
     )];
-    // After these, what was saved names another leader or other voters.
+    // These faults make the leader or the voters differ from those in the snapshot or copy.
     for fault in [Fault::Switchover { to: None }, Fault::ChangeRaftLeader] {
         let at = saved + millis(draw, 100, 2_000);
         faults.extend((draw.u8(..4) > 0).then_some(timed(at, at, fault)));

@@ -1,6 +1,7 @@
-//! Pure: the one schedule in 32 in which the daemons decide by what they find on the clients' network: a port dies while the
-//! heartbeats take another way, a stranger has one of two addresses, or a preferred host wants the lead back. The hosts have the
-//! shipped defaults, and half of these schedules have other faults too.
+//! Pure: the one schedule in 32 with one of three situations: a switch port dies while heartbeats
+//! use another network, an unknown host uses one of two VIPs, or a host of higher priority reclaims
+//! the leadership. The hosts have the default settings, and half of these schedules have other
+//! faults too.
 
 use std::time::Duration;
 
@@ -10,7 +11,8 @@ use super::scenarios::{disturbance, lasting};
 use super::{CALM, HostPlan, Schedule, Surroundings, Timed, millis, plan};
 use crate::fault::{Fault, Record, Target, Ways};
 
-/// Returns whether the schedule of this seed is such a one, if each process has one group.
+/// Returns whether the single-group schedule of this seed tests a dead port, a VIP conflict or
+/// `reclaim-after`.
 pub const fn has_neighbours(seed: u64) -> bool {
     seed % 32 == 2
 }
@@ -52,7 +54,7 @@ pub(super) fn draw(seed: u64) -> Schedule {
     }
 }
 
-/// Draws a reason for the lead to move.
+/// Draws a fault that makes the leader change.
 fn vacancy(draw: &mut Rng, at: Duration) -> Timed {
     let (whom, record) = (Target::Leader, Record::Kept);
     let faults = [
@@ -87,7 +89,7 @@ fn dead_port(draw: &mut Rng) -> Vec<Timed> {
 
 /// Draws a leader that loses the store, and a port that dies then or later: its own, or that of a standby.
 fn lost_store(draw: &mut Rng, hosts: &mut [HostPlan]) -> Vec<Timed> {
-    // A leader that cannot see its check gives way anyway.
+    // Disable `--check-id`, because a leader that cannot read its health check steps down anyway.
     hosts.iter_mut().for_each(|host| host.has_check_id = false);
     if let [_, _, .., last] = hosts {
         last.witness = draw.bool();
@@ -103,7 +105,8 @@ fn lost_store(draw: &mut Rng, hosts: &mut [HostPlan]) -> Vec<Timed> {
     vec![store, lasting(at + later, time, Fault::CutPort { whom })]
 }
 
-/// Draws a machine that has the second address, from the start or later, and leaders that come and go beside it.
+/// Draws an unknown host that uses the second VIP, from the start or later, and leader changes
+/// meanwhile.
 fn printer(draw: &mut Rng) -> Vec<Timed> {
     let begins = [Duration::ZERO, CALM + millis(draw, 0, 3_000)][draw.usize(..2)];
     let (mut at, mut faults) = (begins.max(CALM), Vec::new());
@@ -113,7 +116,8 @@ fn printer(draw: &mut Rng) -> Vec<Timed> {
     }
     let time = at - begins + millis(draw, 0, 10_000);
     faults.push(lasting(begins, time, Fault::SecondAddressTaken));
-    // The schedule must go on for long enough to show whether the address is added afterwards.
+    // This harmless fault prolongs the schedule, to show whether the second VIP is added
+    // afterwards.
     faults.push(lasting(
         begins + time,
         Duration::from_secs(12),

@@ -7,7 +7,7 @@ use super::scenarios::{disturbance, lasting};
 use super::{CALM, Schedule, millis, plan, spread};
 use crate::fault::Fault;
 
-/// Returns whether the schedule of this seed is such a one, if each process has one group.
+/// Returns whether the single-group schedule of this seed has a total network outage.
 pub const fn has_outage(seed: u64) -> bool {
     seed % 32 == 10
 }

@@ -23,7 +23,8 @@ pub(super) const LIVENESS_TTL: Duration = Duration::from_secs(3);
 /// The shortest TTL of the liveness check that can be configured, unless the kernel needs more.
 const LEAST_LIVENESS_TTL: Duration = Duration::from_secs(1);
 
-/// The interval between heartbeats: twice the default, which halves the work.
+/// The interval between heartbeats: twice the default, which halves the number of simulated
+/// heartbeats.
 const PEER_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The settings that all hosts of a schedule share. `lock_delay` is `None` if each host draws its
@@ -74,7 +75,8 @@ pub(super) fn shipped_hosts(draw: &mut Rng, count: usize) -> Vec<HostPlan> {
     (0..count).map(shipped).collect()
 }
 
-/// Gives a host the heartbeats and renewals that `init` writes beside `lock-delay: 2s`.
+/// Gives a host the heartbeat interval and liveness TTL that `init` writes together with
+/// `lock-delay: 2s`.
 pub(super) const fn of_new_site(host: HostPlan) -> HostPlan {
     HostPlan {
         peer_interval: Some(Duration::from_millis(150)),
@@ -83,7 +85,7 @@ pub(super) const fn of_new_site(host: HostPlan) -> HostPlan {
     }
 }
 
-/// Gives a host all times that `init` writes, and the defaults that they rest on.
+/// Gives a host all timing settings that `init` writes, and the defaults that they depend on.
 pub(super) const fn set_up_by_init(host: &mut HostPlan) {
     *host = HostPlan {
         lock_delay: Duration::from_secs(3),
@@ -131,8 +133,8 @@ impl HostPlan {
         SocketAddr::new(crate::group::address(host).ip(), self.udp_port)
     }
 
-    /// Returns how others reach the process with this secret, if it sends heartbeats and has an
-    /// address. Port 0 stands for none.
+    /// Returns the UDP address and secret by which other hosts reach the process. Returns `None` if
+    /// it sends no heartbeats, or has no address (port 0).
     pub fn contact(&self, host: usize, secret: u64) -> Option<Contact> {
         let has_address = self.peer_interval.is_some() && self.udp_port != 0;
         has_address.then(|| Contact {
@@ -141,8 +143,8 @@ impl HostPlan {
         })
     }
 
-    /// Returns the TTL of the liveness check for a daemon with these lease terms. TTLs below the
-    /// default are used only below the strict lock-delay, because only there do they matter.
+    /// Returns the TTL of the liveness check for a daemon with these lease parameters. TTLs below
+    /// the default are used only below `STRICT_LOCK_DELAY`, because only there do they matter.
     pub(crate) fn liveness(&self, terms: &LeaseTerms) -> Option<Duration> {
         let strict = self.lock_delay >= STRICT_LOCK_DELAY;
         let least = if strict {
@@ -164,7 +166,7 @@ fn host(draw: &mut Rng, common: &Common, number: usize) -> HostPlan {
         address_lifetime: 0,
         direct: None,
         clock_reads: Duration::from_secs(draw.u64(10..1_000_000)),
-        // The ends of the range are more likely, because problems would show there.
+        // Extreme drifts are drawn more often, because they are the most likely to reveal bugs.
         drift_ppm: match draw.u8(..4) {
             0 => DRIFT_PPM,
             1 => -DRIFT_PPM,

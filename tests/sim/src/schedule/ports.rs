@@ -1,5 +1,5 @@
-//! Pure: the one schedule in 32 in which a host's port is cut for long, while the store has a network of its own. The
-//! hosts have the shipped defaults.
+//! Pure: the one schedule in 32 in which a host's switch port is dead for a long time, while the
+//! store stays reachable over its own network. The hosts have the default settings.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use fastrand::Rng;
 use super::{CALM, Schedule, Timed, millis, plan, shipped};
 use crate::fault::{Fault, Record, Target};
 
-/// Returns whether the schedule of this seed is such a one.
+/// Returns whether the schedule of this seed has a switch port that is dead for a long time.
 pub(super) const fn has(seed: u64) -> bool {
     seed % 32 == 5
 }
@@ -18,7 +18,7 @@ pub(super) fn draw(seed: u64) -> Schedule {
     let count = [2, 2, 2, 3, 3, 4][draw.usize(..6)];
     let hosts = plan::shipped_hosts(draw, count);
     let cut = draw.usize(..count);
-    // If that is before the daemons start, nobody has ever heard this host.
+    // If the port fails before the daemons start, no other host ever hears from this one.
     let begins = match draw.u8(..4) {
         0 => Duration::ZERO,
         _ => CALM + millis(draw, 0, 4_000),

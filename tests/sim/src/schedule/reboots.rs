@@ -1,6 +1,7 @@
-//! Pure: the schedules in which a leader is warned that the store loses its quorum.
+//! Pure: the schedules in which a leader is warned that the store is about to lose its quorum.
 //!
-//! In one of 32, a machine is off and another one reboots. One in 13, of every kind, has warnings that no shutdown follows.
+//! In one schedule in 32, a machine is off and another one reboots. One in 13, of any kind, has
+//! warnings that no shutdown follows.
 
 use std::time::Duration;
 
@@ -10,17 +11,19 @@ use super::scenarios::{disturbance, lasting};
 use super::{CALM, HostPlan, Schedule, Timed, millis, plan, spread};
 use crate::fault::{Fault, Record, Target, Ways};
 
-/// Returns whether the schedule of this seed has such a reboot, if each process has one group.
+/// Returns whether, in the single-group schedule of this seed, one machine reboots while another is
+/// off.
 pub const fn has_reboot(seed: u64) -> bool {
     seed % 32 == 24
 }
 
-/// Returns whether the schedule of this seed has stray warnings, unless the outcome of its faults is checked exactly.
+/// Returns whether this seed is selected for quorum warnings that no shutdown follows. Schedules
+/// whose outcome is checked exactly still get none.
 pub const fn has_stray_warnings(seed: u64) -> bool {
     seed % 13 == 12
 }
 
-/// The three hosts that have a server.
+/// The roles of the three hosts that run a store server.
 #[derive(Clone, Copy)]
 struct Roles {
     staying: usize,
@@ -43,7 +46,8 @@ pub(super) fn draw(seed: u64) -> Schedule {
         is_shipped,
         ..Schedule::new(seed, hosts(draw, roles, is_shipped), Vec::new())
     };
-    // Ten minutes take long to play, so it is mostly the short unlisted wait that runs out.
+    // Simulating the real ten-minute vouching limit is slow, so mostly the shortened limit is
+    // exceeded.
     let long = match !is_shipped || draw.u8(..16) == 0 {
         true => schedule.unlisted_wait() + millis(draw, 0, 40_000),
         false => millis(draw, 45_000, 60_000),
@@ -71,7 +75,8 @@ pub(super) fn draw(seed: u64) -> Schedule {
     schedule
 }
 
-/// Adds warnings at about the time of other faults. Half of them reach a leader that hears nobody.
+/// Adds quorum warnings at about the time of other faults. For half of them, the leader receives no
+/// datagrams at that time.
 pub(super) fn add_stray_warnings(mut schedule: Schedule) -> Schedule {
     let others = schedule.faults.len();
     if !has_stray_warnings(schedule.seed) || others < 2 || schedule.only_group.is_some() {
@@ -122,7 +127,8 @@ fn trouble(
 ) -> Vec<Timed> {
     let (whom, ways) = (Target::LastLeader, Ways::Both);
     let record = [Record::Kept, Record::Lost][draw.usize(..2)];
-    // The lone list is written about 2 s after the daemon has stopped.
+    // The leader writes its leader-only voter list about 2 s after the rebooting host's daemon has
+    // stopped.
     let at = reboot.at
         + match draw.u8(..3) {
             0 => millis(draw, 1_500, 3_200),
@@ -144,7 +150,8 @@ fn trouble(
     vec![lasting(at, time, fault)]
 }
 
-/// Draws a cut between the two that return and all others, whom clients still reach. Somebody may then tamper with the store.
+/// Draws a partition between the two returning machines and all others, which clients can still
+/// reach. The store may then be restored or wiped, or the key changed.
 fn partition(
     draw: &mut Rng,
     schedule: &Schedule,
@@ -159,7 +166,7 @@ fn partition(
         let others = (0..schedule.hosts.len()).filter(|host| !returning.contains(host));
         faults.extend(others.map(|with| lasting(at, time, Fault::CutPair { whom, with, ways })));
     }
-    // As elsewhere, no schedule has these in which the manual's times are checked.
+    // Schedules that check the manual's time limits never tamper with the store.
     if !schedule.is_shipped && draw.bool() {
         let then = at + millis(draw, 5_000, 20_000);
         faults.push(match draw.u8(..6) {
@@ -172,7 +179,7 @@ fn partition(
     faults
 }
 
-/// Returns the faults by which the leader hears no other daemon.
+/// Returns faults that block all datagrams to the leader.
 fn unheard(at: Duration, time: Duration, hosts: usize) -> impl Iterator<Item = Timed> {
     let (whom, ways) = (Target::LastLeader, Ways::In);
     (0..hosts).map(move |with| lasting(at, time, Fault::CutPeers { whom, with, ways }))

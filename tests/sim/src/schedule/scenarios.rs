@@ -1,6 +1,7 @@
-//! Pure: the one schedule in 32 that plays a scenario of the manual with the shipped defaults: a check that only prefers, a
-//! new key beside another group, a migration from keepalived, an address that is added by hand on the leader, or a restart
-//! without a note. Half of them have other faults too.
+//! Pure: the one schedule in 32 that runs a scenario of the manual with the default settings: a
+//! failing `prefer` check, a new key for a VIP that another group has, a migration from keepalived,
+//! a VIP added manually on the leader, or a restart without a session record. Half of them have
+//! other faults too.
 
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use super::{
 };
 use crate::fault::{Fault, Record, Target, Ways};
 
-/// Returns whether the schedule of this seed plays such a scenario, if each process has one group.
+/// Returns whether the single-group schedule of this seed runs a scenario of the manual.
 pub const fn has_scenario(seed: u64) -> bool {
     seed % 32 == 8
 }
@@ -111,7 +112,8 @@ fn shared_failures(draw: &mut Rng, hosts: usize, check: SlowCheck) -> Vec<Timed>
     faults
 }
 
-/// Draws the tenures of a group that has the address under another key. Its failovers may be slower than a first leader waits.
+/// Draws the periods in which another group, under another key, has the same VIP. Its failovers may
+/// take longer than a first leader's wait.
 fn other_group(draw: &mut Rng) -> Vec<Timed> {
     let mut at = [Duration::ZERO, millis(draw, 0, 12_000)][draw.usize(..2)];
     let mut faults = Vec::new();
@@ -170,7 +172,8 @@ fn migration(draw: &mut Rng, hosts: &mut [HostPlan]) -> Vec<Timed> {
     faults
 }
 
-/// Draws an address that somebody adds on the leader, and a reason for that host to resign meanwhile.
+/// Draws a VIP that an operator adds manually on the leader, and a reason for that host to step
+/// down meanwhile.
 fn by_hand(draw: &mut Rng, hosts: &[HostPlan]) -> Vec<Timed> {
     let (whom, at) = (Target::Leader, CALM + millis(draw, 0, 3_000));
     let copy = lasting(
@@ -189,7 +192,8 @@ fn by_hand(draw: &mut Rng, hosts: &[HostPlan]) -> Vec<Timed> {
             whom,
             flushes: false,
         },
-        // Its lease ends, and it finds the lock still its own.
+        // With the last two faults, the leader's lease ends, but it may find afterwards that it
+        // still holds the lock.
         Fault::Isolate {
             whom,
             ways: Ways::Both,

@@ -10,7 +10,8 @@ use crate::fault::{Fault, NetworkConditions, Record, Target};
 use crate::network::LATEST;
 use crate::request::KEYS;
 
-/// How often a leader sends heartbeats: less often than the daemon, so that there are fewer events.
+/// The interval between heartbeats. It is longer than the daemon's default, to reduce the number of
+/// events.
 const PEER_INTERVAL: Duration = Duration::from_millis(400);
 
 pub(super) fn draw(seed: u64) -> Schedule {
@@ -18,7 +19,8 @@ pub(super) fn draw(seed: u64) -> Schedule {
     let (groups, has_two_classes) = (draw.usize(2..=KEYS.len()), draw.bool());
     let class = |group| u64::from(has_two_classes && group > 0 && draw.bool());
     let session_classes = (0..groups).map(class).collect();
-    // A simulated agent has room for the service of one class.
+    // A simulated agent holds only one liveness service, so liveness checks need a single session
+    // class.
     let has_liveness = !has_two_classes && draw.bool();
     let hosts = hosts(draw, has_liveness);
     let only_group = (draw.u8(..4) == 0).then(|| draw.usize(..groups));

@@ -8,7 +8,7 @@ use fastrand::Rng;
 use super::{CALM, HostPlan, Schedule, Timed, millis, mix, plan, spread};
 use crate::fault::{Fault, NetworkConditions, Record, Symptom, Target};
 
-/// Returns whether the schedule of this seed is such a one.
+/// Returns whether the schedule of this seed has the default settings and long faults.
 pub(super) const fn has(seed: u64) -> bool {
     seed % 8 == 1
 }
@@ -30,8 +30,8 @@ pub(super) fn draw(seed: u64) -> Schedule {
     }
 }
 
-/// Draws a few short faults that come again and again while messages are late. Races need many
-/// tries, and would get few among all kinds of fault.
+/// Draws a few kinds of short fault that recur while messages are late. Races need many attempts,
+/// which a mix of all fault kinds would not provide.
 fn storm(draw: &mut Rng, hosts: &[HostPlan]) -> Vec<Timed> {
     let (mut at, until) = (CALM, CALM + Duration::from_secs(25));
     let late = NetworkConditions {
@@ -75,7 +75,8 @@ fn outages(draw: &mut Rng, hosts: &[HostPlan]) -> Vec<Timed> {
         };
     }
     if draw.u8(..6) == 0 {
-        // As with a database, whose replicas are not healthy until they are promoted.
+        // Only one host is healthy at first, as with a database whose replicas fail the check until
+        // they are promoted.
         let primary = draw.usize(..count);
         for replica in (0..count).filter(|host| *host != primary) {
             faults.push(Timed {

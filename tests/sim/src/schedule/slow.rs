@@ -10,7 +10,8 @@ use super::scenarios::{disturbance, lasting};
 use super::{CALM, HostPlan, Schedule, Timed, millis, plan};
 use crate::fault::{Fault, Record, Target};
 
-/// The longest answer. The network and a busy host take the rest of the second.
+/// The longest delay that the store adds. Network and scheduling delays make up the rest of the
+/// second.
 const SLOWEST: Duration = Duration::from_millis(980);
 
 /// Returns whether the schedule of this seed has a slow store, if each process has one group.
@@ -63,7 +64,7 @@ pub(super) fn draw(seed: u64) -> Schedule {
     }
 }
 
-/// Gives a host `lock-delay: 2s`. That is its only lock-delay if it cannot write direct lists.
+/// Gives a host `lock-delay: 2s`. That is its only lock-delay if it cannot use the fast takeover.
 fn choose_delay(draw: &mut Rng, host: &mut HostPlan) {
     let chosen = LONGEST_DIRECT_LOCK_DELAY;
     host.direct = Some(chosen);
@@ -74,7 +75,7 @@ fn choose_delay(draw: &mut Rng, host: &mut HostPlan) {
     }
 }
 
-/// Draws one thing that happens in an ordinary night, or none.
+/// Draws at most one everyday fault that occurs while the store is slow.
 fn meanwhile(draw: &mut Rng, slow: Timed) -> Option<Timed> {
     let (whom, record) = (Target::Leader, Record::Kept);
     let at = slow.at + millis(draw, 0, 5_000);
@@ -95,7 +96,8 @@ fn meanwhile(draw: &mut Rng, slow: Timed) -> Option<Timed> {
     Some(lasting(at, time, fault))
 }
 
-/// Draws a further fault. Half of them hit the fence or the daemon at about the time of a late grant.
+/// Draws an additional fault. Half of them hit the fence or the daemon at about the time when a
+/// late response grants a lease.
 fn other(draw: &mut Rng, hosts: &[HostPlan], faults: &[Timed]) -> Timed {
     let whom = Target::Host(draw.usize(..hosts.len()));
     let (goes_on, record) = (draw.bool(), Record::Kept);

@@ -7,7 +7,7 @@ use vip_core::election::call::FailureKind;
 /// The state of a check. For sessions, a warning is the same as passing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Health {
-    /// Sessions may be bound to it.
+    /// Sessions can be bound to the check.
     Passing,
     /// Ends the sessions that are bound to it, and prevents new ones.
     Critical,

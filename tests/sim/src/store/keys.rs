@@ -12,7 +12,7 @@ use super::txn::Write;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Keys {
     entries: BTreeMap<String, Stored>,
-    /// The index of the last change to any key. Deletions count, so that it never goes back.
+    /// The index of the last change to any key. Deletions are included, so that it never decreases.
     changed: u64,
     /// The index at which each key was last deleted. (Consul forgets it after 15 minutes.)
     deleted: BTreeMap<String, u64>,
@@ -21,8 +21,8 @@ pub(super) struct Keys {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Stored {
     entry: Entry,
-    /// How often the lock was taken. Answers do not show this number, but if it changes, the key
-    /// counts as changed.
+    /// How often the key was locked (Consul's `LockIndex`). The model does not return this number,
+    /// but a change to it is a change to the key.
     locks: u64,
 }
 

@@ -131,7 +131,7 @@ fn the_first_of_two_lock_delays_ends_both() {
         Err(FailureKind::LockDelayed)
     );
     assert_eq!(store.admit(SECOND + D, &lock("c")), Ok(()));
-    // A later lock-delay counts by itself.
+    // A lock-delay that starts after the earlier ones have ended runs in full.
     store.apply(10 * SECOND, &lock("c")).unwrap();
     store.apply(10 * SECOND, &destroy("c")).unwrap();
     store.apply(10 * SECOND, &create("e", D)).unwrap();

@@ -31,7 +31,7 @@ pub enum Op {
 }
 
 impl Op {
-    /// Returns the key that the reply shows for this operation, if it shows one.
+    /// Returns the key whose entry the transaction's reply includes for this operation, if any.
     pub fn shown_key(&self) -> Option<&str> {
         match self {
             Self::CheckIndex(key, _) | Self::CheckSession(key, _) => Some(key),
@@ -46,7 +46,7 @@ impl Op {
 pub struct Write {
     /// The name of the key.
     pub key: String,
-    /// The new value. Consul returns an empty value as none.
+    /// The new value. Consul returns an empty value as null.
     pub value: Vec<u8>,
     /// The new flags, which have no meaning for Consul.
     pub flags: u64,

@@ -1,5 +1,5 @@
-//! Pure: what the simulation records about a command that has come through the log: which process
-//! owns a new session, why a session ended, and what is counted.
+//! Pure: bookkeeping for committed commands: which process owns a new session, why a session ended,
+//! and the statistics.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -15,11 +15,11 @@ use crate::request::{LIVE, Part, Request};
 use crate::schedule::TTL;
 use crate::store::{self, Health};
 
-/// The longest time between two passes of a healthy daemon's liveness check, where the kernel alone
-/// would remove the address too late.
+/// The longest time between two refreshes of a healthy daemon's liveness check, for settings in
+/// which the kernel alone would remove the VIP too late.
 const FEED_INTERVAL: Duration = Duration::from_millis(400);
 
-/// How late a healthy daemon may do something, if its messages are not delayed.
+/// How late a healthy daemon may act if its messages are not delayed.
 const PROMPT: Duration = Duration::from_millis(50);
 
 impl World<'_> {
@@ -34,7 +34,8 @@ impl World<'_> {
         match (command, asked) {
             (Command::EndSession(_), None) => match owner {
                 Some(host) if self.is_etcd() && self.hosts[host].plan.liveness_ttl.is_some() => {
-                    // As with Consul's check below.
+                    // Blame the daemon only if its last renewal arrived, as for Consul's liveness
+                    // check below.
                     let last = self.sessions.ran_out(holder, self.now);
                     let last = last.filter(|last| *last == self.hosts[host].fed);
                     last.map_or(Cause::Other, |last| self.unfed(host, last))
@@ -59,7 +60,8 @@ impl World<'_> {
                     return Cause::Other;
                 };
                 match self.nodes[host].service {
-                    // The last pass that the daemon sent has arrived, so none was lost.
+                    // The daemon's last refresh arrived, so the check did not expire through packet
+                    // loss.
                     Some(service) if service.passed == self.hosts[host].fed => {
                         self.unfed(host, service.passed)
                     }
@@ -70,14 +72,15 @@ impl World<'_> {
         }
     }
 
-    /// Returns the cause if a host's liveness check has run out, and was last passed at `last`.
+    /// Returns the cause for a session that ended because the host's liveness check, last refreshed
+    /// at `last`, expired.
     fn unfed(&self, host: usize, last: Duration) -> Cause {
         let terms = LeaseTerms::managed(self.hosts[host].plan.lock_delay, TTL);
         Cause::silence(last, FEED_INTERVAL + terms.confirm_interval() + PROMPT)
     }
 
-    /// Counts a request that has come through the log. `ended` says whether it has ended a live
-    /// session.
+    /// Updates the statistics and checks for a committed request. `done` is whether it succeeded,
+    /// and `ended` whether it ended a live session.
     pub(super) fn count(&mut self, request: &Request, part: &Part, done: bool, ended: bool) {
         if done {
             self.look_for_reuse(part);
@@ -164,7 +167,8 @@ impl World<'_> {
     fn count_depose(&mut self, holder: &SessionId) {
         self.deposes += 1;
         let most = self.schedule.deposes();
-        // A host whose port was cut before anybody led may have become the first leader.
+        // A host whose switch port failed before the first election may have become leader, so
+        // deposing it once is allowed.
         let is_cut_off = self
             .sessions
             .owner(holder)
@@ -174,9 +178,8 @@ impl World<'_> {
         }
     }
 
-    /// Requests a session again, as the client does, if the catalog does not know the session's
-    /// liveness check yet, or does not yet show it as passing. Returns whether it was requested
-    /// again.
+    /// Retries a session creation, as the real client does, if Consul's catalog does not yet show
+    /// the liveness check as passing. Returns whether a retry was scheduled.
     pub(super) fn asks_again(&mut self, leader: usize, request: &Rc<Request>) -> bool {
         let Call::CreateSession { liveness: true, .. } = request.call() else {
             return false;
@@ -201,8 +204,8 @@ impl World<'_> {
         process.is_some_and(|process| process.pending.iter().any(|it| Rc::ptr_eq(it, request)))
     }
 
-    /// Records which process a new session belongs to, and checks that the process has no other
-    /// one.
+    /// Records which process owns a new session, and checks that the process does not have too
+    /// many.
     pub(super) fn made(&mut self, leader: usize, id: &SessionId, request: &Rc<Request>) {
         let waits = self.waits(request);
         let doubled = request.carried_out.get();
@@ -212,14 +215,15 @@ impl World<'_> {
         }
         let store = &self.cluster.servers[leader].store;
         let ttl = store.ttl(id).unwrap_or(TTL);
-        // Nobody can look for a lease by a name, so it is nobody's until its answer has come.
+        // An etcd lease cannot be looked up by name, so it has no owner until the response arrives.
         let orphan = orphan || self.is_etcd();
         self.sessions.made(id, request, ttl, orphan);
         self.count_sessions(leader, id, request.host);
     }
 
-    /// Checks that a process has no more sessions than it needs. One group has one. Several have one each and one more, and a
-    /// group that has ended may leave one behind for twice the TTL.
+    /// Checks that a process has no more sessions than it needs. A process with one group may have
+    /// one. With several groups, it may have one per group plus one, and each ended group may leave
+    /// one behind for twice the TTL.
     pub(super) fn count_sessions(&mut self, leader: usize, id: &SessionId, host: usize) {
         let departures = self.hosts[host]
             .process

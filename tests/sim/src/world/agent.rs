@@ -1,8 +1,8 @@
-//! Pure: the service that a daemon registers with the agent on its host. The daemon passes the
-//! check of this service as long as it lives.
+//! Pure: models the liveness service that a daemon registers with its host's Consul agent. The
+//! daemon refreshes the service's TTL check for as long as it runs.
 //!
-//! The agent measures the TTL of the check by itself, and outlives the daemon. It reports the state
-//! of the check to the catalog a little later, and only then does the check end a session.
+//! The agent measures the TTL itself, and outlives the daemon. It reports the check's state to the
+//! catalog a little later, and only then does the check end a session.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -14,20 +14,20 @@ use super::{Event, World};
 use crate::request::{Request, failure};
 use crate::trace::Who;
 
-/// How long a check must have been critical before the agent deregisters its service, and how much
-/// later the agent may notice that.
+/// How long a check must be critical before the agent deregisters its service. The agent may notice
+/// that up to `REAPER_PACE` later.
 const ABANDONED: Duration = Duration::from_secs(60);
 const REAPER_PACE: Duration = Duration::from_secs(30);
 
 /// A service with a TTL check.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Service {
-    /// Distinguishes it from services that were registered earlier.
+    /// Distinguishes this registration from earlier ones.
     number: u64,
     ttl: Duration,
-    /// When the check becomes critical, unless it is passed before.
+    /// When the check becomes critical, unless it is refreshed before then.
     due: Duration,
-    /// When the last pass that has arrived was sent.
+    /// The send time of the last refresh that the agent received.
     pub(super) passed: Duration,
     pub(super) critical: bool,
 }
@@ -59,7 +59,8 @@ impl World<'_> {
         }
     }
 
-    /// Handles a request about the host's own service. The agent answers it without a server.
+    /// Handles a request that registers, refreshes or deregisters the liveness check. The agent
+    /// answers it without a server.
     pub(super) fn serve(&mut self, request: &Rc<Request>) {
         let node = request.host;
         let known = self.nodes[node].service.is_some();
@@ -78,7 +79,7 @@ impl World<'_> {
         self.answer(node, request, vec![result], Duration::ZERO);
     }
 
-    /// Passes the liveness check, and registers its service if that is missing.
+    /// Refreshes the liveness check, and registers its service if that is missing.
     pub(super) fn pass(&mut self, request: &Rc<Request>) {
         let node = request.host;
         let Some(ttl) = request.plan.liveness_ttl else {
@@ -111,7 +112,7 @@ impl World<'_> {
         }
     }
 
-    /// Makes the liveness check critical if it was not passed in time.
+    /// Makes the liveness check critical if it was not refreshed in time.
     pub(super) fn liveness_over(&mut self, node: usize, number: u64) {
         if self.nodes[node].down > 0 || self.nodes[node].frozen > 0 {
             return;
@@ -148,8 +149,8 @@ impl World<'_> {
         }
     }
 
-    /// Lets an agent that was frozen or restarted look at its liveness check soon. What should have
-    /// happened in the meantime happens then.
+    /// Schedules a TTL check for an agent that was frozen or restarted, so that an overdue liveness
+    /// check expires.
     pub(super) fn mind_service(&mut self, node: usize) {
         if let Some(service) = self.nodes[node].service {
             let pause = self.nap();
@@ -158,8 +159,8 @@ impl World<'_> {
         }
     }
 
-    /// Restarts the agent, with or without the service that was registered before. If the TTL of
-    /// the check is not over yet, it starts again in full.
+    /// Restarts the agent, which loses the liveness service if `forgets` is set. A TTL that has not
+    /// expired starts again in full.
     pub(super) fn service_restarts(&mut self, node: usize, forgets: bool) {
         let Some(mut service) = self.nodes[node].service.take() else {
             return;

@@ -1,4 +1,5 @@
-//! Pure: a host on which something holds rtnl or nftables for long, and what its leaders owe meanwhile.
+//! Pure: models a host on which the kernel's rtnl or nftables lock is held for a long time, and
+//! checks that its leaders behave correctly meanwhile.
 
 use std::time::Duration;
 
@@ -11,15 +12,16 @@ use crate::group::Seat;
 use crate::invariants::Violation;
 use crate::kernel::{KernelRule, Request};
 
-/// The locks of a host's kernel, and what waits for them.
+/// The state of a host's rtnl and nftables locks, and the work that is waiting for them.
 #[derive(Debug, Default)]
 pub(super) struct Locks {
-    /// Until when each is held.
+    /// Until when the rtnl lock and the nftables lock are held; `None` if free.
     pub(super) rtnl: Option<Duration>,
     pub(super) nftables: Option<Duration>,
-    /// The request in which the thread of the VIP tasks waits for rtnl. It outlives its process.
+    /// The netlink request that blocks the VIP tasks' thread until rtnl is free. The kernel carries
+    /// it out even if the process has died.
     pub(super) blocked: Option<(Seat, Request)>,
-    /// Whether a process starts when both are free.
+    /// Whether a daemon is waiting to start until both locks are free.
     pub(super) is_start_due: bool,
 }
 
@@ -43,7 +45,8 @@ impl World<'_> {
         }
     }
 
-    /// Frees the locks that are held until `by` at most, and lets those go on who have waited.
+    /// Releases the kernel locks whose hold ends no later than `by`, and resumes the work that
+    /// waited for them.
     pub(super) fn free_locks(&mut self, host: usize, by: Duration) {
         let locks = &mut self.hosts[host].locks;
         let [rtnl, nftables] = [&mut locks.rtnl, &mut locks.nftables]
@@ -65,7 +68,7 @@ impl World<'_> {
         }
     }
 
-    /// The expiries and the blocked request get the lock in either order.
+    /// Releases rtnl. Pending VIP expiries and the blocked request then run in random order.
     fn free_rtnl(&mut self, host: usize) {
         if self.draw.bool() {
             self.unblock(host);
@@ -95,13 +98,13 @@ impl World<'_> {
         }
     }
 
-    /// Returns whether a VIP task of a host waits for one of the locks.
+    /// Returns whether a VIP task on `host` is waiting for the rtnl or nftables lock.
     pub(super) fn waits_for_kernel(&self, host: usize) -> bool {
         let mut elections = self.hosts[host].seats.iter().flat_map(|it| &it.election);
         elections.any(|it| matches!(it.task.stage, Stage::Fencing(_) | Stage::Blocked(_)))
     }
 
-    /// Does what the daemon does beside the election for each new order.
+    /// Passes the newest desired VIP state to the fence and to the watchdog, as the daemon does.
     pub(super) fn follow_order(&mut self, seat: Seat) {
         let clock = self.hosts[seat.host].clock;
         let watches = !self.is_large(&self.hosts[seat.host].plan)
@@ -124,7 +127,8 @@ impl World<'_> {
         }
     }
 
-    /// Records which leaders have to stay: those of a host whose held lock is all that has gone wrong so far.
+    /// Records the leaders on `host` as having to keep their VIPs, if `fault` is a held kernel lock
+    /// and the first fault of the schedule.
     pub(super) fn note_who_stays(&mut self, number: usize, host: usize, fault: &Fault) {
         let is_all = number == 0
             && matches!(fault, Fault::HoldRtnl { .. } | Fault::HoldNftables { .. })
@@ -147,7 +151,8 @@ impl World<'_> {
         }
     }
 
-    /// Checks that those leaders lead on. When rtnl is free again, an expiry may come before the refresh, and cost a moment.
+    /// Checks that the leaders in `staying` still lead. Once rtnl is released, the VIP may expire
+    /// just before its refresh, so a brief gap is then allowed.
     pub(super) fn look_at_who_stays(&mut self) {
         let stays = |seat: Seat| {
             let election = self.hosts[seat].election.as_ref();
@@ -161,7 +166,8 @@ impl World<'_> {
         }
     }
 
-    /// Checks that a host which says that its address is off neither has it, mute or not, nor can still get it.
+    /// Checks that a host that gives up the lock neither has the VIP, even muted, nor is still
+    /// adding it.
     pub(super) fn look_at_release(&mut self, seat: Seat) {
         let (it, blocked) = (&self.hosts[seat], self.hosts[seat.host].locks.blocked);
         let is_adding = it

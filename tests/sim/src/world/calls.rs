@@ -1,5 +1,5 @@
-//! Pure: the calls of the machines on their way through the shipped `Sharing`, as `store::hub` drives it. Only a watch is
-//! a request of its own.
+//! Pure: routes the state machines' store calls through the production request batching
+//! (`Sharing`), as `store::hub` does. Only watches are sent directly.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -19,11 +19,12 @@ use crate::invariants::Violation;
 use crate::request::{Asker, Request, failure};
 use crate::trace::Who;
 
-/// How many requests a process may have under way, besides its watches. The second summand is for overdue ones.
+/// The maximum number of requests, other than watches, that a process may have in flight. The
+/// second summand allows for overdue requests.
 const MOST_REQUESTS: usize = 15 + 16;
 
 impl World<'_> {
-    /// Makes a call for a machine.
+    /// Starts a store call that a state machine has requested.
     pub(super) fn call(&mut self, seat: Seat, op: OpId, call: Call, timeout: Duration) {
         self.note_call(seat, op, &call);
         self.look_at_head_start(seat, &call);
@@ -40,7 +41,8 @@ impl World<'_> {
         else {
             return;
         };
-        // An elector that ignores voters knows no members. The machine waits for no answer to this.
+        // An elector that ignores voters writes no member entry. The state machine does not wait
+        // for a response to this call.
         if process.plan.ignores_voters && call == Call::Change(Change::RegisterMember) {
             return;
         }
@@ -62,7 +64,7 @@ impl World<'_> {
         }
     }
 
-    /// Sends the requests that are due.
+    /// Sends the batched requests that are ready.
     pub(super) fn send_batches(&mut self, host: usize) {
         let process = self.hosts[host].process.as_mut();
         if !process.is_some_and(|it| std::mem::take(&mut it.may_send)) {
@@ -124,7 +126,7 @@ impl World<'_> {
         let Some(process) = &mut it.process else {
             return;
         };
-        // The hub looks for requests after each call and each result, and at no other time.
+        // Like `store::hub`, check for sendable requests only after a call or a result.
         process.may_send = true;
         for (ticket, result) in process.sharing.answers() {
             let mut elections = it.seats.iter_mut().filter_map(|it| it.election.as_mut());
@@ -137,7 +139,8 @@ impl World<'_> {
         }
     }
 
-    /// Takes the result of a call for its machine, or gives up a call whose time is over. Records what the machine learns.
+    /// Returns the next store result for a group's state machine, or a failure for a call that has
+    /// timed out. Records what the state machine learns from it.
     pub(super) fn next_result(&mut self, seat: Seat, local: Timestamp) -> Option<Input> {
         let host = &mut self.hosts[seat.host];
         let it = &mut host.seats[seat.group];
@@ -204,13 +207,13 @@ impl World<'_> {
     }
 }
 
-/// Returns whether the standby that has asked for a lock-delay still waits for the answer.
+/// Returns whether the standby is still waiting for the response to its lock-delay query `op`.
 fn listens(election: &Election, op: OpId) -> bool {
     let status = election.machine.status();
     status.phase == Phase::Standby && election.asking.as_ref() == Some(&(op, status.session))
 }
 
-/// Does the same for a watch of the group, on etcd.
+/// Returns whether the daemon is still waiting for the response to its group watch `op`, on etcd.
 fn reads_group(election: &Election, op: OpId) -> bool {
     election.reading_group.as_ref().is_some_and(|reading| {
         let status = election.machine.status();

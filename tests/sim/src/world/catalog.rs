@@ -78,7 +78,7 @@ impl World<'_> {
         match leader {
             Some(leader) => {
                 let command = match self.hosts[node].check.symptom(self.now) {
-                    // For sessions, a check that warns is as good as one that passes.
+                    // Sessions treat a check in the warning state as passing.
                     None | Some(Symptom::Warning) => set_check(node, CHECK, Health::Passing),
                     Some(Symptom::Loud | Symptom::Silent) => {
                         set_check(node, CHECK, Health::Critical)

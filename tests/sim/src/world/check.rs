@@ -1,4 +1,4 @@
-//! Pure: the check of the service behind the address, as the agent of its host has it.
+//! Pure: models the Consul health check of the service behind the VIP.
 
 use std::time::Duration;
 
@@ -9,17 +9,19 @@ use super::{Event, World};
 use crate::fault::Symptom;
 use crate::trace::Who;
 
-/// The time between two runs of the check. After a restart, the agent runs it at some point in there.
+/// The time between two runs of the health check. After a restart, the agent first runs it at a
+/// random point within this interval.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// For how long after the agent's start a check may be taken for one that has not run yet.
+/// For how long after an agent restart a critical or missing check may just mean that it has not
+/// run yet.
 const GRACE: Duration = Duration::from_secs(16);
 
 #[derive(Debug, Default)]
 pub(super) struct Check {
-    /// What the active faults do to it. The last one shows.
+    /// The symptoms of the active faults. The agent reports the last one.
     symptoms: Vec<Symptom>,
-    /// When it runs first after the agent's last start.
+    /// When the check first runs after the agent's last start.
     first_run: Duration,
     /// When the daemon's connection to the agent last broke.
     interrupted: Option<Duration>,
@@ -28,7 +30,7 @@ pub(super) struct Check {
 }
 
 impl Check {
-    /// Returns how the check shows, or `None` if it passes.
+    /// Returns how the agent reports the failing check, or `None` if the check passes.
     pub(super) fn symptom(&self, now: Duration) -> Option<Symptom> {
         match self.symptoms.last() {
             Some(Symptom::Deregistered) => Some(Symptom::Deregistered),
@@ -103,7 +105,8 @@ impl World<'_> {
         self.after(POLL_INTERVAL, Event::Poll);
     }
 
-    /// Lets a daemon with `--check-id` ask its agent, and tells its machine if the health has changed.
+    /// Makes a daemon with `--check-id` query its Consul agent, and notifies its state machine if
+    /// the health has changed.
     pub(super) fn ask_agent(&mut self, host: usize) {
         if !self.hosts[host].plan.has_check_id || !self.runs(host) {
             return;
@@ -149,7 +152,7 @@ impl World<'_> {
         }
     }
 
-    /// Breaks the connection over which a daemon asks its agent.
+    /// Breaks the connection over which a daemon queries its agent about the health check.
     pub(super) fn interrupt_judge(&mut self, host: usize) {
         let it = &mut self.hosts[host];
         if let Some(judge) = it

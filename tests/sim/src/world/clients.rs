@@ -1,4 +1,5 @@
-//! Pure: judges as a client does. A host answers only if it has the address and a client reaches it.
+//! Pure: checks availability and split brain from a client's point of view. A host answers only if
+//! it has the VIP and clients can reach it.
 
 use std::time::Duration;
 
@@ -11,16 +12,16 @@ use super::World;
 use crate::group::Seat;
 use crate::invariants::{Excused, Violation, answer_bound};
 
-/// A time in which a host could have answered the clients, while nobody did.
+/// A period in which no host answered for the VIP, although a particular host could have.
 #[derive(Debug)]
 pub(super) struct Outage {
     since: Duration,
-    /// When a known limit last explained it, and which one.
+    /// When a known limitation last explained the outage, and the name of that limitation.
     excuse: Option<(Duration, &'static str)>,
 }
 
 impl World<'_> {
-    /// Returns whether clients reach a host on the interface of the address.
+    /// Returns whether clients can reach a host on the VIP's interface.
     pub(super) fn is_reached(&self, seat: Seat) -> bool {
         self.network.has_clients(seat.host) && self.hosts[seat].kernel.down == 0
     }
@@ -30,7 +31,8 @@ impl World<'_> {
         self.has_address(seat) && self.is_reached(seat)
     }
 
-    /// Checks that somebody answers in time if a host could, whatever faults last.
+    /// Checks that the VIP does not stay down for too long while some host is able to lead,
+    /// whatever faults persist.
     pub(super) fn look_for_answers(&mut self) {
         for group in 0..self.groups.len() {
             let is_owed = !self.seats_of(group).any(|seat| {
@@ -45,7 +47,8 @@ impl World<'_> {
         }
     }
 
-    /// Lets an outage count anew when a host with a busy kernel first leads: it cannot know that until it tries to add.
+    /// Restarts the outage timers when a host with a held kernel lock first becomes leader, because
+    /// it cannot detect the problem until it tries to add the VIP.
     pub(super) fn allow_one_try(&mut self, seat: Seat) {
         if self.hosts[seat.host].locks.are_held()
             && !std::mem::replace(&mut self.hosts[seat].has_tried, true)
@@ -56,8 +59,9 @@ impl World<'_> {
         }
     }
 
-    /// Excuses an outage up to now, when a new raft leader begins the TTL of a holder anew that its own host has forgotten.
-    /// The new daemon there passes that session's liveness check, so nothing else ends it.
+    /// Excuses the outage so far if a new raft leader restarts the TTL of a lock-holding session
+    /// that its own host has forgotten. The new daemon on that host refreshes the liveness check,
+    /// so only the TTL can end the session.
     pub(super) fn allow_another_ttl(&mut self) {
         for group in 0..self.groups.len() {
             for seat in self.seats_of(group) {
@@ -77,7 +81,8 @@ impl World<'_> {
         }
     }
 
-    /// Checks how long an outage has lasted. If it has had an excuse, it is counted, and begins anew at the end of that.
+    /// Checks how long an outage has lasted. If it is too long but was excused, it is counted, and
+    /// its timer restarts from when the excuse last applied.
     fn prolong_outage(&mut self, seat: Seat) {
         let (now, excuse) = (self.now, self.excuse_for_outage(seat));
         let outage = self.hosts[seat].outage.get_or_insert(Outage {
@@ -109,7 +114,8 @@ impl World<'_> {
         if holder.is_some_and(|host| self.is_deaf(host)) {
             return Some("outages: a holder without answers");
         }
-        // The leader cannot write that it is cut off, and for all that this standby knows, the hosts never reach each other.
+        // The leader cannot report through the store that it is cut off. This standby has never had
+        // a reply from the VIP, so it cannot tell that anything has changed.
         let is_stuck =
             |host| self.runs(host) && !self.network.has_clients(host) && !self.reaches_store(host);
         if self.network.has_heartbeat_network
@@ -121,7 +127,8 @@ impl World<'_> {
         {
             return Some("outages: a dead port, never answered");
         }
-        // The standby cannot tell whose port it is, and the leader hears it on the other network.
+        // Without a third machine, the standby cannot tell whose port is dead, and the leader still
+        // hears the standby on the heartbeat network.
         let is_unproven = |host| {
             let found = self.neighbours_of(seat.host, Some(host));
             !self.network.has_clients(host)
@@ -135,8 +142,8 @@ impl World<'_> {
         (is_recent && self.waits_for_long(seat)).then_some("outages: a wait after a restore")
     }
 
-    /// Returns whether the requests of a daemon reach the store, and it gets no answer that it takes. Its renewals then keep a
-    /// lock that it cannot use.
+    /// Returns whether a daemon's requests reach the store, but no usable response comes back. Its
+    /// renewals then keep a lock that it cannot use.
     fn is_deaf(&self, host: usize) -> bool {
         let is_one_way =
             |leader| self.network.passes(host, leader) && !self.network.passes(leader, host);
@@ -157,8 +164,9 @@ impl World<'_> {
         matches!(shown, Some(LockDelay::Until(at) | LockDelay::Unlisted(at)) if at > usual)
     }
 
-    /// Returns whether a host is healthy, not drained, reaches the clients and the store, and is the leader or a voter. Without
-    /// a list of voters, every host counts as one. A key that is no lock is left to the operator.
+    /// Returns whether a host could lead: it is healthy, not drained, reaches the clients and the
+    /// store, and is on the voter list, if there is one. Returns `false` if the key is not a lock,
+    /// which only an operator can fix.
     fn could_answer(&self, seat: Seat) -> bool {
         let (store, key) = (self.cluster.newest(), self.key(seat));
         self.is_reached(seat)
@@ -171,7 +179,8 @@ impl World<'_> {
             && !matches!(store.lock(key).state, LockState::NotALock { .. })
     }
 
-    /// Judges two hosts that have the address by a documented exception, and counts them once.
+    /// Checks that a probe could not have prevented a split brain that `exception` excuses, and
+    /// counts the split brain once.
     pub(super) fn judge_overlap(
         &mut self,
         mut pair: [Seat; 2],

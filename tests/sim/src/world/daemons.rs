@@ -10,12 +10,12 @@ use crate::process::{Process, STOP_TIMEOUT};
 use crate::request;
 use crate::trace::Who;
 
-/// How long a process takes at most until its groups run, in milliseconds.
+/// The longest time from a process's start until its groups run, in milliseconds.
 const LONGEST_START: u64 = 5_000;
 
 impl World<'_> {
-    /// Starts the daemon as a supervisor does, unless it is already running or the host has no
-    /// power. It waits for rtnl and nftables.
+    /// Starts the daemon as a supervisor does, unless it is already running or the host is off. The
+    /// start waits while the rtnl or nftables lock is held.
     pub(super) fn start(&mut self, host: usize) {
         let machine = &self.hosts[host];
         if machine.process.is_some() || machine.off > 0 || machine.shutdown.is_some() {
@@ -54,8 +54,8 @@ impl World<'_> {
         self.ask_agent(host);
     }
 
-    /// Looks at the lock some time before the group runs, as a process with many groups does. Returns
-    /// whether it has just done so.
+    /// With `looks_ahead`, reads the lock and postpones the start, as a process with many groups
+    /// does. Returns whether the start was postponed.
     fn proves_first(&mut self, host: usize) -> bool {
         let seat = Seat::first(host);
         if self.hosts[seat].proven.is_some() || !self.game.looks_ahead {
@@ -75,7 +75,7 @@ impl World<'_> {
         true
     }
 
-    /// Ends the process. The addresses stay in the kernel as the process left them.
+    /// Ends the daemon's process. Its VIPs stay in the kernel as they are.
     pub(super) fn die(&mut self, host: usize) {
         let it = &mut self.hosts[host];
         let Some(process) = it.process.take() else {

@@ -1,5 +1,5 @@
-//! Pure: the drivers, which run the shipped machines as `driver` does: one input at a time, in the
-//! driver's order, which is note, stop, report, answer, deadline.
+//! Pure: runs the production state machines as `driver` does: one input at a time, in the order
+//! session record result, stop, VIP report, store response, deadline.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -19,7 +19,8 @@ use crate::rules::ModelRule;
 use crate::tally::Given;
 use crate::trace::Who;
 
-/// A limit on the calls into a machine at one instant. No legitimate chain of events needs as many.
+/// The maximum number of calls into a state machine at one instant. No legitimate chain of events
+/// needs as many.
 const CALLS_AT_ONCE: u32 = 200;
 
 impl World<'_> {
@@ -53,7 +54,7 @@ impl World<'_> {
         }
     }
 
-    /// Runs the loop of one driver until it has to wait, and returns until when.
+    /// Runs one group's driver until it has to wait, and returns its next wake-up time.
     fn run_driver(&mut self, seat: Seat, local: Timestamp) -> Option<Timestamp> {
         loop {
             let input = self
@@ -68,7 +69,8 @@ impl World<'_> {
                 .filter(|it| !it.task.ending)?;
             let input = input.or_else(|| match election.wake_at() {
                 Some(at) if at <= local => Some(Input::DeadlineReached),
-                // The turn comes last, so that a machine which cannot wait for it is seen to spin.
+                // `Turn` has the lowest priority, so that a state machine that cannot wait for it
+                // is detected as a busy loop.
                 Some(_) | None => election.machine.wants_turn().then_some(Input::Turn),
             });
             let Some(input) = input else {
@@ -80,13 +82,14 @@ impl World<'_> {
                     .chain(deadline)
                     .chain(election.stop.notice_ends())
                     .min();
-                // A machine that has stopped has no deadline.
+                // Only a state machine without a deadline can have stopped.
                 if deadline.is_none() {
                     self.see_whether_stopped(seat);
                 }
                 return next;
             };
-            // A full buffer of datagrams may have waited, so they do not count as one chain of events.
+            // A full socket buffer may be delivered at once, so datagrams are exempt from the
+            // busy-loop limit.
             let is_datagram = matches!(input, Input::Heard { .. } | Input::Vouched(_));
             if !is_datagram && election.calls_now.count(self.now) > CALLS_AT_ONCE {
                 self.violate(seat.group, Violation::Spins(seat.host));
@@ -117,7 +120,7 @@ impl World<'_> {
         }
     }
 
-    /// Takes what has come for a driver.
+    /// Takes the next pending input for a group's state machine, in priority order.
     fn next_input(&mut self, seat: Seat, local: Timestamp) -> Option<Input> {
         let notice = self
             .pacing(self.hosts[seat.host].running_plan())
@@ -165,7 +168,7 @@ impl World<'_> {
         let Some(process) = &self.hosts[host].process else {
             return;
         };
-        // The driver finds this deadline when it wakes up earlier, and schedules it then.
+        // An earlier wake-up is already scheduled, and will schedule this deadline.
         if process.wake.is_some_and(|wake| wake <= at) {
             return;
         }
@@ -183,7 +186,8 @@ impl World<'_> {
         );
     }
 
-    /// Carries out the actions of the machine, then passes its newest order on to the VIP task.
+    /// Carries out the state machine's actions, then passes its newest desired VIP state to the VIP
+    /// task.
     pub(super) fn do_all(&mut self, seat: Seat, actions: Vec<Action>) {
         if let Some(election) = &self.hosts[seat].election {
             let (order, deadline) = (election.machine.vip_order(), election.deadline);

@@ -11,12 +11,13 @@ use crate::group::Seat;
 use crate::invariants::{Violation, recovery_bound};
 use crate::network::LATEST;
 
-/// How much longer than the lock-delay the address must have been up before its leader counts as
-/// stable. By then, the leader has confirmed its lock.
+/// How much longer than the lock-delay a host must have had the VIP to be considered a stable
+/// leader. By then, it has confirmed its lock.
 const STAYS: Duration = Duration::from_secs(2);
 
 impl World<'_> {
-    /// Returns whether all has settled after the last fault, or has failed to do so in time.
+    /// Returns whether the simulation is over, because every group has a stable leader after the
+    /// last fault, or the time for that has run out.
     pub(super) fn is_over(&mut self) -> bool {
         let (healed, longest) = (self.schedule.healed(), self.schedule.longest_lock_delay());
         let (since, stays) = (self.now.saturating_sub(healed), longest + STAYS);
@@ -45,7 +46,7 @@ impl World<'_> {
         if self.groups.len() == 1 {
             return true;
         }
-        // A late request may still leave something behind.
+        // A delayed request may still create a leftover session or lock.
         if since <= LATEST {
             return false;
         }

@@ -1,5 +1,6 @@
-//! Pure: what only happens with etcd. It has no agents: a daemon asks any member, which passes the request on to the raft
-//! leader. It has no checks either: a daemon shows that it lives by keeping its lease alive.
+//! Pure: behaviour specific to etcd. etcd has no agents, so a daemon contacts any member, which
+//! forwards the request to the raft leader. It has no checks either, so a daemon proves that it is
+//! alive by renewing its etcd lease.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -21,8 +22,9 @@ impl World<'_> {
         self.schedule.store == StoreKind::Etcd
     }
 
-    /// Returns the node that gets the next request of a host: its agent, or the member that has answered it last. A member
-    /// that refuses the connection costs no time. The second watch of the lock is on another one.
+    /// Returns the node that receives a host's next request: its Consul agent, or the etcd member
+    /// that last responded. Members that refuse connections are skipped without delay. The second
+    /// watch on the lock uses another member.
     pub(super) fn node_for(&mut self, host: usize, call: &Call) -> usize {
         if !self.is_etcd() {
             return host;
@@ -35,13 +37,14 @@ impl World<'_> {
         let mut members = (last..last + SERVERS).map(|member| member % SERVERS);
         let member = members.find(|it| !refuses(*it)).unwrap_or(last);
         self.hosts[host].member = member;
-        // The client watches at all members. So where the manual's times are checked, no watch of the group begins at a dead one.
+        // The real client watches at all members. So in schedules that check the manual's time
+        // limits, a group watch never starts at a dead member.
         let is_dead = self.hosts.get(member).is_some_and(|it| it.off > 0);
         let avoids = is_dead && self.schedule.is_shipped && matches!(call, Call::WatchGroup { .. });
         (member + usize::from(avoids || matches!(call, Call::WatchThroughLeader { .. }))) % SERVERS
     }
 
-    /// Lets a daemon turn to the next member, because this request has got no usable answer.
+    /// Switches a daemon to the next etcd member, because `request` got no usable response.
     pub(super) fn turn_away(&mut self, request: &Request) {
         let member = &mut self.hosts[request.host].member;
         if *member == request.via {
@@ -49,9 +52,12 @@ impl World<'_> {
         }
     }
 
-    /// Returns whether the sender of a request has lost its candidate entry, and still waits for that news at a member from
-    /// which it has turned away. It then expects heartbeats that no leader sends. The client of etcd watches at all members.
-    /// Here a watch stays at one, so that the election must be safe with older news than it really has.
+    /// Returns whether the sender of `request` has lost its candidate entry without noticing,
+    /// because its watch is stuck at an unreachable member. It then expects heartbeats that no
+    /// leader sends.
+    ///
+    /// The real etcd client watches at all members. A simulated watch stays at one, which tests the
+    /// election with staler data than it really gets.
     pub(super) fn has_missed_end_of_entry(&self, request: &Request) -> bool {
         let host = &self.hosts[request.host];
         let is_stranded = |watch: &Rc<Request>| {
@@ -65,7 +71,8 @@ impl World<'_> {
             && !self.cluster.newest().has_key(&entry)
     }
 
-    /// Returns the answer to a request if the client of etcd gives it by itself.
+    /// Returns the response to `request` if the etcd client produces it locally, without contacting
+    /// etcd.
     pub(super) fn own_answer(&self, request: &Request) -> Option<Answer> {
         match request.call() {
             _ if !self.is_etcd() => None,
@@ -88,8 +95,8 @@ impl World<'_> {
         }
     }
 
-    /// Answers a watch whose member has sent an event: the client reads the keys through the raft
-    /// leader.
+    /// Completes a watch after its etcd member has sent an event: the client reads the keys through
+    /// the raft leader.
     pub(super) fn read_after_watch(&mut self, member: usize, request: &Rc<Request>) {
         let is_reached = |it: &usize| self.quorum(*it) && self.network.joined(member, *it);
         let asks = self.network.asks(request.host) && self.network.passes(request.host, member);
@@ -102,22 +109,22 @@ impl World<'_> {
         }
     }
 
-    /// Returns whether the sender of a request refuses its answer, because another cluster has answered it first. The request
-    /// is carried out all the same.
+    /// Returns whether the sender of `request` rejects the response, because it first talked to a
+    /// cluster with another id. The store executes the request regardless.
     pub(super) fn is_of_another_cluster(&mut self, request: &Request) -> bool {
         let (id, process) = (self.cluster.id, self.hosts[request.host].process.as_mut());
         process
             .is_some_and(|it| it.number == request.process && *it.cluster.get_or_insert(id) != id)
     }
 
-    /// Returns whether the daemon of a host has first used a cluster that is gone.
+    /// Returns whether a host's daemon is bound to a cluster id that no longer exists.
     pub(super) fn is_stranded(&self, host: usize) -> bool {
         let first = self.hosts[host].process.as_ref().and_then(|it| it.cluster);
         first.is_some_and(|id| id != self.cluster.id)
     }
 
-    /// Returns whether etcd has no space for a command. It then refuses most of them, and carries out the others without
-    /// saying so.
+    /// Returns whether `command` needs space while etcd's quota is exhausted. etcd then rejects
+    /// most such commands, and executes the others but still reports a failure.
     pub(super) fn lacks_space(&self, command: &Command) -> bool {
         self.cluster.no_space > 0 && command.needs_space()
     }
@@ -129,8 +136,9 @@ impl World<'_> {
         }
     }
 
-    /// Lets a member that was frozen as the raft leader revoke the leases that are over by its own timers, although
-    /// another leader has kept them alive since. Versions before 3.4.31 and 3.5.13 do so about every other time.
+    /// Simulates an etcd bug: a former raft leader that resumes after a freeze revokes the leases
+    /// that have expired by its own timers, although they were renewed since. Versions before
+    /// 3.4.31 and 3.5.13 do so about half of the time.
     pub(super) fn revoke_after_stall(&mut self, member: usize) {
         let it = &mut self.cluster.servers[member];
         let over = it.timers.expired(it.clock_reads(self.now));
@@ -149,7 +157,8 @@ impl World<'_> {
         self.by_hand(Command::Etcd(etcd::Command::Elsewhere(100_000)));
     }
 
-    /// Lets somebody write over one key of the lock. It loses its lease.
+    /// Simulates an operator who overwrites one key of the lock, which detaches it from its etcd
+    /// lease.
     pub(super) fn overwrite_key(&mut self, group: usize, key: LockKey) {
         self.groups[group].invariants.deleted(self.now);
         self.by_hand(Command::Put(
@@ -158,7 +167,7 @@ impl World<'_> {
         ));
     }
 
-    /// Lets somebody delete keys of the lock.
+    /// Simulates an operator who deletes some of a group's etcd keys.
     pub(super) fn delete_keys(&mut self, group: usize, keys: Keys) {
         let trigger = self.key_in_use(group);
         self.groups[group].invariants.deleted(self.now);

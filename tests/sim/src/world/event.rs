@@ -17,16 +17,16 @@ use crate::group::Seat;
 use crate::raft::Proposal;
 use crate::request::Request;
 
-/// What can happen at a certain time.
+/// An event that the simulation can schedule.
 #[derive(Debug)]
 pub(super) enum Event {
-    /// A request reaches its host's agent.
+    /// A request reaches the Consul agent or etcd member that it was sent to.
     Arrive(Rc<Request>),
     /// A command has had the time to reach a majority of the servers, if there is one.
     Commit(Box<Proposal>),
     /// A server learns which commands are committed.
     Apply { server: usize, upto: usize },
-    /// A blocking read has waited for as long as it may.
+    /// A blocking read has reached its maximum wait time.
     WatchOver { server: usize, request: Rc<Request> },
     /// An answer reaches its daemon.
     Reply(Rc<Request>, Vec<Outcome>),
@@ -52,34 +52,35 @@ pub(super) enum Event {
         sent: Duration,
         datagram: Rc<Datagram>,
     },
-    /// A host hears that another one vouches for it, in answer to this question.
+    /// A leader receives a voter's reply to the heartbeat with the vouch request id `question`.
     Vouched {
         seat: Seat,
         by: Secret,
         question: u64,
         voter: VoterKind,
     },
-    /// A daemon learns which neighbours answer on the network of the address.
+    /// A daemon learns which neighbours reply on the VIP's network.
     Answered {
         seat: Seat,
         id: LocalGroupId,
         found: Neighbours,
     },
-    /// A daemon learns which host has answered its question for the holder.
+    /// A daemon receives the replies to its probe for the VIP's current holder.
     HolderAnswer {
         seat: Seat,
         asked: Duration,
         question: HolderQuestion,
         replies: Vec<(IpAddr, Reply)>,
     },
-    /// A leader asks which of its addresses other machines have.
+    /// A leader probes whether other machines use any of its VIPs.
     Survey {
         seat: Seat,
         id: LocalGroupId,
         number: u64,
         addresses: Vec<IpAddr>,
     },
-    /// It learns that. `is_taken` is whether the stranger has answered for the second address, if that was asked for.
+    /// A leader receives the replies to its `Survey` probe. `is_taken` is whether an unknown host
+    /// replied for the second VIP, if that VIP was probed.
     Surveyed {
         seat: Seat,
         id: LocalGroupId,
@@ -87,9 +88,10 @@ pub(super) enum Event {
         replies: Vec<(IpAddr, Reply)>,
         is_taken: Option<bool>,
     },
-    /// A daemon does what it does once a second beside its election.
+    /// A daemon runs its once-per-second tasks: probing the leader's VIP, reclaiming the
+    /// leadership, and writing VIP records.
     Second { seat: Seat, id: LocalGroupId },
-    /// A standby learns who has answered for its leader's address.
+    /// A standby receives the replies to its probe for the leader's VIP.
     LeaderAnswer {
         seat: Seat,
         id: LocalGroupId,
@@ -105,15 +107,16 @@ pub(super) enum Event {
         id: LocalGroupId,
         turn: u64,
     },
-    /// A daemon learns that somebody has removed its fence, or can put it back.
+    /// A daemon notices that its fence was removed, or retries restoring it.
     Fence { host: usize, process: u64 },
-    /// The lifetime of an address may be over.
+    /// A VIP's lifetime may have expired.
     Expire { seat: Seat, token: u64 },
     /// A supervisor starts a daemon.
     Start { host: usize },
     /// A stop may have taken too long.
     TooLong { host: usize, process: u64 },
-    /// The daemons ask their agents about the check, and the promises are looked at.
+    /// The periodic poll: daemons query their health checks, and the manual's guarantees are
+    /// checked.
     Poll,
     /// A host that shuts down takes its next step.
     ShutDown { host: usize },
@@ -123,9 +126,9 @@ pub(super) enum Event {
     Mend(usize),
     /// All faults have ended.
     Healed,
-    /// An operator removes what is not a lock from the trigger key.
+    /// An operator deletes trigger keys that contain no valid lock, and cleans up after the faults.
     Tidy,
-    /// A host that has lost its address for datagrams gets another one.
+    /// A host that lost its own IP address for datagrams gets a new one.
     AddressBack { host: usize },
     /// A daemon starts and stops groups to match its configuration.
     Reload { host: usize },

@@ -1,4 +1,4 @@
-//! Pure: the fence of a host, which another program removes, and which the daemon puts back.
+//! Pure: models another program removing a host's nftables fence, and the daemon restoring it.
 
 use std::time::Duration;
 
@@ -6,12 +6,13 @@ use super::{Event, World};
 use crate::election::Stage;
 use crate::trace::Who;
 
-/// How long the daemon waits until it can put the fence back, if another program goes on changing the
-/// rules. This was measured with a large firewall.
+/// How long the daemon must wait to restore the fence if another program keeps changing the rules.
+/// This was measured with a large firewall.
 const OTHERS_CHANGE: Duration = Duration::from_millis(350);
 
 impl World<'_> {
-    /// Removes the fence of a host, if it has one. Whoever does that may go on changing rules.
+    /// Removes a host's fence, if it has one. With `goes_on`, the other program keeps nftables busy
+    /// for a while.
     pub(super) fn remove_fence(&mut self, host: usize, goes_on: bool) {
         let it = &mut self.hosts[host];
         if !it.plan.has_fence {
@@ -30,7 +31,7 @@ impl World<'_> {
         self.mind_fence(host);
     }
 
-    /// Tells a daemon that runs that somebody has removed its fence, if that is so.
+    /// If the fence is missing, schedules the event by which the running daemon notices that.
     pub(super) fn mind_fence(&mut self, host: usize) {
         let it = &self.hosts[host];
         if let Some(process) = &it.process
@@ -42,7 +43,7 @@ impl World<'_> {
         }
     }
 
-    /// Lets the daemon put the fence back, or wait until it can.
+    /// Makes the daemon restore its fence, or retry later if nftables is busy.
     pub(super) fn restore_fence(&mut self, host: usize, number: u64) {
         let it = &mut self.hosts[host];
         let Some(process) = &it.process else {
@@ -51,11 +52,11 @@ impl World<'_> {
         if process.number != number {
             return;
         }
-        // A frozen process is told when it thaws.
+        // A frozen process gets another `Fence` event when it resumes.
         let notices =
             process.frozen == 0 && it.seats.iter().any(|seat| seat.kernel.fence.is_missing);
         if self.now < it.nftables_busy_until {
-            // Meanwhile, the elections go on.
+            // Retry when nftables is free; the elections continue meanwhile.
             let free = it.nftables_busy_until;
             let process = number;
             self.at(free, Event::Fence { host, process });
@@ -83,7 +84,7 @@ impl World<'_> {
         }
     }
 
-    /// Lets the daemon go on without its fence. It is told again whenever a lock becomes free.
+    /// Makes the daemon continue without its fence. It retries whenever a kernel lock is released.
     fn lose_fence(&mut self, host: usize) {
         for seat in self.seats_on(host) {
             self.hosts[seat].kernel.fence.is_lost = true;

@@ -1,4 +1,5 @@
-//! Pure: judges the first leader of a key: how long it waits, how soon it replaces another program, and when it gives way.
+//! Pure: checks the first leader of a key: how long it probes the VIP, how soon it replaces another
+//! program, and when it steps down for a conflict.
 
 use std::time::Duration;
 
@@ -12,30 +13,36 @@ use crate::group::Seat;
 use crate::invariants::{FirstWait, Promise, Violation, is_unused};
 use crate::request::KEY;
 
-/// How long a running daemon may need to prepare after a switchover, besides its wait: its first health check and a few requests.
+/// How long a switchover target may need to prepare, in addition to its probing period: its first
+/// health check and a few requests.
 const PREPARATION: Duration = Duration::from_secs(2);
 
-/// How soon a prepared host has the address. The manual says about 0.1 s.
+/// How soon a prepared switchover target must have the VIP after another program has removed it.
+/// The manual says about 0.1 s.
 const MIGRATION_GAP: Duration = Duration::from_millis(150);
 
-/// How long a host may take from a look at the network to its action, if nothing goes wrong.
+/// How long a host may take to act on a probe result, absent faults.
 const REACTION: Duration = Duration::from_millis(500);
 
-/// What is recorded of the first tenure of the key.
+/// The state for checking the key's first leader.
 #[derive(Debug, Default)]
 pub(super) struct FirstTenure {
-    /// The prepared host that has yet to add the address, and when another program took it off.
+    /// The prepared switchover target that has yet to add the VIP, and when another program removed
+    /// the VIP.
     migrating: Option<(Seat, Duration)>,
-    /// The leader that has heard a rival during its skipped wait, until somebody leads again.
+    /// The first leader that must step down because it detected a conflicting host during its
+    /// skipped wait. Cleared when a host next becomes leader.
     giving_way: Option<usize>,
-    /// Whether the last leader has followed such a one without having seen the switchover that named it.
+    /// Whether the last leader succeeded a first leader that stepped down for a conflict, without
+    /// having seen the switchover request that named that first leader.
     has_missed_request: bool,
-    /// Whether a host answers beside another program's address, and that has been counted.
+    /// Whether a host and another program both have the VIP, and this overlap has been counted.
     is_overlapping: bool,
 }
 
 impl World<'_> {
-    /// Records what an answer of the store tells a daemon about the past of its key.
+    /// Records what a store response reveals to a daemon: whether its key has had a leader, and the
+    /// target of a switchover request.
     pub(super) fn note_key_history(&mut self, seat: Seat, answer: &Answer) {
         let Some(election) = &mut self.hosts[seat].election else {
             return;
@@ -50,7 +57,7 @@ impl World<'_> {
         }
     }
 
-    /// Records that another program has taken the address off a host.
+    /// Records that another program has removed the VIP from a host.
     pub(super) fn note_migration(&mut self, seat: Seat) {
         let value = self.identity(seat.host).value();
         let Some(election) = &mut self.hosts[seat].election else {
@@ -64,7 +71,7 @@ impl World<'_> {
                 && timed.at.max(election.running_since) + needed <= self.now
         });
         let wait = &election.first_wait;
-        // The command `switchover` returns when the status says so.
+        // The `switchover` command returns as soon as the status has `is_prepared`.
         if election.machine.status().is_prepared
             || has_had_time && !wait.has_heard_machine() && !wait.knows_of_leader
         {
@@ -72,7 +79,8 @@ impl World<'_> {
         }
     }
 
-    /// Records that word of another machine with the address reaches a daemon, and counts it if that must be heeded.
+    /// Records that a daemon has detected another machine with the VIP. This matters only during a
+    /// skipped wait, and then increments the counter `counted_as`.
     pub(super) fn note_rival(&mut self, seat: Seat, counted_as: &'static str) {
         if !self.skips_wait(seat) {
             return;
@@ -87,12 +95,14 @@ impl World<'_> {
         }
     }
 
-    /// Checks that a host which asks for the lock has waited, if it would be the first leader.
+    /// Checks that a host that requests the lock as the key's first leader has probed the VIP for
+    /// long enough.
     pub(super) fn look_at_first_wait(&mut self, seat: Seat) {
         let Some(wait) = self.first_wait(seat) else {
             return;
         };
-        // By hazard H7, a standby that never saw the request does not know that the tenure was taken back.
+        // By hazard H7, a standby that never saw the switchover request does not know that the
+        // first leader marked the lock vacant again.
         let waits_anew =
             self.first_tenure.giving_way.is_some() && self.is_key_unused() && wait.heir.is_some();
         let counted_as = match (wait.knows_of_leader, wait.has_heard_machine()) {
@@ -107,7 +117,8 @@ impl World<'_> {
         }
     }
 
-    /// Holds a host that marks its own lock as vacant to the conditions of a release.
+    /// Checks that a leader that marks its own lock as vacant meets the same conditions as for a
+    /// release.
     pub(super) fn look_at_retraction(&mut self, seat: Seat, index: u64) {
         if !self.schedule.has_probes {
             return;
@@ -118,14 +129,15 @@ impl World<'_> {
             && lock.index() == Some(index)
         {
             self.tally.saw("tenures taken back");
-            // A slow clock lets a leader give way a little later than it has to.
+            // A leader with a slow clock may step down slightly after its skipped wait would have
+            // ended.
             self.first_tenure.giving_way = Some(seat.host);
             self.groups[seat.group].spent.push(session);
             self.look_at_release(seat);
         }
     }
 
-    /// Records that a host leads. That ends the skipped wait of any other.
+    /// Records that a host has become leader, which ends the skipped wait of any other host.
     pub(super) fn note_tenure(&mut self, leader: Seat) {
         let knows_no_heir = |wait: &FirstWait| wait.knows_of_leader && wait.heir.is_none();
         self.first_tenure.has_missed_request = self.first_tenure.giving_way.take().is_some()
@@ -139,7 +151,8 @@ impl World<'_> {
         }
     }
 
-    /// Checks that another program's address ends a tenure only during a skipped wait.
+    /// Checks that a leader steps down for another program's use of the VIP only during its skipped
+    /// wait.
     pub(super) fn look_at_end_of_tenure(&mut self, seat: Seat) {
         let Some(wait) = self.first_wait(seat) else {
             return;
@@ -151,7 +164,7 @@ impl World<'_> {
         }
     }
 
-    /// Checks that a prepared host adds the address at once, if nothing else goes wrong.
+    /// Checks that a prepared switchover target adds the VIP promptly, absent other faults.
     pub(super) fn look_at_migration(&mut self) {
         let Some((seat, since)) = self.first_tenure.migrating.take() else {
             return;
@@ -168,7 +181,8 @@ impl World<'_> {
         }
     }
 
-    /// Counts a host that answers beside another program's address, which is hazard H7. It needs a reason.
+    /// Counts a host that has the VIP at the same time as another program (hazard H7). Reports a
+    /// violation if there is no known excuse.
     pub(super) fn look_at_foreign_overlap(&mut self) {
         let holder = self
             .foreign
@@ -223,7 +237,7 @@ impl World<'_> {
         can_find_rival.then_some((Promise::PreparedGivesWay, seat.host))
     }
 
-    /// Records for which daemons the wait of a first leader may begin anew.
+    /// Records which daemons currently have a reason to restart their wait as a first leader.
     pub(super) fn note_hindered_hosts(&mut self) {
         for seat in self.seats_of(0) {
             if (!self.is_fit(seat) || !self.foreign.is_empty() || !self.is_key_unused())
@@ -234,7 +248,8 @@ impl World<'_> {
         }
     }
 
-    /// Returns whether a host may leave a free lock alone: another program has the address, or a first leader's wait runs.
+    /// Returns whether a host is allowed not to take a free lock, because another program has the
+    /// VIP or the first leader's wait is running.
     pub(super) fn may_hold_back(&self, seat: Seat) -> bool {
         let runs = |wait: &FirstWait| self.now < wait.hindered_at + wait.needed();
         self.foreign_machines(seat).next().is_some()

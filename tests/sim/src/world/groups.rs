@@ -30,7 +30,7 @@ use crate::trace::Who;
 
 pub(super) const ADDRESS: IpAddr = group::virtual_ip(1);
 
-/// How soon a group that has ended is started again, if it is back in the configuration.
+/// How soon a group that has ended is started again, if it is in the configuration.
 const RESTART_PAUSE: Duration = Duration::from_millis(10);
 
 impl World<'_> {
@@ -61,19 +61,19 @@ impl World<'_> {
                 Some(_) | None => {}
             }
         }
-        // All groups have entered before the first of them makes a call.
+        // Register all groups with `Sharing` before any of them makes a store call.
         for (seat, id, before) in new {
             self.start_group(seat, id, before);
         }
         self.pump(host);
     }
 
-    /// Returns the terms of the leases of a daemon with this configuration.
+    /// Returns the lease parameters of a daemon with this configuration.
     pub(super) fn terms(&self, plan: &HostPlan) -> LeaseTerms {
         let terms = plan
             .terms()
             .with_unlisted_wait(self.schedule.unlisted_wait());
-        // An elector that ignores voters leaves a lock alone that somebody has written over.
+        // An elector that ignores voters does not repair a lock that an operator has overwritten.
         let missing = plan.ignores_voters.then_some(Rule::GuardIsRestored);
         missing
             .or(self.game.broken)
@@ -174,7 +174,8 @@ impl World<'_> {
         }
     }
 
-    /// Several groups without a fence stand for so many that they have none.
+    /// Returns whether a daemon represents a process with very many groups. Such a process has no
+    /// fence, so several groups without a fence simulate it.
     pub(super) const fn is_large(&self, plan: &HostPlan) -> bool {
         self.groups.len() > 1 && !plan.has_fence
     }
@@ -238,7 +239,7 @@ impl World<'_> {
         }
     }
 
-    /// Returns the first address in the file of a host's daemon.
+    /// Returns the first VIP in the configuration of a host's daemon.
     pub(super) fn address_of(&self, seat: Seat) -> IpAddr {
         let last = self.hosts[seat.host].running_plan().shared_address;
         last.map_or(ADDRESS, group::virtual_ip)
@@ -249,7 +250,7 @@ impl World<'_> {
         self.hosts[seat].election.as_ref()?.machine.status().session
     }
 
-    /// Returns the health of a host, as its daemon finds it when it checks.
+    /// Returns the result that the daemon's health checks would have now.
     fn fitness(&self, seat: Seat) -> Health {
         if self.hosts[seat].unfit > 0 {
             return Health::Bad("unfit".into());

@@ -1,5 +1,6 @@
-//! Pure: a standby that asks for its leader's address once a second, as `vip::answer_monitor` does, and what it owes if its own
-//! port is dead. Only ARP is modelled, and the leader's report is known at once.
+//! Pure: models a standby that probes its leader's VIP once a second, as `vip::answer_monitor`
+//! does, and checks the guarantees about dead switch ports. Only ARP is modelled, and the leader's
+//! status report arrives without delay.
 
 use std::time::Duration;
 
@@ -15,11 +16,11 @@ use crate::invariants::Promise;
 use crate::request::KEY;
 use crate::rules::ModelRule;
 
-/// How long a standby waits for an answer.
+/// How long a standby waits for a reply to its probe.
 const ANSWER_TIME: Duration = Duration::from_millis(300);
 
 impl World<'_> {
-    /// Follows the leader that the machine names, and asks for its address.
+    /// Probes the VIP of the leader that the standby's state machine names.
     pub(super) fn ask_for_leader(&mut self, seat: Seat) {
         let plan = *self.hosts[seat.host].running_plan();
         let asks = self.schedule.surroundings.asks_leader
@@ -57,7 +58,7 @@ impl World<'_> {
         self.after(ANSWER_TIME, Event::LeaderAnswer { seat, id, asked });
     }
 
-    /// Records the result of that question.
+    /// Records the result of a standby's probe for its leader's VIP.
     pub(super) fn leader_answered(&mut self, seat: Seat, asked: &Asked) {
         let neighbours =
             match self.game.broken_in_model == Some(ModelRule::SilenceNeedsThirdMachine) {
@@ -75,7 +76,7 @@ impl World<'_> {
         self.pump(seat.host);
     }
 
-    /// Takes the newest finding for the machine, as the driver does.
+    /// Takes the newest result of probing the leader's VIP as an input for the state machine.
     pub(super) fn next_finding(&mut self, seat: Seat) -> Option<Input> {
         let tells_isolation = self.game.broken_in_model != Some(ModelRule::DeadPortWithdraws);
         let election = self.hosts[seat].election.as_mut()?;
@@ -96,7 +97,8 @@ impl World<'_> {
         })
     }
 
-    /// If nothing has happened but that its port has died, a standby that hears a healthy leader is no candidate.
+    /// Returns the unmet guarantee if a standby with a dead switch port is still a candidate.
+    /// Applies only if that is the only fault, and the standby still hears a healthy leader.
     pub(super) fn owed_by_dead_port(&self, leader: usize) -> Option<(Promise, usize)> {
         let is_shown = self.schedule.surroundings.has_heartbeat_network
             && self.disturbances().count() == 1
@@ -109,7 +111,8 @@ impl World<'_> {
         Some((Promise::DeadPortWithdraws, host))
     }
 
-    /// A leader that has lost only the store keeps the address, also if the port of a standby dies.
+    /// Returns the unmet guarantee if a leader that has lost only the store has not kept the VIP. A
+    /// dead switch port on a standby is no excuse.
     pub(super) fn owed_without_store(&self) -> Option<(Promise, usize)> {
         let first = self.schedule.faults.first()?;
         let whom = Target::Standby;

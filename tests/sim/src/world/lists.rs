@@ -1,8 +1,9 @@
-//! Pure: checks each lease against every list of voters that is in force or can still be carried out.
+//! Pure: checks each lease against every voter list that is active or may still be committed.
 //!
-//! For all that a leader knows, such a list was carried out as soon as it was sent, and the session
-//! ended right after the last proof. A host on that list leads one lock-delay after that, or after it
-//! last vouched. Beside a direct list, a read is no such proof. A lease that lasts longer is wrong, even if this schedule makes no second holder of it.
+//! A leader must assume that a list was committed as soon as it was sent, and that its session
+//! ended right after the last lock confirmation. A host on the list may lead one lock-delay after
+//! that, or after it last vouched. If the list permits a fast takeover, a read is no confirmation.
+//! A lease that lasts longer is a violation, even if this schedule causes no split brain.
 
 use std::time::Duration;
 
@@ -21,7 +22,8 @@ use crate::request::{Part, Request};
 /// By how much an instant may differ after it was converted to a host's clock and back.
 const ROUNDING: Duration = Duration::from_millis(1);
 
-/// A request that writes a list. It counts even if it is lost, or if its process is gone.
+/// A sent request that writes a voter list. It is considered even if it gets lost, or its process
+/// ends.
 #[derive(Debug)]
 pub(super) struct SentList {
     host: usize,
@@ -29,13 +31,13 @@ pub(super) struct SentList {
     sent: Duration,
     /// The index of the lock that the request checks.
     index: u64,
-    /// `None` takes the guard off, so that every host may lead.
+    /// The new voter list. `None` removes the list, so that every host may lead.
     voters: Option<Voters>,
     lock_delay: Duration,
 }
 
 impl World<'_> {
-    /// Records a request if it writes a list.
+    /// Records a request if it writes a voter list.
     pub(super) fn record_list(&mut self, request: &Request, part: &Part) {
         self.look_at_lone_request(part);
         let Call::Change(Change::SetVoters { index, voters, .. }) = &part.call else {
@@ -44,7 +46,8 @@ impl World<'_> {
         let direct = voters.as_ref().filter(|it| it.is_direct);
         let group = &mut self.groups[part.seat.group];
         group.direct_lists.extend(direct.map(|it| it.number));
-        // Until it has handled its next proof, a leader goes by an index that a restored store has forgotten, and may use again (H12).
+        // Until it handles its next lock confirmation, a leader relies on an index that the
+        // restored store has forgotten and may reuse (hazard H12).
         let restored = &group.invariants.restored;
         let proof = match &self.hosts[part.seat].election {
             Some(election) => election.proof_at_list,
@@ -66,7 +69,7 @@ impl World<'_> {
         self.look_at_lease(part.seat);
     }
 
-    /// Checks the lease that a host has ordered, if it leads.
+    /// Checks the lease that a host's state machine has set, if the host leads.
     pub(super) fn look_at_lease(&mut self, seat: Seat) {
         let Some(lease) = self.lease(seat) else {
             return;
@@ -74,12 +77,14 @@ impl World<'_> {
         let (host, clock) = (seat.host, self.hosts[seat.host].clock);
         let (from, end) = (clock.when(lease.confirmed_at()), clock.when(lease.end()));
         let (last_from, last_end) = std::mem::replace(&mut self.hosts[seat].lease, (from, end));
-        // A lone leader vouches for itself in the very step in which a new proof brings its lease back.
+        // A leader that is its own only voter vouches for itself in the same step in which a new
+        // lock confirmation revives its lease.
         let granted = self.hosts[seat].granted;
         let is_proven = self.hosts[seat].lone.is_confirmed
             && granted > last_from
             && self.now < granted + end.saturating_sub(from);
-        // A voter may have sent its takeover when the last lease ended, and vouch all the same.
+        // Voters must not revive an expired lease: a voter may have sent its takeover when the
+        // lease ended, and still vouch.
         if self.now > last_end + ROUNDING && from > last_from.max(granted) + ROUNDING && !is_proven
         {
             self.violate(seat.group, Violation::NoLease(host, self.now - last_end));
@@ -91,7 +96,8 @@ impl World<'_> {
         if self.beyond_list(seat, end).is_none() {
             return;
         }
-        // To read the lock takes long, so void lists are dropped only when one is in the way.
+        // Reading the lock is slow, so obsolete lists are dropped only when one would cause a
+        // violation.
         let store = self.cluster.newest();
         self.groups[seat.group].lists.retain(|list| {
             let lock = store.lock(list.key).state;
@@ -103,7 +109,7 @@ impl World<'_> {
         }
     }
 
-    /// Returns the lease that the machine of a group has ordered, if it leads.
+    /// Returns the lease that a group's state machine has set, if it leads.
     pub(super) fn lease(&self, seat: Seat) -> Option<Lease> {
         match self.hosts[seat]
             .election
@@ -140,8 +146,8 @@ impl World<'_> {
         })
     }
 
-    /// Checks an acquire that was just carried out. A host that has waited for a list deletes it, and the
-    /// leader that wrote it keeps the guard.
+    /// Checks that a committed acquire did not ignore a voter list. A host that has waited out a
+    /// list deletes it, and the leader that wrote the list keeps the lock's reference to it.
     pub(super) fn look_at_acquire(&mut self, request: &Request, part: &Part) {
         let store = self.cluster.newest();
         let is_guarded = store.lock(part.key).state.list().is_some();
@@ -153,7 +159,7 @@ impl World<'_> {
         }
     }
 
-    /// Checks a takeover that was just carried out: the holder's lease must be over.
+    /// Checks that the previous holder's lease had ended when a fast takeover was committed.
     pub(super) fn look_at_takeover(&mut self, taker: Seat, holder: &SessionId) {
         let Some(seat) = self.sessions.owner(holder).map(|host| taker.on(host)) else {
             return;
@@ -162,7 +168,7 @@ impl World<'_> {
             &self.hosts[seat],
             &self.groups[seat.group].invariants.restored,
         );
-        // A restored list says nothing about a lease that the store has forgotten.
+        // A restored voter list does not cover a lease that the store has forgotten.
         let is_forgotten = restored
             .as_ref()
             .is_some_and(|restored| restored.came_after(it.granted));
@@ -179,7 +185,8 @@ impl World<'_> {
         }
     }
 
-    /// Returns the list in force for the first group, if it is a direct one that was sent by then.
+    /// Returns the first group's active voter list, if it permits a fast takeover and was sent no
+    /// later than `sent_by`.
     pub(super) fn direct_list(&self, sent_by: Duration) -> Option<&Voters> {
         let in_force = self
             .cluster
@@ -195,7 +202,7 @@ impl World<'_> {
             .find(|voters| voters.number == in_force && voters.is_direct)
     }
 
-    /// Returns whether a host finds itself on a list.
+    /// Returns whether a host recognises itself on the voter list `voters`.
     pub(super) fn is_listed(&self, host: usize, voters: &Voters) -> bool {
         let identity = self.identity(host);
         let (value, machine) = (identity.value(), Some(identity.machine));
@@ -209,7 +216,7 @@ impl World<'_> {
         }
     }
 
-    /// Returns the identity of a host's daemon, or of its next one.
+    /// Returns the identity of a host's running daemon, or of its next one if none is running.
     pub(super) fn identity(&self, host: usize) -> Identity {
         self.hosts[host].running_plan().identity
     }

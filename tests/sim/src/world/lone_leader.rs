@@ -1,4 +1,6 @@
-//! Pure: checks a leader that lists only itself, by its requests and by the answers that have reached it.
+//! Pure: checks a leader that writes a voter list naming only itself, which lets it keep the VIP
+//! after a warning that the store will lose its quorum. The checks use only its requests and the
+//! responses that it received.
 
 use std::time::Duration;
 
@@ -13,33 +15,36 @@ use crate::invariants::{Promise, Violation};
 use crate::request::Part;
 use crate::schedule::Timed;
 
-/// For how long a warning counts on a slow clock.
+/// How long a quorum warning stays valid, allowing for a slow clock.
 const WARNING_LASTS: Duration = Duration::from_millis(30_300);
 
-/// So many vouches end a warning. A few may be late ones of a host that the leader has forgotten.
+/// The number of voter replies after which a quorum warning must have ended. A few of them may be
+/// late replies from a host that the leader has forgotten.
 const CERTAIN_VOUCHES: u32 = 20;
 
-/// How long after the loss of a machine the store and the list have settled.
+/// How long the store and the voter list need to settle after a machine is lost.
 const SETTLED: Duration = Duration::from_secs(10);
 
-/// How long the handover of a leader that stops may take.
+/// How long the handover of a stopping leader may take.
 const HANDOVER: Duration = Duration::from_millis(500);
 
-/// How long before the end of the unlisted wait the quorum must be back: the lease's margin, an election and a proof.
+/// How long before the vouching limit the store's quorum must return: time for the lease's margin,
+/// a raft election and a lock confirmation.
 const RETURN_MARGIN: Duration = Duration::from_secs(20);
 
-/// What one run of a group has been told.
+/// What one run of a group has learnt about quorum warnings and leader-only voter lists.
 #[derive(Debug, Default)]
 pub(super) struct LoneLeader {
-    /// Whether its last read of the group has shown a warning.
+    /// Whether the last read of the group contained a quorum warning.
     sees_warning: bool,
-    /// When a read first showed that the last warning is gone.
+    /// When a read first showed that the last quorum warning had been deleted.
     warned_at: Option<Duration>,
-    /// How many questions other hosts have answered that were sent since.
+    /// The number of voter replies to heartbeats sent after `warned_at`.
     vouches: u32,
-    /// The lone lists that it has sent.
+    /// The numbers of the leader-only voter lists that the daemon has sent.
     lists: Vec<ListNumber>,
-    /// Whether the store has confirmed one, and it has sent no list of another kind since.
+    /// Whether the store has confirmed a leader-only voter list, and no other kind of list has been
+    /// sent since.
     pub(super) is_confirmed: bool,
 }
 
@@ -50,7 +55,7 @@ impl LoneLeader {
 }
 
 impl World<'_> {
-    /// Checks a request if it writes a lone list or answers a warning.
+    /// Checks a request if it writes a leader-only voter list, or deletes a quorum warning.
     pub(super) fn look_at_lone_request(&mut self, part: &Part) {
         let seat = part.seat;
         if let Call::Change(Change::DropSwitchover { .. }) = part.call {
@@ -72,7 +77,7 @@ impl World<'_> {
         }
     }
 
-    /// Records an answer if it shows a warning or confirms a lone list.
+    /// Records a store response if it shows a quorum warning, or confirms a leader-only voter list.
     pub(super) fn record_lone_answer(&mut self, part: &Part, answer: &Answer) {
         let lone = &mut self.hosts[part.seat].lone;
         let confirmed = match (&part.call, answer) {
@@ -95,7 +100,8 @@ impl World<'_> {
         lone.is_confirmed |= confirmed.is_some_and(|number| lone.lists.contains(&number));
     }
 
-    /// Lets a step of a lone leader's machine count as the answer of its only voter.
+    /// If the leader is its own only voter, treats a step of its state machine as a voter's reply
+    /// that extends the lease.
     pub(super) fn vouch_for_itself(&mut self, seat: Seat) {
         if self.hosts[seat].lone.is_confirmed {
             self.groups[seat.group]
@@ -132,7 +138,8 @@ impl World<'_> {
             .then_some((Promise::LoneListGoes, leader))
     }
 
-    /// After an undisturbed reboot, the address has not left the leader, or the host that it was handed to.
+    /// Returns the unmet guarantee if a clean reboot moved or interrupted the VIP, other than by a
+    /// handover from the rebooting host.
     pub(super) fn owed_after_reboot(&self) -> Option<(Promise, usize)> {
         let (reboot, host) = (self.undisturbed_reboot()?, self.victims[1]);
         let has_led = self.hosts[Seat::first(host)].led_until >= reboot.at;
@@ -144,7 +151,8 @@ impl World<'_> {
             .then_some((Promise::RebootIsFree, host))
     }
 
-    /// Returns the reboot if nothing else has happened but the earlier loss of a machine, and those that stay heed warnings.
+    /// Returns the reboot fault if the only other fault so far is an earlier crash, and the hosts
+    /// have the default settings, so that they act on quorum warnings.
     fn undisturbed_reboot(&self) -> Option<&Timed> {
         let [loss, reboot, ..] = self.schedule.faults.as_slice() else {
             return None;
@@ -174,7 +182,7 @@ impl World<'_> {
 
     fn is_warned(&self, seat: Seat) -> bool {
         let state = &self.hosts[seat];
-        // A daemon that was frozen reads its answers when it continues.
+        // A frozen daemon reads its responses only when it resumes, so the warning lasts from then.
         let awake_since = state
             .election
             .as_ref()

@@ -1,5 +1,5 @@
-//! Pure: hosts with a shared file: their questions for a new address as `driver` sends them, their records as `daemon::held`
-//! writes them, and the owner's edits.
+//! Pure: models changes to the VIP in the hosts' config files: the operator's edits, the probes for
+//! a new VIP that `driver` sends, and the VIP records that `daemon::held` writes.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -23,7 +23,8 @@ use crate::request::KEY;
 use crate::rules::ModelRule;
 
 impl World<'_> {
-    /// A reload starts the group anew, and leaves the old address as a stop does.
+    /// Changes the VIP in a host's config file. The reload is modelled as a restart, which gives up
+    /// the old VIP as a stop does.
     pub(super) fn edit(&mut self, host: usize, address: u8) {
         self.hosts[host].plan.shared_address = Some(address);
         self.restart(host, Record::Kept);
@@ -41,7 +42,8 @@ impl World<'_> {
         }
     }
 
-    /// Lets a leader write what its group serves. It does so once a second.
+    /// Makes a leader update the store's records of which VIPs its group serves. Called once a
+    /// second.
     pub(super) fn keep_records(&mut self, seat: Seat) {
         let Some(election) = self.hosts[seat]
             .election
@@ -73,7 +75,8 @@ impl World<'_> {
         }
     }
 
-    /// Records for which daemons the wait for a new address has not begun, or may begin anew.
+    /// Records which daemons have not begun their wait for a new VIP, or have a reason to restart
+    /// it.
     pub(super) fn note_waiting_hosts(&mut self) {
         if self.schedule.hosts[0].shared_address.is_none() {
             return;
@@ -96,7 +99,8 @@ impl World<'_> {
         }
     }
 
-    /// If nothing goes wrong, no standby waits for the address that its leader has.
+    /// Returns the unmet guarantee if, absent other faults, a standby treats the VIP that its
+    /// leader already has as new.
     pub(super) fn owed_to_standbys(&self, leader: usize) -> Option<(Promise, usize)> {
         let served = self.hosts[Seat::first(leader)].address;
         let waits = |seat: &Seat| {
@@ -112,7 +116,7 @@ impl World<'_> {
         Some((Promise::ServedAddressIsKnown, waiting.host))
     }
 
-    /// Returns the longest wait that any daemon has for a new address.
+    /// Returns the longest time for which any daemon must probe a new VIP.
     pub(super) fn longest_new_wait(&self) -> Duration {
         let all = self
             .seats_of(0)
@@ -123,7 +127,7 @@ impl World<'_> {
         waits.max().unwrap_or_default()
     }
 
-    /// Sends the probe of a new VIP.
+    /// Sends the probe for a newly configured VIP.
     pub(super) fn probe_new_addresses(&mut self, seat: Seat, is_urgent: bool) {
         if is_urgent {
             self.tally.saw("single probes of new addresses");
@@ -134,7 +138,7 @@ impl World<'_> {
         }
     }
 
-    /// Takes the replies to that probe if its time is over.
+    /// Takes the replies to the probe for a new VIP, once that probe has ended.
     pub(super) fn next_new_address_replies(&mut self, seat: Seat) -> Option<Input> {
         let election = self.hosts[seat].election.as_mut()?;
         let probe = election.new_probe.take_if(|probe| probe.ends <= self.now)?;
@@ -159,7 +163,8 @@ impl World<'_> {
 }
 
 impl Election {
-    /// Passes on what the machine knows of marks and records, as the driver does after each step. Returns whether that is news.
+    /// Passes the state machine's tombstones and new VIPs to `others`, as the driver does after
+    /// each step. Returns whether anything changed.
     pub(super) fn note_marks(&mut self) -> bool {
         self.has_shared_file
             && self.others.note_removed(removed_addresses(&self.machine))

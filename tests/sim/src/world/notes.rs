@@ -1,4 +1,4 @@
-//! Pure: the notes that daemons leave in the runtime directories of their hosts.
+//! Pure: models the session records that daemons leave in their hosts' runtime directories.
 
 use vip_core::election::note::{PreviousSession, SessionRecord};
 
@@ -9,8 +9,8 @@ use crate::process::previous_session;
 use crate::trace::Who;
 
 impl World<'_> {
-    /// Replaces the note, as `runtime::session` does with a file. Returns whether the next process
-    /// will find this note, or at least no older one.
+    /// Replaces the session record, as `runtime::session` does. Returns whether the next process
+    /// will find this record, or at least no older one.
     pub(super) fn remember(&mut self, seat: Seat, note: SessionRecord) -> bool {
         let it = &mut self.hosts[seat.host];
         let written = it.full == 0 || note == SessionRecord::Nothing;
@@ -24,7 +24,8 @@ impl World<'_> {
         true
     }
 
-    /// Returns what the previous process left, as `runtime::session` judges it.
+    /// Returns the previous process's session according to its session record, as
+    /// `runtime::session` does.
     pub(super) fn before(&self, seat: Seat) -> PreviousSession {
         let it = &self.hosts[seat.host];
         let Some((note, boot, plan)) = self.hosts[seat].note.clone() else {
@@ -36,14 +37,14 @@ impl World<'_> {
         previous_session(note, same_terms)
     }
 
-    /// Changes the note that the next process will find.
+    /// Loses or corrupts the session record that the next process will find, as `record` specifies.
     pub(super) fn spoil_note(&mut self, host: usize, record: Record) {
         let it = &mut self.hosts[host];
         for seat in &mut it.seats {
             match record {
                 Record::Kept => {}
                 Record::Lost => (seat.note, it.secret) = (None, None),
-                // A note that cannot be read counts as missing.
+                // An unreadable record is treated as missing.
                 Record::Garbage => seat.note = None,
                 Record::OtherBoot => {
                     if let Some((_, boot, _)) = &mut seat.note {

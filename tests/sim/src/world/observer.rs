@@ -1,4 +1,4 @@
-//! Pure: shows the state of the hosts to the invariants.
+//! Pure: collects the state of the hosts, and checks the invariants against it.
 
 use std::time::Duration;
 
@@ -9,8 +9,8 @@ use crate::group::Seat;
 use crate::invariants::{Excused, Seen, Violation};
 use crate::network::NODES;
 
-/// How long a drained host may keep the address. In this time, the committed drain reaches the
-/// server that the host asks, then the host, and the kernel removes the address.
+/// How long a drained host may keep the VIP. In this time the committed drain reaches the host's
+/// server and then the host, and the kernel removes the VIP.
 const HEEDED: Duration = Duration::from_secs(1);
 
 impl World<'_> {
@@ -38,7 +38,8 @@ impl World<'_> {
         };
         if second.is_none() {
             self.groups[group].overlaps.clear();
-            // This runs after each event, and nearly always finds one host within its lease.
+            // Fast path: this runs after every event, and nearly always finds one host within its
+            // lease.
             let late =
                 first.filter(|it| self.now > self.groups[group].invariants.lease_end(it.host));
             return late.map_or(Ok(()), |seat| self.check(group, &[seat]).map(drop));
@@ -53,7 +54,8 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Returns the documented exception by which two hosts have the address.
+    /// Returns the documented exception that allows both hosts to have the VIP, or a violation if
+    /// there is none.
     fn check_pair(&mut self, mut pair: [Seat; 2]) -> Result<Excused, Violation> {
         let group = pair[0].group;
         let exception = self.check(group, &pair)?;
@@ -70,7 +72,8 @@ impl World<'_> {
             });
             let ([elder, younger], invariants) = (pair, &mut self.groups[group].invariants);
             invariants.cut_short(elder.host);
-            // Every host can read a list of voters on etcd, and the list says how long to wait.
+            // On etcd, every host can read the voter list, which states how long to wait. So time
+            // that voters added to the lease is not excused.
             if invariants.is_past_its_proof(self.now, elder.host) {
                 return Err(Violation::TwoHolders(elder.host, younger.host));
             }
@@ -106,8 +109,8 @@ impl World<'_> {
         }
     }
 
-    /// Checks that a drained host gives up the address and does not get it. Holds only if nothing
-    /// else goes wrong.
+    /// Checks that a drained host gives up the VIP and does not get it again. This holds only
+    /// absent other faults.
     fn look_at_drains(&mut self) {
         for (number, host) in self.hosts.iter().enumerate() {
             let heeds = host.plan.candidates && host.plan.denied != Some(Feature::Candidates);
@@ -122,12 +125,13 @@ impl World<'_> {
         }
     }
 
-    /// Returns whether a host has the address, and its kernel does not mute it.
+    /// Returns whether a host has the VIP, and its fence does not mute it.
     pub(super) fn has_address(&self, seat: Seat) -> bool {
         self.hosts[seat].kernel.answers_since(self.now).is_some()
     }
 
-    /// Returns since when a host has had the address, if one has it and no other.
+    /// Returns since when the VIP has been on its current host, or `None` unless exactly one host
+    /// has it.
     pub(super) fn leader_since(&self, group: usize) -> Option<Duration> {
         let mut all = self
             .seats_of(group)
@@ -135,7 +139,7 @@ impl World<'_> {
         all.next().filter(|_| all.next().is_none())
     }
 
-    /// Returns the host that has the address, if there is one.
+    /// Returns the host that has the VIP, if there is one.
     pub(super) fn holder(&self, group: usize) -> Option<usize> {
         self.seats_of(group).position(|seat| self.has_address(seat))
     }

@@ -1,4 +1,5 @@
-//! Pure: an operator, who restarts and moves daemons, and tidies up after the last fault.
+//! Pure: models an operator, who restarts daemons, migrates them to a second store, and cleans up
+//! after the last fault.
 
 use std::time::Duration;
 
@@ -37,11 +38,13 @@ impl World<'_> {
         self.by_hand(Command::Delete(self.drain_key(seat)));
     }
 
-    /// Handles the end of the last fault. Starts the daemons that are not running, and finishes a move.
+    /// Handles the end of the last fault: starts the daemons that are not running, and completes a
+    /// migration to the second store.
     pub(super) fn healed(&mut self) {
         self.trace
             .say(self.now, Who::Fate, || "all faults are over".to_owned());
-        // What several groups leave behind is counted in the end, and a late request would leave more.
+        // With several groups, leftover sessions are checked at the end, and a delayed request
+        // would create more.
         if self.groups.len() > 1 {
             self.network.calm_down();
         }
@@ -58,8 +61,9 @@ impl World<'_> {
         self.tidy();
     }
 
-    /// Removes what is not a lock from the trigger keys, because daemons leave that alone. Ends the drains that nobody could
-    /// end while the store had no leader, and restarts the daemons that refuse a new cluster.
+    /// Deletes trigger keys that contain no valid lock, which daemons leave alone. Also ends the
+    /// drains that could not be ended while the store had no leader, and restarts the daemons that
+    /// reject a new cluster id.
     pub(super) fn tidy(&mut self) {
         let pause = Duration::from_secs(1);
         if self.now + pause < self.schedule.healed() + TIDYING {

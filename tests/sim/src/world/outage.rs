@@ -1,4 +1,4 @@
-//! Pure: an outage of the whole network, and who leads afterwards.
+//! Pure: models a total network outage, and checks that the last leader goes first afterwards.
 
 use std::time::Duration;
 
@@ -11,19 +11,20 @@ use crate::group::Seat;
 use crate::invariants::Violation;
 use crate::request::KEY;
 
-/// How long the entry of a candidate may take to reach a standby, through a server that lags.
+/// How long a new candidate entry may take to reach a standby through a lagging server.
 const NOTICED: Duration = Duration::from_millis(500);
 
-/// What the last leader has done since such an outage.
+/// What the last leader has done since a total network outage.
 #[derive(Debug, Default)]
 pub(super) struct LastLeader {
-    /// When it last asked to be a candidate.
+    /// When the last leader most recently registered as a candidate.
     stands_since: Duration,
     has_asked_for_lock: bool,
 }
 
 impl World<'_> {
-    /// Cuts every host off from the others, the clients and the store, or with `heal` ends that.
+    /// Cuts every host off from the others, the clients and the store, or with `heal` reconnects
+    /// them.
     pub(super) fn cut_all(&mut self, splits_store: bool, heal: bool) {
         self.last_leader = LastLeader::default();
         for node in 0..self.nodes.len() {
@@ -36,8 +37,8 @@ impl World<'_> {
         }
     }
 
-    /// Checks that no host asks for the lock before the last leader does, if that is a candidate again and nothing has
-    /// happened but such an outage.
+    /// Checks that no host requests the lock before the last leader does. Applies if a total
+    /// network outage was the only fault, and the last leader is a candidate again.
     pub(super) fn look_at_head_start(&mut self, seat: Seat, call: &Call) {
         let is_last = self.groups[0].last_holder == Some(seat.host);
         if is_last && matches!(call, Call::Change(Change::RegisterCandidate(_))) {
@@ -57,7 +58,9 @@ impl World<'_> {
         }
     }
 
-    /// A store that elects its own leader just then may lose that host's read or its acquire. Nobody waits for another try.
+    /// Returns whether the last leader is still on its first attempt to take the lock, so that
+    /// others must wait for it. A raft election may lose its read or acquire, and other hosts need
+    /// not wait for a retry.
     fn is_on_time(&self, last: Seat) -> bool {
         let LastLeader {
             stands_since,

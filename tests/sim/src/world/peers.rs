@@ -1,6 +1,5 @@
-//! Pure: the datagrams between the daemons. They may be lost, late or duplicated, and somebody who
-//! has recorded them may send them again long after. No datagram is ever mistaken for one of
-//! another sender, because nobody can write one without the secret of the process that receives it.
+//! Pure: models the datagrams between daemons. They may be lost, delayed, duplicated, or replayed
+//! much later. They are never forged, because sending one requires the receiving process's secret.
 
 use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
@@ -18,15 +17,16 @@ use crate::group::{self, Seat};
 use crate::rules::ModelRule;
 use crate::trace::Who;
 
-/// How many datagrams wait for a frozen process. The buffer of its socket holds no more.
+/// The number of datagrams that fit into the socket buffer of a frozen process.
 const BUFFER: usize = 256;
 
 /// A heartbeat that takes less time than this is delivered immediately.
 const AT_ONCE: Duration = Duration::from_millis(1);
 
-/// How much later than it arrives a heartbeat is handled by the driver, with its time of arrival. A
-/// heartbeat changes nothing until the silence after it counts. This delay is shorter than any
-/// silence that counts, and makes the simulation faster. A leader that may write direct lists needs each answer at once.
+/// How long the driver's handling of a heartbeat may be deferred, which speeds up the simulation.
+/// The heartbeat keeps its arrival time, and the delay is shorter than any heartbeat timeout, so
+/// behaviour is unchanged. Heartbeats of a leader that permits a fast takeover are not deferred,
+/// because it needs each reply at once.
 const LINGERS: Duration = Duration::from_millis(180);
 
 impl World<'_> {
@@ -76,7 +76,8 @@ impl World<'_> {
         }
     }
 
-    /// Lets a host vouch for the one that has this address.
+    /// Sends a voter's reply to the heartbeat of the leader at `to`, promising not to take the lock
+    /// for one lock-delay.
     pub(super) fn vouch(&mut self, voter: Seat, to: SocketAddr, question: u64) {
         let from = voter.host;
         self.hosts[voter].vouched = self.now;
@@ -109,7 +110,7 @@ impl World<'_> {
         }
     }
 
-    /// Handles that another host vouches for this one.
+    /// Delivers a voter's reply to the leader.
     pub(super) fn vouched(&mut self, seat: Seat, by: Secret, question: u64, voter: VoterKind) {
         let host = seat.host;
         let it = &mut self.hosts[host];
@@ -125,8 +126,8 @@ impl World<'_> {
         self.pump(host);
     }
 
-    /// Returns which neighbours answer a host on the network of the address. These are the machines that are switched on and
-    /// whose ports are in that network.
+    /// Returns which neighbours reply to `host` on the VIP's network. A machine replies if it is
+    /// powered on and the two can reach each other there.
     pub(super) fn neighbours_of(&self, host: usize, leader: Option<usize>) -> Neighbours {
         let counts_requests = self.game.broken_in_model == Some(ModelRule::OnlyRepliesCount);
         let answers = |other: &usize| {
@@ -148,7 +149,7 @@ impl World<'_> {
         }
     }
 
-    /// Finds that out for a host's machine.
+    /// Probes a host's neighbours for its state machine, and schedules the result after `within`.
     pub(super) fn ask_neighbours(&mut self, seat: Seat, leader: Option<IpAddr>, within: Duration) {
         let found = self.neighbours_of(seat.host, leader.and_then(group::host_at));
         let Some(election) = &self.hosts[seat].election else {
@@ -163,7 +164,7 @@ impl World<'_> {
         self.after(within, event);
     }
 
-    /// Gives the daemon the result of its question to the neighbours.
+    /// Delivers the result of the neighbour probe to the daemon.
     pub(super) fn answered(&mut self, seat: Seat, id: LocalGroupId, found: Neighbours) {
         if let Some(election) = &mut self.hosts[seat].election
             && election.id == id
@@ -216,7 +217,7 @@ impl World<'_> {
         let Some(election) = &mut self.hosts[seat].election else {
             return;
         };
-        // The first of two successive heartbeats adds nothing to the second one.
+        // A newer heartbeat supersedes the one queued directly before it.
         if election
             .heard
             .back()

@@ -1,4 +1,5 @@
-//! Pure: a check that only prefers, as with `health-mode: prefer`, and where the address has to be because of it.
+//! Pure: models a health check with `health-mode: prefer`, and checks that the VIP moves to the
+//! hosts on which it passes.
 
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use crate::fault::Symptom;
 use crate::group::Seat;
 use crate::invariants::{Promise, Violation};
 
-/// How long it takes until a leader knows of a standby's check, if nothing else goes wrong.
+/// How long a leader may take to learn the result of a standby's check, absent other faults.
 const KNOWN: Duration = Duration::from_secs(1);
 
 /// The default of `health-interval`.
@@ -17,9 +18,9 @@ const DEFAULT_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(super) struct PreferredCheck {
-    /// How many active faults make it fail.
+    /// The number of active faults that make the check fail.
     faults: u32,
-    /// When it last began to fail or to pass.
+    /// When the check's result last changed.
     changed_at: Duration,
     /// Whether the host has handed the lock over because this check failed.
     has_caused_handover: bool,
@@ -30,14 +31,15 @@ impl PreferredCheck {
         self.faults > 0
     }
 
-    /// Returns whether it fails, unless that is too new for all to know.
+    /// Returns whether the check fails, or `None` if its result changed too recently for all hosts
+    /// to know.
     fn known_to_fail(&self, now: Duration) -> Option<bool> {
         (now > self.changed_at + KNOWN).then_some(self.fails())
     }
 }
 
 impl World<'_> {
-    /// Makes the check of a host fail, or with `heal` ends that.
+    /// Makes a host's `prefer` check fail, or with `heal` ends that fault.
     pub(super) fn fail_preferred_check(&mut self, seat: Seat, heal: bool) {
         let check = &mut self.hosts[seat].preferred_check;
         let has_failed = check.fails();
@@ -59,7 +61,8 @@ impl World<'_> {
         self.probe(seat.host);
     }
 
-    /// Checks that a failing host gets the lock only by a switchover from another one, if nothing else goes wrong.
+    /// Checks that, absent other faults, a host whose `prefer` check fails gets the lock only by a
+    /// switchover from another failing host.
     pub(super) fn look_at_successor(
         &mut self,
         giver: Seat,
@@ -82,7 +85,8 @@ impl World<'_> {
         }
     }
 
-    /// Returns what a fit leader owes to the hosts that it is in touch with.
+    /// Returns the unmet guarantee if the leader's `prefer` check fails while the check passes on
+    /// one of the hosts in `in_touch`.
     pub(super) fn owed_to_passing_hosts(
         &self,
         leader: usize,
@@ -96,7 +100,8 @@ impl World<'_> {
         if self.schedule.surroundings.slow_check.is_some() {
             return Some((Promise::FailingHandsOver, leader));
         }
-        // The leader's wait begins anew after a change, even one that falls between two looks at this promise.
+        // The leader restarts its wait after any change of a check's result, even one that falls
+        // between two polls.
         let is_steady = |seat: Seat| {
             self.hosts[seat]
                 .preferred_check

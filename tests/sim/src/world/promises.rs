@@ -1,5 +1,5 @@
-//! Pure: finds the states that a [`Promise`] rules out, and measures how long they last. It looks at
-//! hosts, links and the store's keys, whichever faults have made them so.
+//! Pure: detects when a [`Promise`] is unmet, and measures for how long. It inspects hosts, links
+//! and the store's keys, regardless of which faults caused their state.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,10 +17,11 @@ use crate::invariants::{Promise, Violation};
 use crate::raft::SERVERS;
 use crate::request::KEY;
 
-/// How soon an agent must be back and have the check passing, for its restart to cost nothing.
+/// How soon a restarted Consul agent must report the check as passing, for the restart not to move
+/// the VIP.
 const QUICK_RESTART: Duration = Duration::from_secs(15);
 
-/// The promises that are still to be kept, each with its host, and since when.
+/// The currently unmet guarantees, each with its host and the time since when it has been unmet.
 pub(super) type Overdue = BTreeMap<(Promise, usize), Duration>;
 
 impl World<'_> {
@@ -31,7 +32,7 @@ impl World<'_> {
         let store = self.cluster.newest();
         let list = store.voters(KEY);
         let mut open = match self.holder(0) {
-            // By hazard H25, it has the address and does not lead.
+            // Hazard H25: the host still has the VIP, but no longer leads.
             Some(host) if self.hosts[Seat::first(host)].kernel.is_overdue(self.now) => Vec::new(),
             Some(leader) => self.owed_by_leader(leader, list.as_ref()),
             None => self.owed_without_leader(list.as_ref()),
@@ -68,7 +69,7 @@ impl World<'_> {
         matches!(shown, Some(LockDelay::Unlisted(_)))
     }
 
-    /// Acts as an operator who finds that the address does not answer, and runs `failover --force`.
+    /// Simulates an operator who finds the VIP down, and runs `failover --force`.
     fn force_failover(&mut self) {
         self.tally.saw("failovers forced");
         self.by_hand(self.cluster.newest().force(KEY));
@@ -92,9 +93,9 @@ impl World<'_> {
                 && self.network.talks(leader, *host)
                 && self.network.talks(*host, leader)
         });
-        // A voter cannot tell the entry of a twin from that of the leader, or from its own.
+        // A voter cannot distinguish a cloned host's entry from the leader's, or from its own.
         let is_known_well = |host| self.is_fit(Seat::first(host)) && !self.has_twin(host);
-        // Without a voter that frees the lock for it, a well host would have to wait for minutes.
+        // Unless a voter frees the lock, a healthy host would have to wait for minutes.
         let can_free = |host| {
             !self.waits_for_kernel(host) && list.is_none_or(|list| self.is_listed(host, list))
         };
@@ -105,7 +106,8 @@ impl World<'_> {
         {
             open.push((Promise::StaleGivesWay, leader));
         }
-        // A client agent may pass one watch after the other to a frozen server, and show its daemon no news.
+        // A Consul client agent may forward every watch to a frozen server, so that its daemon sees
+        // no changes.
         let may_be_blind =
             leader >= SERVERS && self.nodes[..SERVERS].iter().any(|node| node.frozen > 0);
         if !self.is_fit(Seat::first(leader)) || may_be_blind {
@@ -126,12 +128,12 @@ impl World<'_> {
     }
 
     fn owed_without_leader(&self, list: Option<&Voters>) -> Vec<(Promise, usize)> {
-        // How long a session outlives its daemon has bounds of its own.
+        // The lock is still held. Separate bounds cover how long a session may outlive its daemon.
         if self.cluster.newest().holder(KEY).is_some() {
             return Vec::new();
         }
         let hosts = 0..self.hosts.len();
-        // A host frees the lock only when its kernel has said that the address is off.
+        // A host frees the lock only after its kernel has confirmed that the VIP is removed.
         let can_free = |host| {
             self.reaches_store(host)
                 && !self.waits_for_kernel(host)
@@ -149,7 +151,8 @@ impl World<'_> {
             .collect()
     }
 
-    /// If nothing has happened so far but a quick restart of an agent, the first leader still has the address.
+    /// Returns the unmet guarantee if a quick restart of a Consul agent, as the only fault so far,
+    /// has moved or interrupted the VIP.
     fn owed_after_restart(&self) -> Option<(Promise, usize)> {
         let (first, later) = self.schedule.faults.split_first()?;
         let is_quick = matches!(first.fault, Fault::RestartAgent { .. })
@@ -157,13 +160,15 @@ impl World<'_> {
         let is_all = self.now > first.at && later.iter().all(|timed| self.now < timed.at);
         let has_voters = !(0..self.hosts.len()).any(|host| self.has_twin(host));
         let is_kept = self.leader_since(0).is_some_and(|since| since < first.at);
-        // A first leader that probes may not have come up by then, and a reclaim is a wanted move.
+        // A first leader that probes the VIP may not be up yet, and a move by `reclaim-after` is
+        // intended.
         let stays = !self.schedule.has_probes && !self.is_reclaimed;
         (stays && is_quick && is_all && has_voters && !is_kept)
             .then_some((Promise::RestartIsFree, self.victims[0]))
     }
 
-    /// If nothing has happened so far but a restart without the runtime directory, no running host has another process's entry.
+    /// Returns the unmet guarantee if a running host still has its previous process's candidate
+    /// entry. Applies if the only fault so far is a kill that lost the runtime directory.
     fn owed_after_lost_note(&self) -> Option<(Promise, usize)> {
         let mut faults = self.disturbances();
         let (
@@ -194,13 +199,14 @@ impl World<'_> {
             && self.cluster.leader.is_some_and(is_reached)
     }
 
-    /// Returns whether a host is well, and has an address that it may add.
+    /// Returns whether a host is able to lead (`is_well`), and is allowed to add its VIP.
     pub(super) fn is_fit(&self, seat: Seat) -> bool {
         let election = self.hosts[seat].election.as_ref();
         self.is_well(seat) && election.is_some_and(|it| !it.is_kept_off)
     }
 
-    /// Returns whether a group runs on a host that is healthy, is not drained, reaches the store, and can add an address.
+    /// Returns whether a group runs on a host that is healthy, is not drained, reaches the store,
+    /// and whose kernel can add a VIP.
     pub(super) fn is_well(&self, seat: Seat) -> bool {
         let (host, it) = (seat.host, &self.hosts[seat]);
         let drain = entries::drain_key(self.key(seat), &self.identity(host).value());
@@ -218,8 +224,8 @@ impl World<'_> {
         (0..self.hosts.len()).any(|other| other != host && self.identity(other).name == name)
     }
 
-    /// Returns whether a daemon runs for a voter. One that was renamed may have its old name until it can
-    /// tell the store, and may have that beside its new one.
+    /// Returns whether a daemon is running for an entry of the voter list. A renamed host may be
+    /// listed under its old name until it reaches the store, or under both names.
     fn exists(&self, voter: &Host, list: &Voters) -> bool {
         let host = voter
             .address

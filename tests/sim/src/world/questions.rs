@@ -1,4 +1,5 @@
-//! Pure: a host's question to the network who has the address, and what that could show when the host took it.
+//! Pure: models the probe by which a host checks who has the VIP, and records what that probe could
+//! have detected when the host added the VIP.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -19,23 +20,25 @@ use crate::network::NODES;
 use crate::rules::ModelRule;
 use crate::trace::Who;
 
-/// How long a round of a survey takes.
+/// The duration of one round of probes for the VIP's holder.
 pub(super) const ROUND: Duration = HOLDER_ANSWER_TIME;
 
-/// Why a question could not show that another host has the address.
+/// The reason why a probe could not detect that another host has the VIP.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Hidden {
-    /// The two hosts did not reach each other.
+    /// The two hosts could not reach each other.
     Cut,
-    /// The question or its answer was lost, or late.
+    /// The probe or its reply was lost or late.
     Lost,
-    /// The other host did not answer for the address yet.
+    /// The other host did not have the VIP yet.
     LaterCause,
-    /// The taker asks no questions.
+    /// The new leader runs an older elector that sends no probes.
     OtherElector,
-    /// The taker got the lock from a host that had the address. That overlap was judged before, and goes on.
+    /// The new leader got the lock by a handover, and so continues an overlap that was already
+    /// checked.
     HandedOver,
-    /// The taker knows its group, but has never met the other host, and so takes it for a stranger.
+    /// The new leader knows its group's addresses, but has never heard from the other host, and so
+    /// treats it as a machine outside the group.
     NeverMet,
 }
 
@@ -52,16 +55,17 @@ impl Hidden {
     }
 }
 
-/// What a host could know of the others at an instant.
+/// Which other VIP holders a host's probe could have detected at the time `at`.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Sight {
     pub(super) at: Duration,
-    /// `None` for each host whose kernel would have answered.
+    /// For each host: why a probe could not detect it, or `None` if its kernel would have replied.
     pub(super) hidden: [Option<Hidden>; NODES],
 }
 
 impl World<'_> {
-    /// Sends the question of a host. Kernels answer it, whatever their daemons do. With `hosts`, only those should count.
+    /// Sends a host's probe for the VIP's holder. Kernels reply regardless of their daemons' state.
+    /// If `hosts` is given, only replies from those hosts are relevant.
     pub(super) fn ask_for_holder(&mut self, seat: Seat, hosts: Option<Vec<IpAddr>>) {
         let mut sight = self.sight(seat);
         let mut heard = vec![(
@@ -111,7 +115,7 @@ impl World<'_> {
         );
     }
 
-    /// Returns the machines that answer a host's ping for the first address.
+    /// Returns the machines that reply to a host's ping for the first VIP.
     pub(super) fn ping_first_address(&mut self, seat: Seat) -> Vec<usize> {
         self.ping_and_note_losses(seat, &mut self.sight(seat))
     }
@@ -130,8 +134,9 @@ impl World<'_> {
         machines
     }
 
-    /// Plays the rounds of the shipped survey. `heard` has for each address the machines that answer its first ping, and
-    /// they answer all later questions, too. Returns the replies, and how long that takes.
+    /// Runs the production `Survey`, which probes VIPs in rounds, and returns its replies and
+    /// duration. `heard` lists, for each VIP, the machines that reply to the first ping; they reply
+    /// to all later probes too.
     pub(super) fn survey(
         &self,
         seat: Seat,
@@ -165,7 +170,8 @@ impl World<'_> {
         )
     }
 
-    /// Gives a daemon the result of its question, unless it has asked another one since.
+    /// Delivers the result of a probe for the VIP's holder, unless the daemon has sent another
+    /// probe since.
     pub(super) fn holder_answered(
         &mut self,
         seat: Seat,
@@ -196,7 +202,7 @@ impl World<'_> {
 
     /// Records a handover that was carried out.
     pub(super) fn handed_over(&mut self, giver: Seat, successor: &SessionId) {
-        // The giver's own address is off, so its answer is accounted for.
+        // The previous leader has removed its VIP, so its earlier replies to probes are explained.
         for seat in Vec::from_iter(self.seats_of(giver.group)) {
             if let Some(election) = &mut self.hosts[seat].election {
                 election
@@ -204,7 +210,8 @@ impl World<'_> {
                     .take_if(|(host, _)| *host == giver.host);
             }
         }
-        // A host that has asked since it last led has only had the lock. A first leader also asks while it leads.
+        // A host that has probed since it last led held only the lock, not the VIP, so its
+        // successor is not recorded. A first leader also probes while it leads.
         let state = &self.hosts[giver];
         if state
             .question
@@ -214,7 +221,8 @@ impl World<'_> {
         }
     }
 
-    /// Records what a host that begins to lead could know, and checks that it has heeded an answer.
+    /// Records what a new leader's probe could have detected, and checks that the leader waited
+    /// long enough after a reply.
     pub(super) fn take_address(&mut self, seat: Seat, session: Option<&SessionId>) {
         let successors = &mut self.groups[seat.group].successors;
         let is_handed_over = successors
@@ -248,7 +256,8 @@ impl World<'_> {
         }
     }
 
-    /// Returns whether an answer is less than a lock-delay old, and no leader of this host's lock accounts for it.
+    /// Returns whether the probe reply at `found` is less than a lock-delay old, and cannot have
+    /// come from an earlier holder of the same lock.
     fn is_too_soon(&self, seat: Seat, found: Duration) -> bool {
         let plans = self
             .hosts
@@ -266,7 +275,8 @@ impl World<'_> {
     }
 
     pub(super) const fn drops_questions(&self) -> bool {
-        // A probe would hide that a rule is broken, unless the rule itself acts on probes.
+        // Probes would mask the effect of a disabled rule, so they are dropped unless the rule
+        // itself concerns probes.
         let is_tested = matches!(
             self.game.broken,
             None | Some(

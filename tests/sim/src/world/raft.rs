@@ -1,4 +1,4 @@
-//! Pure: what the servers of the store do among themselves.
+//! Pure: models replication, raft elections and session TTLs among the store's servers.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -48,8 +48,8 @@ impl World<'_> {
         self.nodes[server].down == 0 && self.nodes[server].frozen == 0
     }
 
-    /// Proposes a command to a server that leads, or believes that it leads. `asked` is the request that it is for, with the
-    /// results of its earlier parts.
+    /// Proposes a command to a server that is, or believes itself to be, the raft leader. `asked`
+    /// is the daemon's request, with the results of its earlier parts.
     pub(super) fn propose(
         &mut self,
         server: usize,
@@ -161,7 +161,7 @@ impl World<'_> {
         if let (Some(id), Ok(_), Some(request)) = (&command.created(), &reply, &request) {
             let it = &mut self.cluster.servers[leader];
             let local = it.clock_reads(self.now);
-            // The session lives.
+            // This cannot fail, because the session was just created.
             let _ = it.store.renew(&mut it.timers, local, id, &mut self.draw);
             self.mind_ttl(leader);
             self.made(leader, id, request);
@@ -177,14 +177,14 @@ impl World<'_> {
                 group.setbacks.push((self.now, index));
             }
             self.cluster.id = self.cluster.next_id;
-            // Each member of etcd is stopped, and started again on other data.
+            // An etcd restore stops every member, and restarts it with other data.
             (0..SERVERS).for_each(|member| self.break_watches(member));
             self.cluster.begin_anew(self.now);
         } else if let Command::LoseData = command {
             self.cluster.begin_anew(self.now);
         }
         if goes_back {
-            // After a restore, the leader starts to lead again.
+            // After a restore, the raft leader begins a new term.
             self.lead(leader);
         }
         if let Some(request) = request {
@@ -210,8 +210,9 @@ impl World<'_> {
             .collect()
     }
 
-    /// Returns the kind of a failure as the client finds it out: only the check of the service says
-    /// that the service is ill, and only if it fails at the agent with output, or was removed.
+    /// Refines the failure `kind` as the real client does. A critical or missing check means an
+    /// unhealthy service only if it is the service's own check, and it fails with output or was
+    /// deregistered.
     fn told_kind(&self, server: usize, host: usize, kind: FailureKind) -> FailureKind {
         let symptom = self.hosts[host].check.symptom(self.now);
         let is_ill = self.check_at(server, host, CHECK) == Some(Health::Critical)
@@ -350,7 +351,7 @@ impl World<'_> {
             .is_some_and(|leader| self.quorum(leader))
             && self.draw.bool()
         {
-            // The old leader was back in time.
+            // The old raft leader regained its majority in time.
             return;
         }
         let first = self.draw.usize(..SERVERS);
@@ -393,7 +394,7 @@ impl World<'_> {
         for node in 0..self.hosts.len() {
             let pause = self.millis(100, 1_000);
             self.after(pause, Event::AntiEntropy { node });
-            // What the previous leader had noted about the node may be lost.
+            // The previous raft leader's last update of the node's health may have been lost.
             self.nodes[node].gossiping = false;
             self.nodes[node].alive = None;
             self.gossip_about(node);
@@ -404,7 +405,7 @@ impl World<'_> {
     /// now or never.
     fn settle_limbo(&mut self) {
         for proposal in std::mem::take(&mut self.cluster.unreplicated) {
-            // A leader does not give up its own commands.
+            // Commands that no daemon requested, such as TTL expiries, are never dropped.
             if proposal.request.is_none() || self.draw.bool() {
                 self.tally.saw("commands carried out late");
                 // An agent whose report got no answer sends its present state again.
@@ -420,8 +421,8 @@ impl World<'_> {
         }
     }
 
-    /// Lets somebody outside the simulated daemons, such as an operator, send a command to the raft
-    /// leader.
+    /// Sends a command to the raft leader from outside the simulated request path, as an operator
+    /// would. Does nothing if the store has no quorum.
     pub(super) fn by_hand(&mut self, command: Command) {
         if let Some(leader) = self.cluster.leader.filter(|leader| self.quorum(*leader)) {
             self.propose(leader, command, None);

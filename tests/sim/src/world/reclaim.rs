@@ -1,4 +1,5 @@
-//! Pure: a standby with `reclaim-after`, which looks once a second as `daemon::moves` does, and when it has to ask.
+//! Pure: models a standby with `reclaim-after`, which checks once a second whether to request a
+//! switchover, as `daemon::moves` does.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +16,8 @@ use crate::invariants::{Promise, Violation};
 use crate::replica::Command;
 use crate::rules::ModelRule;
 
-/// For how long a host does not ask after its lease has run out, at least. The manual says 10 s, and clocks drift.
+/// The minimum time for which a host must not reclaim the leadership after its lease expired. The
+/// manual says 10 s, and clocks drift.
 const REST: Duration = Duration::from_millis(9_900);
 
 /// What a daemon remembers for `reclaim-after`.
@@ -23,12 +25,13 @@ const REST: Duration = Duration::from_millis(9_900);
 pub(crate) struct Reclaim {
     timer: moves::Reclaim,
     ready: Arc<[(String, i32)]>,
-    /// When its leases have run out, in true time.
+    /// The true times at which the daemon's leases expired.
     expiries: Vec<Duration>,
 }
 
 impl Reclaim {
-    /// Keeps the candidates of each read of the group, as the snapshot does.
+    /// Stores the undrained candidates from each read of the group, as the daemon's status snapshot
+    /// does.
     pub(super) fn see(&mut self, input: &Input) {
         if let Input::Completed {
             result: Ok(Answer::Group(group)),
@@ -45,8 +48,9 @@ impl Reclaim {
 }
 
 impl World<'_> {
-    /// Records whether a tenure has ended because its lease has run out, or for a host of higher priority. Only that move
-    /// is allowed to a leader that otherwise has to stay.
+    /// Records whether a host stopped leading because its lease expired, or by a switchover to a
+    /// host of higher priority. Only such a switchover is allowed for a leader that must otherwise
+    /// keep the VIP.
     pub(super) fn note_ending(&mut self, seat: Seat) {
         let reclaims = self.schedule.surroundings.reclaim_after.is_some();
         let Some(election) = self.hosts[seat].election.as_mut().filter(|_| reclaims) else {
@@ -65,7 +69,8 @@ impl World<'_> {
         }
     }
 
-    /// Writes the request for a switchover if that is due, and the store is reached.
+    /// Writes a switchover request for this host if `reclaim-after` calls for one, and the store is
+    /// reachable.
     pub(super) fn reclaim(&mut self, seat: Seat) {
         let (plan, key) = (*self.hosts[seat.host].running_plan(), self.key(seat));
         let (now, broken) = (
@@ -109,7 +114,8 @@ impl World<'_> {
         }
     }
 
-    /// A fit host of higher priority gets the lead back, if nothing but its own faults has happened. One rest is allowed for.
+    /// Returns the unmet guarantee if a fit host has a higher priority than the leader. Applies
+    /// only if all faults so far hit that host, and its lease expired at most once.
     pub(super) fn owed_to_preferred_host(&self, leader: usize) -> Option<(Promise, usize)> {
         self.schedule.surroundings.reclaim_after?;
         let host = self

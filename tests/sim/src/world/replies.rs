@@ -1,4 +1,4 @@
-//! Pure: the answers of the store on their way back to the daemons, and what they prove.
+//! Pure: delivers the store's responses to the daemons, and records which of them confirm a lock.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -11,8 +11,8 @@ use crate::request::{Part, Request};
 use crate::trace::Who;
 
 impl World<'_> {
-    /// Answers that the store is unavailable. Either the agent says so at once, or nothing accepts the
-    /// connection.
+    /// Fails a request as unavailable, as when the agent returns an error at once or the connection
+    /// is refused.
     pub(super) fn refuse(&mut self, request: &Rc<Request>) {
         let pause = self.millis(0, 8);
         let answer = request.failed(FailureKind::Unavailable);
@@ -61,7 +61,7 @@ impl World<'_> {
         self.at(at, Event::Reply(Rc::clone(request), results));
     }
 
-    /// Gives an answer to the daemon, if that still waits for it.
+    /// Delivers a response to the daemon, if the daemon is still waiting for it.
     pub(super) fn reply(&mut self, request: &Rc<Request>, results: Vec<Outcome>) {
         if matches!(&results[0], Err(failure) if failure.kind == FailureKind::Unavailable) {
             self.turn_away(request);
@@ -101,7 +101,7 @@ impl World<'_> {
         self.pump(request.host);
     }
 
-    /// Records it if an answer proves that its host has the lock.
+    /// Records a lock confirmation if the response shows that the requesting host holds the lock.
     fn record_proof(&mut self, request: &Request, part: &Part, answer: &Answer) {
         let (it, group) = (
             &mut self.hosts[part.seat],

@@ -130,8 +130,7 @@ impl World<'_> {
         }
     }
 
-    /// Schedules the timeout of a request, so that the daemon does not wait for longer than it
-    /// wants to.
+    /// Schedules the timeout event of a request, unless it is already scheduled.
     pub(super) fn schedule_timeout(&mut self, request: &Rc<Request>) {
         if !request.timeout_scheduled.replace(true) {
             let at = request.times_out.max(self.now);
@@ -193,7 +192,7 @@ impl World<'_> {
         let reading = &self.cluster.servers[server].store;
         let is_here = |id: &SessionId| !self.sessions.is_elsewhere(id, &request);
         match request.call() {
-            // etcd's leader knows its leases, and asks nobody.
+            // etcd's raft leader answers lease lookups from memory, without a quorum.
             Call::FindSession { name, id } if self.is_etcd() => {
                 let found = reading.find(name, id.as_ref()).filter(is_here);
                 self.answer(
@@ -236,7 +235,8 @@ impl World<'_> {
             }
             Call::RegisterLivenessCheck { .. } | Call::PassLivenessCheck => {
                 for id in &request.sessions {
-                    // The election learns from its own calls that a session is gone.
+                    // Ignore the result: the election learns from other calls that a session is
+                    // gone.
                     let _ = self.renew(server, id, &request);
                 }
                 self.answer(server, &request, vec![Ok(Answer::Done)], Duration::ZERO);
@@ -253,8 +253,9 @@ impl World<'_> {
         }
     }
 
-    /// Proposes the first part of a request that has no result yet, or answers if all have one. No change depends on that of
-    /// another group, and any of them may be carried out without an answer.
+    /// Proposes the first part of a request that has no result yet, or responds if all parts have
+    /// one. The groups' changes are independent, and any of them may be committed without a
+    /// response.
     pub(super) fn propose_next_part(
         &mut self,
         server: usize,

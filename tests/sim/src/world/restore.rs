@@ -1,11 +1,13 @@
-//! Pure: what is known when the store is restored from a snapshot, or loses everything.
+//! Pure: records what each daemon knew when the store is restored from a snapshot, or loses all
+//! data.
 //!
-//! This was measured on Consul 1.8.7: keys and sessions are what they were in the snapshot, with
-//! their old indexes, and there are no lock-delays. What was written since then is gone, but the
-//! log's index goes on. Blocking reads that wait are answered with the state before the restore. A
-//! blocking read that continues from that answer waits for its whole time.
+//! Measured on Consul 1.8.7: after a restore, keys and sessions are as in the snapshot, with their
+//! old indexes, and no lock-delays run. Later writes are gone, but the log's index keeps rising.
+//! Pending blocking reads return the state from before the restore. A blocking read that continues
+//! from that response waits for its full time.
 //!
-//! etcd is restored by starting all members anew. Its revision is that of the snapshot then, and those after it are used again.
+//! etcd is restored by restarting all members. Its revision goes back to that of the snapshot, and
+//! later revisions are reused.
 
 use vip_core::election::call::{Call, Change};
 use vip_core::election::lock::LockState;
@@ -54,7 +56,8 @@ impl World<'_> {
         let group = &mut self.groups[group];
         let earlier = group.invariants.restored.take();
         group.invariants.restored = Some(Restored::new(self.now, shows).after(earlier));
-        // A leader cannot know that the indexes of its earlier lists have come back. Those after its next proof count.
+        // A leader cannot know that the indexes of its earlier voter lists are valid again. Only
+        // lists sent after its next lock confirmation are checked.
         group.lists.clear();
     }
 
@@ -83,8 +86,9 @@ impl World<'_> {
         holder.and_then(|session| self.sessions.owner(&session))
     }
 
-    /// Corrects that for etcd, where it is not enough to know the holder: a daemon must have seen a newer state than the
-    /// restored one. To have seen the lock abandoned, or held since the snapshot, is as good as to know its holder.
+    /// Adjusts each daemon's `knew` flag for etcd, where knowing the holder is not enough: the
+    /// daemon must have seen a newer lock state than the restored one. Having seen the lock
+    /// abandoned, or held since the snapshot, is equivalent to knowing the holder.
     fn record_who_can_tell(&mut self, leader: usize, group: usize, restored: &LockState) {
         let state = self.cluster.servers[leader]
             .store
@@ -121,8 +125,8 @@ impl World<'_> {
         }
     }
 
-    /// Records it if a change was only carried out because etcd has come to an index for the second time. The host had
-    /// seen that index before etcd went back, and no other state since.
+    /// Records a change that succeeded only because etcd reused a lock index. The host had seen
+    /// that index before the restore, and no other state since.
     pub(super) fn look_for_reuse(&mut self, part: &Part) {
         let group = part.seat.group;
         let (
@@ -163,7 +167,8 @@ impl World<'_> {
         }
     }
 
-    /// Records that a host has said that no address is up, by releasing, freeing or handing over the lock.
+    /// Records that a host has declared the VIP unused, by releasing, freeing or handing over the
+    /// lock.
     pub(super) fn passed_on(&mut self, request: &Request, part: &Part) {
         let (group, knew) = (part.seat.group, self.knew(request, part));
         if let Some(restored) = &mut self.groups[group].invariants.restored {
@@ -171,7 +176,8 @@ impl World<'_> {
         }
     }
 
-    /// Returns whether the sender of a request had seen the last leader before the store went back.
+    /// Returns whether the sender of a request had seen the last leader before the store was
+    /// restored or lost its data.
     fn knew(&self, request: &Request, part: &Part) -> bool {
         let process = self.hosts[request.host].process.as_ref();
         process.is_some_and(|it| it.number == request.process)

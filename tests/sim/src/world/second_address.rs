@@ -1,6 +1,7 @@
-//! Pure: a group with two addresses, of which a stranger may have the second.
+//! Pure: models a group with two VIPs, the second of which may be in use by an unknown host.
 //!
-//! Only the first one has a kernel and a reconciler. The second is up together with it, from when its leader orders that too.
+//! Only the first VIP has a kernel model and a reconciler. The second is up whenever the first is,
+//! once the leader has decided to add it.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
@@ -19,11 +20,12 @@ use crate::rules::ModelRule;
 
 pub(super) const SECOND_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 2));
 
-/// What a host has of the second address.
+/// The state of the group's second VIP on one host.
 #[derive(Debug, Default)]
 pub(super) struct SecondAddress {
     is_added: bool,
-    /// Whether the stranger has answered the last question for it in this tenure; `None` before the first.
+    /// Whether an unknown host replied to this leader's last probe for the second VIP; `None`
+    /// before its first probe as leader.
     is_taken: Option<bool>,
 }
 
@@ -35,7 +37,7 @@ impl World<'_> {
         }
     }
 
-    /// Returns the machines that have the second address and answer a host's ping for it.
+    /// Returns the machines that reply to a host's ping for the second VIP.
     pub(super) fn ping_second_address(&mut self, seat: Seat, within: Duration) -> Vec<usize> {
         let hosts = self
             .seats_of(seat.group)
@@ -46,7 +48,8 @@ impl World<'_> {
         machines
     }
 
-    /// Keeps a leader's question under way, as `vip::duplicates` does at the start of each pass.
+    /// Schedules a leader's next probe for duplicates of its VIPs, as `vip::duplicates` does at the
+    /// start of each pass.
     pub(super) fn follow_duplicates(&mut self, seat: Seat) {
         let lock_delay = self.hosts[seat.host].running_plan().lock_delay;
         let (number, it) = (self.numbers + 1, &mut self.hosts[seat]);
@@ -74,7 +77,7 @@ impl World<'_> {
         }
     }
 
-    /// Sends that question.
+    /// Sends a leader's probe for duplicates of `addresses`.
     pub(super) fn survey_as_leader(
         &mut self,
         seat: Seat,
@@ -109,7 +112,8 @@ impl World<'_> {
         );
     }
 
-    /// Records its replies, unless the tenure has ended since.
+    /// Records the replies to a leader's probe for duplicates, unless the host has stopped leading
+    /// since.
     pub(super) fn surveyed(
         &mut self,
         seat: Seat,
@@ -126,7 +130,8 @@ impl World<'_> {
             return;
         };
         election.task.survey = None;
-        // A stranger with all addresses prevents no failover, as in a group of one.
+        // An unknown host that uses all of the VIPs prevents no failover, just as in a group with
+        // one VIP.
         let has_all =
             replies.len() == 2 && replies.iter().all(|(_, reply)| *reply != Reply::Silence);
         it.second_address.is_taken = is_taken
@@ -142,7 +147,7 @@ impl World<'_> {
         self.kernel_changed(seat);
     }
 
-    /// Adds the second address if it is ordered, and makes its report from that of the first one.
+    /// Adds the second VIP if it should be held, and derives its report from that of the first VIP.
     pub(super) fn follow_second_address(&mut self, seat: Seat, first: &VipReport) {
         let it = &mut self.hosts[seat];
         let Some(election) = it.election.as_mut().filter(|it| it.task.reports.len() == 2) else {
@@ -163,7 +168,8 @@ impl World<'_> {
         }
     }
 
-    /// A fit leader adds the second address soon after the stranger has gone.
+    /// Returns the unmet guarantee if a fit leader has not added the second VIP, although no other
+    /// machine uses it.
     pub(super) fn owed_second_address(&self, leader: usize) -> Option<(Promise, usize)> {
         let seat = Seat::first(leader);
         let is_owed = self.schedule.surroundings.has_second_address

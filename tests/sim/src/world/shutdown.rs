@@ -1,4 +1,5 @@
-//! Pure: an orderly shutdown of a host, which warns the leader as `src/setup/etcd_stop.rs` does.
+//! Pure: models a clean host shutdown, which warns the leader of a coming quorum loss as
+//! `src/setup/etcd_stop.rs` does.
 
 use std::time::Duration;
 
@@ -15,14 +16,14 @@ use crate::trace::Who;
 const WAIT_LIMIT: Duration = Duration::from_secs(8);
 const POLL_PAUSE: Duration = Duration::from_millis(100);
 
-/// What a host waits for before its server stops.
+/// What a host that is shutting down waits for before it stops its store server.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Shutdown {
-    /// The end of its daemon.
+    /// Waiting for the host's daemon to exit.
     Daemon,
-    /// A leader that it can warn.
+    /// Waiting for a leader that can be warned of the quorum loss.
     Leader { until: Duration },
-    /// That the warning is deleted.
+    /// Waiting for the leader to acknowledge the quorum warning by deleting it.
     Answer { until: Duration },
 }
 
@@ -55,7 +56,8 @@ impl World<'_> {
         }
     }
 
-    /// Writes the warning, unless another request is there. Returns whether it did.
+    /// Writes the quorum warning, unless the request key is already in use. Returns whether it
+    /// wrote the warning.
     pub(super) fn warn(&mut self, key: &str) -> bool {
         let request = entries::request_key(key);
         let is_free = !self.cluster.newest().has_key(&request);
@@ -71,7 +73,7 @@ impl World<'_> {
             return Some(wait);
         }
         let is_up = |server: &usize| self.serves(*server) && self.network.joined(host, *server);
-        // A request that fails ends the wait.
+        // Stop waiting if the store is unreachable.
         self.cluster
             .leader
             .filter(|leader| is_up(leader) && self.quorum(*leader) && self.serves(host))?;

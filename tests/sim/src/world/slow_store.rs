@@ -1,4 +1,4 @@
-//! Pure: what the hosts owe while every answer of the store takes up to a second.
+//! Pure: checks that there is a stable leader while every store response takes up to a second.
 
 use std::time::Duration;
 
@@ -9,13 +9,15 @@ use crate::fault::Fault;
 use crate::invariants::Promise;
 use crate::schedule::{HostPlan, Timed};
 
-/// How soon after a death, a pause or a start one host must have the address for good. The raft leader may have died too,
-/// and a new session, its proof and its acquire take two lock-delays and about ten answers.
+/// How soon after a crash, a pause or a start one host must have the VIP permanently. The raft
+/// leader may have died too, and creating a session, reading the lock and acquiring it take two
+/// lock-delays and about ten round trips.
 const SETTLES: Duration = Duration::from_secs(20);
 
 impl World<'_> {
-    /// If at most one thing has happened beside the slow store, the same host has the address until the store is fast again.
-    /// That needs hosts with a fence and the long lock-delay.
+    /// Returns the unmet guarantee if the VIP does not stay on one host while the store is slow.
+    /// Applies only with at most one other fault, and if all hosts have a fence and the long
+    /// lock-delay.
     pub(super) fn owed_beside_slow_store(&mut self) -> Option<(Promise, usize)> {
         self.network.slow_store.as_ref()?;
         let is_slow = |timed: &&Timed| matches!(timed.fault, Fault::SlowStore { .. });

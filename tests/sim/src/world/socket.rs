@@ -1,7 +1,7 @@
-//! Pure: what a process's UDP socket does for its groups, as in `src/peers/socket`.
+//! Pure: models what a process's UDP socket does on behalf of its groups, as in `src/peers/socket`.
 //!
-//! The socket vouches for a standby that has nothing else to do, wakes that standby when the leader
-//! falls silent, and may be bound to another address.
+//! The socket replies to heartbeats for an idle standby, wakes that standby when the heartbeats
+//! stop, and can be rebound to another address.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::tally::Given;
 /// What the socket has done for a group since that group's last step.
 #[derive(Debug, Default)]
 pub(crate) struct Delegation {
-    /// The newest heartbeat that the group has not seen: when it arrived, and from which host.
+    /// The newest heartbeat that the group has not seen, with its arrival time and sending host.
     unheard: Option<(Timestamp, usize, Rc<Datagram>)>,
     /// When the socket reports the leader as silent, unless another heartbeat arrives.
     silent_at: Option<Timestamp>,
@@ -39,7 +39,8 @@ impl Election {
         }
     }
 
-    /// Returns when the socket wakes a group whose next deadline only concerns the leader's silence.
+    /// Returns when the socket wakes the group, if the group's next deadline is only the leader's
+    /// heartbeat timeout.
     fn reported_silence(&self) -> Option<Timestamp> {
         let silent_at = self.delegation.silent_at?;
         let (at, reason) = self.machine.deadline()?;
@@ -48,7 +49,8 @@ impl Election {
 }
 
 impl World<'_> {
-    /// Answers a heartbeat without waking the group, if the group allows that. Returns whether it has.
+    /// Replies to a heartbeat without waking the group, if the group allows that. Returns whether
+    /// it replied.
     pub(super) fn vouch_for_group(
         &mut self,
         seat: Seat,
@@ -83,7 +85,8 @@ impl World<'_> {
         true
     }
 
-    /// Tells a machine what has happened while it slept, as the driver does before each step.
+    /// Reports to the state machine what the socket did while the group slept, as the driver does
+    /// before each step.
     pub(super) fn end_delegation(&mut self, seat: Seat, local: Timestamp) {
         let Some(election) = &mut self.hosts[seat].election else {
             return;
@@ -101,7 +104,8 @@ impl World<'_> {
             self.tally.gave(Given::of_observation(observation));
             election.machine.observe(observation);
         }
-        // The machine gets the newest heartbeat before it concludes anything from a silence.
+        // Deliver the newest heartbeat before the state machine can conclude that the leader is
+        // silent.
         let is_due = election.deadline.is_some_and(|at| at <= local) || election.stop != Stop::No;
         let Some((at, from, datagram)) = election.delegation.unheard.take_if(|_| is_due) else {
             return;
@@ -109,7 +113,7 @@ impl World<'_> {
         election.delegation.silent_at = None;
         election.has_heard[from] = true;
         let mut said = Rc::unwrap_or_clone(datagram);
-        // The socket has answered the question. A second promise would delay a takeover.
+        // The socket has already vouched for this heartbeat. Vouching again would delay a takeover.
         if let Message::Heartbeat { question, .. } = &mut said.message {
             *question = 0;
         }
@@ -123,7 +127,7 @@ impl World<'_> {
         self.do_all(seat, actions);
     }
 
-    /// Binds a host's socket to another address, and tells its groups.
+    /// Rebinds a host's socket to another address, and notifies its groups.
     pub(super) fn rebind(&mut self, host: usize) {
         if self.hosts[host].process.is_some() {
             self.hosts[host].plan.udp_port += 1;
@@ -131,7 +135,7 @@ impl World<'_> {
         }
     }
 
-    /// Leaves a host's daemon without an address for datagrams for this long.
+    /// Removes the daemon's UDP address for `duration`, or until the last fault ends.
     pub(super) fn lose_address(&mut self, host: usize, duration: Duration) {
         self.bind(host, 0);
         let back_at = (self.now + duration).min(self.schedule.healed());

@@ -1,4 +1,4 @@
-//! Pure: what a simulation knows of each host, each node and each group.
+//! Pure: the simulation's state for each host, store node and group.
 
 use std::collections::BTreeSet;
 use std::ops::{Index, IndexMut};
@@ -38,11 +38,13 @@ pub(super) struct Host {
     pub(super) clock: Clock,
     pub(super) seats: Vec<SeatState>,
     pub(super) process: Option<Process>,
-    /// Until when another program changes the rules of nftables. Nobody else can do so meanwhile.
+    /// Until when another program is changing the nftables rules, which blocks the daemon's
+    /// changes.
     pub(super) nftables_busy_until: Duration,
     pub(super) locks: Locks,
     pub(super) boot: u32,
-    /// The secret in the runtime directory, by its number, and the boot in which it was written.
+    /// The number of the secret stored in the runtime directory, and the boot in which it was
+    /// written.
     pub(super) secret: Option<(u64, u32)>,
     /// `full` counts the active faults that keep the runtime directory from being written.
     /// `read_only` counts those of them that also keep files from being removed.
@@ -52,15 +54,17 @@ pub(super) struct Host {
     /// How many active faults keep the host without power.
     pub(super) off: u32,
     pub(super) shutdown: Option<Shutdown>,
-    /// When its daemon was last killed or frozen.
+    /// When the host's daemon was last killed or frozen.
     pub(super) gone: Duration,
-    /// When its daemon last sent a request that passes its liveness check.
+    /// When the daemon last sent a request that refreshes its liveness check.
     pub(super) fed: Duration,
-    /// The member of etcd that its daemon asks.
+    /// The etcd member to which the daemon sends its requests.
     pub(super) member: usize,
-    /// Whether it has ever been on the network of the address, and so knows machines there.
+    /// Whether the daemon has ever been connected to the VIP's network, and so knows neighbours
+    /// there.
     pub(super) knows_neighbours: bool,
-    /// What the next daemon finds, if it is to be started as soon as this one has ended.
+    /// If the daemon is to be restarted as soon as it exits: the state of the session record that
+    /// the next one finds.
     pub(super) restart: Option<Record>,
 }
 
@@ -70,54 +74,54 @@ pub(super) struct Host {
 pub(super) struct Node {
     pub(super) down: u32,
     pub(super) frozen: u32,
-    /// Requests that arrived while it was frozen.
+    /// Requests that arrived while the node was frozen.
     pub(super) held: Vec<Rc<Request>>,
-    /// Whether Consul's catalog shows the node as alive; `None` where it shows nothing. `gossip`
-    /// and `gossiping` belong to the next update: its number, and whether it is on its way.
+    /// Whether Consul's catalog shows the node as alive; `None` if that is unknown. `gossip` is the
+    /// id of the next update, and `gossiping` is whether that update is scheduled.
     pub(super) alive: Option<bool>,
     pub(super) gossip: u64,
     pub(super) gossiping: bool,
-    /// The service that the host's daemon has registered. `told` says whether the agent has
+    /// The liveness service that the host's daemon has registered. `told` is whether the agent has
     /// reported it to the catalog.
     pub(super) service: Option<Service>,
     pub(super) told: bool,
 }
 
-/// What a host has of one group.
+/// The state of one group on one host.
 #[derive(Debug, Default)]
 pub(super) struct SeatState {
     pub(super) kernel: Kernel,
     pub(super) second_address: SecondAddress,
     pub(super) election: Option<Election>,
-    /// The address of its last tenure, if its file is a shared one.
+    /// The VIP that the host had when it last led; set only in schedules that edit the config file.
     pub(super) address: Option<std::net::IpAddr>,
     /// How many active faults have taken the group out of the configuration.
     pub(super) removed: u32,
-    /// Whether its last lease is from the second store.
+    /// Whether the host got its last lease from the second store, to which hosts are migrated.
     pub(super) is_moved: bool,
     pub(super) outage: Option<Outage>,
-    /// Whether it has begun to lead since a lock of its kernel was last taken.
+    /// Whether the host has become leader since its rtnl or nftables lock was last taken.
     pub(super) has_tried: bool,
-    /// When it last took the address, and what it could know of the others then.
+    /// When the host last took the VIP, and which other holders its probe could have detected.
     pub(super) taking: Sight,
-    /// Its last question for the holder, unless it has led since.
+    /// The host's last probe for the VIP's holder. Cleared when the host becomes leader.
     pub(super) question: Option<Sight>,
-    /// When its last tenure ended.
+    /// When the host last stopped leading.
     pub(super) led_until: Duration,
-    /// The note in the runtime directory, with the host's boot number and settings at the time of
-    /// writing.
+    /// The session record in the runtime directory, with the host's boot number and settings at the
+    /// time of writing.
     pub(super) note: Option<(SessionRecord, u32, HostPlan)>,
-    /// What a process that is about to start has proven of the lock, and the boot in which it did so.
+    /// The lock state that a starting process has read in advance, and the boot in which it did so.
     pub(super) proven: Option<(LockProof, u32)>,
-    /// When it last vouched for a leader.
+    /// When the host, as a voter, last promised a leader not to take the lock.
     pub(super) vouched: Duration,
     pub(super) lone: LoneLeader,
-    /// When the request was sent whose answer has last given it a lease.
+    /// The send time of the last request whose response granted the host a lease.
     pub(super) granted: Duration,
-    /// From when its last lease counts, and when it ends.
+    /// The start and the end of the host's last lease.
     pub(super) lease: (Duration, Duration),
-    /// The longest lock-delay that the host's last daemon knew of: its own, and those that Consul
-    /// has reported for other holders.
+    /// The longest lock-delay that the host's last daemon knew of: its own, or one of another host
+    /// that it read from the store.
     pub(super) told: Duration,
     /// How many active faults make the host unfit to lead.
     pub(super) unfit: u32,
@@ -126,7 +130,7 @@ pub(super) struct SeatState {
     pub(super) drained: Option<Duration>,
 }
 
-/// What is recorded of a group on all hosts.
+/// The state of a group that spans all hosts.
 #[derive(Debug)]
 pub(super) struct Group {
     pub(super) invariants: Invariants,
@@ -134,17 +138,18 @@ pub(super) struct Group {
     pub(super) spent: Vec<SessionId>,
     /// The sessions that a leader has handed the lock to, and that have not led since.
     pub(super) successors: Vec<SessionId>,
-    /// The pairs of hosts that answer side by side, and have been counted.
+    /// The pairs of hosts whose current split brain has already been counted.
     pub(super) overlaps: Vec<(usize, usize)>,
-    /// When etcd has gone back in time, and the index that the lock had then.
+    /// The times at which etcd was restored or lost its data, each with the lock's index
+    /// afterwards.
     pub(super) setbacks: Vec<(Duration, Option<u64>)>,
     /// The hosts on the last list of voters that was deleted together with the lock.
     pub(super) lost_voters: Vec<usize>,
-    /// The host that last got the address.
+    /// The host that most recently added the VIP.
     pub(super) last_holder: Option<usize>,
-    /// The lists of voters that are in force, or can still be carried out.
+    /// The voter lists that are active, or may still be committed.
     pub(super) lists: Vec<SentList>,
-    /// The numbers of all direct lists that were sent.
+    /// The numbers of all sent voter lists that permit a fast takeover.
     pub(super) direct_lists: BTreeSet<ListNumber>,
 }
 
@@ -175,14 +180,14 @@ impl Host {
         }
     }
 
-    /// Returns the configuration of its daemon, or of its next one.
+    /// Returns the configuration of the running daemon, or of the next one if none is running.
     pub(super) fn running_plan(&self) -> &HostPlan {
         self.process
             .as_ref()
             .map_or(&self.plan, |process| &process.plan)
     }
 
-    /// Returns whether it has a daemon that is not frozen.
+    /// Returns whether the host's daemon is running and not frozen.
     pub(super) fn is_awake(&self) -> bool {
         self.process
             .as_ref()

@@ -1,5 +1,5 @@
-//! Pure: other programs that have the address, on a host or on another machine, and how daemons hear of them: by a probe, as
-//! `vip::ask` sends it, or by an announcement, as `vip::conflict_monitor` passes it on.
+//! Pure: models other programs that have the VIP, on a host or on another machine. Daemons detect
+//! them by a probe, as in `vip::ask`, or by their ARP announcement, as in `vip::conflict_monitor`.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -15,16 +15,17 @@ use crate::invariants::Violation;
 use crate::network::NODES;
 use crate::trace::Who;
 
-/// The number of the machine that is no host of the group.
+/// The machine number of the unknown host, which is outside the group.
 pub(super) const STRANGER: usize = NODES;
 
-/// How long a probe waits for answers.
+/// How long a probe waits for replies.
 const ANSWER_TIME: Duration = Duration::from_millis(100);
 
-/// How long it then takes to make sure that a machine is no gateway.
+/// How long it takes, after a reply, to check that the replying machine is not a gateway doing
+/// proxy ARP.
 const GATEWAY_TIME: Duration = Duration::from_secs(1);
 
-/// An address that another program has added.
+/// A VIP that another program has added.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ForeignAddress {
     machine: usize,
@@ -63,10 +64,10 @@ impl World<'_> {
         }
     }
 
-    /// Sends the probe of a first leader.
+    /// Sends the probe by which a key's first leader checks that the VIP is free.
     pub(super) fn send_probe(&mut self, seat: Seat) {
         let probe = self.ask_by_arp(seat);
-        // The driver has one question under way at a time.
+        // The driver has only one probe in flight, so this one replaces any probe for the holder.
         self.hosts[seat].question = None;
         if let Some(election) = &mut self.hosts[seat].election {
             election.holder_answer = None;
@@ -74,7 +75,8 @@ impl World<'_> {
         }
     }
 
-    /// Sends a probe, and wakes the driver at its end. ARP also passes a network that drops the question for the holder.
+    /// Sends an ARP probe for the VIP, and wakes the driver when it ends. ARP works even on a
+    /// network that drops the pings for the VIP's holder.
     pub(super) fn ask_by_arp(&mut self, seat: Seat) -> Probe {
         let found = self
             .machines_with_address(seat)
@@ -91,7 +93,8 @@ impl World<'_> {
         Probe { asked, ends, found }
     }
 
-    /// Takes a claim, or the result of a probe, for the machine.
+    /// Takes another machine's announcement of the VIP, or the result of a finished probe, as an
+    /// input for the state machine.
     pub(super) fn next_probe_result(&mut self, seat: Seat) -> Option<Input> {
         let election = self.hosts[seat].election.as_mut()?;
         if let Some(rival) = election.claim.take()
@@ -107,7 +110,8 @@ impl World<'_> {
         Some(Input::Probed(probe.found.map(occupant)))
     }
 
-    /// Returns the machines that answer ARP for the address in a host's file, where they are reached.
+    /// Returns the machines that have the VIP configured on this host, whether or not they are
+    /// reachable.
     pub(super) fn machines_with_address(&self, seat: Seat) -> Vec<usize> {
         let holders = self.seats_of(seat.group).filter(|it| self.has_address(*it));
         holders
@@ -121,22 +125,24 @@ impl World<'_> {
             .collect()
     }
 
-    /// Returns the machines that answer a ping with another program's address.
+    /// Returns the machines that reply to a ping for the VIP because another program has added it
+    /// there.
     pub(super) fn ping_foreign_holders(&mut self, seat: Seat) -> Vec<usize> {
         let mut machines = Vec::from_iter(self.foreign_machines(seat));
         machines.retain(|it| !self.drops_questions() && self.hears(seat, *it, HOLDER_ANSWER_TIME));
         machines
     }
 
-    /// Returns another program's address on a machine that a host reaches.
+    /// Returns another program's copy of the host's VIP, if it is on a machine that the host can
+    /// reach.
     pub(super) fn rival_of(&self, seat: Seat) -> Option<ForeignAddress> {
         let own = self.hosts[seat].address.unwrap_or(ADDRESS);
         let mut addresses = self.foreign.iter().copied();
         addresses.find(|it| it.address == own && self.is_neighbour(seat, it.machine))
     }
 
-    /// Checks that a host which gives the lock up makes its successor ask, if another program had the address there
-    /// before its tenure ended.
+    /// Checks that a host releases the lock rather than handing it over if another program added
+    /// the VIP there while it led. A release makes the successor probe first.
     pub(super) fn look_at_copy(&mut self, seat: Seat, is_handover: bool) {
         let led_until = self.hosts[seat].led_until;
         let is_here = |copy: &ForeignAddress| copy.machine == seat.host && copy.since < led_until;
@@ -147,7 +153,7 @@ impl World<'_> {
         }
     }
 
-    /// Returns the machines on which another program has the address in a host's file.
+    /// Returns the machines on which another program has the VIP that is configured on this host.
     pub(super) fn foreign_machines(&self, seat: Seat) -> impl Iterator<Item = usize> {
         let own = self.address_of(seat);
         let same = self.foreign.iter().filter(move |it| it.address == own);

@@ -112,7 +112,8 @@ impl World<'_> {
                 }
             }
             Fault::Overwrite => {
-                // The trigger key is the whole lock once the keys below it are deleted.
+                // On etcd this can amount to deleting the lock, because the trigger key is all that
+                // remains once the keys below it are deleted.
                 if self.is_etcd() {
                     self.groups[group].invariants.deleted(self.now);
                 }
@@ -341,15 +342,15 @@ impl World<'_> {
         self.take_down(host, in_order);
     }
 
-    /// Cuts all hosts off from the store, or with `heal` ends that.
+    /// Cuts all hosts off from the store, or with `heal` reconnects them.
     fn silence(&mut self, heal: bool) {
         for host in 0..self.hosts.len() {
             self.network.cut_local(host, Ways::Both, heal);
         }
     }
 
-    /// Ends the agent of a node. If it ends `in_order`, it may first answer the blocking reads that
-    /// wait.
+    /// Stops a node's agent or etcd member. On a clean stop (`in_order`), it may first complete the
+    /// pending blocking reads.
     fn take_down(&mut self, node: usize, in_order: bool) {
         if node < SERVERS && self.nodes[node].down == 0 {
             if in_order && self.is_etcd() {

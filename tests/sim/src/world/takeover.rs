@@ -1,4 +1,4 @@
-//! Pure: how soon a leader is replaced after its daemon ended, if nothing else goes wrong.
+//! Pure: checks how soon a leader is replaced after its daemon failed, absent other faults.
 
 use std::time::Duration;
 
@@ -10,13 +10,15 @@ use crate::fault::Fault;
 use crate::group::Seat;
 use crate::invariants::{Violation, takeover_bound};
 
-/// How long after it came up every host that listens has heard a leader.
+/// How long it takes until every other host has received a new leader's heartbeats.
 const KNOWN: Duration = Duration::from_secs(1);
 
-/// By how many heartbeats a pause must be shorter than the lock-delay: 0.2 s by default.
+/// A pause must not cause a failover if it is this many heartbeat intervals shorter than the
+/// lock-delay: 0.2 s by default.
 const RIDE_OUT_BEATS: u32 = 4;
 
-/// What a takeover may take besides the lock-delay: a proof, the turns of better candidates, and the transaction.
+/// The time that a fast takeover may need in addition to the lock-delay: a consistent read, the
+/// head start of better candidates, and the transaction.
 const TAKEOVER_MARGIN: Duration = Duration::from_millis(200);
 
 /// A leader whose daemon was killed or frozen.
@@ -25,7 +27,8 @@ pub(super) struct LostLeader {
     host: usize,
     at: Duration,
     bound: Duration,
-    /// Whether other hosts can notice that it is gone, and not only its agent.
+    /// Whether other hosts can detect the failure by missing heartbeats, rather than only the
+    /// store.
     watched: bool,
 }
 
@@ -40,15 +43,15 @@ impl World<'_> {
             return self.hold_to_law(host, lock_delay);
         }
         let longest = self.schedule.longest_lock_delay();
-        // A leader that has only just come up was not heard by every host yet.
+        // Not every host has received the heartbeats of a leader that has only just come up.
         let leads_since = self.hosts[Seat::first(host)].kernel.answers_since(self.now);
         let known = leads_since.is_some_and(|since| since + KNOWN <= self.now);
         let watched = self.schedule.watched_silence(host).filter(|_| known);
         let Some(silence) = watched.or_else(|| self.schedule.silence_of(host)) else {
             return;
         };
-        // Under a direct list, nobody ends the session. If it ends by itself before the takeover, the voters wait anew, and
-        // etcd ends it no sooner than this.
+        // With the fast takeover, no host destroys the session. If the session expires before the
+        // takeover, the voters restart their wait, and etcd expires it no sooner than `MIN_TTL`.
         let is_raised = self.is_etcd()
             && self.hosts[host]
                 .plan
@@ -66,20 +69,22 @@ impl World<'_> {
         });
     }
 
-    /// Returns the lock-delay of a leader's list, if that has long been direct and names a host that can lead.
+    /// Returns the lock-delay of the leader's voter list if a fast takeover is certain: the list
+    /// has permitted one for a while, and names another host that can lead.
     fn law_for(&self, leader: usize) -> Option<Duration> {
         let list = self.direct_list(self.now.saturating_sub(KNOWN))?;
         let can_lead = |host: usize| host != leader && !self.hosts[host].plan.witness;
         let has_successor =
             (0..self.hosts.len()).any(|it| can_lead(it) && self.is_listed(it, list));
-        // A session that ends first makes the voters wait anew.
+        // If the session expires before the takeover, the voters restart their wait.
         let plan = &self.hosts[leader].plan;
         let liveness = plan.liveness(&plan.terms());
         let lasts = liveness.is_none_or(|ttl| ttl >= list.lock_delay + KNOWN);
         (has_successor && lasts).then_some(list.lock_delay)
     }
 
-    /// A short pause moves nothing, and a daemon that stays away is replaced within the lock-delay and a little more.
+    /// Sets the expectations for a fast takeover: a short pause must not move the VIP, and a longer
+    /// failure must move it shortly after the lock-delay.
     fn hold_to_law(&mut self, host: usize, lock_delay: Duration) {
         let alone = &self.schedule.faults[0];
         let lasts = alone.until - alone.at;
@@ -98,9 +103,10 @@ impl World<'_> {
         }
     }
 
-    /// Records that the kernel of the lost leader has answered a question. Without a kernel lease, it goes on answering the
-    /// clients, too. Without heartbeats, a new process cannot tell it from a host of another store, and waits anew. Otherwise,
-    /// questions must cost no time.
+    /// Adjusts the takeover bound after the failed leader's kernel has replied to a probe. Without
+    /// `kernel-lease`, that host keeps serving clients, so there is no bound. Without heartbeats, a
+    /// new process cannot tell it from a host of another store, and restarts its wait. Otherwise,
+    /// probes must not delay the takeover.
     pub(super) fn lost_leader_answered(&mut self) {
         let Some(lost) = &mut self.vacated else {
             return;

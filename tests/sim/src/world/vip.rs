@@ -1,8 +1,9 @@
-//! Pure: the VIP tasks, which run the shipped reconciler as `vip::task` does: they look at the
-//! kernel, take a step or wait, as the reconciler decides.
+//! Pure: models the VIP tasks, which run the production reconciler as `vip::task` does: they read
+//! the kernel's state, take a step or wait, as the reconciler decides.
 //!
-//! Here, no time passes between the decision on a step and the step itself, unless that waits for rtnl or nftables;
-//! [`crate::kernel`] says what this leaves out. The tasks of a process share a thread, so all wait for rtnl if one does.
+//! No time passes between deciding on a step and taking it, unless the step waits for the rtnl or
+//! nftables lock; [`crate::kernel`] describes what this omits. The tasks of a process share a
+//! thread, so if one waits for rtnl, all do.
 
 use std::time::Duration;
 
@@ -17,14 +18,14 @@ use crate::group::Seat;
 use crate::kernel::{KernelRule, Request};
 use crate::trace::Who;
 
-/// How many looks and steps a pass may have, as in `vip::task`.
+/// The maximum number of kernel reads and changes in one reconciliation pass, as in `vip::task`.
 const STEPS_PER_PASS: u32 = 32;
 
-/// The pause after a pass that was cut short, as in `vip::task`.
+/// The pause after a pass that exceeded `STEPS_PER_PASS`, as in `vip::task`.
 const BLIND_PAUSE: Duration = Duration::from_millis(100);
 
 impl World<'_> {
-    /// Wakes the VIP task if it waits, because there is something new for it.
+    /// Wakes the VIP task if it is idle.
     pub(super) fn wake_vip_task(&mut self, seat: Seat) {
         if let Some(election) = &self.hosts[seat].election
             && matches!(election.task.stage, Stage::Idle)
@@ -34,9 +35,8 @@ impl World<'_> {
         }
     }
 
-    /// Tells the VIP task that something other than the task itself has changed the kernel's state.
-    /// (A real kernel also reports the task's own changes. The task then looks once more and finds
-    /// nothing new.)
+    /// Notifies the VIP task of a kernel change that it did not make itself. (A real kernel also
+    /// reports the task's own changes, which only causes one redundant read.)
     pub(super) fn kernel_changed(&mut self, seat: Seat) {
         if let Some(election) = &mut self.hosts[seat].election {
             election.task.changed = true;
@@ -57,7 +57,7 @@ impl World<'_> {
         self.after(pause, event);
     }
 
-    /// Runs the next turn of the VIP task.
+    /// Runs one iteration of the VIP task, unless a later wake-up has superseded `turn`.
     pub(super) fn turn(&mut self, seat: Seat, id: LocalGroupId, turn: u64) {
         let host = &self.hosts[seat.host];
         let local = host.clock.read(self.now);
@@ -110,7 +110,7 @@ impl World<'_> {
         self.plan_turn(seat, pause);
     }
 
-    /// Lets the VIP task report the state of the address, and wait.
+    /// Makes the VIP task report the VIP's state, and go idle.
     fn rest(&mut self, seat: Seat, report: VipReport, wake_at: Option<Timestamp>) {
         self.follow_second_address(seat, &report);
         let Some(election) = &mut self.hosts[seat].election else {
@@ -138,7 +138,7 @@ impl World<'_> {
         }
     }
 
-    /// Takes a step of the VIP task, or lets it wait for a lock.
+    /// Carries out a step of the VIP task, or blocks the task on a kernel lock.
     fn act(&mut self, seat: Seat, step: Step, has_waited: bool) {
         let stage = self.ask_kernel(seat, step, has_waited);
         if matches!(stage, Stage::Acting(..)) {
@@ -199,7 +199,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Handles the end of an address's lifetime.
+    /// Handles the expiry of a VIP's lifetime.
     pub(super) fn expire(&mut self, seat: Seat, token: u64) {
         if self.hosts[seat].kernel.expire(token) {
             self.tally.saw("addresses ended by the kernel");

@@ -30,7 +30,7 @@ impl World<'_> {
     pub(super) fn watch_at(&mut self, server: usize, request: Rc<Request>, index: u64) {
         let store = &self.cluster.servers[server].store;
         let is_news = match self.is_etcd() {
-            // The client begins with a read, and takes a lower index for news too.
+            // The etcd client begins with a read, and treats a lower index as a change too.
             true => reads::index(self.cluster.newest(), request.key(), request.call()) != index,
             false => has_news(store, request.key(), request.call(), index),
         };
